@@ -5,7 +5,8 @@
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+use lz4::liblz4::BlockChecksum;
+use lz4::{BlockMode, ContentChecksum, EncoderBuilder};
 
 /// The compression of a batch, numbered as in its attributes.
 #[derive(Clone, Copy, Debug)]
@@ -107,10 +108,15 @@ fn compress(plain: Vec<u8>, codec: Codec) -> std::io::Result<Vec<u8>> {
     match codec {
         Codec::None => Ok(plain),
         Codec::Lz4 => {
-            let info = FrameInfo::new().block_size(BlockSize::Max64KB);
-            let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+            // The frame that the Java client writes.
+            let mut encoder = EncoderBuilder::new()
+                .block_mode(BlockMode::Independent)
+                .block_checksum(BlockChecksum::NoBlockChecksum)
+                .checksum(ContentChecksum::NoChecksum)
+                .build(Vec::new())?;
             encoder.write_all(&plain)?;
-            Ok(encoder.finish()?)
+            let (frame, finished) = encoder.finish();
+            finished.map(|()| frame)
         }
         Codec::Zstd => zstd::bulk::compress(&plain, zstd::DEFAULT_COMPRESSION_LEVEL),
     }

@@ -34,6 +34,8 @@ settings! { FileReader, Broker;
         pub listeners: ListenerConfig = ListenerConfig::resolve(read.0, identity.is_broker, identity.is_controller)?,
         pub metadata_log_dir: PathBuf = read.get::<Option<Arc<str>>>(key!("metadata.log.dir"))?
             .map_or_else(|| log_dirs[0].clone(), |dir| absolute(&dir)),
+        /// Where the journals' files are, if not in their log directories.
+        pub journal_dir: Option<PathBuf> = journal_dir(read, &log_dirs)?,
         /// `log.dirs`, or `log.dir`.
         pub log_dirs: Vec<PathBuf> = log_dirs,
         pub quorum: QuorumConfig = quorum,
@@ -119,6 +121,23 @@ impl NodeConfig {
         check_quorum(&quorum, identity.node_id, identity.is_controller)?;
         check_values(&Layers { file, ..Layers::none() })?;
         NodeConfig::read(&read, identity, log_dirs, quorum)
+    }
+}
+
+fn journal_dir(read: &FileReader<'_>, log_dirs: &[PathBuf]) -> Result<Option<PathBuf>, ConfigError> {
+    let Some(value) = read.get::<Option<Arc<str>>>(key!("chronik.journal.dir"))? else { return Ok(None) };
+    let metadata_dir = read.get::<Option<Arc<str>>>(key!("metadata.log.dir"))?.map(|dir| absolute(&dir));
+    let dir = absolute(&value);
+    match log_dirs.iter().chain(&metadata_dir).find(|log_dir| dir.starts_with(log_dir)) {
+        None => Ok(Some(dir)),
+        Some(log_dir) => Err(ConfigError::Invalid {
+            name: "chronik.journal.dir".to_owned(),
+            value: value.to_string(),
+            reason: format!(
+                "it is within the log directory {}: name a directory on another device, or leave it unset",
+                log_dir.display()
+            ),
+        }),
     }
 }
 

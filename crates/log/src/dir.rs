@@ -25,7 +25,7 @@ use crate::disk::{
 };
 use crate::error::{Context, LogError};
 use crate::files::Files;
-use crate::journal::{self, Deferred, Journal, Replayed, Resumption};
+use crate::journal::{self, Deferred, Journal, JournalOptions, Replayed, Resumption};
 use crate::log::{Folder, is_bare_folder, read_text};
 use crate::segment::Kind;
 use crate::summaries::{ByName, Stamps, Summaries, Summary};
@@ -143,10 +143,10 @@ impl LogDir {
         })
     }
 
-    /// Adds a journal of at most `bytes_max` bytes (0 disables it). `random` is any unpredictable number.
-    pub fn with_journal(self, bytes_max: usize, random: u64) -> LogDir {
-        let journal =
-            (bytes_max > 0).then(|| Journal::new(&self.files, &self.bounds, &self.path, bytes_max, random));
+    /// Adds a journal, unless `options` allow it no bytes. `random` is any unpredictable number.
+    pub fn with_journal(self, options: JournalOptions, random: u128) -> LogDir {
+        let journal = (options.bytes_max > 0)
+            .then(|| Journal::new(&self.files, &self.bounds, &self.path, options, random));
         LogDir { journal, ..self }
     }
 

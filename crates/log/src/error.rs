@@ -52,12 +52,12 @@ pub enum LogError {
         /// The log's directory.
         path: PathBuf,
     },
-    /// The files are intact, but need a feature that is not implemented.
+    /// The files are intact, but need a feature that is not implemented or a device that is not there.
     #[error("{}: {reason}", path.display())]
     Unsupported {
         /// The affected file or directory.
         path: PathBuf,
-        /// The missing feature and the remedy.
+        /// What is missing, and the remedy.
         reason: String,
     },
     /// Data that was durable is now damaged or missing.

@@ -89,10 +89,6 @@ impl File for Held {
         self.file.is_cached(at, len)
     }
 
-    fn prefetch(&self, at: u64) {
-        self.file.prefetch(at);
-    }
-
     fn advise_unneeded(&self, at: u64, len: usize) {
         self.file.advise_unneeded(at, len);
     }
@@ -175,11 +171,6 @@ impl Files {
     /// Whether one more file may be held for seconds, as the journal does.
     pub(crate) fn may_hold_more(&self) -> bool {
         self.held.load(Ordering::Relaxed) < self.held_max / 4 * 3
-    }
-
-    /// How many files each thread of [`Disk::in_parallel`] may briefly have open without counting them.
-    pub(crate) fn uncounted_max(&self) -> usize {
-        (self.held_max / 256).max(1)
     }
 
     /// Closes idle files if the limit on held files is near. Returns whether a log may keep its files open until its

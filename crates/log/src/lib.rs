@@ -38,7 +38,7 @@ pub use epochs::EpochEnd;
 pub use error::{AppendError, Context, LogError, ReadError};
 pub use files::Files;
 pub use index::{AbortedTxn, aborted_in_index, offset_before, position_before};
-pub use journal::{Journal, Replayed};
+pub use journal::{Journal, JournalOptions, Replayed};
 pub use log::{
     Appended, COPY_STEP_BYTES, CheckpointJob, Checkpointed, Copied, CopyPlan, Flush, Folder, FutureLog,
     LENT_BYTES_MIN, LentBatches, LocalSegment, Located, Log, LogToClean, Lookup, MoveError, Offload,

@@ -16,15 +16,11 @@ use indexmap::IndexMap;
 use parking_lot::Mutex;
 
 use crate::data_dir::{DataDir, FEW_BARE_LOGS};
-use crate::dirs::{Dir, SINGLY_MAX};
+use crate::dirs::Dir;
 use crate::entries::LogCheckpoint;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 use crate::schedule::{Next, Work};
-use crate::sync_rounds::FEW;
-
-/// The number of logs that share the syncs of a checkpoint. Shutdown waits for at most one such group.
-const TOGETHER: usize = 4096;
 
 type Changed = IndexMap<(TopicId, PartitionIndex), Arc<Partition>, FixedState>;
 
@@ -106,7 +102,7 @@ impl Checkpoints {
                 // Sync one log at a time unless urgent: a file system sync also flushes everything that the journal
                 // covers, which would stall producers.
                 let is_urgent = rest.len() > ONE_BY_ONE_MAX || data.is_outrunning_checkpoint();
-                let (some, later) = rest.split_at(if is_urgent { TOGETHER.min(rest.len()) } else { 1 });
+                let (some, later) = rest.split_at(if is_urgent { ONE_BY_ONE_MAX.min(rest.len()) } else { 1 });
                 rest = later;
                 if self.is_closing.load(Ordering::Acquire) {
                     return;
@@ -155,13 +151,14 @@ impl Checkpoints {
             let at = partition.dir_index(&self.dirs);
             let log_dir = &self.dirs[at].log_dir;
             let summaries = &mut by_dir[at];
-            // Releasing the lock marks a log again if it still needs a summary.
-            let is_due = !dir.is_offline()
-                && partition.with_log(|log, _| log.needs_summary() && !log.is_buffered()) == Some(true);
-            let stamps =
-                is_due.then(|| Stamps::take(&**log_dir.files().disk(), &log_dir.log_path(&partition.name)));
-            summaries.extend(stamps.and_then(|stamps| partition.with_log(|log, _| log.summarize(stamps))?));
-            if summaries.len() == TOGETHER {
+            match partition.read_log(|log| (log.needs_summary(), log.is_buffered())) {
+                Some((true, true)) => return Next::Again,
+                Some((true, false)) if !dir.is_offline() => {}
+                _ => return Next::Idle,
+            }
+            let stamps = Stamps::take(&**log_dir.files().disk(), &log_dir.log_path(&partition.name));
+            summaries.extend(partition.with_log(|log, _| log.summarize(stamps)).flatten());
+            if summaries.len() == ONE_BY_ONE_MAX {
                 log_dir.summaries().add(&std::mem::take(summaries));
             }
             Next::Idle
@@ -273,7 +270,7 @@ impl Checkpoints {
 
 /// Durably removes the markers of logs whose own entries have just been written.
 fn set_listed(dir: &Dir, unlisted: &[(Arc<Partition>, LogCheckpoint)]) -> Result<(), LogError> {
-    let whole = (unlisted.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
+    let whole = (!unlisted.is_empty()).then(|| dir.log_dir.whole()).flatten();
     let mut unmarked = Vec::new();
     for (partition, checkpoint) in unlisted {
         if partition.set_listed(checkpoint, || dir.log_dir.set_listed(&partition.name))? {
@@ -291,8 +288,7 @@ fn checkpoint_together(dir: &Arc<DataDir>, partitions: &[Arc<Partition>]) {
         Some((partition, job.inspect_err(|error| dir.failed(error)).ok()??))
     });
     let (changed, jobs): (Vec<_>, Vec<_>) = begun.unzip();
-    let whole = dir.whole_for_checkpoints.as_deref().filter(|_| jobs.len() > FEW);
-    let done = CheckpointJob::run_together(jobs, whole);
+    let done = CheckpointJob::run_together(jobs, dir.whole_for_checkpoints.as_deref());
     for (partition, done) in changed.into_iter().zip(done) {
         if let Some(Err(error)) = partition.with_log(|log, _| log.finish_checkpoint(done)) {
             dir.failed(&error);

@@ -14,7 +14,7 @@ use chronik_types::BrokerEpoch;
 
 use crate::checkpoints::Checkpoints;
 use crate::data_dir::FEW_BARE_LOGS;
-use crate::dirs::{Dir, SINGLY_MAX};
+use crate::dirs::Dir;
 
 /// Closes all logs on the blocking pool, those of different directories concurrently.
 pub async fn close_logs(env: &Arc<dyn Env>, checkpoints: &Arc<Checkpoints>) {
@@ -69,8 +69,7 @@ fn close_in(checkpoints: &Checkpoints, dir: &Dir) {
     let open =
         partitions.filter_map(|partition| partition.begin_close(&dir.data).map(|log| (partition, log)));
     let (partitions, mut logs): (Vec<_>, Vec<Log>) = open.unzip();
-    let with_files = logs.iter().filter(|log| log.segment_count() > 0).count();
-    let whole = dir.data.whole_for_checkpoints.as_deref().filter(|_| with_files > SINGLY_MAX);
+    let whole = dir.data.whole_for_checkpoints.as_deref();
     dir.data.with_journal(Journal::close);
     let keeps_bare = logs.iter().filter(|log| log.is_bare()).count() > FEW_BARE_LOGS;
     for log in &mut logs {

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use crate::backlog_reads::SyncStalls;
 use crate::settings::Settings;
-use crate::sync_rounds::{SyncRounds, Unsynced};
+use crate::sync_rounds::{Queue, SyncRounds};
 
 /// The number of synced bytes that triggers an early checkpoint, which bounds the work of recovery after a crash.
 const RECOVERED_BYTES_MAX: u64 = 128 << 20;
@@ -30,7 +30,7 @@ const RECOVERED_BYTES_MAX: u64 = 128 << 20;
 pub(crate) const FEW_BARE_LOGS: usize = 1000;
 
 /// A file that is written to test the directory.
-const PROBE: &str = "sync-probe";
+pub const PROBE: &str = "sync-probe";
 
 /// A log directory.
 pub struct DataDir {
@@ -44,14 +44,8 @@ pub struct DataDir {
     /// shared one a checkpoint could consume an error that a data sync must see.
     pub whole_for_checkpoints: Option<Arc<dyn FileSystem>>,
     pub journal: Option<Arc<Journal>>,
-    /// Logs that wait for a sync of their files, together with others.
-    pub file_rounds: SyncRounds<Unsynced>,
-    /// Logs that wait for a sync of the journal: a small append does not wait for large ones.
-    pub journal_rounds: SyncRounds<Unsynced>,
-    /// New logs that wait for their files and then for a sync of the journal, so that other logs do not wait for that.
-    pub creation_rounds: SyncRounds<Unsynced>,
-    /// The same for followers. A leaders' round can take seconds, for which a fetcher would copy nothing.
-    pub follower_creation_rounds: SyncRounds<Unsynced>,
+    /// The logs that wait for a sync, in each [`Queue`].
+    rounds: [SyncRounds; 2],
     /// Whether the journal's syncs have stalled, so that backlog reads must pause.
     pub sync_stalls: Mutex<SyncStalls>,
     /// The last known bounds of the directory's logs.
@@ -100,10 +94,7 @@ impl DataDir {
             whole_for_checkpoints: disk.whole(&path),
             path,
             journal: dir.journal().cloned(),
-            file_rounds: SyncRounds::default(),
-            journal_rounds: SyncRounds::default(),
-            creation_rounds: SyncRounds::default(),
-            follower_creation_rounds: SyncRounds::default(),
+            rounds: Default::default(),
             sync_stalls: Mutex::default(),
             id,
             disk: Arc::clone(disk),
@@ -153,17 +144,8 @@ impl DataDir {
         }
     }
 
-    /// The urgency for a sync here: a degraded disk must not block the thread of a connection.
-    pub(crate) fn limit(&self, urgency: Urgency) -> Urgency {
-        if self.is_degraded() { Urgency::Background } else { urgency }
-    }
-
-    /// Creates the files of new logs in the background, if there are some that no sync creates.
-    pub(crate) fn create_logs_later(self: &Arc<Self>, env: &dyn Env) {
-        if self.journal.as_deref().is_some_and(Journal::claim_creating) {
-            let this = Arc::clone(self);
-            env.block(Urgency::Maintenance, Box::new(move || this.with_journal(Journal::create_all_logs)));
-        }
+    pub(crate) fn rounds(&self, queue: Queue) -> &SyncRounds {
+        &self.rounds[queue as usize]
     }
 
     /// The number of logs here that have batches and no files yet.
@@ -171,11 +153,11 @@ impl DataDir {
         self.journal.as_deref().map_or(0, Journal::uncreated_count)
     }
 
-    /// Schedules a journal rotation in the background if the journal needs room. Call this after starting syncs.
-    pub(crate) fn keep_journal_ready(self: &Arc<Self>, env: &dyn Env) {
-        if self.journal.as_deref().is_some_and(Journal::claim_making_room) {
+    /// Starts the journal's background work, if some is due. Call this after syncs.
+    pub(crate) fn maintain_journal(self: &Arc<Self>, env: &dyn Env) {
+        if self.journal.as_deref().is_some_and(Journal::claim_maintenance) {
             let this = Arc::clone(self);
-            env.block(Urgency::Maintenance, Box::new(move || this.with_journal(Journal::make_room)));
+            env.block(Urgency::Maintenance, Box::new(move || this.with_journal(Journal::maintain)));
         }
     }
 
@@ -184,7 +166,7 @@ impl DataDir {
     pub fn prepare_journal(self: &Arc<Self>, logs: usize, env: &dyn Env) {
         if logs > FEW_BARE_LOGS {
             self.journal.as_deref().inspect(|journal| journal.expect_appends());
-            self.keep_journal_ready(env);
+            self.maintain_journal(env);
         }
     }
 
@@ -199,13 +181,14 @@ impl DataDir {
         self.has_synced.swap(false, Ordering::Relaxed)
     }
 
-    /// Overwrites and syncs one byte of the file `sync-probe`, so that the caller can measure the latency. Errors are
-    /// ignored: a disk that returns one is not hung, and the logs will detect it. Blocks.
+    /// Overwrites and syncs one byte of the file `sync-probe`, here and on the journal's device, so that the caller can
+    /// measure the latency. Errors are ignored: a disk that returns one is not hung, and the logs will detect it. Blocks.
     pub fn probe(&self) {
-        let file = self.disk.open(&self.path.join(PROBE), Mode::Create);
-        let _ = file.and_then(|file| {
-            file.write_all_at(&mut [IoSlice::new(b"\n")], 0).and_then(|()| file.sync_data())
-        });
+        for dir in self.journal.as_deref().and_then(Journal::device).into_iter().chain([&*self.path]) {
+            let _ = self.disk.open(&dir.join(PROBE), Mode::Create).and_then(|file| {
+                file.write_all_at(&mut [IoSlice::new(b"\n")], 0).and_then(|()| file.sync_data())
+            });
+        }
     }
 
     /// Whether the directory's syncs hang or are slow. Its partitions are then left to other brokers, where enough

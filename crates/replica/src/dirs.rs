@@ -10,10 +10,6 @@ use parking_lot::Mutex;
 use crate::data_dir::DataDir;
 use crate::entries::Entries;
 
-/// Up to this many logs that are opened, truncated or closed together sync their own files, because a sync of the file
-/// system also waits for all other writers.
-pub const SINGLY_MAX: usize = 32;
-
 /// A log directory with its lock held, and what the node knows of its health.
 pub struct Dir {
     pub log_dir: LogDir,

@@ -19,7 +19,7 @@ pub mod removal;
 pub mod schedule;
 pub mod settings;
 pub mod share;
-pub mod sync_rounds;
+mod sync_rounds;
 pub mod truncation;
 pub mod view;
 pub mod watch;

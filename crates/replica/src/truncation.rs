@@ -10,7 +10,6 @@ use chronik_log::{Flush, LogError};
 use chronik_types::Millis;
 
 use crate::checkpoints::Checkpoints;
-use crate::dirs::SINGLY_MAX;
 use crate::partition::{Partition, PendingTruncation, Saved};
 
 /// One log's way through the steps.
@@ -53,7 +52,7 @@ pub fn truncate_together(
 
 fn truncate_in(checkpoints: &Checkpoints, at: usize, mut logs: Vec<Truncating<'_>>, now: Millis) {
     let dir = &checkpoints.dirs()[at];
-    let whole = (logs.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
+    let whole = dir.log_dir.whole();
     // The logs share the syncs of this. Each checks again when it is truncated.
     if let Err(error) = dir.log_dir.leave_journal(logs.iter().map(|one| &one.partition.name)) {
         dir.data.failed(&error);

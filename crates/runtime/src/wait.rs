@@ -43,17 +43,6 @@ impl Wait {
         }
     }
 
-    /// Wakes the request without an outcome, so that it checks its own progress. Returns whether a task
-    /// was waiting.
-    pub fn nudge(self: &Arc<Self>) -> bool {
-        let waker = self.waker.take();
-        let is_there = waker.is_some() && Arc::strong_count(self) > 1;
-        if let Some(waker) = waker {
-            waker.wake();
-        }
-        is_there
-    }
-
     /// The outcome, if there is one.
     pub fn outcome(&self) -> Option<ErrorCode> {
         match self.outcome.load(Ordering::Acquire) {

@@ -196,6 +196,7 @@ async fn start(
         in_force,
         disk: Arc::new(RealDisk),
         open_files_max: descriptors.idle_files,
+        busy_appends: chronik_log::JournalOptions::BUSY_APPENDS,
         reserve_bytes: RESERVE_BYTES,
     };
     let node = Node::boot(env, options)?;

@@ -9,6 +9,7 @@ use chronik_broker::storage::{Format, format_directories};
 use chronik_broker::{Node, NodeOptions, in_force};
 use chronik_config::{NodeConfig, Validator};
 use chronik_log::Files;
+use chronik_log::JournalOptions;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_runtime::env::Env;
 use chronik_state::cluster::InitialLevels;
@@ -49,6 +50,8 @@ pub struct SimNode {
     pub reserve_bytes: u64,
     /// How many idle files the node keeps open.
     pub open_files_max: usize,
+    /// See [`JournalOptions::busy_appends`].
+    pub busy_appends: usize,
     /// The node's file. A change applies at the next start.
     pub file: BTreeMap<String, String>,
     /// Judges the node's dynamic settings.
@@ -101,6 +104,8 @@ impl SimNode {
             plan: of.clone(),
             reserve_bytes: 0,
             open_files_max: 8,
+            // Every other node soon counts as busy, and buffers its appends.
+            busy_appends: if of.id.0 % 2 == 0 { 3 } else { JournalOptions::BUSY_APPENDS },
             world: world.clone(),
             network: network.clone(),
             file: plan.configuration(of),
@@ -188,6 +193,7 @@ impl SimNode {
             file: self.file.clone(),
             disk: Arc::new(self.disk.clone()),
             open_files_max: self.open_files_max,
+            busy_appends: self.busy_appends,
             reserve_bytes: self.reserve_bytes,
         };
         let env = SimEnv::new(self.network.clone(), self.world.clone(), life, self.machine.clone());

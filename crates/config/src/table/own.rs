@@ -31,6 +31,8 @@ keys! { OWN, Broker;
         "Whether certificates of peers may be signed with SHA-1, or use RSA keys as short as 1024 bits, as Java allows.";
     "chronik.journal.bytes", Int = "67108864", Min(0), Low, ReadOnly, public, Acts,
         "Maximum size of a log directory's journal, which makes many small appends durable with one sync; 0 disables it.";
+    "chronik.journal.dir", String = null, Any, Low, ReadOnly, public, Acts,
+        "Directory for the journals, on a device of their own; unset keeps each journal in its log directory.";
     "chronik.log.dirs.lost", List = "", Texts, Low, ReadOnly, public, Acts,
         "Ids of log directories that are lost for good: partitions that had no other copy start again empty.";
     "chronik.failure.timeout.ms", Int = "1500", Min(0), Medium, ReadOnly, public, Acts,

@@ -34,6 +34,7 @@ const OTHERS: &[&str] = &[
     "chronik.audit.log",
     "chronik.change.feed.enable",
     "chronik.journal.bytes",
+    "chronik.journal.dir",
     "chronik.log.dirs.lost",
     "chronik.failure.timeout.ms",
     "chronik.disk.slow.ms",

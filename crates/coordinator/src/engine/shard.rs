@@ -320,7 +320,7 @@ impl<C: Coordinator> Shard<C> {
             let due = if must_wait { Some(Millis(clock(&**env).0 + RETRY_MS)) } else { serving.alarm };
             if serving.in_flight.is_some() {
                 drop(state);
-                // The previous sync may have left it to a waiter to start the next one.
+                // The batch may come from `submit`, which leaves the sync to this task.
                 self.partition.sync(env);
             }
             let Some(due) = due else {

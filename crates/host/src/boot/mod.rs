@@ -55,7 +55,8 @@ impl Host {
     /// The directories or the metadata log cannot be used.
     pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Host, StartError> {
         let files = Files::new(Arc::clone(&options.disk), options.open_files_max);
-        let storage = storage::open(&files, &options.config, env.now(), &mut || env.random())?;
+        let storage =
+            storage::open(&files, &options.config, options.busy_appends, env.now(), &mut || env.random())?;
         #[cfg(debug_assertions)]
         if env.planted_fault() == Some(chronik_runtime::PlantedFault::SkipJournalReplay) {
             for dir in &options.config.log_dirs {

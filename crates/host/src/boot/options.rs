@@ -21,6 +21,8 @@ pub struct NodeOptions {
     pub validate: Validator,
     /// How many idle files may stay open.
     pub open_files_max: usize,
+    /// From how many small appends in a tick of its journal on a log directory buffers them.
+    pub busy_appends: usize,
     /// The disk space reserved for the quorum in the metadata log's directory, in bytes.
     pub reserve_bytes: u64,
 }

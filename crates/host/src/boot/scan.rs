@@ -12,7 +12,7 @@ use chronik_quorum::reserve::Reserve;
 use chronik_quorum::{Boot, ControllerOptions};
 use chronik_raft::RaftOptions;
 use chronik_replica::data_dir::DataDir;
-use chronik_replica::dirs::{Dir, SINGLY_MAX};
+use chronik_replica::dirs::Dir;
 use chronik_replica::entries::Entries;
 use chronik_runtime::env::Env;
 use chronik_state::cluster::{ClusterOptions, STEP_PARTITIONS};
@@ -30,6 +30,8 @@ use crate::storage::{self, Storage};
 
 /// With less free space than this, a start first removes the logs that are marked as deleted.
 const ROOM_BYTES_MIN: u64 = 1 << 30;
+/// Up to this many deleted logs are removed before the node starts in any case.
+const REMOVED_AT_START_MAX: usize = 32;
 
 /// What the directories hold.
 pub(super) struct Scanned {
@@ -110,7 +112,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
         }
         // Removing thousands of logs can take minutes, so the start waits for that only if it needs the space.
         let mut deleted = found.deleted;
-        let are_few = deleted.len() <= SINGLY_MAX;
+        let are_few = deleted.len() <= REMOVED_AT_START_MAX;
         let has_room = || opened.log_dir.space().is_ok_and(|space| space.available_bytes > ROOM_BYTES_MIN);
         while let Some(path) = deleted.pop_if(|_| are_few || !has_room()) {
             opened.log_dir.remove(&path)?;

@@ -47,9 +47,7 @@ impl Writes {
             return false;
         }
         let dirty = std::mem::take(&mut *self.dirty.lock());
-        for partition in sync_together(dirty.partitions, &coordinators.cluster.env) {
-            self.appended_to(&partition);
-        }
+        sync_together(dirty.partitions, &coordinators.cluster.env);
         let shards = std::mem::take(&mut *self.shards.lock());
         for shard in shards {
             shard.after_sync(coordinators);

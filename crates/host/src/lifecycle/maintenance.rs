@@ -89,14 +89,13 @@ fn reopen(replicas: &Arc<Replicas>) {
 }
 
 fn tick_journals(replicas: &Arc<Replicas>) {
-    for dir in replicas.dirs.iter() {
-        let Some(journal) = dir.data.journal.clone() else { continue };
+    for dir in replicas.dirs.iter().filter(|dir| dir.data.journal.is_some()) {
         let env = Arc::clone(&replicas.cluster.env);
         let dir = Arc::clone(&dir.data);
         let checkpoints = Arc::clone(&replicas.checkpoints);
         replicas.cluster.tasks.spawn(async move {
             loop {
-                env.sleep(journal.tick_interval()).await;
+                env.sleep(Journal::TICK).await;
                 if !dir.is_unusable() {
                     let dir = Arc::clone(&dir);
                     let checkpoints = Arc::clone(&checkpoints);

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use chronik_log::{Folder, Log, LogError, Open, Recovery};
-use chronik_replica::dirs::{Dir, SINGLY_MAX};
+use chronik_replica::dirs::Dir;
 use chronik_replica::entries::LogCheckpoint;
 use chronik_types::{Offset, PartitionIndex, PartitionMap, TopicId, TopicPartition};
 
@@ -112,7 +112,7 @@ pub(crate) fn open_logs(dir: &Dir, mut logs: Vec<ToOpen>) -> (Vec<(LogKey, OpenR
     }
     // `open_log` reports those whose journal entries are not written yet.
     logs.retain(|log| dir.log_dir.check_replayed(&log.name).is_ok());
-    let whole = (logs.len() > SINGLY_MAX).then(|| dir.log_dir.whole()).flatten();
+    let whole = dir.log_dir.whole();
     let wanted = logs.iter().map(|log| (&log.open, &log.folder)).collect();
     let results = Log::open_together(dir.log_dir.files(), wanted, whole.as_deref());
     let mut leftovers = Vec::new();

@@ -17,6 +17,18 @@ pub enum StorageError {
         /// The log directory.
         path: PathBuf,
     },
+    /// `chronik.journal.dir` cannot be written to.
+    #[error(
+        "cannot write to {}, the chronik.journal.dir ({source}): mount its device, create the directory for this user, \
+         or remove the setting",
+        path.display()
+    )]
+    JournalDir {
+        /// The configured directory.
+        path: PathBuf,
+        /// The error of the operating system.
+        source: std::io::Error,
+    },
     /// The directory belongs to another node.
     #[error(
         "{} belongs to node {stored}, but node.id is {configured}: point log.dirs to another directory, or set node.id={stored}",

@@ -13,7 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_config::NodeConfig;
-use chronik_log::{DirKind, DirName, Files, LogDir, LogError, MetaProperties};
+use chronik_log::disk::Mode;
+use chronik_log::{DirKind, DirName, Files, JournalOptions, LogDir, LogError, MetaProperties};
+use chronik_replica::data_dir::PROBE;
 use chronik_types::{Millis, TopicPartition, uuid_to_text};
 use uuid::Uuid;
 
@@ -43,19 +45,27 @@ pub struct Opened {
     pub directory_id: Uuid,
 }
 
-/// Locks the node's directories, formats the empty ones and checks the others. `random` generates ids.
+/// Locks the node's directories, formats the empty ones and checks the others. `random` generates ids, and
+/// `busy_appends` is for the [`JournalOptions`].
 ///
 /// # Errors
 /// A directory is in use, belongs to another node or cluster, or needs `chronik format`; or the disk fails.
 pub fn open(
     files: &Arc<Files>,
     config: &NodeConfig,
+    busy_appends: usize,
     now: Millis,
     random: &mut dyn FnMut() -> u128,
 ) -> Result<Storage, StorageError> {
+    let journal =
+        JournalOptions { bytes_max: config.journal_bytes, dir: config.journal_dir.clone(), busy_appends };
+    if let Some(dir) = &journal.dir {
+        let probe = files.disk().open(&dir.join(PROBE), Mode::Create);
+        probe.map_err(|source| StorageError::JournalDir { path: dir.clone(), source })?;
+    }
     let mut held = Vec::new();
     for path in directories(config) {
-        let log_dir = lock(files, &path)?.with_journal(config.journal_bytes, random() as u64);
+        let log_dir = lock(files, &path)?.with_journal(journal.clone(), random());
         let meta = log_dir.meta()?;
         if let Some(meta) = &meta {
             check(&path, meta, config)?;

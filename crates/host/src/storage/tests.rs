@@ -40,7 +40,7 @@ impl Machine {
             *drawn += 1;
             *drawn << 64
         };
-        open(&self.files, &config(more), Millis(1), &mut random)
+        open(&self.files, &config(more), JournalOptions::BUSY_APPENDS, Millis(1), &mut random)
     }
 
     fn has(&self, path: &str) -> bool {
@@ -66,6 +66,19 @@ fn a_single_empty_node_creates_its_cluster_and_finds_it_again() {
     let again = machine.open(&[]).unwrap();
     assert_eq!(again.cluster_id, cluster_id);
     assert_eq!(again.dirs.iter().map(|opened| opened.directory_id).collect::<Vec<_>>(), ids);
+}
+
+#[test]
+fn the_device_of_the_journal_must_be_there_and_apart() {
+    let mut machine = Machine::new();
+    let setting = [("chronik.journal.dir", "/fast")];
+    assert!(machine.refusal(&setting).starts_with("cannot write to /fast, the chronik.journal.dir"));
+    machine.disk.create_dir_all(Path::new("/fast")).unwrap();
+    let storage = machine.open(&setting).unwrap();
+    assert_eq!(storage.dirs[1].log_dir.journal().unwrap().device(), Some(Path::new("/fast")));
+    let within: BTreeMap<_, _> =
+        BASE.iter().copied().chain([("chronik.journal.dir", "/b/journal")]).collect();
+    assert!(NodeConfig::resolve(&within).unwrap_err().to_string().contains("within the log directory /b"));
 }
 
 #[test]

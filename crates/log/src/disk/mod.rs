@@ -71,9 +71,6 @@ pub trait File: Send + Sync + Debug {
         false
     }
 
-    /// Begins to read the page at `at` into the page cache, without waiting for it.
-    fn prefetch(&self, _at: u64) {}
-
     /// Advises the kernel to drop `len` bytes at `at` from the page cache. Unsynced bytes stay.
     fn advise_unneeded(&self, _at: u64, _len: usize) {}
 
@@ -186,14 +183,13 @@ pub trait Disk: Send + Sync + Debug {
 
 /// A file system that can be synced as a whole, which takes little longer than syncing one file.
 pub trait FileSystem: Send + Sync + Debug {
-    /// Makes `count` files durable by whichever method was cheaper recently: calling `each`, which syncs them one by
-    /// one, or syncing the whole file system. Fails if the latter reports a failed write to any file. A `count` of
-    /// `usize::MAX` always chooses the latter.
+    /// Makes the files of `count` logs durable. If they are few it calls `each`, which syncs them one by one. Otherwise
+    /// it syncs the whole file system, and fails if a write to any file has. A `count` of `usize::MAX` is never few.
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()>;
 }
 
 /// The maximum number of logs that background work syncs one by one, which leaves the disk free in between. For more
-/// logs that would take too long.
+/// logs that would take too long, so they are synced in groups of this size.
 pub const ONE_BY_ONE_MAX: usize = 2048;
 
 /// Makes the files of all jobs durable and returns a result for each. When they are synced one by one, a job's failure

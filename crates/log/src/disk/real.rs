@@ -9,9 +9,9 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use chronik_types::Millis;
 
@@ -87,8 +87,10 @@ const SYNCFS_FILE_SYSTEMS: [u64; 3] = [EXT4, 0x5846_5342, 0x9123_683e];
 /// The first Linux version whose `syncfs` reports failed writes.
 const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
 
-/// A file system that supports `syncfs`, with the recent cost in ns of a per-file sync (`each`) and of a `syncfs`
-/// (`all`).
+/// Up to this many logs sync their own files, because a sync of the file system also waits for all other writers.
+const SINGLY_MAX: usize = 32;
+
+/// A file system that supports `syncfs`.
 #[derive(Debug)]
 struct RealFileSystem {
     /// Opened before the first write, because the kernel does not report failures from before the open.
@@ -96,8 +98,6 @@ struct RealFileSystem {
     /// Whether the disk's cache must be flushed again after `syncfs`. Without a journal, ext4 flushes it before it has
     /// written the last inodes, so a power failure could take back the new lengths of files.
     needs_flush: bool,
-    each: AtomicU64,
-    all: AtomicU64,
 }
 
 impl RealFileSystem {
@@ -109,8 +109,7 @@ impl RealFileSystem {
         let kind = rustix::fs::fstatfs(&dir).ok()?.f_type as u64;
         let is_known = reports_errors && SYNCFS_FILE_SYSTEMS.contains(&kind);
         let needs_flush = kind == EXT4 && !has_ext4_journal(Path::new("/sys"), dir.metadata().ok()?.dev());
-        let each = AtomicU64::new(100_000);
-        is_known.then_some(RealFileSystem { dir, needs_flush, each, all: AtomicU64::new(0) })
+        is_known.then_some(RealFileSystem { dir, needs_flush })
     }
 }
 
@@ -124,26 +123,13 @@ fn has_ext4_journal(sysfs: &Path, device: u64) -> bool {
 }
 
 impl FileSystem for RealFileSystem {
-    #[expect(clippy::disallowed_methods, reason = "it measures this machine's disk")]
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        let begun = Instant::now();
-        let count = count as u64;
-        let cost = || u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        let all = self.all.load(Ordering::Relaxed);
-        if all <= self.each.load(Ordering::Relaxed).saturating_mul(count) {
-            rustix::fs::syncfs(&self.dir)?;
-            if self.needs_flush {
-                self.dir.sync_all()?;
-            }
-            // Average the cost, because other programs occasionally have a lot of dirty data on the same disk.
-            self.all.store(all / 2 + cost() / 2, Ordering::Relaxed);
-        } else {
+        if count <= SINGLY_MAX {
             each();
-            self.each.store(cost() / count.max(1), Ordering::Relaxed);
-            // Decay the estimate, so that `syncfs` is eventually tried again.
-            self.all.store(all - all / 16, Ordering::Relaxed);
+            return Ok(());
         }
-        Ok(())
+        rustix::fs::syncfs(&self.dir)?;
+        if self.needs_flush { self.dir.sync_all() } else { Ok(()) }
     }
 }
 
@@ -236,11 +222,6 @@ impl File for RealFile {
 
     fn evict(&self, at: u64) -> bool {
         page_cache::evict(self.0.as_fd(), at)
-    }
-
-    fn prefetch(&self, at: u64) {
-        // If the advice fails, the page is read when it is needed.
-        let _ = rustix::fs::fadvise(&self.0, at, Some(NonZero::<u64>::MIN), rustix::fs::Advice::WillNeed);
     }
 
     fn advise_unneeded(&self, at: u64, len: usize) {

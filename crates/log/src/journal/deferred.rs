@@ -170,10 +170,10 @@ impl Deferred {
                 self.disk.remove_dir_all(&folder).context("remove", &folder)?;
                 return if error.is_disk_full() { Ok(()) } else { Err(error) };
             }
-            kept.push((folder, Succession { index: 0, generation }));
+            kept.push((folder.clone(), Succession { files_in: folder, index: 0, generation }));
         }
         for (folder, order) in &state.folders {
-            remove_journal(&*self.disk, folder, *order)?;
+            remove_journal(&*self.disk, folder, order)?;
         }
         state.folders = kept;
         self.blocked.lock().retain(|log, _| state.entries.contains_key(log));
@@ -193,9 +193,8 @@ impl Deferred {
         self.disk.create_dir_all(folder)?;
         let mut file =
             JournalFile::prepare(&*self.disk, folder.join(FILES[0]), FIRST_BLOCK + SECTOR, generation)?;
-        file.write_block(block, FIRST_BLOCK, len)?;
+        file.write_block(&mut block, FIRST_BLOCK, len)?;
         JournalFile::install(&*self.disk, &file.path)?;
-        self.disk.sync_dir(folder)?;
         self.disk.sync_dir(&self.dir)
     }
 }

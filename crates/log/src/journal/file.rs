@@ -9,7 +9,7 @@ use super::format::{FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, end_marker, seal};
 use crate::disk::{Disk, File, Mode};
 
 /// The number of zero bytes added at a time. Writing them roughly doubles the duration of one sync.
-const GROWTH_STEP: usize = 128 << 10;
+pub(super) const GROWTH_STEP: usize = 128 << 10;
 
 /// An open journal file.
 #[derive(Clone, Debug)]
@@ -37,9 +37,10 @@ impl JournalFile {
         Ok(created)
     }
 
-    /// Gives a prepared file its name. The caller syncs the directory.
+    /// Durably gives a prepared file its name.
     pub(super) fn install(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-        disk.rename(&path.with_extension("tmp"), path)
+        disk.rename(&path.with_extension("tmp"), path)?;
+        path.parent().map_or(Ok(()), |folder| disk.sync_dir(folder))
     }
 
     /// Durably invalidates all blocks by starting a new generation. One header is synced before the other is written,
@@ -55,12 +56,12 @@ impl JournalFile {
 
     /// Writes and syncs a sealed block and the end marker. If the file must grow, it is padded with zeros, up to
     /// `len_max`.
-    pub(super) fn write_block(&mut self, mut block: Vec<u8>, at: usize, len_max: usize) -> io::Result<()> {
+    pub(super) fn write_block(&mut self, block: &mut Vec<u8>, at: usize, len_max: usize) -> io::Result<()> {
         block.extend_from_slice(&end_marker(self.generation));
         if at + block.len() > self.len {
             block.resize((at + block.len()).next_multiple_of(GROWTH_STEP).min(len_max) - at, 0);
         }
-        if let Err(error) = self.write_durably(&block, at) {
+        if let Err(error) = self.write_durably(block, at) {
             // Undo the partial write: the padding must not use up the last disk space, and a partial block must not
             // look like damage.
             let _ = self.file.set_len(self.len as u64);

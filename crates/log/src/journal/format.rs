@@ -37,7 +37,7 @@ pub(super) const FIRST_MAGIC: &[u8] = b"chronik journal 1";
 
 /// Batches that were appended to a segment. An entry without batches is a [cancellation](Entry::cancellation).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct Entry<B = Bytes> {
     /// The name of the log's directory.
     pub(crate) log: Arc<str>,
     pub(crate) topic_id: TopicId,
@@ -49,7 +49,47 @@ pub(crate) struct Entry {
     pub(crate) position: u32,
     /// The log's bounds after these batches.
     pub(crate) bounds: Bounds,
-    pub(crate) batches: Bytes,
+    pub(crate) batches: B,
+}
+
+/// The batches of an entry: in one piece when they have been read, and in one for each append before they are written.
+pub(crate) trait Batches {
+    fn pieces(&self) -> &[Bytes];
+
+    fn byte_len(&self) -> usize {
+        self.pieces().iter().map(Bytes::len).sum()
+    }
+}
+
+impl Batches for Bytes {
+    fn pieces(&self) -> &[Bytes] {
+        std::slice::from_ref(self)
+    }
+}
+
+impl Batches for Vec<Bytes> {
+    fn pieces(&self) -> &[Bytes] {
+        self
+    }
+}
+
+impl<B: Batches> Entry<B> {
+    /// Appends the entry in its frame.
+    pub(super) fn write(&self, out: &mut Vec<u8>, generation: u64) {
+        let at = out.len();
+        out.resize(at + FRAME_LEN, 0);
+        write_uvarint(out, self.log.len() as u32 + 1);
+        out.put_slice(self.log.as_bytes());
+        out.put_slice(self.topic_id.0.as_bytes());
+        out.put_u8(self.is_first.into());
+        out.put_i64(self.segment.0);
+        out.put_u32(self.position);
+        out.put_i64(self.bounds.start.0);
+        out.put_i64(self.bounds.end.0);
+        write_uvarint(out, self.batches.byte_len() as u32 + 1);
+        self.batches.pieces().iter().for_each(|piece| out.extend_from_slice(piece));
+        fill_frame(&mut out[at..], !generation);
+    }
 }
 
 impl Entry {
@@ -78,23 +118,6 @@ impl Entry {
     /// An upper bound on the bytes that [`Entry::write`] appends.
     pub(super) fn len_max(&self) -> usize {
         FRAME_LEN + FIELDS_LEN_MAX + self.log.len() + self.batches.len()
-    }
-
-    /// Appends the entry in its frame.
-    pub(super) fn write(&self, out: &mut Vec<u8>, generation: u64) {
-        let at = out.len();
-        out.resize(at + FRAME_LEN, 0);
-        write_uvarint(out, self.log.len() as u32 + 1);
-        out.put_slice(self.log.as_bytes());
-        out.put_slice(self.topic_id.0.as_bytes());
-        out.put_u8(self.is_first.into());
-        out.put_i64(self.segment.0);
-        out.put_u32(self.position);
-        out.put_i64(self.bounds.start.0);
-        out.put_i64(self.bounds.end.0);
-        write_uvarint(out, self.batches.len() as u32 + 1);
-        out.put_slice(&self.batches);
-        fill_frame(&mut out[at..], !generation);
     }
 
     /// Decodes the entry at `at` and returns it with its end position. Returns `None` unless it is intact and of this

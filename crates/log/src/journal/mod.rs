@@ -2,7 +2,7 @@
 //!
 //! Batches are written to their segment (the page cache, or a write buffer) as usual, and a copy goes to the journal.
 //! After a crash the copies are written to the segments again ([`replay`]), or return to their write buffers
-//! ([`resume`]). Two files alternate: one is filled while the segments that the other covers are flushed and synced.
+//! ([`resume`]). Two files alternate: one is filled while the logs that the other covers are synced ([`policy`]).
 //!
 //! - If the journal lacks a file, space or descriptors, an append neither waits nor fails: the log syncs its own files.
 //! - Replay never restores stale data: a log's entries are cancelled before bytes that they cover are truncated,
@@ -16,12 +16,14 @@ mod deferred;
 mod file;
 mod format;
 mod generation;
+mod location;
+mod policy;
 mod read;
 mod release;
 mod replay;
 mod resume;
 mod rewrite;
-mod schedule;
+mod syncer;
 #[cfg(test)]
 mod tests;
 
@@ -30,18 +32,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_types::Offset;
-use parking_lot::{Mutex, RwLock};
+use bytes::Bytes;
+use parking_lot::Mutex;
 
-use self::schedule::{Observed, flush_due, has_paused};
 use crate::bounds::LogBounds;
-use crate::disk::{File, FileSystem, Space, is_full};
+use crate::disk::{File, ONE_BY_ONE_MAX, is_full};
 use crate::error::{LogError, SyncError};
 use crate::files::Files;
 use crate::segment::WriteBuffers;
 use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
-use generation::{Generation, Pace, Progress, SegmentSyncer};
+use generation::Generation;
+use policy::{Observed, POSTPONED_AGE_MAX, Step, next_step};
+use syncer::Syncer;
 
 pub(crate) use deferred::Deferred;
 pub(crate) use format::Entry;
@@ -55,44 +58,51 @@ const FILES: [&str; 2] = ["0.journal", "1.journal"];
 
 /// A log with more bytes than this to sync syncs its own file: writing them twice would cost more than it saves
 /// (docs/operate/durability.md has the measurement).
-pub(crate) const ENTRY_BYTES_MAX: usize = 16 << 10;
-/// After so many bytes in one journal file a log syncs its own file once: writing megabytes at a time would delay other
-/// syncs.
+pub(crate) const ENTRY_BYTES_MAX: usize = 56 << 10;
+/// After so many bytes in one journal file a log syncs its own file once, which also limits its write buffer: writing
+/// megabytes at a time would delay other syncs.
 const UNSYNCED_BYTES_MAX: usize = 512 << 10;
-/// Up to this many logs are synced file by file. A sync of the file system also waits for the writes of all other logs.
-const SINGLY_MAX: usize = 64;
-/// A new file starts at this fraction (1/n) of its maximum length.
-const INITIAL_LEN_DIVISOR: usize = 64;
 /// A file is only made, grown or kept while the disk has this many times its size free.
 const ROOM_FACTOR: u64 = 8;
-
-/// How long a call of [`Journal::postpone`] holds, and how long such calls can delay one flush.
+/// How long a call of [`Journal::postpone`] holds.
 const POSTPONEMENT: Duration = Duration::from_secs(3);
-const POSTPONED_MAX: Duration = Duration::from_secs(20);
-/// The interval of [`Journal::tick`], and the shorter one while there are write buffers.
-const TICK: Duration = Duration::from_secs(1);
-const TICK_WITH_BUFFERS: Duration = Duration::from_millis(200);
 
-/// Tells a rotation whether to stop for now.
-type Yields<'a> = &'a dyn Fn() -> bool;
-const NEVER: Yields<'static> = &|| false;
+/// The settings of a [`Journal`].
+#[derive(Clone, Debug)]
+pub struct JournalOptions {
+    /// `chronik.journal.bytes`: the most bytes in the journal's files, and again in write buffers. 0 disables both.
+    pub bytes_max: usize,
+    /// `chronik.journal.dir`: where the journal's files are, if not in the log directory.
+    pub dir: Option<PathBuf>,
+    /// From so many small appends in a [`Journal::TICK`] on, they go to write buffers.
+    pub busy_appends: usize,
+}
+
+impl JournalOptions {
+    /// The usual value of [`JournalOptions::busy_appends`].
+    pub const BUSY_APPENDS: usize = 1000;
+
+    /// The options of a journal in its log directory.
+    pub fn new(bytes_max: usize) -> JournalOptions {
+        JournalOptions { bytes_max, dir: None, busy_appends: Self::BUSY_APPENDS }
+    }
+}
 
 /// The redo log that makes the small appends of one log directory durable together.
 #[derive(Debug)]
 pub struct Journal {
     files: Arc<Files>,
     bounds: Arc<LogBounds>,
-    folder: PathBuf,
-    buffers: Arc<WriteBuffers>,
-    syncer: Mutex<SegmentSyncer>,
-    /// The handle with which [`Journal::release`] syncs the file system. The kernel reports a failed write once to
-    /// each.
-    whole_for_releases: Option<Arc<dyn FileSystem>>,
-    /// Shared while a release syncs logs, until it has recorded a failure.
-    releasing: RwLock<()>,
+    /// The log directory.
+    dir: PathBuf,
+    /// The directory on another device that has the folder of the journal's files ([`location`]).
+    device: Option<PathBuf>,
+    /// The most bytes in one file.
+    len_max: usize,
+    syncer: Syncer,
     /// Never held during disk I/O.
     state: Mutex<State>,
-    /// Held while the two files are rotated.
+    /// Held during a step of the background work.
     rotation: Mutex<Rotation>,
 }
 
@@ -100,46 +110,45 @@ pub struct Journal {
 struct State {
     /// The generation that accepts new entries.
     current: Option<Arc<Generation>>,
-    /// The generation whose segments are being synced.
+    /// The generation whose logs are being synced.
     previous: Option<Arc<Generation>>,
-    /// The number of callers waiting for a rotation.
-    waiting: usize,
-    /// [`Journal::close`] has been called, and may be waiting for a rotation that is running.
-    is_closing: bool,
-    wants_room: bool,
-    /// [`Journal::make_room`] is about to run, or has found the disk too full since the last flush.
-    is_room_claimed: bool,
-    /// [`Journal::create_logs`] is running or about to.
-    is_creation_claimed: bool,
-    /// The current generation was resumed. A node that has just started takes no appends, which is not a pause.
-    is_resumed: bool,
-    /// The time since the last rotation as [`Journal::tick`] counts it.
+    /// An entry has found no room since the last switch.
+    has_refused: bool,
+    /// The file length in bytes that the free disk space allows, or 0 once the journal is closed.
+    room: usize,
+    /// [`Journal::maintain`] is about to run, is running, or has failed since the last tick.
+    is_claimed: bool,
+    /// A file has been emptied since [`Journal::tick`] last said so.
+    was_emptied: bool,
+    /// See [`Observed::age`]. Time is counted in ticks.
     age: Duration,
-    /// How much longer a periodic flush is postponed.
+    /// How much longer the background work is postponed.
     postponement: Duration,
-    /// How long the flush that is due has been postponed so far, or `None` if none is due.
-    overdue: Option<Duration>,
-    /// How many entries were added since the last tick, and in the tick before.
-    added: usize,
-    added_before: usize,
     /// The first failed sync of a covered log, after which no entry is dropped or cancelled.
     failure: Option<SyncError>,
 }
 
 impl State {
-    /// Whether a caller, or soon an append, waits for a rotation.
-    fn is_rotation_needed(&self) -> bool {
-        self.waiting > 0 || self.current.as_deref().is_none_or(Generation::is_mostly_full)
+    fn is_postponed(&self) -> bool {
+        !self.postponement.is_zero() && self.age < POSTPONED_AGE_MAX
+    }
+
+    fn used_percent(&self) -> usize {
+        self.current.as_deref().map_or(0, Generation::used_percent)
+    }
+
+    /// Whether the current file may grow beyond what the free disk space allows.
+    fn is_oversized(&self) -> bool {
+        self.current.as_ref().is_some_and(|current| current.len_max > self.room)
     }
 }
 
 #[derive(Debug)]
 struct Rotation {
+    /// The folder of the journal's files.
+    files_in: PathBuf,
     spare: Option<JournalFile>,
     generation: u64,
-    /// The largest length that a file has reached at rotation, and the length limit, in bytes.
-    len: usize,
-    len_max: usize,
     is_closed: bool,
 }
 
@@ -164,248 +173,213 @@ impl PendingEntry {
 }
 
 impl Journal {
-    /// Creates a journal of at most `bytes_max` in the log directory `dir`. Its files are created on first use.
-    /// `random` seeds the generation numbers, so that a producer cannot send bytes that look like a block of a later
-    /// generation.
+    /// The interval of [`Journal::tick`].
+    pub const TICK: Duration = Duration::from_millis(500);
+
+    /// Creates a journal for the log directory `dir`. Its files are created on first use. `random` names their folder
+    /// on another device, and seeds the generation numbers, so that a producer cannot send bytes that look like a block
+    /// of a later generation.
     pub(crate) fn new(
         files: &Arc<Files>,
         bounds: &Arc<LogBounds>,
         dir: &Path,
-        bytes_max: usize,
-        random: u64,
+        options: JournalOptions,
+        random: u128,
     ) -> Arc<Journal> {
-        let disk = Arc::clone(files.disk());
-        let whole = disk.whole(dir);
-        let whole_for_releases = disk.whole(dir);
-        let buffers = WriteBuffers::new(files, whole.is_some(), bytes_max);
-        buffers.set_space(disk.space(dir).ok());
-        let syncer =
-            SegmentSyncer { whole, disk, path: dir.into(), buffers: Arc::clone(&buffers), synced: Ok(()) };
-        let len_max = bytes_max / FILES.len() / SECTOR * SECTOR;
-        let len = first_len(len_max);
-        let is_closed = len <= FIRST_BLOCK;
-        Arc::new(Journal {
+        let name = format!("{FOLDER}-{:016x}", random >> 64);
+        let files_in = options.dir.as_ref().map_or_else(|| dir.join(FOLDER), |device| device.join(name));
+        let len_max = options.bytes_max / FILES.len() / SECTOR * SECTOR;
+        let is_closed = len_max <= FIRST_BLOCK;
+        let journal = Journal {
             files: Arc::clone(files),
             bounds: Arc::clone(bounds),
-            folder: dir.join(FOLDER),
-            buffers,
-            syncer: Mutex::new(syncer),
-            whole_for_releases,
-            releasing: RwLock::default(),
+            dir: dir.to_owned(),
+            len_max,
+            syncer: Syncer::new(files, dir, &options),
+            device: options.dir,
             state: Mutex::default(),
-            rotation: Mutex::new(Rotation { spare: None, generation: random / 2, len, len_max, is_closed }),
-        })
+            rotation: Mutex::new(Rotation {
+                files_in,
+                spare: None,
+                generation: random as u64 / 2,
+                is_closed,
+            }),
+        };
+        journal.measure_room(&journal.rotation.lock());
+        Arc::new(journal)
+    }
+
+    /// The directory on another device that holds the journal, if there is one.
+    pub fn device(&self) -> Option<&Path> {
+        self.device.as_deref()
     }
 
     /// The write buffers of the directory's logs.
     pub(crate) fn buffers(&self) -> &Arc<WriteBuffers> {
-        &self.buffers
+        &self.syncer.buffers
     }
 
     /// Buffers an entry as a substitute for syncing `files`, of which some are open files if `holds_descriptors`. Does
     /// no I/O. Returns `None` if the journal cannot take it now, in which case the caller syncs the files.
     pub(crate) fn add(
         self: &Arc<Self>,
-        entry: &Entry,
+        entry: &Entry<Vec<Bytes>>,
         files: &[Arc<dyn File>],
         holds_descriptors: bool,
     ) -> Option<PendingEntry> {
         let mut state = self.state.lock();
-        state.added += 1;
         let Some(generation) = state.current.clone() else {
-            state.wants_room = true;
+            state.has_refused = true;
             return None;
         };
-        if holds_descriptors
-            && !self.files.may_hold_more()
-            && !generation.covers(&entry.log, Offset(i64::MAX))
-        {
-            return None;
-        }
-        if generation.take_bytes(&entry.log, UNSYNCED_BYTES_MAX) {
+        let lacks_descriptors =
+            holds_descriptors && !self.files.may_hold_more() && generation.last_entry(&entry.log).is_none();
+        if lacks_descriptors || generation.take_bytes(&entry.log, UNSYNCED_BYTES_MAX) {
             return None;
         }
         let end = generation.add(entry, files);
-        state.wants_room |= end.is_none_or(|end| end > generation.len_max / 8 * 7);
+        state.has_refused |= end.is_none() && generation.used_percent() > 0;
         Some(PendingEntry { journal: Arc::clone(self), generation, end: end? })
     }
 
-    /// Asks for the journal's files before an append has missed them; see [`Journal::claim_making_room`].
+    /// Asks for the journal's files before an append has missed them.
     pub fn expect_appends(&self) {
         let mut state = self.state.lock();
-        state.wants_room |= state.current.is_none();
-    }
-
-    /// Returns true if the caller must run [`Journal::make_room`] in the background. Call this after starting syncs.
-    #[must_use]
-    pub fn claim_making_room(&self) -> bool {
-        let mut state = self.state.lock();
-        state.wants_room && !std::mem::replace(&mut state.is_room_claimed, true)
+        state.has_refused |= state.current.is_none();
     }
 
     /// The number of logs that wait for their folder and files to be created.
     pub fn uncreated_count(&self) -> usize {
-        self.buffers.new_count()
+        self.buffers().new_count()
     }
 
-    /// Creates the files of up to `count` logs that have none, oldest first. Blocks.
+    /// Creates the files of the logs that have none at this moment. Blocks.
     ///
-    /// Errors: as [`Journal::make_room`].
-    pub fn create_logs(&self, count: usize) -> Result<(), LogError> {
-        self.buffers.flush_new(count).map_err(|error| self.unflushed(error))
-    }
-
-    /// Returns true if logs wait for their files and the caller must run [`Journal::create_all_logs`] in the background.
-    #[must_use]
-    pub fn claim_creating(&self) -> bool {
-        self.uncreated_count() > 0 && !std::mem::replace(&mut self.state.lock().is_creation_claimed, true)
-    }
-
-    /// Like [`Journal::create_logs`], until no log waits any more.
-    pub fn create_all_logs(&self) -> Result<(), LogError> {
-        loop {
-            let created = self.create_logs(usize::MAX);
-            self.state.lock().is_creation_claimed = false;
-            if created.is_err() || !self.claim_creating() {
-                return created;
-            }
-        }
+    /// Errors: as [`Journal::maintain`].
+    pub fn create_logs(&self) -> Result<(), LogError> {
+        self.buffers().flush_new(self.uncreated_count()).map_err(|error| self.unflushed(error))
     }
 
     /// Returns an error for each log whose folder could not be created since the last call. The journal has given up
     /// the batches of those logs, so they must be closed.
     pub fn take_obstructions(&self) -> Vec<LogError> {
-        self.buffers.take_obstructions()
+        self.buffers().take_obstructions()
     }
 
-    fn unflushed(&self, error: io::Error) -> LogError {
-        SyncError::of_flush(error).at("write to a log in", self.folder.parent().unwrap_or(&self.folder))
-    }
-
-    /// Rotates to an empty file and prepares the next spare. Blocks.
-    ///
-    /// Errors: `Io`, after which the directory should go offline. `DiskFull` or `Exhausted` if a write buffer could not
-    /// be flushed; a disk that has no room for the journal itself is not an error.
-    pub fn make_room(&self) -> Result<(), LogError> {
-        self.rotating(|rotation| {
-            self.complete_rotation(rotation, NEVER)?;
-            self.prepare_spare(rotation)?;
-            self.rotate(rotation)?;
-            self.prepare_spare(rotation)?;
-            let mut state = self.state.lock();
-            state.is_room_claimed = state.current.is_none();
-            Ok(())
-        })
-    }
-
-    /// How long to wait before the next [`Journal::tick`].
-    pub fn tick_interval(&self) -> Duration {
-        if self.buffers.count() > 0 { TICK_WITH_BUFFERS } else { TICK }
-    }
-
-    /// Keeps [`Journal::tick`] from flushing write buffers for the next 3 s, unless their memory or the journal's
-    /// room is needed. Call this while work that clients wait for needs the disk and the processors.
+    /// Holds the background work back for the next 3 s, unless appends need it. Call this while work that clients wait
+    /// for needs the disk and the processors.
     pub fn postpone(&self) {
         self.state.lock().postponement = POSTPONEMENT;
     }
 
     /// Whether background work on many logs should wait ([`Journal::postpone`]).
     pub fn is_postponed(&self) -> bool {
-        let state = self.state.lock();
-        !state.postponement.is_zero() && state.overdue.is_none_or(|overdue| overdue < POSTPONED_MAX)
+        self.state.lock().is_postponed()
     }
 
-    /// Call this after each [`Journal::tick_interval`]. Notes the free disk space, and empties the journal like
-    /// [`Journal::flush`] when that is due and not postponed. Returns whether it did. Blocks.
-    ///
-    /// Errors: as [`Journal::make_room`].
-    pub fn tick(&self) -> Result<bool, LogError> {
-        self.buffers.set_space(self.space());
-        let interval = self.tick_interval();
-        let buffers = self.buffers.count();
-        let is_short_of_room = buffers > 0 && !self.buffers.has_room(0);
-        let created_unsynced = self.buffers.closed_unsynced();
-        {
-            let mut state = self.state.lock();
-            state.age += interval;
-            state.postponement = state.postponement.saturating_sub(interval);
-            state.added_before = std::mem::take(&mut state.added);
-            let State { age, added_before: added, is_resumed, .. } = *state;
-            let is_due =
-                flush_due(&Observed { age, buffers, added, is_resumed, is_short_of_room, created_unsynced })
-                    .is_some();
-            if is_due {
-                state.age = Duration::ZERO;
-            }
-            state.overdue =
-                state.overdue.map(|overdue| overdue + interval).or(is_due.then_some(Duration::ZERO));
-            if state.overdue.is_none() {
-                return Ok(false);
-            }
-        }
-        let yields = || {
-            self.is_postponed()
-                && self.buffers.count() > 0
-                && self.buffers.has_room(0)
-                && !self.state.lock().is_rotation_needed()
-        };
-        // Another thread may be rotating, which can take seconds.
-        if self.rotation.is_locked() || yields() {
-            return Ok(false);
-        }
-        let flushed = self.rotating(|rotation| self.empty(rotation, &yields));
-        if !matches!(flushed, Ok(Progress::Yielded)) {
-            self.state.lock().overdue = None;
-        }
-        Ok(flushed? == Progress::Done)
-    }
-
-    /// Syncs all covered segments and empties the journal. Idle logs can then close their files, and the journal frees
-    /// its space on a nearly full disk. Blocks, also behind a rotation that is running.
-    ///
-    /// Errors: as [`Journal::make_room`].
-    pub fn flush(&self) -> Result<(), LogError> {
-        self.rotating(|rotation| self.empty(rotation, NEVER).map(drop))
-    }
-
-    fn empty(&self, rotation: &mut Rotation, yields: Yields<'_>) -> Result<Progress, SyncError> {
-        let mut progress = self.complete_rotation(rotation, yields)?;
-        if progress == Progress::Yielded {
-            return Ok(progress);
-        }
-        let current = self.state.lock().current.clone();
-        if self.room() < rotation.len {
-            FILES.iter().try_for_each(|_| self.rotate(rotation))?;
-            rotation.len = first_len(rotation.len_max);
-        } else if current.is_some_and(|current| !current.is_empty()) {
-            // A resumed journal has one file.
-            self.prepare_spare(rotation)?;
-            self.switch(rotation);
-            progress = self.empty_previous(rotation, yields)?;
-        }
+    /// Returns true if the caller must run [`Journal::maintain`] in the background. Call this after syncs.
+    #[must_use]
+    pub fn claim_maintenance(&self) -> bool {
         let mut state = self.state.lock();
-        state.is_room_claimed &= state.current.is_some();
-        Ok(progress)
+        let is_due = !state.is_claimed && self.next_step(&state).is_some();
+        state.is_claimed |= is_due;
+        is_due
     }
 
-    /// Syncs all covered segments, removes the journal's folder, and stops taking entries. Blocks.
+    /// Does the background work that is due: creates the files of new logs, and syncs logs to make room. Blocks.
     ///
-    /// Errors: `Io`.
-    pub fn close(&self) -> Result<(), LogError> {
-        self.state.lock().is_closing = true;
-        self.urgently(|rotation| {
-            (rotation.is_closed, rotation.spare) = (true, None);
-            self.rotate(rotation)?;
-            (0..FILES.len()).try_for_each(|index| self.expect_file(index, false))?;
-            Ok(rewrite::remove_folder(&**self.files.patient().disk(), &self.folder)?)
+    /// Errors: `Io`, after which the directory should go offline. `DiskFull` or `Exhausted` if a write buffer could not
+    /// be flushed; a disk that has no room for the journal itself is not an error.
+    pub fn maintain(&self) -> Result<(), LogError> {
+        while self.rotating(|rotation| self.step(rotation))? {}
+        Ok(())
+    }
+
+    /// Call this after each [`Journal::TICK`]. Notes the time and the free disk space, and goes on like
+    /// [`Journal::maintain`]. Returns whether a file has been emptied since it last returned true, once background work
+    /// is not postponed. Blocks.
+    pub fn tick(&self) -> Result<bool, LogError> {
+        self.buffers().tick(self.files.disk().space(&self.dir).ok());
+        {
+            let state = &mut *self.state.lock();
+            let is_in_use = state.previous.is_some() || state.used_percent() > 0;
+            state.age = if is_in_use { state.age + Self::TICK } else { Duration::ZERO };
+            state.postponement = state.postponement.saturating_sub(Self::TICK);
+        }
+        // Another thread may be at work, which can take seconds.
+        let Some(rotation) = self.rotation.try_lock() else { return Ok(false) };
+        self.measure_room(&rotation);
+        drop(rotation);
+        self.maintain()?;
+        let mut state = self.state.lock();
+        Ok(!state.is_postponed() && std::mem::take(&mut state.was_emptied))
+    }
+
+    /// Syncs all covered logs, and goes on with an empty file if the disk has room for one. Blocks.
+    ///
+    /// Errors: as [`Journal::maintain`].
+    pub fn make_room(&self) -> Result<(), LogError> {
+        self.rotating(|rotation| self.rotate(rotation))
+    }
+
+    /// Like [`Journal::make_room`], but does nothing if the journal has no entries and no space to give back.
+    pub fn flush(&self) -> Result<(), LogError> {
+        self.rotating(|rotation| {
+            self.sync_previous(rotation, usize::MAX, true)?;
+            self.measure_room(rotation);
+            let state = self.state.lock();
+            let is_due = state.used_percent() > 0 || state.is_oversized();
+            drop(state);
+            if is_due { self.rotate(rotation) } else { Ok(()) }
         })
     }
 
-    fn urgently(&self, work: impl FnOnce(&mut Rotation) -> Result<(), SyncError>) -> Result<(), LogError> {
-        self.state.lock().waiting += 1;
-        let done = self.rotating(work);
-        self.state.lock().waiting -= 1;
-        done
+    /// Syncs all covered logs, removes the journal's folder, and stops taking entries. Blocks.
+    ///
+    /// Errors: `Io`.
+    pub fn close(&self) -> Result<(), LogError> {
+        self.rotating(|rotation| {
+            rotation.is_closed = true;
+            self.rotate(rotation)?;
+            (0..FILES.len()).try_for_each(|index| self.expect_file(index, false))?;
+            let files = self.files.patient();
+            Ok(location::remove(&**files.disk(), &self.dir.join(FOLDER), &rotation.files_in)?)
+        })
+    }
+
+    fn next_step(&self, state: &State) -> Option<Step> {
+        let buffers = self.buffers();
+        let has_buffers = buffers.count() > 0;
+        let used_percent = state.used_percent();
+        next_step(&Observed {
+            used_percent,
+            age: state.age,
+            covered: state.previous.as_deref().map(Generation::covered_count),
+            lacks_room: state.has_refused && state.room >= self.first_len()
+                || state.is_oversized()
+                || has_buffers && !buffers.has_room(0) && (used_percent > 0 || state.previous.is_some()),
+            is_crowded: self.files.is_crowded(),
+            has_paused: has_buffers && buffers.has_paused(),
+            is_postponed: state.is_postponed(),
+            has_uncreated: buffers.new_count() > 0,
+        })
+    }
+
+    /// Takes the next step. Returns false if none is due.
+    fn step(&self, rotation: &mut Rotation) -> Result<bool, SyncError> {
+        let step = {
+            let mut state = self.state.lock();
+            let step = self.next_step(&state);
+            state.is_claimed = step.is_some();
+            step
+        };
+        match step {
+            None => return Ok(false),
+            Some(Step::Create) => self.buffers().flush_new(ONE_BY_ONE_MAX).map_err(SyncError::of_flush)?,
+            Some(Step::Switch) => self.switch(rotation)?,
+            Some(Step::Sync { logs, is_parallel }) => self.sync_previous(rotation, logs, is_parallel)?,
+        }
+        Ok(true)
     }
 
     fn rotating<T>(&self, work: impl FnOnce(&mut Rotation) -> Result<T, SyncError>) -> Result<T, LogError> {
@@ -419,102 +393,94 @@ impl Journal {
 
     /// Remembers an error, unless it is only a lack of space.
     fn failed(&self, error: SyncError) -> LogError {
-        let located = error.clone().at("flush", &self.folder);
+        let located = error.clone().at("flush", &self.dir.join(FOLDER));
         if !located.is_disk_full() {
             self.state.lock().failure.get_or_insert(error);
         }
         located
     }
 
-    /// Switches to the spare file, or to none if there is no spare, and empties the old one.
+    fn unflushed(&self, error: io::Error) -> LogError {
+        SyncError::of_flush(error).at("write to a log in", &self.dir)
+    }
+
+    /// Empties both files at full speed.
     fn rotate(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
-        self.complete_rotation(rotation, NEVER)?;
-        self.switch(rotation);
-        self.empty_previous(rotation, NEVER).map(drop)
+        self.sync_previous(rotation, usize::MAX, true)?;
+        self.switch(rotation)?;
+        self.sync_previous(rotation, usize::MAX, true)
     }
 
-    fn switch(&self, rotation: &mut Rotation) {
-        assert!(!rotation.is_closed || rotation.spare.is_none(), "a closed journal takes no more entries");
-        // Allow only half of the available room, so that growth does not bring the file near the threshold at which it
-        // is removed.
-        let len_max = rotation.len_max.min(self.room() / 2 / SECTOR * SECTOR);
-        let next = rotation.spare.take().map(|file| Generation::new(file, len_max));
-        let mut state = self.state.lock();
-        (state.wants_room, state.is_resumed, state.age) = (false, false, Duration::ZERO);
-        assert!(state.previous.is_none(), "only one journal file is emptied at a time");
-        state.previous = std::mem::replace(&mut state.current, next);
-    }
-
-    /// Continues a rotation that has yielded or found the disk full, if there is one.
-    fn complete_rotation(&self, rotation: &mut Rotation, yields: Yields<'_>) -> Result<Progress, SyncError> {
-        if self.state.lock().previous.is_none() {
-            return Ok(Progress::Done);
+    /// Makes an empty file the current one, or none if the disk has no room for it.
+    fn switch(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
+        let room = self.measure_room(rotation);
+        if let Some(spare) = rotation.spare.take_if(|spare| spare.len > room) {
+            self.remove_file(&spare)?;
         }
-        let progress = self.empty_previous(rotation, yields)?;
-        self.state.lock().is_room_claimed &= progress == Progress::Yielded;
-        Ok(progress)
+        if rotation.spare.is_none() && room >= self.first_len() {
+            rotation.spare = unless_full(self.create_file(rotation))?;
+        }
+        // Allow only half of the room, so that growth does not bring the file near the length at which it is removed.
+        let len_max = self.len_max.min(room / 2 / SECTOR * SECTOR);
+        let next = rotation.spare.take().map(|file| Generation::new(file, len_max));
+        let state = &mut *self.state.lock();
+        assert!(state.previous.is_none(), "only one journal file is emptied at a time");
+        state.room = if next.is_some() { room } else { 0 };
+        state.has_refused = false;
+        state.previous = std::mem::replace(&mut state.current, next).inspect(|previous| previous.close());
+        Ok(())
     }
 
-    /// Syncs the segments that the previous file covers, if there is one, and recycles or removes it.
-    fn empty_previous(&self, rotation: &mut Rotation, yields: Yields<'_>) -> Result<Progress, SyncError> {
-        let Some(previous) = self.state.lock().previous.clone() else { return Ok(Progress::Done) };
+    /// Syncs the next `count` logs of the previous file, if there is one. After the last, recycles or removes that file.
+    fn sync_previous(
+        &self,
+        rotation: &mut Rotation,
+        count: usize,
+        is_parallel: bool,
+    ) -> Result<(), SyncError> {
+        let Some(previous) = self.state.lock().previous.clone() else { return Ok(()) };
         assert!(rotation.spare.is_none(), "the file that is emptied becomes the spare");
-        let pace = || {
-            let yields = yields();
-            let buffers = self.buffers.count();
-            let state = self.state.lock();
-            let is_needed = state.is_rotation_needed();
-
-            Pace {
-                is_urgent: is_needed || self.files.is_crowded(),
-                is_parallel: is_needed || has_paused(buffers, state.added.max(state.added_before)),
-                yields,
-                is_last: state.is_closing,
-            }
-        };
-        let Some(mut file) = previous.finish(&self.syncer, &pace)? else { return Ok(Progress::Yielded) };
-        // A release may have taken the error of a sync meanwhile.
-        drop(self.releasing.write());
-        self.refuse_if_failed()?;
+        previous.sync_logs(&self.syncer, count, is_parallel)?;
+        if previous.unsynced_count() > 0 {
+            return Ok(());
+        }
+        let mut file = previous.finish()?;
         self.bounds.write_noted();
         assert!(
             self.state.lock().current.as_ref().is_none_or(|current| current.path != file.path),
             "the file that takes entries is never reset"
         );
-        rotation.len = rotation.len.max(file.len);
         rotation.generation += 1;
-        let is_kept = !rotation.is_closed && self.room() >= rotation.len;
-        if is_kept && unless_full(file.reset(rotation.generation))?.is_some() {
+        if self.measure_room(rotation) >= file.len && unless_full(file.reset(rotation.generation))?.is_some()
+        {
             rotation.spare = Some(file);
         } else {
-            self.expect_file(usize::from(file.path.ends_with(FILES[1])), false)?;
-            self.files.disk().remove_file(&file.path)?;
-            self.files.disk().sync_dir(&self.folder)?;
+            self.remove_file(&file)?;
         }
-        self.state.lock().previous = None;
-        Ok(Progress::Done)
-    }
-
-    /// Creates the spare file, if it is missing and there is room.
-    fn prepare_spare(&self, rotation: &mut Rotation) -> io::Result<()> {
-        if rotation.spare.is_none() && !rotation.is_closed && self.room() >= rotation.len {
-            rotation.generation += 1;
-            rotation.spare = unless_full(self.create_file(first_len(rotation.len_max), rotation.generation))?;
-        }
+        let mut state = self.state.lock();
+        (state.previous, state.was_emptied, state.age) = (None, true, Duration::ZERO);
         Ok(())
     }
 
-    fn create_file(&self, len: usize, generation: u64) -> io::Result<JournalFile> {
-        let disk = self.files.disk();
-        let is_first_used =
-            self.state.lock().current.as_ref().is_some_and(|current| current.path.ends_with(FILES[0]));
-        let index = usize::from(is_first_used);
-        disk.create_dir_all(&self.folder)?;
-        let file = JournalFile::prepare(&**disk, self.folder.join(FILES[index]), len, generation)?;
-        JournalFile::install(&**disk, &file.path)?;
-        self.folder.ancestors().take(2).try_for_each(|dir| disk.sync_dir(dir))?;
+    fn create_file(&self, rotation: &mut Rotation) -> io::Result<JournalFile> {
+        let disk = &**self.files.disk();
+        let current = self.state.lock().current.clone();
+        if current.is_none() {
+            location::create(disk, &self.dir.join(FOLDER), &rotation.files_in)?;
+        }
+        let index = usize::from(current.is_some_and(|current| current.path.ends_with(FILES[0])));
+        rotation.generation += 1;
+        let path = rotation.files_in.join(FILES[index]);
+        let file = JournalFile::prepare(disk, path, self.first_len(), rotation.generation)?;
+        JournalFile::install(disk, &file.path)?;
         self.expect_file(index, true)?;
         Ok(file)
+    }
+
+    fn remove_file(&self, file: &JournalFile) -> io::Result<()> {
+        self.expect_file(usize::from(file.path.ends_with(FILES[1])), false)?;
+        self.files.disk().remove_file(&file.path)?;
+        file.path.parent().map_or(Ok(()), |folder| self.files.disk().sync_dir(folder))
     }
 
     fn expect_file(&self, index: usize, is_expected: bool) -> io::Result<()> {
@@ -524,19 +490,19 @@ impl Journal {
         })
     }
 
-    /// Returns the maximum file length in bytes that the free disk space allows.
-    fn room(&self) -> usize {
-        self.space()
-            .map_or(0, |space| usize::try_from(space.available_bytes / ROOM_FACTOR).unwrap_or(usize::MAX))
+    /// The length of a new file in bytes.
+    fn first_len(&self) -> usize {
+        self.len_max.min(file::GROWTH_STEP)
     }
 
-    fn space(&self) -> Option<Space> {
-        self.files.disk().space(self.folder.parent()?).ok()
+    /// Updates and returns [`State::room`].
+    fn measure_room(&self, rotation: &Rotation) -> usize {
+        let space = self.files.disk().space(self.device().unwrap_or(&self.dir)).ok();
+        let bytes = space.filter(|_| !rotation.is_closed).map_or(0, |space| space.available_bytes);
+        let room = usize::try_from(bytes / ROOM_FACTOR).unwrap_or(usize::MAX);
+        self.state.lock().room = room;
+        room
     }
-}
-
-fn first_len(len_max: usize) -> usize {
-    (len_max / INITIAL_LEN_DIVISOR).next_multiple_of(8 * SECTOR).min(len_max)
 }
 
 fn unless_full<T>(result: io::Result<T>) -> io::Result<Option<T>> {

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use chronik_types::Offset;
 
-use super::generation::{Covered, Generation};
-use super::{Journal, SINGLY_MAX};
-use crate::disk::{File, map_parallel, sync_all_in_parallel};
+use super::Journal;
+use super::generation::{Generation, LastEntry};
+use super::syncer::LogFiles;
+use crate::disk::{File, map_parallel};
 use crate::error::{LogError, SyncError};
 use crate::segment::unless_abandoned;
 
@@ -19,31 +20,34 @@ use crate::segment::unless_abandoned;
 struct Release {
     current: Option<Arc<Generation>>,
     previous: Option<Arc<Generation>>,
-    logs: Vec<Covered>,
-    below: Offset,
+    unsynced: Vec<LogFiles>,
+    /// The same logs, each with its last entry in the current generation.
+    last_entries: Vec<(Arc<str>, Option<LastEntry>)>,
 }
 
 impl Journal {
     /// Ensures that neither a replay nor a flush can write what the log has appended so far to its segments that start
     /// below `below`. Blocks if there are entries or a write buffer for them.
     ///
-    /// Errors: as [`Journal::make_room`].
+    /// Errors: as [`Journal::maintain`].
     pub fn release(&self, log: &str, below: Offset) -> Result<(), LogError> {
         self.release_all(&[log], below)
     }
 
     /// Like [`Journal::release`] for each log, with shared syncs.
     pub fn release_all(&self, logs: &[impl AsRef<str>], below: Offset) -> Result<(), LogError> {
-        let buffers = logs.iter().filter_map(|log| self.buffers.of(log.as_ref(), below)).collect();
+        let buffers = logs.iter().filter_map(|log| self.buffers().of(log.as_ref(), below)).collect();
         let flushed = map_parallel(&**self.files.disk(), buffers, |file| unless_abandoned(file.flush()));
         flushed.into_iter().collect::<io::Result<()>>().map_err(|error| self.unflushed(error))?;
         let release = self.plan(logs, below);
-        if release.logs.is_empty() || self.cancel(&release)? {
+        if release.unsynced.is_empty() || self.cancel(&release, below).map_err(|error| self.failed(error))? {
             return Ok(());
         }
         // Check again under the lock: a concurrent rotation may have released the entries.
-        self.urgently(
-            |rotation| if self.plan(logs, below).logs.is_empty() { Ok(()) } else { self.rotate(rotation) },
+        self.rotating(
+            |rotation| {
+                if self.plan(logs, below).unsynced.is_empty() { Ok(()) } else { self.rotate(rotation) }
+            },
         )
     }
 
@@ -52,33 +56,28 @@ impl Journal {
             let state = self.state.lock();
             (state.current.clone(), state.previous.clone())
         };
-        let covered = |log: &str| Covered::find(log, below, current.as_deref(), previous.as_deref());
-        let logs = logs.iter().filter_map(|log| covered(log.as_ref())).collect();
-        Release { current, previous, logs, below }
+        let find = |log: &str| {
+            // In this order, so that the files of all entries up to the last one are among those that are synced.
+            let last = current.as_ref().and_then(|current| current.last_entry(log));
+            let mut covered = previous.iter().chain(&current).filter_map(|one| one.covered(log, below));
+            let mut unsynced = covered.next()?;
+            for more in covered {
+                unsynced.is_new |= more.is_new;
+                unsynced.files.extend(more.files);
+            }
+            Some(((Arc::clone(&unsynced.name), last), unsynced))
+        };
+        let (last_entries, unsynced) = logs.iter().filter_map(|log| find(log.as_ref())).unzip();
+        Release { current, previous, unsynced, last_entries }
     }
 
     /// Syncs the logs and cancels their entries. Returns false if the journal has not taken all cancellations.
-    fn cancel(&self, Release { current, previous, logs, below }: &Release) -> Result<bool, LogError> {
-        let Some(current) = current else { return Ok(false) };
-        {
-            let _releasing = self.releasing.read();
-            self.sync_covered(logs).map_err(|error| self.failed(error))?;
-        }
-        self.bounds.write_noted();
-        current.cancel(logs, *below, previous.as_deref()).map_err(|error| self.failed(error))
-    }
-
-    fn sync_covered(&self, logs: &[Covered]) -> Result<(), SyncError> {
+    fn cancel(&self, release: &Release, below: Offset) -> Result<bool, SyncError> {
+        let Some(current) = &release.current else { return Ok(false) };
         self.refuse_if_failed()?;
-        logs.iter().try_for_each(Covered::flush).map_err(SyncError::of_flush)?;
-        let disk = &**self.files.disk();
-        let dir = self.folder.parent().unwrap_or(&self.folder);
-        let whole = self.whole_for_releases.as_deref().filter(|_| logs.len() > SINGLY_MAX);
-        let synced = sync_all_in_parallel(disk, whole, logs, |log| log.sync(disk, dir), |error| error);
-        synced.into_iter().collect::<io::Result<()>>()?;
-        if logs.iter().any(|log| log.is_new) {
-            disk.sync_dir(dir)?;
-        }
-        Ok(())
+        self.syncer.flush(&release.unsynced, false)?;
+        self.syncer.sync(&release.unsynced, false)?;
+        self.bounds.write_noted();
+        current.cancel(&release.last_entries, below, release.previous.as_deref())
     }
 }

@@ -57,7 +57,10 @@ pub(crate) fn replay(
     replayed.logs = logs.len();
     replayed.bytes = logs.values().flatten().map(|entry| entry.batches.len() as u64).sum();
     let is_complete = replayed.damage.is_empty() && replayed.torn_writes.is_empty();
-    let resumption = resumption.filter(|_| is_complete && !has_marker);
+    let resumption = resumption.filter(|Resumption { journal, .. }| {
+        let is_in_place = after.files_in.parent() == Some(journal.device().unwrap_or(dir));
+        is_complete && is_in_place && !has_marker
+    });
     let mut resumed = resumption.as_ref().map_or_else(Vec::new, |Resumption { journal, is_bare }| {
         let if_bare = |entry: Entry| {
             let lengths = entry.position.into()..=entry.end_position() as u64;
@@ -84,7 +87,7 @@ pub(crate) fn replay(
     }
     (0..FILES.len()).try_for_each(|index| bounds.expect_journal_file(index, false))?;
     if is_written {
-        remove_journal(disk, &folder, after)?;
+        remove_journal(disk, &folder, &after)?;
     } else {
         deferred::set_aside(disk, dir, &folder)?;
     }

@@ -4,23 +4,25 @@
 //! a new journal file. The next rotation writes them to the log as usual. All other entries are
 //! [replayed](super::replay) first.
 
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_types::Offset;
 
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, SECTOR};
 use super::generation::Generation;
-use super::{FILES, Journal, first_len};
+use super::{FILES, Journal};
 use crate::disk::{File, remove_if_there};
 use crate::error::{Context, LogError};
 use crate::segment::{BARE_BYTES_MAX, SegmentFiles};
 
-/// The file that a resumed journal takes the place of.
-#[derive(Clone, Copy, Debug)]
+/// The files that a resumed journal takes the place of.
+#[derive(Clone, Debug)]
 pub(super) struct Succession {
+    /// Their folder.
+    pub(super) files_in: PathBuf,
     /// The index of the older file. Its entries may be cancelled by the other's, so it must go first.
     pub(super) index: usize,
     /// The generation of the newer file.
@@ -51,7 +53,7 @@ impl Journal {
         let mut file_len = FIRST_BLOCK + 3 * SECTOR;
         let fits = |entry: &Entry| {
             (count, bytes, file_len) = (count + 1, bytes + entry.batches.len(), file_len + entry.len_max());
-            !rotation.is_closed && file_len <= rotation.len_max && self.buffers.has_room_for(count, bytes)
+            !rotation.is_closed && file_len <= self.len_max && self.buffers().has_room_for(count, bytes)
         };
         logs.filter_map(|entries| joined(entries)).take_while(fits).collect()
     }
@@ -60,34 +62,35 @@ impl Journal {
     /// buffers those.
     pub(super) fn resume_with(&self, entries: Vec<Entry>, after: Succession) -> Result<(), LogError> {
         let disk = &**self.files.disk();
-        let dir = self.folder.parent().unwrap_or(&self.folder);
         let rotation = &mut *self.rotation.lock();
         rotation.generation = rotation.generation.max(after.generation) + 1;
-        let path = self.folder.join(FILES[after.index]);
-        let file = JournalFile::prepare(disk, path.clone(), first_len(rotation.len_max), rotation.generation)
+        rotation.files_in = after.files_in;
+        let [path, other] = [after.index, 1 - after.index].map(|index| rotation.files_in.join(FILES[index]));
+        let file = JournalFile::prepare(disk, path.clone(), self.first_len(), rotation.generation)
             .context("create", &path)?;
-        let generation = Generation::new(file, rotation.len_max);
+        let generation = Generation::new(file, self.len_max);
         let mut end = 0;
         for entry in entries {
-            let segment = SegmentFiles::new(&Arc::<Path>::from(dir.join(&*entry.log)), entry.segment);
-            let batches = [io::IoSlice::new(&entry.batches)];
+            let segment = SegmentFiles::new(&Arc::<Path>::from(self.dir.join(&*entry.log)), entry.segment);
             // The files of a new log may not be durable, so the flush makes them again.
             let missing = entry.is_first.then_some(entry.topic_id);
+            // A copy, so that the buffer does not keep the whole journal in memory.
+            let batches = Bytes::copy_from_slice(&entry.batches);
             let buffer: Arc<dyn File> =
-                self.buffers.begin(&entry.log, &segment, entry.position, missing, &batches);
+                self.buffers().begin(&entry.log, &segment, entry.position, missing, Some(batches));
             end = generation.add(&entry, &[buffer]).expect("only entries that fit are resumed");
         }
         generation.commit(end, &self.syncer).map_err(|error| error.at("write", &path))?;
-        JournalFile::install(disk, &path)
-            .and_then(|()| disk.sync_dir(&self.folder))
-            .context("replace", &path)?;
+        JournalFile::install(disk, &path).context("replace", &path)?;
         self.bounds.expect_journal_file(after.index, true)?;
         self.bounds.expect_journal_file(1 - after.index, false)?;
-        let other = self.folder.join(FILES[1 - after.index]);
-        remove_if_there(disk, &other).and_then(|()| disk.sync_dir(&self.folder)).context("remove", &other)?;
-        let mut state = self.state.lock();
-        assert!(state.current.is_none(), "a journal is resumed before its first use");
-        (state.current, state.is_resumed) = (Some(generation), true);
+        remove_if_there(disk, &other)
+            .and_then(|()| disk.sync_dir(&rotation.files_in))
+            .context("remove", &other)?;
+        let former = self.state.lock().current.replace(generation);
+        assert!(former.is_none(), "a journal is resumed before its first use");
+        // A node that starts takes no appends, and needs its disk.
+        self.postpone();
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::format::Entry;
 use super::resume::Succession;
-use super::{FILES, Replayed, SINGLY_MAX, read};
+use super::{FILES, Replayed, location, read};
 use crate::checkpoint::partition_metadata;
 use crate::dir_name::DirName;
 use crate::disk::{Disk, File, Mode, is_full, map_parallel, read_file, sync_all, unless_missing};
@@ -39,22 +39,23 @@ pub(super) fn read_folder(
     is_expected: &dyn Fn(usize) -> bool,
     report: &mut Replayed,
 ) -> Result<(ByLog, Succession), LogError> {
+    let files_in = location::resolve(disk, folder)?;
     let mut files = Vec::new();
     for (index, name) in FILES.into_iter().enumerate() {
-        files.push(read_entries(disk, &folder.join(name), is_expected(index), report)?);
+        files.push(read_entries(disk, &files_in.join(name), is_expected(index), report)?);
     }
     let index = usize::from(files[1].generation < files[0].generation);
     files.swap(0, index);
-    let order = Succession { index, generation: files[1].generation };
+    let order = Succession { files_in, index, generation: files[1].generation };
     Ok((by_log(files.into_iter().flat_map(|file| file.entries)), order))
 }
 
 /// Durably removes a journal's folder. The older file goes first, because the newer one may cancel its entries.
-pub(super) fn remove_journal(disk: &dyn Disk, folder: &Path, order: Succession) -> Result<(), LogError> {
-    let older = folder.join(FILES[order.index]);
-    unless_missing(disk.remove_file(&older).and_then(|()| disk.sync_dir(folder)))
+pub(super) fn remove_journal(disk: &dyn Disk, folder: &Path, order: &Succession) -> Result<(), LogError> {
+    let older = order.files_in.join(FILES[order.index]);
+    unless_missing(disk.remove_file(&older).and_then(|()| disk.sync_dir(&order.files_in)))
         .context("remove", &older)?;
-    remove_folder(disk, folder).context("remove", folder)
+    location::remove(disk, folder, &order.files_in).context("remove", folder)
 }
 
 /// Writes the logs' entries to their segments and syncs those. Returns the logs for which that must be repeated.
@@ -96,9 +97,8 @@ pub(super) fn rewrite_all(
         log.files.iter().try_for_each(|path| disk.open(path, Mode::Write)?.sync_data())?;
         log.new_dir.iter().try_for_each(|dir| disk.sync_dir(dir))
     };
-    // A sync of the file system would also wait for what the resumed logs have left in the page cache.
-    let whole = whole.as_deref().filter(|_| rewritten.len() > SINGLY_MAX);
-    let synced: io::Result<()> = sync_all(whole, &rewritten, sync, |error| error).into_iter().collect();
+    let synced: io::Result<()> =
+        sync_all(whole.as_deref(), &rewritten, sync, |error| error).into_iter().collect();
     match synced.and_then(|()| disk.sync_dir(dir)).context("sync the logs in", dir) {
         // The next attempt writes everything again, so it does not rely on this sync.
         Err(full) if full.is_disk_full() => {
@@ -160,11 +160,6 @@ fn has_other_batch(file: &dyn File, run: &[Entry]) -> io::Result<bool> {
         }
     }
     Ok(false)
-}
-
-pub(super) fn remove_folder(disk: &dyn Disk, folder: &Path) -> io::Result<()> {
-    disk.remove_dir_all(folder)?;
-    folder.parent().map_or(Ok(()), |dir| disk.sync_dir(dir))
 }
 
 /// Reads a file's entries and truncates its unused tail, because on a full disk the segments need that space.

@@ -2,11 +2,12 @@
 
 mod buffers;
 mod deferred;
+mod device;
 mod resume;
 
 use std::io::ErrorKind;
 
-use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, PartitionIndex, TopicId, TopicPartition};
+use chronik_types::{BrokerEpoch, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::*;
@@ -21,11 +22,15 @@ const FIRST_FILE: &str = "/d/chronik-journal/0.journal";
 const SEGMENT: &str = "/d/t-0/00000000000000000000.log";
 
 fn start(disk: &MemoryDisk) -> (LogDir, Found) {
-    let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 100), Path::new("/d")).unwrap();
-    let dir = dir.with_journal(BYTES_MAX, 1);
-    let found = dir.scan().unwrap();
-    journal(&dir).make_room().unwrap();
-    (dir, found)
+    start_with(disk, JournalOptions::new(BYTES_MAX), 1).unwrap()
+}
+
+fn start_with(disk: &MemoryDisk, options: JournalOptions, random: u128) -> Result<(LogDir, Found), LogError> {
+    let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 100), Path::new("/d"))?;
+    let dir = dir.with_journal(options, random);
+    let found = dir.scan()?;
+    journal(&dir).make_room()?;
+    Ok((dir, found))
 }
 
 fn journal(dir: &LogDir) -> &Journal {
@@ -139,25 +144,27 @@ fn its_files_are_recycled_and_stay_within_the_limit() {
         let mut journaled = 0;
         for _ in 0..300 {
             journaled += usize::from(write(&mut log, 6000));
-            if journal(dir).claim_making_room() {
-                journal(dir).make_room().unwrap();
+            if journal(dir).claim_maintenance() {
+                journal(dir).maintain().unwrap();
             }
         }
         let files = disk.list(Path::new("/d/chronik-journal")).unwrap();
-        assert_eq!(files.iter().map(|file| file.len).sum::<u64>(), BYTES_MAX as u64);
+        assert!(files.len() == 2 && files.iter().map(|file| file.len).sum::<u64>() <= BYTES_MAX as u64);
         assert!(journaled > 295, "{journaled}");
     });
 }
 
 #[test]
 fn a_file_grows_in_place_while_the_disk_has_room() {
-    survives(63, |_, dir, mut log| {
-        (0..60).for_each(|_| assert!(write(&mut log, 6000)));
-        assert!(!journal(dir).claim_making_room());
+    survives(53, |disk, dir, mut log| {
+        (0..50).for_each(|_| assert!(write(&mut log, 6000)));
+        journal(dir).maintain().unwrap();
+        assert_eq!(disk.list(Path::new("/d/chronik-journal")).unwrap().len(), 1);
     });
     survives(6, |disk, _, mut log| {
-        disk.set_capacity(disk.used_bytes() + 20_000);
-        assert_eq!([4000; 3].map(|bytes| write(&mut log, bytes)), [true, true, false]);
+        disk.set_capacity(disk.used_bytes() + 160_000);
+        assert_eq!([50_000; 3].map(|bytes| write(&mut log, bytes)), [true; 3], "the last syncs the segment");
+        assert!(log.begin_sync().is_none());
     });
 }
 
@@ -170,8 +177,7 @@ fn it_gives_its_room_back_before_the_disk_is_full() {
         assert_eq!(disk.list(Path::new("/d/chronik-journal")).unwrap(), []);
         assert!(!write(&mut log, 10));
         disk.set_capacity(u64::MAX);
-        assert!(journal(dir).claim_making_room());
-        journal(dir).make_room().unwrap();
+        journal(dir).tick().unwrap();
         assert!(write(&mut log, 10));
     });
 }

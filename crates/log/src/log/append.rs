@@ -185,7 +185,6 @@ impl Log {
     /// Writes at the end of the active segment, all or nothing.
     fn write(&mut self, parts: &mut [IoSlice<'_>]) -> Result<(), LogError> {
         assert!(!self.sync.poisoned, "a poisoned log is never written to");
-        self.sync.copy(parts, self.journal.is_some() && self.options.durable_first);
         if let Some(file) = self.buffer(parts) {
             self.sync.buffered(file);
             return Ok(());

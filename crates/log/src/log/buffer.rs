@@ -1,19 +1,21 @@
 //! Decides which appends go to a [write buffer](crate::segment::BufferedFile) and not to the file.
 //!
-//! An append is buffered if the log has no files yet, or if it is small and the node has too many to keep open. The
-//! thread that appends then neither creates nor opens a file. Only logs whose appends are synced before they are
-//! committed use buffers, and only in a directory with a journal.
+//! An append is buffered if the log has no files yet, or if it is small and the node is busy or has too many files to
+//! keep open. Only logs whose appends are synced before they are committed use buffers, and only in a directory with a
+//! journal.
 
 use std::io::IoSlice;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_types::{Millis, TopicId};
 
 use super::append::Extent;
 use super::{Context, Log};
 use crate::disk::File;
 use crate::error::LogError;
-use crate::segment::{BUFFER_BYTES_MAX, BufferedFile, Segment, WriteBuffers};
+use crate::journal::ENTRY_BYTES_MAX;
+use crate::segment::{BufferedFile, Segment, WriteBuffers};
 
 impl Log {
     /// Runs `append` so that its batches reach the operating system, and so outlive this process, unless the log has no
@@ -31,7 +33,7 @@ impl Log {
     }
 
     /// Whether the log has batches but no folder yet.
-    pub(super) fn lacks_folder(&self) -> bool {
+    pub fn lacks_folder(&self) -> bool {
         self.buffered().is_some_and(|file| file.is_missing())
     }
 
@@ -55,7 +57,7 @@ impl Log {
         };
         let mut segment = Segment::new(&self.dir, self.end, 0, now);
         segment.gauge = Some(Box::default());
-        let file = buffers.begin(name, &segment.files, 0, Some(self.topic_id), &[]);
+        let file = buffers.begin(name, &segment.files, 0, Some(self.topic_id), None);
         self.segments = vec![segment];
         self.sync.new_directory();
         self.sync.buffered(file);
@@ -63,29 +65,30 @@ impl Log {
         true
     }
 
-    /// Appends to the write buffer and returns it, or returns `None` if the bytes are to be written to the file.
-    pub(super) fn buffer(&self, parts: &[IoSlice<'_>]) -> Option<Arc<BufferedFile>> {
-        let buffers = self.buffers()?;
-        let active = self.segments.last()?;
-        if self.sync.writes_through && !self.lacks_folder() {
-            return None;
-        }
-        if let Some(file) = active.files.buffered() {
-            return buffers.append(&file, active.size, parts).then_some(file);
-        }
-        let uses_file = if active.files.is_log_open() {
-            !self.files.is_crowded() || self.files.may_hold_more()
-        } else {
-            // Only a node with thousands of logs has summaries, and after a start none of their files is open.
-            !self.files.is_crowded() && self.checkpoint.summarized_end == 0
-        };
-        if uses_file {
-            return None;
-        }
+    /// Keeps a copy of an append for the journal, if it is small, and adds the same copy to the write buffer. Returns
+    /// that buffer, or `None` if the bytes are to be written to the file.
+    pub(super) fn buffer(&mut self, parts: &[IoSlice<'_>]) -> Option<Arc<BufferedFile>> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
-        let fits = len <= BUFFER_BYTES_MAX && buffers.has_room(len);
-        let name = fits.then(|| self.name())??;
-        Some(buffers.begin(name, &active.files, active.size, None, parts))
+        let is_copied = self.buffers().is_some() && (len <= ENTRY_BYTES_MAX || self.lacks_folder());
+        let copy = is_copied.then(|| {
+            let mut copy = Vec::with_capacity(len);
+            parts.iter().for_each(|part| copy.extend_from_slice(part));
+            Bytes::from(copy)
+        });
+        self.sync.note_append(copy.as_ref());
+        let copy = copy?;
+        let buffers = self.buffers()?;
+        let is_busy = buffers.count_append();
+        let active = self.segments.last()?;
+        match active.files.buffered() {
+            Some(file) if self.sync.writes_through && !file.is_missing() => None,
+            Some(file) => buffers.append(&file, active.size, &copy).then_some(file),
+            None if self.sync.writes_through || !is_busy && !self.files.is_crowded() => None,
+            None => {
+                let name = self.name().filter(|_| buffers.has_room(len))?;
+                Some(buffers.begin(name, &active.files, active.size, None, Some(copy)))
+            }
+        }
     }
 
     fn buffers(&self) -> Option<&Arc<WriteBuffers>> {

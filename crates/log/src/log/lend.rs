@@ -57,7 +57,7 @@ impl ReadSlice {
     /// Returns the batches that [`ReadSlice::load`] would, without reading their records. Blocks unless
     /// [`ReadSlice::is_cached`].
     ///
-    /// Returns `None` if they must be loaded instead: they are few, not cached, not known to be intact, or not all
+    /// Returns `None` if they must be loaded instead: they are few, buffered, not cached, not known to be intact, or not all
     /// below the offset `committed`; or there is an error, which loading reports.
     pub fn lend(&self, committed: Offset) -> Option<LentBatches> {
         let plan = self.plan.as_ref().filter(|plan| plan.from < committed)?;
@@ -69,16 +69,18 @@ impl Plan {
     fn lend(&self, committed: Offset) -> Option<LentBatches> {
         let segment = &self.segment;
         let readers = &self.segment.readers;
-        let file = segment.log(&self.files).ok()?;
+        let written = segment.buffered().map_or(usize::MAX, |buffer| buffer.written_len() as usize);
+        let file = (written > 0).then(|| segment.log_on_disk(&self.files).ok())??;
         file.descriptor(0)?;
         let First { position, is_cold, .. } = self.find(segment, self.start, self.end).ok()??;
-        if is_cold || readers.intact_to(position) == position {
+        let may_be_buffered = (position as usize).saturating_add(self.max_bytes) > written;
+        if is_cold || may_be_buffered || readers.intact_to(position) == position {
             return None;
         }
         let mut first = None;
         let mut len = 0;
         let mut next_offset = self.from;
-        for found in HeaderScan::new(&*file, position, self.end) {
+        for found in HeaderScan::new(&*segment.log(&self.files).ok()?, position, self.end) {
             let (_, described) = found.ok()?;
             let header = described.view();
             let fits = len + header.size() <= self.max_bytes || len == 0 && self.at_least_one;
@@ -98,7 +100,10 @@ impl Plan {
             }
         }
         let end = position + len as u32;
-        if len < LENT_BYTES_MIN || !file.is_cached(position.into(), len) || readers.intact_to(position) < end
+        if len < LENT_BYTES_MIN
+            || end as usize > written
+            || !file.is_cached(position.into(), len)
+            || readers.intact_to(position) < end
         {
             return None;
         }

@@ -9,9 +9,6 @@ use crate::disk::{FileSystem, map_parallel};
 use crate::error::LogError;
 use crate::files::Files;
 
-/// Up to this many recovered logs sync their own files. A sync of the file system also waits for other writers.
-const SINGLY_MAX: usize = 8;
-
 impl Log {
     /// Like [`Log::open`], with what is known of the folder. With [`Folder::Missing`] it does no I/O, unless the log
     /// should have records.
@@ -39,7 +36,7 @@ impl Log {
         let deferred = opening.iter().flatten().filter(|one| one.log.sync.needs_files).count();
         let mut singly = None;
         let mut each = || singly = Some(Flush::run_together(&flushes, None));
-        let together = match whole.filter(|_| flushes.len() + deferred > SINGLY_MAX) {
+        let together = match whole.filter(|_| flushes.len() + deferred > 1) {
             Some(whole) => whole.sync(flushes.len() + deferred, &mut each),
             None => {
                 each();

@@ -8,20 +8,24 @@
 //! A job can use the journal if no other job is in progress and the only changes since the last job are small appends
 //! to one segment or to a new log.
 
-use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_types::{Emptiable, Offset, Sparse};
 use smallvec::SmallVec;
 
 use super::Log;
 use crate::bounds::Bounds;
-use crate::disk::{Disk, File, FileSystem, is_obstruction, sync_all};
+use crate::disk::{Disk, File, FileSystem, is_obstruction};
 use crate::error::{LogError, SyncError};
 use crate::journal::{ENTRY_BYTES_MAX, Entry, PendingEntry};
 use crate::segment::BufferedFile;
+
+/// More jobs than this share a sync of the file system. Unlike for other work that is cheap even for a few, because the
+/// syncs before have left little else to write.
+const SINGLY_MAX: usize = 3;
 
 /// What has been written and not synced, and the syncs in progress.
 #[derive(Debug, Default)]
@@ -50,15 +54,20 @@ pub(super) struct SyncState {
 #[derive(Debug, Default)]
 struct Pending {
     /// Files with data that no sync in progress covers. They are held open until a sync job takes them.
-    dirty: Vec<Arc<dyn File>>,
-    /// A copy of what was appended since the last job began, unless `needs_files`.
-    appended: Vec<u8>,
-    under_way: VecDeque<UnderWay>,
+    dirty: SmallVec<[Arc<dyn File>; 1]>,
+    /// A copy of each append since the last job began, unless `needs_files`, and their size in bytes.
+    appended: Vec<Bytes>,
+    appended_len: usize,
+    under_way: SmallVec<[UnderWay; 1]>,
 }
 
 impl Emptiable for Pending {
-    const EMPTY: &'static Self =
-        &Pending { dirty: Vec::new(), appended: Vec::new(), under_way: VecDeque::new() };
+    const EMPTY: &'static Self = &Pending {
+        dirty: SmallVec::new_const(),
+        appended: Vec::new(),
+        appended_len: 0,
+        under_way: SmallVec::new_const(),
+    };
 
     fn is_empty(&self) -> bool {
         self.dirty.is_empty() && self.appended.is_empty() && self.under_way.is_empty()
@@ -88,17 +97,17 @@ impl SyncState {
         self.is_idle() && !self.is_dirty() && !self.needs_files && !self.poisoned
     }
 
-    /// Copies bytes that are about to be appended, for the next journal entry. Falls back to a file sync if they are
-    /// too many.
-    pub(super) fn copy(&mut self, parts: &[IoSlice<'_>], is_journaled: bool) {
-        let len: usize = parts.iter().map(|part| part.len()).sum();
-        self.needs_files |=
-            !is_journaled || self.avoids_journal || self.pending.appended.len() + len > ENTRY_BYTES_MAX;
-        if !self.needs_files {
-            self.pending.appended.reserve(len);
-            for part in parts {
-                self.pending.appended.extend_from_slice(part);
+    /// Keeps the copy of an append for the next journal entry. Falls back to a file sync if there is none, or the entry
+    /// gets too large.
+    pub(super) fn note_append(&mut self, copy: Option<&Bytes>) {
+        match copy
+            .filter(|copy| !self.needs_files && self.pending.appended_len + copy.len() <= ENTRY_BYTES_MAX)
+        {
+            Some(copy) => {
+                self.pending.appended_len += copy.len();
+                self.pending.appended.push(copy.clone());
             }
+            None => self.needs_files = true,
         }
     }
 
@@ -171,8 +180,8 @@ impl SyncState {
         let at =
             self.pending.under_way.iter().position(|sync| sync.id == job.id).expect("a sync finishes once");
         let end = at.checked_sub(1).map_or(self.durable, |before| self.pending.under_way[before].end);
-        self.pending.under_way.range_mut(at..).for_each(|sync| sync.end = end);
-        self.pending.dirty.splice(..0, job.files);
+        self.pending.under_way[at..].iter_mut().for_each(|sync| sync.end = end);
+        self.pending.dirty.insert_many(0, job.files);
         (self.holds_descriptors, self.dir_is_dirty) = (true, true);
         self.defer();
         self.finish(job.id);
@@ -186,9 +195,9 @@ impl SyncState {
         for under_way in &mut self.pending.under_way {
             under_way.done |= under_way.id == id;
         }
-        while let Some(first) = self.pending.under_way.pop_front_if(|first| first.done) {
-            self.durable = self.durable.max(first.end);
-        }
+        let count = self.pending.under_way.iter().take_while(|sync| sync.done).count();
+        self.durable =
+            self.pending.under_way.drain(..count).map(|sync| sync.end).fold(self.durable, Ord::max);
         self.pending.shrink();
     }
 }
@@ -201,7 +210,7 @@ pub struct SyncJob {
     id: u64,
     end: Offset,
     disk: Arc<dyn Disk>,
-    files: Vec<Arc<dyn File>>,
+    files: SmallVec<[Arc<dyn File>; 1]>,
     /// Directories with new entries: synced after the files, innermost first.
     dirs: SmallVec<[Arc<Path>; 2]>,
     /// The journal entry that is committed instead of syncing `files` and `dirs`.
@@ -219,11 +228,6 @@ pub struct Synced {
 }
 
 impl Synced {
-    /// Whether the job used the journal.
-    pub fn is_journaled(&self) -> bool {
-        self.job.is_journaled()
-    }
-
     /// Returns the failure of a sync in the log directory `dir`, for when its log is no longer there to take it.
     pub fn into_error(self, dir: &Path) -> Option<LogError> {
         let Err(SyncError::Failed(source)) = self.result else { return None };
@@ -260,18 +264,25 @@ impl SyncJob {
         Synced { result: self.flush().and_then(|()| self.sync()), job: self }
     }
 
-    /// Runs each job like [`SyncJob::run`], in order, but with a single sync of the whole file system where that is
-    /// cheaper.
+    /// Runs each job like [`SyncJob::run`]. Those that do not use the journal share a sync of the `whole` file system,
+    /// unless they are few.
     pub fn run_together(jobs: Vec<SyncJob>, whole: Option<&dyn FileSystem>) -> Vec<Synced> {
-        let whole = whole.filter(|_| !jobs.iter().any(SyncJob::is_journaled));
-        let jobs: Vec<_> = jobs.into_iter().map(|job| Synced { result: job.flush(), job }).collect();
-        let sync = |flushed: &Synced| if flushed.result.is_ok() { flushed.job.sync() } else { Ok(()) };
-        let results = sync_all(whole, &jobs, sync, SyncError::failed);
-        let both = |(Synced { job, result }, synced): (Synced, Result<(), SyncError>)| Synced {
-            job,
-            result: synced.and(result),
-        };
-        jobs.into_iter().zip(results).map(both).collect()
+        let mut all: Vec<_> = jobs.into_iter().map(|job| Synced { result: job.flush(), job }).collect();
+        let (mut journaled, mut others): (Vec<_>, Vec<_>) =
+            all.iter_mut().filter(|one| one.result.is_ok()).partition(|one| one.job.is_journaled());
+        let each = |some: &mut [&mut Synced]| some.iter_mut().for_each(|one| one.result = one.job.sync());
+        each(&mut journaled);
+        match whole.filter(|_| others.len() > SINGLY_MAX) {
+            None => each(&mut others),
+            Some(whole) => {
+                if let Err(error) =
+                    whole.sync(usize::MAX, &mut || each(&mut others)).map_err(SyncError::failed)
+                {
+                    others.iter_mut().for_each(|one| one.result = Err(error.clone()));
+                }
+            }
+        }
+        all
     }
 
     fn flush(&self) -> Result<(), SyncError> {
@@ -304,10 +315,26 @@ impl Log {
             return None;
         }
         let entry = self.add_to_journal();
+        Some(self.sync_job(entry))
+    }
+
+    /// Whether the next sync will use the journal, if that has room.
+    pub fn can_sync_by_journal(&self) -> bool {
+        !self.sync.needs_files && !self.sync.poisoned && !self.sync.pending.appended.is_empty()
+    }
+
+    /// Like [`Log::begin_sync`], but begins no job that would sync the log's own files.
+    pub fn begin_sync_by_journal(&mut self) -> Option<SyncJob> {
+        let entry = self.can_sync_by_journal().then(|| self.add_to_journal())?;
+        self.sync.needs_files = entry.is_none();
+        entry.map(|entry| self.sync_job(Some(entry)))
+    }
+
+    fn sync_job(&mut self, entry: Option<PendingEntry>) -> SyncJob {
         let new_log = self.buffered().filter(|file| file.is_missing());
         let sync = &mut self.sync;
-        let id = sync.pending.under_way.back().map_or(0, |last| last.id + 1);
-        sync.pending.under_way.push_back(UnderWay { id, end: self.end, done: false });
+        let id = sync.pending.under_way.last().map_or(0, |last| last.id + 1);
+        sync.pending.under_way.push(UnderWay { id, end: self.end, done: false });
         sync.holds_descriptors = false;
         let files = std::mem::take(&mut sync.pending.dirty);
         let mut dirs = SmallVec::new();
@@ -318,12 +345,13 @@ impl Log {
         } else if entry.is_none() && dir_is_dirty {
             dirs.push(self.dir.clone());
         }
-        Some(SyncJob { id, end: self.end, disk: self.files.disk().clone(), files, dirs, entry, new_log })
+        SyncJob { id, end: self.end, disk: self.files.disk().clone(), files, dirs, entry, new_log }
     }
 
     fn add_to_journal(&mut self) -> Option<PendingEntry> {
         assert!(!self.sync.poisoned, "a poisoned log adds nothing to the journal");
         let batches = std::mem::take(&mut self.sync.pending.appended);
+        let len = std::mem::take(&mut self.sync.pending.appended_len);
         // A journal entry implies that all earlier data is durable, so no other sync may be in progress.
         if std::mem::take(&mut self.sync.needs_files)
             || batches.is_empty()
@@ -333,15 +361,15 @@ impl Log {
         }
         let journal = self.journal.as_ref()?;
         let active = self.segments.last()?;
-        assert!(batches.len() <= active.size as usize, "a journal entry never spans segments");
+        assert!(len <= active.size as usize, "a journal entry never spans segments");
         let entry = Entry {
             log: self.buffered().map(|file| Arc::clone(file.log())).or_else(|| self.name().map(Arc::from))?,
             topic_id: self.topic_id,
             is_first: self.sync.dir_is_new,
             segment: active.base(),
-            position: active.size - batches.len() as u32,
+            position: active.size - len as u32,
             bounds: Bounds { start: self.start, end: self.end },
-            batches: batches.into(),
+            batches,
         };
         journal.add(&entry, &self.sync.pending.dirty, self.sync.holds_descriptors)
     }

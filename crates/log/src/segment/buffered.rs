@@ -1,5 +1,5 @@
-//! Write buffers: appends that would have to create or open a file stay in memory until a background thread writes
-//! them. The journal makes them durable meanwhile.
+//! Write buffers: small appends stay in memory, so that many share one write and none has to create or open a file.
+//! The journal makes them durable meanwhile.
 //!
 //! A [`BufferedFile`] stands for a segment's `.log` file while the last bytes of it are in memory, or the log has no
 //! folder yet. Reads see all bytes. Every other operation flushes the buffer first, and so does [`crate::Journal`]
@@ -7,16 +7,17 @@
 //!
 //! - A log has at most one buffer, for its active segment. [`WriteBuffers`] holds it until it is flushed.
 //! - A flush that finds the disk full loses nothing, and can be repeated.
-//! - Appends and reads never wait for a flush.
+//! - Reads and appends never wait for a flush.
 //! - A buffer whose folder cannot be created, or whose log is deleted on a full disk, is *abandoned*: its log fails,
 //!   and the journal goes on without it.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use chronik_types::{Offset, TopicId};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
@@ -24,24 +25,17 @@ use parking_lot::Mutex;
 
 use super::{Kind, SegmentFiles};
 use crate::checkpoint::partition_metadata;
-use crate::disk::{File, Mode, Space, is_full, is_obstruction, map_parallel};
+use crate::disk::{File, Mode, Space, is_full, is_obstruction};
 use crate::error::LogError;
 use crate::files::Files;
 
-/// The most bytes that are buffered for a log whose file exists. Beyond that, opening the file costs little by
-/// comparison.
-pub(crate) const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// Nothing is buffered unless this much disk space and this many inodes remain after all buffers are flushed, so that
 /// a disk that fills up refuses the append and not the flush.
 const MARGIN: Space = Space { available_bytes: 1 << 30, total_bytes: 0, available_inodes: 1 << 14 };
 /// The disk space and inodes that a new log takes beside its batches: a folder and two files.
 const NEW_LOG: (u64, u64) = (3 * 4096, 3);
-/// The memory that a buffer takes beside its batches, in bytes.
+/// The memory that a buffered append takes beside its batches, in bytes.
 const OVERHEAD: usize = 256;
-/// The registry keeps room for this many buffers however few there are.
-const KEPT_CAPACITY: usize = 1024;
-/// The most files whose last pages one thread reads at a time.
-const PREFETCHED_MAX: usize = 32;
 
 /// The write buffers of a log directory.
 #[derive(Debug)]
@@ -54,8 +48,11 @@ pub(crate) struct WriteBuffers {
     bytes: AtomicUsize,
     /// How many buffers the free disk space allows.
     count_max: AtomicUsize,
-    /// How many files flushes have closed without a sync.
-    closed_unsynced: AtomicUsize,
+    /// Whether a flush has closed a file without a sync.
+    closed_unsynced: AtomicBool,
+    /// The number of small appends in this tick and in the one before, and from how many on all are buffered.
+    appends: [AtomicUsize; 2],
+    busy_appends: usize,
     registry: Mutex<Registry>,
 }
 
@@ -68,15 +65,6 @@ struct Registry {
     abandoned: Vec<Arc<BufferedFile>>,
     /// Why folders could not be created, until [`WriteBuffers::take_obstructions`].
     obstructions: Vec<LogError>,
-}
-
-impl Registry {
-    fn remove(&mut self, log: &str) {
-        self.by_log.swap_remove(log);
-        if self.by_log.len() < self.by_log.capacity() / 4 && self.by_log.capacity() > KEPT_CAPACITY {
-            self.by_log.shrink_to_fit();
-        }
-    }
 }
 
 /// A segment's `.log` file whose last bytes are in memory.
@@ -92,11 +80,14 @@ pub(crate) struct BufferedFile {
     flushed: Mutex<Flushed>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Buffer {
-    /// The position of `bytes`. The file has everything before it, and after a crash perhaps some of them.
+    /// The position of `appends`. The file has everything before it, and after a crash perhaps some of them.
     position: u32,
-    bytes: Vec<u8>,
+    /// Shared with the journal entries that are still to be made, and with reads.
+    appends: Vec<Bytes>,
+    /// The size of `appends` in bytes.
+    len: usize,
     /// The topic id for `partition.metadata`, until the log's folder and files exist.
     missing: Option<TopicId>,
     /// Everything is in the file, and no more is accepted.
@@ -119,6 +110,21 @@ impl Abandoned {
 }
 
 impl Buffer {
+    fn push(&mut self, owner: &WriteBuffers, bytes: Bytes) {
+        owner.bytes.fetch_add(bytes.len() + OVERHEAD, Ordering::Relaxed);
+        self.len += bytes.len();
+        self.appends.reserve_exact(self.appends.is_empty().into());
+        self.appends.push(bytes);
+    }
+
+    /// Drops the first `count` appends.
+    fn drop_first(&mut self, owner: &WriteBuffers, count: usize) {
+        let len: usize = self.appends.drain(..count).map(|bytes| bytes.len()).sum();
+        owner.bytes.fetch_sub(len + count * OVERHEAD, Ordering::Relaxed);
+        self.position += len as u32;
+        self.len -= len;
+    }
+
     fn refuse_if_abandoned(&self) -> io::Result<()> {
         self.abandoned.as_ref().map_or(Ok(()), |abandoned| Err(abandoned.error()))
     }
@@ -152,14 +158,21 @@ enum Unsynced {
 
 impl WriteBuffers {
     /// Creates buffers of at most `bytes_max` together. None is made before [`WriteBuffers::set_space`].
-    pub(crate) fn new(files: &Arc<Files>, can_sync_whole: bool, bytes_max: usize) -> Arc<WriteBuffers> {
+    pub(crate) fn new(
+        files: &Arc<Files>,
+        can_sync_whole: bool,
+        bytes_max: usize,
+        busy_appends: usize,
+    ) -> Arc<WriteBuffers> {
         Arc::new(WriteBuffers {
             files: Arc::clone(files),
             can_sync_whole,
             bytes_max,
             bytes: AtomicUsize::new(0),
             count_max: AtomicUsize::new(0),
-            closed_unsynced: AtomicUsize::new(0),
+            closed_unsynced: AtomicBool::new(false),
+            appends: Default::default(),
+            busy_appends,
             registry: Mutex::default(),
         })
     }
@@ -172,6 +185,23 @@ impl WriteBuffers {
             (bytes / NEW_LOG.0).min(inodes / NEW_LOG.1)
         });
         self.count_max.store(usize::try_from(count).unwrap_or(usize::MAX), Ordering::Relaxed);
+    }
+
+    /// Begins a new tick of the journal, with so much free `space`.
+    pub(crate) fn tick(&self, space: Option<Space>) {
+        self.set_space(space);
+        self.appends[1].store(self.appends[0].swap(0, Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Counts a small append. Returns whether there are so many that a write for each would be a burden.
+    pub(crate) fn count_append(&self) -> bool {
+        let [now, before] = &self.appends;
+        now.fetch_add(1, Ordering::Relaxed).max(before.load(Ordering::Relaxed)) >= self.busy_appends
+    }
+
+    /// Whether no append has been counted for a whole tick.
+    pub(crate) fn has_paused(&self) -> bool {
+        self.appends.iter().all(|count| count.load(Ordering::Relaxed) == 0)
     }
 
     /// Whether `len` more bytes may be buffered.
@@ -198,24 +228,17 @@ impl WriteBuffers {
         segment: &Arc<SegmentFiles>,
         position: u32,
         missing: Option<TopicId>,
-        parts: &[IoSlice<'_>],
+        first: Option<Bytes>,
     ) -> Arc<BufferedFile> {
         let file = Arc::new(BufferedFile {
             owner: Arc::downgrade(self),
             files: Arc::clone(&self.files),
             log: log.into(),
             segment: Arc::clone(segment),
-            buffer: Mutex::new(Buffer {
-                position,
-                bytes: Vec::new(),
-                missing,
-                is_closed: false,
-                abandoned: None,
-            }),
+            buffer: Mutex::new(Buffer { position, missing, ..Buffer::default() }),
             flushed: Mutex::default(),
         });
-        self.bytes.fetch_add(OVERHEAD, Ordering::Relaxed);
-        self.extend(&mut file.buffer.lock(), parts);
+        first.into_iter().for_each(|bytes| file.buffer.lock().push(self, bytes));
         *segment.buffered.lock() = Arc::downgrade(&file);
         let mut registry = self.registry.lock();
         registry.new.extend(missing.map(|_| Arc::downgrade(&file)));
@@ -225,36 +248,20 @@ impl WriteBuffers {
     }
 
     /// Appends to `file` at `position`. Returns false if it takes no more, in which case the caller flushes it.
-    pub(crate) fn append(&self, file: &BufferedFile, position: u32, parts: &[IoSlice<'_>]) -> bool {
-        let len: usize = parts.iter().map(|part| part.len()).sum();
-        let has_room = self.has_room(len);
+    pub(crate) fn append(&self, file: &BufferedFile, position: u32, bytes: &Bytes) -> bool {
+        let has_room = self.has_room(bytes.len());
         let mut buffer = file.buffer.lock();
-        let fits = buffer.missing.is_some() || buffer.bytes.len() + len <= BUFFER_BYTES_MAX;
-        if buffer.is_closed || buffer.abandoned.is_some() || !has_room || !fits {
+        if buffer.is_closed || buffer.abandoned.is_some() || !has_room {
             return false;
         }
-        assert_eq!(buffer.position as usize + buffer.bytes.len(), position as usize, "appends leave no gap");
-        self.extend(&mut buffer, parts);
+        assert_eq!(buffer.position as usize + buffer.len, position as usize, "appends leave no gap");
+        buffer.push(self, bytes.clone());
         true
-    }
-
-    fn extend(&self, buffer: &mut Buffer, parts: &[IoSlice<'_>]) {
-        let len = parts.iter().map(|part| part.len()).sum();
-        buffer.bytes.reserve(len);
-        for part in parts {
-            buffer.bytes.extend_from_slice(part);
-        }
-        self.bytes.fetch_add(len, Ordering::Relaxed);
     }
 
     /// Returns the buffer of one log, if it has one for a segment that starts below `below`.
     pub(crate) fn of(&self, log: &str, below: Offset) -> Option<Arc<BufferedFile>> {
         self.registry.lock().by_log.get(log).filter(|file| file.segment.base() < below).cloned()
-    }
-
-    /// Returns all buffers.
-    pub(crate) fn all(&self) -> Vec<Arc<BufferedFile>> {
-        self.registry.lock().by_log.values().cloned().collect()
     }
 
     /// An upper bound on the number of logs that have no folder yet.
@@ -276,20 +283,6 @@ impl WriteBuffers {
         files.filter(|file| file.is_missing()).try_for_each(|file| unless_abandoned(file.flush()))
     }
 
-    /// Flushes `buffers` on several threads. An append to a page that is not cached waits for the disk to read it, so
-    /// each thread requests the pages of several files before it writes the first. Blocks.
-    pub(crate) fn flush_parallel(&self, buffers: &[Arc<BufferedFile>]) -> io::Result<()> {
-        let flush = |group: &[Arc<BufferedFile>]| {
-            let opened: Vec<_> = group.iter().map(|buffer| buffer.prefetch_end()).collect();
-            group
-                .iter()
-                .zip(opened)
-                .try_for_each(|(buffer, opened)| unless_abandoned(buffer.flush_to(opened)))
-        };
-        let groups = buffers.chunks(self.files.uncounted_max().min(PREFETCHED_MAX)).collect();
-        map_parallel(&**self.files.disk(), groups, flush).into_iter().collect()
-    }
-
     /// Drops the buffer of a deleted log, if it has one. Waits for a flush of it that is running.
     pub(crate) fn abandon(&self, log: &str) {
         if let Some(file) = self.of(log, Offset(i64::MAX)) {
@@ -309,12 +302,7 @@ impl WriteBuffers {
     /// Whether a flush has closed a file without syncing it since the last call. The kernel may forget a failed write
     /// to such a file, so the caller must sync the whole file system, which does report it.
     pub(crate) fn take_closed_unsynced(&self) -> bool {
-        self.closed_unsynced.swap(0, Ordering::AcqRel) > 0
-    }
-
-    /// How many files have been closed without a sync since [`WriteBuffers::take_closed_unsynced`].
-    pub(crate) fn closed_unsynced(&self) -> usize {
-        self.closed_unsynced.load(Ordering::Acquire)
+        self.closed_unsynced.swap(false, Ordering::AcqRel)
     }
 }
 
@@ -334,67 +322,30 @@ impl BufferedFile {
         self.buffer.lock().missing.is_some()
     }
 
+    /// The number of bytes that are in the file.
+    pub(crate) fn written_len(&self) -> u32 {
+        self.buffer.lock().position
+    }
+
     /// Writes one file, and holds on to it if there are enough descriptors.
     fn write(
         owner: &WriteBuffers,
         file: Arc<dyn File>,
         is_held: bool,
-        bytes: &[u8],
+        parts: &mut [IoSlice<'_>],
         at: u32,
     ) -> io::Result<Unsynced> {
-        file.write_all_at(&mut [IoSlice::new(bytes)], u64::from(at))?;
+        file.write_all_at(parts, u64::from(at))?;
         if is_held {
             return Ok(Unsynced::Open(file));
         }
         if owner.can_sync_whole {
-            owner.closed_unsynced.fetch_add(1, Ordering::AcqRel);
+            owner.closed_unsynced.store(true, Ordering::Release);
         } else {
             // A sync is never repeated, even if it failed for lack of space.
             file.sync_data().map_err(io::Error::other)?;
         }
         Ok(Unsynced::Closed)
-    }
-
-    /// Begins to read the page that a flush will append to. Returns the file if it was opened outside the cache. An
-    /// error is left for the flush to find.
-    fn prefetch_end(&self) -> Option<Arc<dyn File>> {
-        // A file is only renamed or replaced after a flush has closed its buffer.
-        let _flushed = self.flushed.lock();
-        let position = {
-            let buffer = self.buffer.lock();
-            (!buffer.is_closed && buffer.missing.is_none() && buffer.abandoned.is_none())
-                .then_some(u64::from(buffer.position))?
-        };
-        if !self.files.is_crowded() {
-            self.on_disk().ok()?.prefetch(position);
-            return None;
-        }
-        let file = self.files.disk().open(&self.segment.path(Kind::Log), Mode::Write).ok()?;
-        file.prefetch(position);
-        Some(file)
-    }
-
-    /// Like [`File::flush`]. `opened` is the result of [`BufferedFile::prefetch_end`].
-    fn flush_to(&self, opened: Option<Arc<dyn File>>) -> io::Result<()> {
-        let Some(owner) = self.owner.upgrade() else { return Err(io::Error::other("the log is closed")) };
-        let flushed = &mut *self.flushed.lock();
-        self.buffer.lock().refuse_if_abandoned()?;
-        let Err(error) = self.flush_locked(&owner, flushed, opened) else { return Ok(()) };
-        // Only a follower acknowledges batches before their folder exists, and the log's bounds will show their loss.
-        // Batches for a folder that does exist may have no other copy, so the journal must keep them.
-        if is_obstruction(&error) && self.is_missing() {
-            // An error without a kind of its own counts as a name that is taken.
-            let is_known = is_obstruction(&error.kind().into());
-            let kind = if is_known { error.kind() } else { io::ErrorKind::AlreadyExists };
-            let abandoned = Abandoned { kind, reason: error.to_string() };
-            self.abandon(&owner, abandoned.clone());
-            let obstruction = LogError::io("create", &self.segment.path(Kind::Log), error);
-            owner.registry.lock().obstructions.push(obstruction);
-            return Err(abandoned.error());
-        }
-        flushed.has_failed |= !is_full(&error);
-        owner.set_space(None);
-        Err(error)
     }
 
     /// Drops the bytes, and makes every later flush and read fail. The caller holds the lock of flushes.
@@ -403,7 +354,8 @@ impl BufferedFile {
         if buffer.is_closed || buffer.abandoned.is_some() {
             return;
         }
-        owner.bytes.fetch_sub(std::mem::take(&mut buffer.bytes).len() + OVERHEAD, Ordering::Relaxed);
+        let count = buffer.appends.len();
+        buffer.drop_first(owner, count);
         buffer.abandoned = Some(Box::new(why));
         let registry = &mut *owner.registry.lock();
         // A segment that only its buffer refers to has no log any more.
@@ -413,19 +365,14 @@ impl BufferedFile {
         registry.abandoned.extend(registry.by_log.swap_remove(&self.log));
     }
 
-    fn flush_locked(
-        &self,
-        owner: &WriteBuffers,
-        flushed: &mut Flushed,
-        opened: Option<Arc<dyn File>>,
-    ) -> io::Result<()> {
+    fn write_locked(&self, owner: &WriteBuffers, flushed: &mut Flushed) -> io::Result<()> {
         refuse_if(flushed.has_failed)?;
-        let (position, bytes, missing) = {
+        let (position, appends, missing) = {
             let buffer = self.buffer.lock();
             if buffer.is_closed {
                 return Ok(());
             }
-            (buffer.position, buffer.bytes.clone(), buffer.missing)
+            (buffer.position, buffer.appends.clone(), buffer.missing)
         };
         let files = &*self.files;
         let is_held = !self.files.is_crowded();
@@ -439,24 +386,27 @@ impl BufferedFile {
             } else {
                 files.disk().open(&path, Mode::Truncate)
             }?;
-            flushed.metadata = Self::write(owner, file, is_held, text.as_bytes(), 0)?;
+            flushed.metadata = Self::write(owner, file, is_held, &mut [IoSlice::new(text.as_bytes())], 0)?;
         }
         let (log, is_held) = match (&flushed.log, missing) {
             (Unsynced::Open(file), _) => (Arc::clone(file), true),
             (_, Some(_)) if is_held => (self.segment.create_log(files)?, true),
             (_, None) if is_held => (self.segment.log_on_disk(files)?, true),
             (_, Some(_)) => (files.disk().open(&path, Mode::Truncate)?, false),
-            (_, None) => (opened.map_or_else(|| files.disk().open(&path, Mode::Write), Ok)?, false),
+            (_, None) => (files.disk().open(&path, Mode::Write)?, false),
         };
-        flushed.log = Self::write(owner, log, is_held, &bytes, position)?;
+        let mut parts: Vec<_> = appends.iter().map(|bytes| IoSlice::new(bytes)).collect();
+        flushed.log = Self::write(owner, log, is_held, &mut parts, position)?;
         let mut buffer = self.buffer.lock();
-        buffer.bytes = buffer.bytes.split_off(bytes.len());
-        (buffer.position, buffer.missing) = (position + bytes.len() as u32, None);
-        buffer.is_closed = buffer.bytes.is_empty();
-        owner.bytes.fetch_sub(bytes.len() + usize::from(buffer.is_closed) * OVERHEAD, Ordering::Relaxed);
+        buffer.drop_first(owner, appends.len());
+        (buffer.missing, buffer.is_closed) = (None, buffer.appends.is_empty());
         if buffer.is_closed {
             // In this order, because the log makes a new buffer as soon as its segment has none.
-            owner.registry.lock().remove(&self.log);
+            let by_log = &mut owner.registry.lock().by_log;
+            by_log.swap_remove(&self.log);
+            if by_log.len() < by_log.capacity() / 4 {
+                by_log.shrink_to_fit();
+            }
             *self.segment.buffered.lock() = Weak::new();
         }
         Ok(())
@@ -474,18 +424,28 @@ impl BufferedFile {
         }
     }
 
-    /// Copies the buffered bytes of a range. Returns them, and how many bytes of the range come before them.
-    fn buffered(&self, at: u64, len: usize) -> io::Result<(usize, Vec<u8>)> {
+    /// Returns how many bytes of a range are in the file, and the buffered ones that follow, last piece first.
+    fn buffered(&self, at: u64, len: usize) -> io::Result<(usize, Vec<Bytes>)> {
         let buffer = self.buffer.lock();
         buffer.refuse_if_abandoned()?;
-        let position = u64::from(buffer.position);
-        if buffer.is_closed || at + len as u64 <= position {
+        let wanted = at as usize..at as usize + len;
+        if buffer.is_closed || wanted.end <= buffer.position as usize {
             return Ok((len, Vec::new()));
         }
-        let before = position.saturating_sub(at) as usize;
-        let from = at.saturating_sub(position) as usize;
-        let bytes = buffer.bytes.get(from..).unwrap_or_default();
-        Ok((before, bytes[..bytes.len().min(len - before)].to_vec()))
+        let mut pieces = Vec::new();
+        let mut end = buffer.position as usize + buffer.len;
+        // Most readers are at the end of the log.
+        for bytes in buffer.appends.iter().rev() {
+            if end <= wanted.start {
+                break;
+            }
+            let start = end - bytes.len();
+            if start < wanted.end {
+                pieces.push(bytes.slice(wanted.start.max(start) - start..wanted.end.min(end) - start));
+            }
+            end = start;
+        }
+        Ok(((buffer.position as usize).saturating_sub(wanted.start), pieces))
     }
 
     fn on_disk(&self) -> io::Result<Arc<dyn File>> {
@@ -495,23 +455,25 @@ impl BufferedFile {
 
 impl File for BufferedFile {
     fn read_append(&self, into: &mut Vec<u8>, at: u64, len: usize) -> io::Result<usize> {
-        let (before, bytes) = self.buffered(at, len)?;
-        let read = if before > 0 { self.on_disk()?.read_append(into, at, before)? } else { 0 };
-        if read < before {
-            return Ok(read);
+        let (before, pieces) = self.buffered(at, len)?;
+        let start = into.len();
+        into.reserve_exact(before + pieces.iter().map(Bytes::len).sum::<usize>());
+        if before == 0 || self.on_disk()?.read_append(into, at, before)? == before {
+            pieces.iter().rev().for_each(|piece| into.extend_from_slice(piece));
         }
-        into.extend_from_slice(&bytes);
-        Ok(read + bytes.len())
+        Ok(into.len() - start)
     }
 
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        let (before, bytes) = self.buffered(at, buf.len())?;
-        let read = if before > 0 { self.on_disk()?.read_at(&mut buf[..before], at)? } else { 0 };
-        if read < before {
-            return Ok(read);
+        let (before, pieces) = self.buffered(at, buf.len())?;
+        let mut read = if before > 0 { self.on_disk()?.read_at(&mut buf[..before], at)? } else { 0 };
+        if read == before {
+            for piece in pieces.iter().rev() {
+                buf[read..][..piece.len()].copy_from_slice(piece);
+                read += piece.len();
+            }
         }
-        buf[read..read + bytes.len()].copy_from_slice(&bytes);
-        Ok(read + bytes.len())
+        Ok(read)
     }
 
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
@@ -519,8 +481,27 @@ impl File for BufferedFile {
         self.on_disk()?.write_all_at(parts, at)
     }
 
+    /// Writes the buffered appends to the file. Unless more have come meanwhile, the buffer then takes no more.
     fn flush(&self) -> io::Result<()> {
-        self.flush_to(None)
+        let Some(owner) = self.owner.upgrade() else { return Err(io::Error::other("the log is closed")) };
+        let flushed = &mut *self.flushed.lock();
+        self.buffer.lock().refuse_if_abandoned()?;
+        let Err(error) = self.write_locked(&owner, flushed) else { return Ok(()) };
+        // Only a follower acknowledges batches before their folder exists, and the log's bounds will show their loss.
+        // Batches for a folder that does exist may have no other copy, so the journal must keep them.
+        if is_obstruction(&error) && self.is_missing() {
+            // An error without a kind of its own counts as a name that is taken.
+            let is_known = is_obstruction(&error.kind().into());
+            let kind = if is_known { error.kind() } else { io::ErrorKind::AlreadyExists };
+            let abandoned = Abandoned { kind, reason: error.to_string() };
+            self.abandon(&owner, abandoned.clone());
+            let obstruction = LogError::io("create", &self.segment.path(Kind::Log), error);
+            owner.registry.lock().obstructions.push(obstruction);
+            return Err(abandoned.error());
+        }
+        flushed.has_failed |= !is_full(&error);
+        owner.set_space(None);
+        Err(error)
     }
 
     /// Syncs what has been flushed.
@@ -542,7 +523,7 @@ impl File for BufferedFile {
 
     fn len(&self) -> io::Result<u64> {
         let buffer = self.buffer.lock();
-        let len = (!buffer.is_closed).then(|| u64::from(buffer.position) + buffer.bytes.len() as u64);
+        let len = (!buffer.is_closed).then(|| u64::from(buffer.position) + buffer.len as u64);
         drop(buffer);
         len.map_or_else(|| self.on_disk()?.len(), Ok)
     }
@@ -557,6 +538,10 @@ impl File for BufferedFile {
         drop(buffer);
         before == 0
             || self.segment.is_log_open() && self.on_disk().is_ok_and(|file| file.is_cached(at, before))
+    }
+
+    fn advise_unneeded(&self, at: u64, len: usize) {
+        self.on_disk().iter().for_each(|file| file.advise_unneeded(at, len));
     }
 }
 

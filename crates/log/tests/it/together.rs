@@ -17,7 +17,7 @@ use chronik_types::{
 
 /// The number of records that [`fill`] appends.
 const FILLED: i64 = 4;
-/// Enough logs for a start to sync the whole file system.
+/// Logs that a disk which prefers it syncs as a whole.
 const MANY: usize = 10;
 
 /// A log directory and its logs, opened as a broker does.
@@ -42,7 +42,8 @@ impl Node {
     /// Opens `count` logs, each known to be durable below `durable`.
     fn open(disk: &MemoryDisk, count: usize, durable: i64) -> Result<Node, LogError> {
         let files = Files::new(Arc::new(disk.clone()), 2 * count + 8);
-        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(1 << 20, 1);
+        let dir = LogDir::open(&files, Path::new("/data"))?
+            .with_journal(chronik_log::JournalOptions::new(1 << 20), 1);
         let mut found = dir.scan()?;
         found.logs.sort_by_key(|log| log.topic_partition.partition);
         let options = Arc::new(LogOptions::default());
@@ -361,17 +362,15 @@ fn a_log_from_a_summary_behaves_like_one_that_was_read() {
 }
 
 #[test]
-fn a_small_append_after_a_start_opens_no_file_and_survives_a_power_failure() {
+fn a_journaled_append_to_a_summarized_log_survives_a_power_failure() {
     let disk = disk(1, true);
     summarized(&disk, 1).close().unwrap();
     let mut node = Node::open(&disk, 1, FILLED).unwrap();
     let journal = node.dir.journal().unwrap();
     journal.expect_appends();
-    assert!(journal.claim_making_room());
-    journal.make_room().unwrap();
-    let before = disk.counts().opens;
+    assert!(journal.claim_maintenance());
+    journal.maintain().unwrap();
     produce(&mut node.logs[0], 4, 1);
-    assert_eq!(disk.counts().opens, before);
     let state = node.state();
     drop(node);
     disk.crash();

@@ -385,11 +385,8 @@ impl State {
         };
         let enough = leading.maximal_len() >= self.settings.min_in_sync(leading.replicas());
         let outcome = if enough { ErrorCode::None } else { ErrorCode::NotEnoughReplicasAfterAppend };
-        while self.waits.acks.front().is_some_and(|(until, _)| *until <= self.high_watermark) {
-            if let Some((_, wait)) = self.waits.acks.pop_front() {
-                wait.complete(outcome);
-            }
-        }
+        let count = self.waits.acks.partition_point(|(until, _)| *until <= self.high_watermark);
+        self.waits.acks.drain(..count).for_each(|(_, wait)| wait.complete(outcome));
     }
 
     fn holds(&self, fence: Fence) -> bool {

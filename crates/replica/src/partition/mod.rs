@@ -27,7 +27,6 @@ mod sync;
 #[cfg(test)]
 mod tests;
 mod tiered;
-mod together;
 mod truncate;
 mod verification;
 
@@ -64,7 +63,7 @@ use leader::Leading;
 use sparse::{Rare, Waits};
 pub(crate) use switch::Switch;
 use sync::Sync;
-pub use together::{make_durable_together, sync_together};
+pub use sync::{make_durable_together, sync_together};
 
 /// A partition on this broker.
 pub struct Partition {
@@ -329,6 +328,11 @@ impl Partition {
             is_compacted: state.settings.topic.cleanup_compact,
             is_durable_first: state.settings.durable_first(),
         })
+    }
+
+    /// Like [`Partition::with_log`], but marks the partition for no periodic work.
+    pub(crate) fn read_log<T>(&self, read: impl FnOnce(&Log) -> T) -> Option<T> {
+        self.state.lock().log.as_ref().map(read)
     }
 
     /// Calls `work` with the log and the high watermark under the partition lock, so it must be short. Returns `None`

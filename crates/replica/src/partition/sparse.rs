@@ -1,11 +1,11 @@
 //! The parts of a partition's state that an idle partition does not have. They are freed when they are empty and the
 //! partition's lock is released.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chronik_runtime::wait::Wait;
 use chronik_types::{Emptiable, Offset};
+use smallvec::SmallVec;
 
 use super::InitialCopy;
 use super::stable::Unstable;
@@ -16,13 +16,13 @@ use crate::entries::LogCheckpoint;
 #[derive(Default)]
 pub(super) struct Waits {
     /// Produce requests, by the end offset that the high watermark must reach.
-    pub(super) acks: VecDeque<(Offset, Arc<Wait>)>,
+    pub(super) acks: SmallVec<[(Offset, Arc<Wait>); 4]>,
     /// Pending durability waits, each with the offset below which the log must be on this broker's disk.
     pub(super) durable: Vec<(Offset, Arc<Wait>)>,
 }
 
 impl Emptiable for Waits {
-    const EMPTY: &'static Self = &Waits { acks: VecDeque::new(), durable: Vec::new() };
+    const EMPTY: &'static Self = &Waits { acks: SmallVec::new_const(), durable: Vec::new() };
 
     fn is_empty(&self) -> bool {
         self.acks.is_empty() && self.durable.is_empty()

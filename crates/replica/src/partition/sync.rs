@@ -9,13 +9,12 @@ use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, Millis, Offset};
 use parking_lot::MutexGuard;
 
-use super::rounds::sync_in_rounds;
-use super::{Partition, Role, State};
+use super::{Partition, Role, State, rounds};
 use crate::data_dir::DataDir;
-use crate::sync_rounds::Owner;
+use crate::sync_rounds::{Owner, Queue};
 
 /// A sync of more bytes than this is left to another thread, so that the connection can go on reading.
-pub(super) const INLINE_SYNC_BYTES: u64 = 256 << 10;
+const INLINE_SYNC_BYTES: u64 = 64 << 10;
 /// While more logs than this wait for their files, a follower's sync does not: its fetcher would hold up the other
 /// partitions of that leader.
 const UNCREATED_AWAITED_MAX: usize = 256;
@@ -23,44 +22,84 @@ const UNCREATED_AWAITED_MAX: usize = 256;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sync {
     Idle,
+    /// The log is in a queue or in a round.
     Running,
     /// None is running, and none may begin, because the log is about to move.
     Held,
 }
 
-/// The result of trying to start a sync.
-pub(super) enum SyncOutcome {
-    /// A sync has begun, and the caller must run its job.
-    Job {
-        job: SyncJob,
-        /// The number of bytes that the job covers.
-        bytes: u64,
-        /// Whether a request is waiting for the job.
-        is_awaited: bool,
-    },
-    /// A sync is already running, but does not cover the latest appends.
-    Later,
-    Nothing,
+/// The logs that join one queue together.
+struct Group {
+    dir: Arc<DataDir>,
+    queue: Queue,
+    logs: Vec<Arc<dyn Owner>>,
+    bytes: u64,
+    is_awaited: bool,
+    creates_files: bool,
+}
+
+/// Like [`Partition::sync`] for each partition.
+pub fn sync_together(partitions: impl IntoIterator<Item = Arc<Partition>>, env: &Arc<dyn Env>) {
+    start_syncs(partitions, true, env);
+}
+
+/// Like [`Partition::make_durable`] for each partition. Returns the waits.
+pub fn make_durable_together(partitions: Vec<Arc<Partition>>, env: &Arc<dyn Env>) -> Vec<Arc<Wait>> {
+    let waits = partitions.iter().filter_map(|partition| partition.await_durable()).collect();
+    sync_together(partitions, env);
+    waits
+}
+
+fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: bool, env: &Arc<dyn Env>) {
+    let mut groups: Vec<Group> = Vec::new();
+    for partition in partitions {
+        let mut state = partition.state.lock();
+        let Some(queue) = state.request_sync() else { continue };
+        let known = groups.iter().position(|group| group.queue == queue && partition.is_in(&group.dir));
+        let at = known.unwrap_or_else(|| {
+            let dir = partition.dir.load_full();
+            groups.push(Group {
+                dir,
+                queue,
+                logs: Vec::new(),
+                bytes: 0,
+                is_awaited: false,
+                creates_files: false,
+            });
+            groups.len() - 1
+        });
+        let group = &mut groups[at];
+        group.bytes += state.dirty_bytes;
+        group.is_awaited |= !state.waits.acks.is_empty() || !state.waits.durable.is_empty();
+        group.creates_files |= state.log.as_ref().is_some_and(chronik_log::Log::lacks_folder);
+        drop(state);
+        group.logs.push(partition);
+    }
+    let may_block = may_block && groups.len() == 1;
+    for Group { dir, queue, logs, bytes, is_awaited, creates_files } in groups {
+        let is_quick = bytes <= INLINE_SYNC_BYTES && !creates_files && !dir.is_degraded();
+        let urgency = if may_block && is_awaited && is_quick { Urgency::Inline } else { Urgency::Background };
+        rounds::join(&dir, queue, logs, urgency, env);
+    }
 }
 
 impl Partition {
-    /// Starts a sync if there is something to sync and none is running. Returns whether the caller should call again
-    /// when it is next woken: a sync is running that does not cover everything.
-    pub fn sync(self: &Arc<Self>, env: &Arc<dyn Env>) -> bool {
-        self.start_sync(env, None)
+    /// Has all that the log has appended synced. A small sync that somebody waits for finishes before this returns,
+    /// unless another is running or the disk is degraded.
+    pub fn sync(self: &Arc<Self>, env: &Arc<dyn Env>) {
+        sync_together([Arc::clone(self)], env);
     }
 
-    /// Starts making the whole log durable and returns a wait for that, or `None` if it already is. With `inline`, a
-    /// small sync finishes before this returns, unless another is running or the disk is degraded.
+    /// Starts making the whole log durable and returns a wait for that, or `None` if it already is. With `inline` it may
+    /// block like [`Partition::sync`].
     pub fn make_durable(self: &Arc<Self>, env: &Arc<dyn Env>, inline: bool) -> Option<Arc<Wait>> {
         let wait = self.await_durable()?;
-        let small = inline && self.state.lock().dirty_bytes <= INLINE_SYNC_BYTES;
-        self.start_sync(env, Some(if small { Urgency::Inline } else { Urgency::Background }));
+        start_syncs([Arc::clone(self)], inline, env);
         Some(wait)
     }
 
     /// Returns a wait that completes when the log is durable up to its current end, or `None` if it already is.
-    pub(super) fn await_durable(&self) -> Option<Arc<Wait>> {
+    fn await_durable(&self) -> Option<Arc<Wait>> {
         let mut state = self.state.lock();
         let log = state.log.as_ref()?;
         let end = log.end_offset();
@@ -83,102 +122,6 @@ impl Partition {
             held.is_some_and(|held| held > state.high_watermark)
         };
         if is_behind { self.make_durable(env, true) } else { None }
-    }
-
-    fn start_sync(self: &Arc<Self>, env: &Arc<dyn Env>, urgency: Option<Urgency>) -> bool {
-        let mut state = self.state.lock();
-        if state.sync != Sync::Idle {
-            return state.dirty_bytes > 0;
-        }
-        let Some((job, bytes)) = state.begin_sync(env.now(), &self.dir()) else {
-            state.fail_durability_waits();
-            return false;
-        };
-        self.dir().syncs(bytes);
-        let urgency = urgency.unwrap_or(if bytes <= INLINE_SYNC_BYTES && !state.waits.acks.is_empty() {
-            Urgency::Inline
-        } else {
-            Urgency::Background
-        });
-        drop(state);
-        let urgency = self.dir().limit(urgency);
-        if job.is_journaled() || job.creates_files() || self.dir().file_rounds.is_crowded() {
-            sync_in_rounds(&self.dir(), vec![(Arc::<Self>::clone(self), job)], urgency, env);
-            return false;
-        }
-        let this = Arc::clone(self);
-        let after = Arc::clone(env);
-        env.block(urgency, Box::new(move || this.run_syncs(job, urgency, &after)));
-        false
-    }
-
-    /// Runs a sync, and queues the next one in the background if more was appended meanwhile.
-    fn run_syncs(self: Arc<Self>, job: SyncJob, urgency: Urgency, env: &Arc<dyn Env>) {
-        let sync_lock = self.syncing.lock();
-        let synced = self.dir().file_rounds.alone(|| job.run());
-        let next = Partition::synced(&self, synced, urgency);
-        drop(sync_lock);
-        self.dir().keep_journal_ready(&**env);
-        let Some(job) = next else { return };
-        if job.is_journaled() {
-            return sync_in_rounds(&self.dir.load_full(), vec![(self, job)], Urgency::Background, env);
-        }
-        // Queue the next sync behind other work, so that a continuously written partition does not monopolize a thread.
-        let after = Arc::clone(env);
-        env.block(Urgency::Background, Box::new(move || self.run_syncs(job, Urgency::Background, &after)));
-    }
-
-    /// Completes a sync and wakes its waiters. Returns the next job if one should run at once.
-    fn synced(&self, synced: Synced, urgency: Urgency) -> Option<SyncJob> {
-        self.metrics.syncs.inc();
-        let mut state = self.state.lock();
-        assert!(state.sync == Sync::Running, "only a running sync can end");
-        let hold = state.rare.get_mut().and_then(|rare| rare.sync_hold.take());
-        let hold = hold.inspect(|hold| hold.complete(ErrorCode::None));
-        state.sync = if hold.is_some() { Sync::Held } else { Sync::Idle };
-        let now = state.last_sync;
-        if state.log.is_none() && state.rare.last_checkpoint.is_some() {
-            // The log is being closed, and its own syncs may not see this failure.
-            self.dir().failed(&synced.into_error(&self.dir().path)?);
-            return None;
-        }
-        // A journal entry has the bounds too, so they can wait until the end of the round.
-        let note = if synced.is_journaled() { LogBounds::note_in_memory } else { LogBounds::note };
-        if let Err(error) = state.log.as_mut()?.finish_sync(synced) {
-            self.dir().failed(&error);
-            state.is_sync_owed = error.is_disk_full();
-            state.fail(ErrorCode::KafkaStorageError);
-            return None;
-        }
-        // Record the bounds before the data is reported as durable.
-        self.note_bounds_by(&state, note);
-        state.synced();
-        let is_left_to_others =
-            || urgency == Urgency::Inline && state.waits.durable.is_empty() && state.hand_over();
-        if hold.is_some() || state.dirty_bytes == 0 || is_left_to_others() {
-            return None;
-        }
-        let (next, bytes) = state.begin_sync(now, &self.dir())?;
-        self.dir().syncs(bytes);
-        Some(next)
-    }
-
-    /// Begins a sync whose job the caller runs; see [`Partition::synced`].
-    pub(super) fn begin_sync(&self, now: Millis) -> SyncOutcome {
-        let mut state = self.state.lock();
-        if state.sync != Sync::Idle {
-            return if state.dirty_bytes > 0 { SyncOutcome::Later } else { SyncOutcome::Nothing };
-        }
-        let Some((job, bytes)) = state.begin_sync(now, &self.dir()) else {
-            state.fail_durability_waits();
-            return SyncOutcome::Nothing;
-        };
-        self.dir().syncs(bytes);
-        SyncOutcome::Job {
-            job,
-            bytes,
-            is_awaited: !state.waits.acks.is_empty() || !state.waits.durable.is_empty(),
-        }
     }
 
     /// Releases the journal's entries for the segments below `below` before they are changed, so that the log need not
@@ -208,47 +151,70 @@ impl Partition {
 }
 
 impl Owner for Partition {
+    fn begin_sync(&self, queue: Queue, now: Millis) -> Option<SyncJob> {
+        let dir = self.dir();
+        let mut state = self.state.lock();
+        let log = state.log.as_mut()?;
+        let mut job = if queue == Queue::Journal { log.begin_sync_by_journal() } else { log.begin_sync() }?;
+        if queue == Queue::Journal && job.creates_files() && dir.uncreated_count() > UNCREATED_AWAITED_MAX {
+            job.skip_creation();
+        }
+        dir.syncs(std::mem::take(&mut state.dirty_bytes));
+        (state.is_sync_owed, state.last_sync) = (false, now);
+        Some(job)
+    }
+
     fn sync_lock(&self) -> MutexGuard<'_, ()> {
         self.syncing.lock()
     }
 
-    fn is_follower(&self) -> bool {
-        matches!(self.state.lock().role, Role::Follower(_))
+    fn finish_sync(&self, synced: Synced) {
+        self.metrics.syncs.inc();
+        let mut state = self.state.lock();
+        let Some(log) = &mut state.log else {
+            // If the log is being closed, its own syncs may not see this failure.
+            let error = synced.into_error(&self.dir().path).filter(|_| state.rare.last_checkpoint.is_some());
+            return error.iter().for_each(|error| self.dir().failed(error));
+        };
+        match log.finish_sync(synced) {
+            Ok(_) => self.note_bounds_by(&state, LogBounds::note_in_memory),
+            Err(error) => {
+                self.dir().failed(&error);
+                state.is_sync_owed = error.is_disk_full();
+                state.fail(ErrorCode::KafkaStorageError);
+            }
+        }
     }
 
-    fn synced(&self, synced: Synced) -> Option<SyncJob> {
-        Partition::synced(self, synced, Urgency::Background)
+    fn end_round(&self) -> Option<Queue> {
+        let mut state = self.state.lock();
+        assert!(state.sync == Sync::Running, "only a running sync can end");
+        let hold = state.rare.get_mut().and_then(|rare| rare.sync_hold.take());
+        let hold = hold.inspect(|hold| hold.complete(ErrorCode::None));
+        state.sync = if hold.is_some() { Sync::Held } else { Sync::Idle };
+        state.synced();
+        // After a sync that found the disk full, the next one waits for the periodic flush.
+        let is_due = !state.is_sync_owed && (state.dirty_bytes > 0 || !state.waits.durable.is_empty());
+        is_due.then(|| state.request_sync())?
     }
 }
 
 impl State {
-    fn begin_sync(&mut self, now: Millis, dir: &DataDir) -> Option<(SyncJob, u64)> {
-        assert!(self.sync == Sync::Idle, "a partition runs one sync at a time");
-        let bytes = std::mem::take(&mut self.dirty_bytes);
-        let mut job = self.log.as_mut()?.begin_sync()?;
-        let is_follower = matches!(self.role, Role::Follower(_));
-        if is_follower && job.creates_files() && dir.uncreated_count() > UNCREATED_AWAITED_MAX {
-            job.skip_creation();
+    /// Returns the queue that the caller must put the log into. Returns `None` if there is nothing to sync, or the end
+    /// of a running sync or of a hold starts the next one.
+    fn request_sync(&mut self) -> Option<Queue> {
+        if self.sync != Sync::Idle {
+            return None;
         }
-        self.is_sync_owed = false;
+        let Some(log) = self.log.as_ref().filter(|log| log.needs_sync() && !log.is_poisoned()) else {
+            self.dirty_bytes = 0;
+            self.fail_durability_waits();
+            return None;
+        };
+        let is_quick = matches!(self.role, Role::Follower(_)) || !log.lacks_folder();
+        let queue = if is_quick && log.can_sync_by_journal() { Queue::Journal } else { Queue::Files };
         self.sync = Sync::Running;
-        self.last_sync = now;
-        Some((job, bytes))
-    }
-
-    /// Wakes the waiting produce requests, so that one of them runs the next sync on its own thread. Returns false if
-    /// none would. Only a live request that waits for the current log end comes back to sync. Earlier requests have had
-    /// their sync, and acks=1 or abandoned requests do not come back.
-    fn hand_over(&self) -> bool {
-        let end = self.log.as_ref().map(chronik_log::Log::end_offset);
-        let last = self.waits.acks.back().filter(|(until, _)| Some(*until) == end);
-        let is_there = last.is_some_and(|(_, wait)| wait.nudge());
-        if is_there {
-            for (_, wait) in &self.waits.acks {
-                wait.nudge();
-            }
-        }
-        is_there
+        Some(queue)
     }
 
     /// Fails all durability waits. Called when no sync is running and none can start, because an earlier one failed.

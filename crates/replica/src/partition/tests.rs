@@ -77,7 +77,7 @@ fn partition_with(disk: &MemoryDisk, settings: Arc<Settings>, options: LogOption
 
 fn data_dir(disk: &MemoryDisk) -> Arc<DataDir> {
     let dir = chronik_log::LogDir::open(&Files::new(Arc::new(disk.clone()), 10), "/data".as_ref()).unwrap();
-    DataDir::new(&dir.with_journal(1 << 20, 1), Uuid::from_u128(1), 0)
+    DataDir::new(&dir.with_journal(chronik_log::JournalOptions::new(1 << 20), 1), Uuid::from_u128(1), 0)
 }
 
 /// Creates partition `index` in a shared log directory.

@@ -1,9 +1,9 @@
 //! A broker comes back without records that it had acknowledged. Either it returns before the other replicas, after
-//! losing power with `flush.messages` relaxed or with a damaged journal, or its log directory is not mounted. It must
-//! not lead with what is left.
+//! losing power with `flush.messages` relaxed or with a damaged or lost journal, or its log directory is not mounted. It
+//! must not lead with what is left.
 
 use std::io::IoSlice;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -28,21 +28,29 @@ const RELAXED: Configs =
 /// How long the victim runs before the next step of the scenario.
 const ALONE: Duration = Duration::from_secs(2);
 const UNMOUNTED: &str = "/unmounted";
+const DEVICE: &str = "/device";
 
 /// Runs the scenario.
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
 pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let cluster = Cluster::new(world, Plan::separate_controller(planted))?;
+    let mut cluster = Cluster::new(world, Plan::separate_controller(planted))?;
     let Some(victim) = world.pick(&cluster.plan.broker_ids()) else { return Ok(Vec::new()) };
     match world.below(4) {
         0 => workload::run(cluster, 3, RELAXED, tally, |cluster, _| {
             come_back_first(cluster, victim, |_| Ok(()))
         }),
-        1 => workload::run(cluster, 3, DURABLE, tally, |cluster, _| {
-            come_back_first(cluster, victim, |disk| damage_journal(world, disk))
-        }),
+        1 => {
+            if let Some(node) = cluster.nodes.get_mut(&victim).filter(|_| world.below(2) == 0) {
+                node.disk.create_dir_all(Path::new(DEVICE))?;
+                node.disk.sync_dir(Path::new("/"))?;
+                node.file.insert("chronik.journal.dir".to_owned(), DEVICE.to_owned());
+            }
+            workload::run(cluster, 3, DURABLE, tally, |cluster, _| {
+                come_back_first(cluster, victim, |disk| damage_journal(world, disk))
+            })
+        }
         choice => {
             let replication_factor = if choice == 2 { 1 } else { 3 };
             workload::run(cluster, replication_factor, &[], tally, |cluster, _| {
@@ -75,9 +83,15 @@ fn come_back_first(
 }
 
 fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {
-    let folder = Path::new(DATA).join("chronik-journal");
-    let how = world.below(5);
-    journal::note(&format!("the journal is damaged in way {how}"));
+    let marker = Path::new(DATA).join("chronik-journal");
+    let on_device = disk.content(&marker.join("location")).ok().map(String::from_utf8).transpose()?;
+    let folder = on_device.map_or_else(|| marker.clone(), PathBuf::from);
+    let how = world.below(6);
+    journal::note(&format!("the journal in {} is damaged in way {how}", folder.display()));
+    if how == 5 {
+        // The device is replaced, and the operator does what the error at the start says.
+        return Ok([folder, marker].iter().try_for_each(|path| disk.remove_dir_all(path))?);
+    }
     for entry in disk.list(&folder)? {
         let path = folder.join(entry.name);
         let used = disk.content(&path)?.iter().rposition(|byte| *byte != 0).map_or(1, |last| last + 1);

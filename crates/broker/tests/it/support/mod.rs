@@ -248,6 +248,7 @@ pub fn options(disk: &MemoryDisk, set: &[(&str, &str)]) -> NodeOptions {
         validate: Arc::new(|_, _| Vec::new()),
         disk: Arc::new(disk.clone()),
         open_files_max: 64,
+        busy_appends: chronik_log::JournalOptions::BUSY_APPENDS,
         reserve_bytes: 0,
     }
 }

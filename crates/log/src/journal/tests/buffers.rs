@@ -1,4 +1,4 @@
-//! Write buffers, with more logs than the cache of open files holds.
+//! Write buffers, on a busy node and with more logs than the cache of open files holds.
 
 use super::*;
 
@@ -54,8 +54,8 @@ fn a_new_log_is_read_from_memory_until_its_files_are_created() {
     assert_eq!(sync_without_creation(&mut log).unwrap(), Offset(2));
     assert!(!disk.exists(log.dir()).unwrap() && log.begin_checkpoint().unwrap().is_none());
     let buffered = content(&log);
-    assert!(journal(&dir).claim_creating() && !journal(&dir).claim_creating());
-    journal(&dir).create_all_logs().unwrap();
+    assert!(journal(&dir).claim_maintenance() && !journal(&dir).claim_maintenance());
+    journal(&dir).maintain().unwrap();
     assert_eq!(crate::disk::read_file(&disk, Path::new(SEGMENT)).unwrap(), buffered);
     assert_eq!((content(&log), journal(&dir).buffers().count()), (buffered, 0));
 }
@@ -172,11 +172,12 @@ fn buffers_are_flushed_when_the_appends_pause() {
     assert_eq!(counts, [1, 0]);
 }
 
-/// Ticks until the journal has been emptied, and returns how often. Calls `before` first each time.
+/// Ticks until the buffers have been flushed, and returns how often. Calls `before` first each time.
 fn ticks_until_flushed(dir: &LogDir, before: impl Fn()) -> usize {
     let is_flushed = |_: &usize| {
         before();
-        journal(dir).tick().unwrap()
+        journal(dir).tick().unwrap();
+        journal(dir).buffers().count() == 0
     };
     (1..1000).find(is_flushed).unwrap()
 }
@@ -187,65 +188,71 @@ fn a_flush_is_postponed_for_a_bounded_time() {
     let (dir, mut logs) = crowd(&disk);
     buffering(&disk, &mut logs).sync().unwrap();
     journal(&dir).postpone();
-    assert_eq!(ticks_until_flushed(&dir, || {}), 15, "three seconds");
+    assert_eq!(ticks_until_flushed(&dir, || {}), 6, "three seconds");
     buffering(&disk, &mut logs).sync().unwrap();
-    assert_eq!(ticks_until_flushed(&dir, || journal(&dir).postpone()), 102, "20 s after it was due");
-    assert_eq!(journal(&dir).buffers().count(), 0);
+    assert_eq!(ticks_until_flushed(&dir, || journal(&dir).postpone()), 60, "half a minute");
 }
 
 #[test]
-fn nothing_is_lost_after_a_flush_has_yielded() {
+fn nothing_is_lost_between_two_steps_of_the_background_work() {
     type Then = fn(&LogDir);
     let continuations: [Then; 5] = [
         |_| {},
         |dir| _ = ticks_until_flushed(dir, || {}),
         |dir| journal(dir).make_room().unwrap(),
-        |dir| journal(dir).release("t-1100", Offset(i64::MAX)).unwrap(),
+        |dir| journal(dir).release_all(&["t-3", "t-15"], Offset(i64::MAX)).unwrap(),
         |dir| journal(dir).close().unwrap(),
     ];
-    for (seed, then) in (0..).zip(continuations) {
+    for (seed, then) in (0..40).zip(continuations.into_iter().cycle()) {
         let disk = MemoryDisk::new(seed);
-        let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 4), Path::new("/d")).unwrap();
-        let dir = dir.with_journal(4 << 20, 1);
-        journal(&dir).make_room().unwrap();
-        let mut logs: Vec<Log> = (0..1200).map(|index| open(&dir, index).unwrap()).collect();
-        let mut write_all = || {
-            for log in &mut logs {
-                append(log, 10);
-                sync_without_creation(log).unwrap();
-            }
-        };
+        let dir = busy(&disk);
+        let mut logs: Vec<Log> = (0..20).map(|index| open(&dir, index).unwrap()).collect();
+        let mut write_all = || assert!(logs.iter_mut().all(|log| write(log, 10)));
         write_all();
-        let yields = || journal(&dir).buffers().count() < 1200;
-        let progress = journal(&dir).rotating(|rotation| journal(&dir).empty(rotation, &yields));
-        assert_eq!((progress.unwrap(), journal(&dir).buffers().count()), (Progress::Yielded, 1200 - 1024));
+        write_all();
+        let half = |rotation: &mut Rotation| {
+            journal(&dir).switch(rotation)?;
+            journal(&dir).sync_previous(rotation, 10, false)
+        };
+        journal(&dir).rotating(half).unwrap();
+        assert_eq!(journal(&dir).buffers().count(), 10);
         write_all();
         then(&dir);
         disk.crash();
         let (dir, _) = start(&disk);
-        (0..1200).for_each(|index| assert_eq!(open(&dir, index).unwrap().end_offset(), Offset(2), "{seed}"));
+        (0..20).for_each(|index| assert_eq!(open(&dir, index).unwrap().end_offset(), Offset(3), "{seed}"));
     }
 }
 
-#[test]
-fn a_parallel_flush_opens_each_file_once() {
-    let disk = MemoryDisk::new(1);
-    let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 512), Path::new("/d")).unwrap();
-    let dir = dir.with_journal(4 << 20, 1);
-    journal(&dir).make_room().unwrap();
-    let mut logs: Vec<Log> = (0..600).map(|index| open(&dir, index).unwrap()).collect();
-    assert!(logs.iter_mut().all(|log| write(log, 10)));
-    journal(&dir).flush().unwrap();
-    logs.iter().rev().for_each(|log| drop(content(log)));
-    assert!(logs.iter_mut().zip(1..).all(|(log, len)| write(log, len)));
-    let buffers = journal(&dir).buffers().all();
-    assert!(dir.files().uncounted_max() > 1 && buffers.len() > dir.files().uncounted_max());
+/// A directory that buffers all small appends.
+fn busy(disk: &MemoryDisk) -> LogDir {
+    start_with(disk, JournalOptions { busy_appends: 0, ..JournalOptions::new(BYTES_MAX) }, 1).unwrap().0
+}
 
-    buffers[1].flush().unwrap();
-    let before = disk.counts().opens;
-    journal(&dir).buffers().flush_parallel(&buffers).unwrap();
-    assert_eq!(disk.counts().opens - before, buffers.len() as u64 - 1);
-    assert!(logs.iter().all(|log| !log.is_buffered() && file_len(&disk, log) == log.size_bytes()));
+#[test]
+fn a_busy_node_keeps_appends_in_memory() {
+    let disk = MemoryDisk::new(1);
+    let dir = busy(&disk);
+    let mut log = open(&dir, 0).unwrap();
+    let mut lengths = Vec::new();
+    for _ in 0..100 {
+        assert!(write(&mut log, 3000));
+        lengths.push(file_len(&disk, &log));
+    }
+    lengths.dedup();
+    assert_eq!(lengths.len(), 1, "only the first append has reached the file");
+    let whole = content(&log);
+    assert_eq!(whole.len() as u64, log.size_bytes());
+    drop(log);
+    disk.kill();
+    assert_eq!(content(&open(&start(&disk).0, 0).unwrap()), whole);
+}
+
+#[test]
+fn a_quiet_node_writes_each_append_to_its_file() {
+    let disk = MemoryDisk::new(1);
+    let (_dir, log) = three_records(&disk);
+    assert_eq!((log.is_buffered(), file_len(&disk, &log)), (false, log.size_bytes()));
 }
 
 #[test]

@@ -28,8 +28,8 @@ fn crashed(seed: u64) -> MemoryDisk {
 }
 
 fn try_resume(disk: &MemoryDisk) -> Result<(LogDir, Found), LogError> {
-    let dir =
-        LogDir::open(&Files::new(Arc::new(disk.clone()), 100), Path::new("/d"))?.with_journal(BYTES_MAX, 1);
+    let dir = LogDir::open(&Files::new(Arc::new(disk.clone()), 100), Path::new("/d"))?
+        .with_journal(JournalOptions::new(BYTES_MAX), 1);
     let found = dir.scan()?;
     Ok((dir, found))
 }

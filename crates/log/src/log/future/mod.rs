@@ -32,9 +32,6 @@ use crate::segment::Kind;
 use copy::CopiedSegment;
 pub use copy::{COPY_STEP_BYTES, Copied, CopyPlan};
 
-/// More future folders than this are made durable with one sync of the file system, where that is cheaper.
-const CREATED_SINGLY_MAX: usize = 64;
-
 /// A `-future` folder, and what has been copied to it. All methods that touch files block.
 #[derive(Debug)]
 pub struct FutureLog {
@@ -81,7 +78,7 @@ impl FutureLog {
         // Kafka does not start with a future folder that lacks its topic id, so each is prepared as a deleted one.
         let prepared: Vec<PathBuf> = paths(DirKind::Deleted).collect();
         let create = || {
-            let whole = disk.whole(dir.path()).filter(|_| logs.len() > CREATED_SINGLY_MAX);
+            let whole = disk.whole(dir.path());
             for (folder, (_, id, _)) in prepared.iter().zip(logs) {
                 disk.create_dir_all(folder)?;
                 let file = disk.open(&folder.join(partition_metadata::NAME), Mode::Truncate)?;

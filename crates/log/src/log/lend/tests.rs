@@ -58,6 +58,26 @@ fn what_is_lent_is_what_would_be_loaded() {
 }
 
 #[test]
+fn only_bytes_that_have_left_the_write_buffer_are_lent() {
+    let folder = tempfile::tempdir().unwrap();
+    let files = Files::new(RealDisk::shared(), 8);
+    let options = crate::JournalOptions { busy_appends: 0, ..crate::JournalOptions::new(4 << 20) };
+    let dir = crate::LogDir::open(&files, folder.path()).unwrap().with_journal(options, 1);
+    let open = opening(LogOptions::default(), 0, 0, false);
+    let open = Open { dir: folder.path().join("t-0"), journal: dir.journal().cloned(), ..open };
+    let mut log = Log::open(&files, open).unwrap().0;
+    append(&mut log, 24, 100, 1);
+    log.sync().unwrap();
+    append(&mut log, 12, 100, 1);
+    for from in (0..3600).step_by(100) {
+        let slice = plan(&log, from, 100_000);
+        let lent = slice.lend(log.end_offset());
+        assert!(lent.is_some() || from > 0);
+        assert!(lent.is_none_or(|lent| content(&lent) == slice.load().unwrap()), "{from}");
+    }
+}
+
+#[test]
 fn bytes_from_the_disk_are_lent_only_once_they_are_verified() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = open_on(RealDisk::shared(), dir.path(), false);

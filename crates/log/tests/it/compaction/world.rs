@@ -83,6 +83,8 @@ pub(crate) struct World {
     log: Option<Log>,
     dir: Option<LogDir>,
     options: Arc<LogOptions>,
+    /// With the upper half of the seeds, all small appends are buffered. Neighbouring seeds cause the same operations.
+    busy_appends: usize,
     clock: i64,
     /// The record at each offset, including those that compaction has removed.
     written: BTreeMap<i64, Written>,
@@ -117,6 +119,7 @@ impl World {
             log: None,
             dir: None,
             options: Arc::new(options),
+            busy_appends: if seed >> 63 == 0 { usize::MAX } else { 0 },
             clock: 1_000_000,
             written: BTreeMap::new(),
             history: Vec::new(),
@@ -146,7 +149,12 @@ impl World {
 
     fn try_open(&mut self) -> Result<(), chronik_log::LogError> {
         let files = Files::new(Arc::new(self.disk.clone()), 3);
-        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(JOURNAL_BYTES, 1);
+        let journal = chronik_log::JournalOptions {
+            bytes_max: JOURNAL_BYTES,
+            dir: None,
+            busy_appends: self.busy_appends,
+        };
+        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(journal, 1);
         let found = dir.scan()?;
         let log = found.logs.into_iter().next();
         let of = |get: fn(&chronik_log::FoundLog) -> Offset| log.as_ref().map_or(Offset::ZERO, get);

@@ -49,6 +49,8 @@ pub(crate) struct World {
     log: Option<Log>,
     dir: Option<LogDir>,
     options: Arc<LogOptions>,
+    /// With the upper half of the seeds, all small appends are buffered. Neighbouring seeds cause the same operations.
+    busy_appends: usize,
     clock: i64,
     epoch: LeaderEpoch,
     jobs: Vec<SyncJob>,
@@ -84,6 +86,7 @@ impl World {
             log: None,
             dir: None,
             options: Arc::new(options),
+            busy_appends: if seed >> 63 == 0 { usize::MAX } else { 0 },
             clock: 1_000_000,
             epoch: LeaderEpoch(0),
             jobs: Vec::new(),
@@ -119,7 +122,12 @@ impl World {
 
     fn try_open(&mut self) -> Result<(), chronik_log::LogError> {
         let files = Files::new(Arc::new(self.disk.clone()), 3);
-        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(JOURNAL_BYTES, 1);
+        let journal = chronik_log::JournalOptions {
+            bytes_max: JOURNAL_BYTES,
+            dir: None,
+            busy_appends: self.busy_appends,
+        };
+        let dir = LogDir::open(&files, Path::new("/data"))?.with_journal(journal, 1);
         let found = dir.scan()?;
         assert!(found.damaged.is_empty(), "{found:?}");
         let log = found.logs.into_iter().next();

@@ -7,10 +7,6 @@ use super::*;
 struct Later(parking_lot::Mutex<std::collections::VecDeque<Blocking>>);
 
 impl Later {
-    fn work(&self) {
-        while self.step() {}
-    }
-
     /// Runs the oldest job. Returns whether there was one.
     fn step(&self) -> bool {
         let next = self.0.lock().pop_front();
@@ -50,50 +46,19 @@ fn durable(partition: &Partition) -> i64 {
 }
 
 #[test]
-fn records_with_acks_1_are_synced_while_others_wait_for_followers() {
+fn one_round_covers_all_appends_before_it() {
     let leader = fresh();
     let env = Arc::new(Later::default());
     let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
     lead(&leader, 1, 1, &[1, 2]);
-    let waits = append(&leader, &["a"], true).unwrap().committed.unwrap();
-    let cx = std::task::Context::from_waker(std::task::Waker::noop());
-    assert!(waits.poll(&cx).is_pending());
-    assert!(!leader.sync(&later));
+    append(&leader, &["a"], true).unwrap();
+    leader.sync(&later);
+    let round = env.0.lock().pop_front().unwrap();
     append(&leader, &["b"], false).unwrap();
-    assert!(leader.sync(&later), "a sync is running");
-    env.work();
-    assert_eq!(durable(&leader), 2, "b is synced without anybody asking again");
-}
-
-#[test]
-fn a_request_that_waits_for_the_end_syncs_it() {
-    for leaves in [false, true] {
-        // On a small disk the append creates the files, so that the first sync is like any other.
-        let disk = MemoryDisk::new(1);
-        disk.set_capacity(1 << 30);
-        let leader = partition(&disk, settings(1, 1));
-        let env = Arc::new(Later::default());
-        let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
-        lead(&leader, 1, 1, &[1, 2]);
-        let first = append(&leader, &["a"], true).unwrap().committed.unwrap();
-        leader.sync(&later);
-        let second = append(&leader, &["b"], true).unwrap().committed.unwrap();
-        let cx = std::task::Context::from_waker(std::task::Waker::noop());
-        assert!(second.poll(&cx).is_pending());
-        assert!(leader.sync(&later));
-        if leaves {
-            drop(second);
-            env.work();
-            assert_eq!(durable(&leader), 2, "nobody would come back for b");
-        } else {
-            env.work();
-            assert_eq!(durable(&leader), 1, "the second leads the next sync");
-            assert!(!leader.sync(&later));
-            env.work();
-            assert_eq!(durable(&leader), 2);
-        }
-        drop(first);
-    }
+    leader.sync(&later);
+    assert!(!env.step(), "the log is in the queue already");
+    round();
+    assert_eq!(durable(&leader), 2, "a round covers what is appended until it begins");
 }
 
 #[test]
@@ -113,7 +78,8 @@ fn a_sync_that_finds_no_room_for_a_new_log_is_repeated() {
     let leader = partition(&disk, settings(1, 1));
     lead(&leader, 1, 1, &[1]);
     let wait = append(&leader, &["a"], true).unwrap().committed.unwrap();
-    disk.inject(disk_fault(Operation::Create, "t-0", std::io::ErrorKind::StorageFull));
+    // The round tries first, and then the log's job.
+    disk.inject(Fault { times: 2, ..disk_fault(Operation::Create, "t-0", std::io::ErrorKind::StorageFull) });
     leader.sync(&at_once());
     assert_eq!(wait.outcome(), Some(ErrorCode::KafkaStorageError));
     assert!(
@@ -190,7 +156,7 @@ fn many_partitions_are_made_durable_together() {
     let disk = MemoryDisk::new(1);
     let (partitions, waits) = six(&disk);
     assert!(waits.iter().all(|wait| wait.outcome().is_none()));
-    assert!(sync_together(partitions.clone(), &at_once()).is_empty());
+    sync_together(partitions.clone(), &at_once());
     assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::None)));
     disk.crash();
     for index in 0..6 {
@@ -204,7 +170,7 @@ fn a_failed_sync_in_a_round_is_not_acknowledged_and_takes_the_directory_offline(
     let disk = MemoryDisk::new(1);
     let (partitions, waits) = six(&disk);
     disk.inject(disk_fault(Operation::Sync, "t-3", std::io::ErrorKind::Other));
-    assert!(sync_together(partitions.clone(), &at_once()).is_empty());
+    sync_together(partitions.clone(), &at_once());
     assert_eq!(waits[3].outcome(), Some(ErrorCode::KafkaStorageError));
     assert!(partitions[0].dir().is_offline());
     disk.crash();
@@ -233,18 +199,16 @@ fn a_leader_on_a_full_disk_does_not_reset_a_consumer_of_its_successor() {
 }
 
 #[test]
-fn a_partition_that_is_written_all_the_time_gives_its_thread_up() {
+fn what_is_appended_during_a_round_is_synced_by_the_next() {
+    use crate::sync_rounds::{Owner, Queue};
     let leader = fresh();
-    let env = Arc::new(Later::default());
-    let later: Arc<dyn Env> = Arc::<Later>::clone(&env);
     lead(&leader, 1, 1, &[1]);
     append(&leader, &["a"], false).unwrap();
-    leader.sync(&later);
+    leader.sync(&(Arc::new(Later::default()) as Arc<dyn Env>));
+    let job = leader.begin_sync(Queue::Files, Millis(0)).unwrap();
     append(&leader, &["b"], false).unwrap();
-    env.step();
-    assert_eq!(durable(&leader), 1);
-    env.work();
-    assert_eq!(durable(&leader), 2);
+    leader.finish_sync(job.run());
+    assert_eq!((durable(&leader), leader.end_round().is_some()), (1, true));
 }
 
 #[test]
@@ -253,7 +217,7 @@ fn a_failed_sync_of_the_journal_acknowledges_nothing() {
     let (partitions, waits) = six(&disk);
     partitions[0].dir().with_journal(chronik_log::Journal::make_room);
     disk.inject(disk_fault(Operation::Sync, "chronik-journal", std::io::ErrorKind::Other));
-    assert!(sync_together(partitions.clone(), &at_once()).is_empty());
+    sync_together(partitions.clone(), &at_once());
     assert!(waits.iter().all(|wait| wait.outcome() == Some(ErrorCode::KafkaStorageError)));
     assert!(partitions[0].dir().is_offline());
 }
@@ -266,7 +230,7 @@ fn a_new_follower_does_not_wait_for_the_files_of_new_leaders() {
     let (leaders, waits) = six(&disk);
     let dir = Arc::clone(&leaders[0].dir());
     dir.with_journal(chronik_log::Journal::make_room);
-    assert!(sync_together(leaders, &later).is_empty());
+    sync_together(leaders, &later);
     let round_of_leaders = env.0.lock().pop_front().unwrap();
 
     let follower = partition_in(&dir, &disk, 6, settings(1, 1), LogOptions::default());

@@ -116,6 +116,7 @@ impl Rig {
         for node in cluster.nodes.values_mut() {
             node.disk.prefer_whole_syncs();
             node.open_files_max = 1_000;
+            node.busy_appends = chronik_log::JournalOptions::BUSY_APPENDS;
         }
         Ok(Rig { cluster, count, cost: Cost::default(), disks: BTreeMap::new(), locks: BTreeMap::new() })
     }

@@ -1,0 +1,88 @@
+//! Makes the logs that a journal covers durable in their own files.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+
+use crate::disk::{Disk, File, FileSystem, is_no_folder, map_parallel, sync_all_in_parallel};
+use crate::error::SyncError;
+use crate::segment::{WriteBuffers, unless_abandoned};
+
+/// What a log has written and the journal covers.
+#[derive(Clone, Debug)]
+pub(super) struct LogFiles {
+    /// The name of the log's folder.
+    pub(super) name: Arc<str>,
+    /// Whether that folder may not be durable.
+    pub(super) is_new: bool,
+    /// Files and write buffers. Closing a file could lose the error that its sync would report.
+    pub(super) files: SmallVec<[Arc<dyn File>; 1]>,
+}
+
+/// Syncs the logs of a directory.
+#[derive(Debug)]
+pub(super) struct Syncer {
+    disk: Arc<dyn Disk>,
+    dir: Arc<Path>,
+    /// A private handle, because the kernel reports a failed write only once per handle.
+    whole: Option<Arc<dyn FileSystem>>,
+    pub(super) buffers: Arc<WriteBuffers>,
+    /// The result of the last sync, locked during the next. A failed sync is never retried.
+    synced: Mutex<Result<(), SyncError>>,
+}
+
+impl Syncer {
+    pub(super) fn new(files: &Arc<crate::Files>, dir: &Path, options: &super::JournalOptions) -> Syncer {
+        let disk = Arc::clone(files.disk());
+        let whole = disk.whole(dir);
+        let buffers = WriteBuffers::new(files, whole.is_some(), options.bytes_max, options.busy_appends);
+        buffers.set_space(disk.space(dir).ok());
+        Syncer { disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
+    }
+
+    /// Flushes the logs' write buffers. Blocks.
+    pub(super) fn flush(&self, logs: &[LogFiles], is_parallel: bool) -> Result<(), SyncError> {
+        let flush = |log: &LogFiles| log.files.iter().try_for_each(|file| unless_abandoned(file.flush()));
+        let flushed = if is_parallel {
+            map_parallel(&*self.disk, logs.iter().collect(), flush).into_iter().collect()
+        } else {
+            logs.iter().try_for_each(flush)
+        };
+        flushed.map_err(SyncError::of_flush)
+    }
+
+    /// Syncs logs that have been flushed. If the journal `drops_entries` afterwards, this also finds failed writes to
+    /// files that were closed without a sync, which takes a sync of the file system. Blocks.
+    pub(super) fn sync(&self, logs: &[LogFiles], drops_entries: bool) -> Result<(), SyncError> {
+        let synced = &mut *self.synced.lock();
+        if synced.is_ok() {
+            let has_closed = drops_entries && self.buffers.take_closed_unsynced();
+            *synced = self.sync_files(logs, has_closed).map_err(SyncError::failed);
+        }
+        synced.clone()
+    }
+
+    fn sync_files(&self, logs: &[LogFiles], has_closed: bool) -> io::Result<()> {
+        let disk = &*self.disk;
+        let sync = |log: &LogFiles| {
+            log.files.iter().try_for_each(|file| file.sync_data())?;
+            match if log.is_new { disk.sync_dir(&self.dir.join(&*log.name)) } else { Ok(()) } {
+                // The log has been deleted, or its folder could not be created.
+                Err(error) if is_no_folder(&error) => Ok(()),
+                other => other,
+            }
+        };
+        let sync_all =
+            |whole| sync_all_in_parallel(disk, whole, logs, sync, |error| error).into_iter().collect();
+        let mut files: io::Result<()> = Ok(());
+        match self.whole.as_deref() {
+            Some(whole) if has_closed => whole.sync(usize::MAX, &mut || files = sync_all(None))?,
+            whole => files = sync_all(whole),
+        }
+        files?;
+        if logs.iter().any(|log| log.is_new) { disk.sync_dir(&self.dir) } else { Ok(()) }
+    }
+}
