@@ -104,10 +104,13 @@ def test_find_and_open_a_topic_by_keyboard(page):
     page.locator("text=1 topic").wait_for()
     screenshot(page, "topics")
     assert page.evaluate("() => document.activeElement.id") == "search"
+    requests = []
+    page.on("request", lambda sent: requests.append(sent.url))
     for _ in range(10):
         page.keyboard.press("Tab")
         if page.evaluate("() => document.activeElement.textContent") == "orders":
             break
+    assert requests == [], "leaving the search field replaces the list, and with it the link that has the focus"
     page.keyboard.press("Enter")
     page.wait_for_url("**/topic?name=orders")
     page.locator("section:has(h2:text('Consumer groups')) a", has_text="billing").wait_for()

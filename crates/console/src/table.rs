@@ -298,15 +298,16 @@ impl<'a> TablePage<'a> {
 }
 
 /// Renders the search form of a page that is one list. With scripts, typing replaces the element `#found`.
+/// Leaving the field does not, as that would take the focus from the link that the user has reached.
 /// `checkbox` is the name and the label of a further field.
 pub(crate) fn search(visit: &Visit, label: &str, checkbox: Option<(&str, &str)>) -> Markup {
     html! {
         form.filter action=(visit.path()) role="search" hx-get=(visit.path()) hx-target="#found" hx-select="#found" hx-swap="outerHTML"
-            hx-replace-url="true" hx-trigger="submit, change, input changed delay:150ms from:#search" {
+            hx-replace-url="true" hx-trigger="submit, change target:#checkbox, input changed delay:150ms from:#search" {
             (hidden_fields(visit, &["q", "page", checkbox.unwrap_or_default().0]))
             input #search type="search" name="q" value=(visit.field("q")) placeholder=(label) aria-label=(label) size="28";
             @if let Some((name, label)) = checkbox {
-                label.check { input type="checkbox" name=(name) value="1" checked[!visit.field(name).is_empty()]; (label) }
+                label.check { input #checkbox type="checkbox" name=(name) value="1" checked[!visit.field(name).is_empty()]; (label) }
             }
             noscript { button { "Search" } }
         }
