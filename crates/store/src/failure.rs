@@ -4,7 +4,10 @@
 //! signature with the headers that it got, including the session token. So only the status, the error's code and
 //! message, and the host are kept. The library has no public type for the status, which is read from the text.
 
+use std::io;
+
 use chronik_runtime::store::StoreError;
+use rustls::CertificateError;
 
 const STATUS: &str = "status code: ";
 /// The codes with which S3 and Google, and Azure, answer 404 for a missing bucket.
@@ -60,7 +63,7 @@ impl From<object_store::Error> for Failure {
             None if is_elsewhere => {
                 "the bucket is in another region: set it with ?region= or AWS_REGION".to_owned()
             }
-            None => format!("{host}: {}", harmless(&error)),
+            None => format!("{host}: {}", refused_certificate(&error).unwrap_or_else(|| harmless(&error))),
         };
         if lacks_credentials {
             text.insert_str(0, "no credentials are configured, and this machine has none of its own: ");
@@ -80,6 +83,21 @@ impl From<object_store::Error> for Failure {
 pub(super) fn harmless(error: &(dyn std::error::Error + 'static)) -> String {
     let cause = std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error);
     cause.to_string().chars().take_while(|letter| !"\"?<{".contains(*letter)).take(TEXT_CHARS_MAX).collect()
+}
+
+/// Returns why the store's certificate was refused, if it was. rustls shows only the `Debug` form of that reason.
+fn refused_certificate(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+    let mut cause = std::iter::successors(Some(error), |error| error.source()).last()?;
+    // What an `io::Error` wraps is not its source.
+    while let Some(inner) = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        cause = inner;
+    }
+    match cause.downcast_ref()? {
+        rustls::Error::InvalidCertificate(CertificateError::Other(reason)) => Some(format!(
+            "its certificate is refused: {reason}; chronik.tier.truststore.location names the CAs to trust"
+        )),
+        _ => None,
+    }
 }
 
 /// Returns the first line of an XML element's text, or nothing.
