@@ -1,18 +1,17 @@
-# Three nodes, each broker and controller, with their data in volumes.
+# Three nodes, each broker and controller, with their data in volumes. In the folder that `cargo xtask release` writes:
 #
-#   cargo xtask image && docker load --input target/image/chronik.tar      (or: docker build -f deploy/Dockerfile -t chronik .)
+#   docker load --input chronik-image-*.tar
 #   docker-compose -f docker-compose.cluster.yml up -d
 #
 # Clients on this machine use localhost:9092,localhost:9093,localhost:9094; containers of the same network use
 # chronik-node-1:19092 and so on. The schema registry is at http://localhost:8081, and on that port of every node.
+# The console is at http://localhost:9404.
 # Every KAFKA_* variable is a key of server.properties, as in Kafka's own image.
 
 x-node: &node
   image: chronik:latest
   restart: unless-stopped
   stop_grace_period: 60s
-  ulimits:
-    nofile: 65536
 
 x-environment: &environment
   CLUSTER_ID: "4L6g3nShT-eMCtK--X86sw"
@@ -25,6 +24,9 @@ x-environment: &environment
   KAFKA_DEFAULT_REPLICATION_FACTOR: "3"
   KAFKA_MIN_INSYNC_REPLICAS: "2"
   KAFKA_CHRONIK_HTTP_LISTENER: "0.0.0.0:9404"
+  # Requests to a published port come from an address that the engine chooses. So the nodes accept any, and the
+  # console's ports are published to this machine only.
+  KAFKA_CHRONIK_CONSOLE_NETWORKS: "0.0.0.0/0"
   KAFKA_CHRONIK_REGISTRY_LISTENER: "0.0.0.0:8081"
 
 services:
@@ -34,7 +36,7 @@ services:
     hostname: chronik-node-1
     ports:
       - "9092:9092"
-      - "9404:9404"
+      - "127.0.0.1:9404:9404"
       - "8081:8081"
     environment:
       <<: *environment
@@ -56,7 +58,7 @@ services:
     hostname: chronik-node-2
     ports:
       - "9093:9093"
-      - "9405:9404"
+      - "127.0.0.1:9405:9404"
     environment:
       <<: *environment
       KAFKA_NODE_ID: "2"
@@ -77,7 +79,7 @@ services:
     hostname: chronik-node-3
     ports:
       - "9094:9094"
-      - "9406:9404"
+      - "127.0.0.1:9406:9404"
     environment:
       <<: *environment
       KAFKA_NODE_ID: "3"

@@ -1,7 +1,7 @@
 # The image that `cargo xtask image` writes without an engine, for where there is one. In the checkout's root:
 #   docker build --file deploy/Dockerfile --tag chronik .
 FROM rust:1-alpine AS build
-RUN apk add --no-cache musl-dev
+RUN apk add --no-cache ca-certificates musl-dev
 WORKDIR /src
 COPY . .
 RUN cargo build --profile dist --locked --package chronik --bin chronik && mkdir --parents /root-fs/var/lib/chronik \
@@ -9,6 +9,7 @@ RUN cargo build --profile dist --locked --package chronik --bin chronik && mkdir
 
 FROM scratch
 COPY --from=build /root-fs/chronik /chronik
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build --chown=65532:65532 /root-fs/var/lib/chronik /var/lib/chronik
 USER 65532:65532
 WORKDIR /var/lib/chronik

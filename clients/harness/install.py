@@ -31,6 +31,10 @@ SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.37.0"
 SERIALIZER_PACKAGES = ["attrs==26.1.0", "authlib==1.10.0", "cachetools==8.0.5", "certifi", "fastavro==1.14.0",
                        "googleapis-common-protos==1.76.0", "httpx2==2.18.2", "jsonschema==4.26.0", "protobuf==7.37.1"]
 KUBERNETES = ["etcd=3.4.16", "kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=4.2.0"]
+COMPOSE, ACTIONLINT = "docker-compose=5.5.1", "actionlint=1.7.12"
+# Debian's Docker, and what it needs to resolve the names of containers.
+DOCKER = ["docker.io", "containerd", "runc", "tini", "iptables", "libip4tc2", "libip6tc2", "libmnl0", "libnftnl11",
+          "libnetfilter-conntrack3", "libnfnetlink0", "libxtables12"]
 STREAMS_TESTS_VERSION = "4.2.0"
 RDKAFKA_SYS_VERSION = "4.10.0+2.12.1"
 RDKAFKA_HEADERS = {"openssl/ssl.h": "libssl-dev", "zlib.h": "zlib1g-dev", "zstd.h": "libzstd-dev",
@@ -146,23 +150,11 @@ def example(package, name):
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/examples" / name
 
 
-def xtask(*args, is_shipped=None):
-    """Runs an xtask command that packages a binary. The long form takes what is shipped: CHRONIK_STATIC_BIN, or one
-    that xtask builds. The short form takes the binary under test, as does any with `is_shipped=False`."""
-    program, static = os.environ.get("CHRONIK_XTASK"), os.environ.get("CHRONIK_STATIC_BIN")
+def xtask(*args, is_shipped):
+    """Runs an xtask command that packages a binary: the one that is shipped, which it builds, or the one under test."""
+    program = os.environ.get("CHRONIK_XTASK")
     command = [os.path.abspath(program)] if program else ["cargo", "xtask"]
-    if not (packs_shipped_binary() if is_shipped is None else is_shipped):
-        return _run([*command, *args, "--dynamic", chronik_binary()], cwd=ROOT)
-    return _run([*command, *args, *(["--binary", os.path.abspath(static)] if static else [])], cwd=ROOT)
-
-
-def packs_shipped_binary():
-    return options.long or bool(os.environ.get("CHRONIK_STATIC_BIN"))
-
-
-def packed_libraries():
-    """Returns the paths of the shared libraries that the binary of `xtask` needs."""
-    return [] if packs_shipped_binary() else re.findall(r"/\S+", _run(["ldd", chronik_binary()]))
+    return _run([*command, *args, *([] if is_shipped else ["--dynamic", chronik_binary()])], cwd=ROOT)
 
 
 @functools.cache
@@ -288,6 +280,30 @@ def seaweedfs():
 
 def kubernetes():
     return _conda("kubernetes", *KUBERNETES)
+
+
+def actionlint():
+    return _conda("actionlint", ACTIONLINT) / "actionlint"
+
+
+def docker():
+    """Returns the environment for `dockerd`, `docker` and `docker-compose`.
+
+    Debian's packages are only unpacked, because installing them would replace a Docker that the machine has.
+    """
+    def build(folder):
+        with _lock("apt"):
+            _apt_update()
+            _run(["apt-get", "-q", "download", *DOCKER], cwd=folder)
+        for package in folder.glob("*.deb"):
+            _run(["dpkg-deb", "--extract", package, folder])
+            package.unlink()
+        (folder / "usr/sbin/iptables").symlink_to("xtables-nft-multi")
+
+    usr, compose = once("docker", DOCKER, build) / "usr", _conda("compose", COMPOSE)
+    [libraries] = usr.glob("lib/*-linux-gnu")
+    return {"PATH": f"{usr}/bin:{usr}/sbin:{compose}:{os.environ['PATH']}", "LD_LIBRARY_PATH": libraries,
+            "XTABLES_LIBDIR": libraries / "xtables"}
 
 
 def azurite():

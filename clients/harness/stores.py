@@ -25,17 +25,23 @@ def _http(method, url, headers=None):
 
 
 class SeaweedFs:
-    """An S3 server with the bucket `tier`, which checks signatures."""
+    """An S3 server with the bucket `tier`, which checks signatures.
+
+    Given a PEM file with a key and its certificates, it also serves HTTPS on `tls_port`.
+    """
 
     KEY, SECRET = "chronik", "not-a-secret"
 
-    def __init__(self, servers):
+    def __init__(self, servers, keystore=None):
         home = servers.directory / "seaweedfs"
         home.mkdir()
         ports = iter(proc.free_ports(8))
         named = {f"{part}.{port}": next(ports) for part in ("master", "volume", "filer", "s3")
                  for port in ("port", "port.grpc")}
         self.port, self._filer = named["s3.port"], f"http://127.0.0.1:{named['filer.port']}"
+        if keystore:
+            [self.tls_port] = proc.free_ports(1)
+            named |= {"s3.port.https": self.tls_port, "s3.key.file": keystore, "s3.cert.file": keystore}
         user = {"name": "chronik", "actions": ["Admin", "Read", "Write", "List"],
                 "credentials": [{"accessKey": self.KEY, "secretKey": self.SECRET}]}
         (home / "s3.json").write_text(json.dumps({"identities": [user]}))
@@ -43,7 +49,7 @@ class SeaweedFs:
             install.seaweedfs(), "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-dir={home}", "-s3",
             f"-s3.config={home}/s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-volume.max=100",
             "-master.volumeSizeLimitMB=1024", "-volume.minFreeSpace=0",
-            *(f"-{name}={port}" for name, port in named.items())], cwd=home,
+            *(f"-{name}={value}" for name, value in named.items())], cwd=home,
             # As in Amazon's S3, only the length of a whole key is limited.
             env={"WEED_FILER_OPTIONS_MAX_FILE_NAME_LENGTH": 1024})
         proc.eventually(lambda: _http("POST", f"{self._filer}/buckets/tier/"), retry_on=OSError)

@@ -1,4 +1,4 @@
-"""The container image and docker-compose.cluster.yml, without a container engine.
+"""The release's container image and docker-compose.cluster.yml, without a container engine.
 
 Each node runs in a chroot of the image's files and in its own network namespace, with the user, command, environment
 and health check that the image and the compose file specify. The test adds what an engine would: /etc/hosts and a
@@ -10,33 +10,38 @@ import os
 import pathlib
 import re
 import shutil
+import ssl
 import tarfile
 
 import pytest
 
 from harness import install, proc
 from harness.network import Network
-from harness.options import sized
+from ship.compose import FORMED, NAMES, assert_runbook
 
 pytestmark = [pytest.mark.alone, pytest.mark.chronik_only, pytest.mark.root]
-NAMES = {id_: f"chronik-node-{id_}" for id_ in (1, 2, 3)}
 CLIENT = 4
-# The warnings that may appear. On a busy machine, a disk or a start may be slow.
-WARNINGS = "without authentication" + sized("|log directory is degraded|the node does not serve yet", "")
+ROOTS = "etc/ssl/certs/ca-certificates.crt"
 RECORDS = sorted(f"record {number}" for number in range(1000))
 
 
 @pytest.fixture(scope="module")
-def image(module_servers):
-    """The folder with the image's root file system and archive."""
-    assert "docker load" in install.xtask("image", "--out", module_servers.directory)
-    return module_servers.directory
+def image(module_servers, release):
+    """The folder with the image's files in `rootfs`, and its `config.json`."""
+    folder = module_servers.directory
+    with tarfile.open(release("chronik-image-*")) as archive:
+        [manifest] = json.load(archive.extractfile("manifest.json"))
+        (folder / "config.json").write_bytes(archive.extractfile(manifest["Config"]).read())
+        [layer] = manifest["Layers"]
+        with tarfile.open(fileobj=archive.extractfile(layer), mode="r|") as files:
+            files.extractall(folder / "rootfs", filter="tar")
+    return folder
 
 
 @pytest.fixture(scope="module")
-def services():
+def services(release):
     """The services as docker-compose itself reads them."""
-    text = proc.run([install.apt("docker-compose", "docker-compose"), "-f", install.ROOT / "docker-compose.cluster.yml",
+    text = proc.run([install.apt("docker-compose", "docker-compose"), "-f", release("docker-compose.cluster.yml"),
                      "config"])
     # Debian's docker-compose brings a YAML parser for the system's Python.
     script = "import sys, json, yaml; json.dump(yaml.safe_load(sys.stdin), sys.stdout)"
@@ -45,9 +50,7 @@ def services():
 
 class Container(proc.Program):
     def __init__(self, servers, image, namespace, name, service):
-        with tarfile.open(image / "chronik.tar") as archive:
-            [manifest] = json.load(archive.extractfile("manifest.json"))
-            config = json.load(archive.extractfile(manifest["Config"]))["config"]
+        config = json.loads((image / "config.json").read_text())["config"]
         self.root = shutil.copytree(image / "rootfs", servers.directory / name)
         for volume in config["Volumes"]:
             os.chown(self.root / volume.lstrip("/"), *map(int, config["User"].split(":")))
@@ -55,7 +58,7 @@ class Container(proc.Program):
         self.inside = ["ip", "netns", "exec", namespace, "unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"',
                        name, "env", "-i", *environment,
                        shutil.which("chroot"), f"--userspec={config['User']}", self.root]
-        self.health_check = service["healthcheck"]["test"] if service else config["Healthcheck"]["Test"]
+        self.health_check = service.get("healthcheck", {}).get("test", config["Healthcheck"]["Test"])
         super().__init__([*self.inside, *config["Entrypoint"], *config["Cmd"]], servers.directory / f"{name}.log")
         servers.defer(self.kill)
 
@@ -74,13 +77,20 @@ def test_compose_file_has_three_nodes(services):
         name: (name, name) for name in NAMES.values()}
 
 
-def test_image_contains_only_the_binary(image):
+def test_image_contains_only_the_binary_and_the_public_roots(image, libraries):
     files = {f"/{path.relative_to(image / 'rootfs')}" for path in (image / "rootfs").rglob("*") if path.is_file()}
-    assert files == {"/chronik", *install.packed_libraries()}
+    assert files == {"/chronik", f"/{ROOTS}", *libraries}
+    roots = ssl.create_default_context(cafile=image / "rootfs" / ROOTS).get_ca_certs()
+    names = {value for root in roots for part in root["subject"] for _, value in part}
+    # Those of S3, Google Cloud Storage, Azure and Let's Encrypt.
+    assert {"Amazon Root CA 1", "GTS Root R1", "DigiCert Global Root G2", "ISRG Root X1"} <= names
 
 
-def test_one_node_runs_on_the_image_alone(servers, image):
-    container = Container(servers, image, Network(servers, [1]).namespace(1), "alone", {}).start()
+@pytest.mark.parametrize("url", ["", "s3://bucket/kafka?region=eu-west-1", "gs://bucket/kafka",
+                                 "az://container/kafka?account=demo"])
+def test_one_node_runs_on_the_image_alone(servers, image, url):
+    service = {"environment": {"KAFKA_CHRONIK_TIER_URL": url}} if url else {}
+    container = Container(servers, image, Network(servers, [1]).namespace(1), "alone", service).start()
     container.wait_healthy()
     container.stop()
     assert not re.search(" ERROR |panicked at", container.output())
@@ -107,20 +117,17 @@ def test_three_nodes_follow_the_runbook_serve_clients_and_restart(servers, image
         node.start()
     for node in nodes:
         node.wait_healthy()
-        node.wait_for_output("Assigned partition __meta-0: replicas=[1, 2, 3], leader=1, ISR=[1, 2, 3]")
-
-    logs = [node.output() for node in nodes]
-    assert sum("became leader at term 1," in log for log in logs) == 1
-    assert sum("Skipping metadata initialization - this node is a Raft follower" in log for log in logs) == 2
-    for log in logs:
-        assert not re.search("Failed to propose|Failed to elect leader|Cannot propose", log)
-        assert [line for line in re.findall(r".* (?:WARN|ERROR) .*", log) if not re.search(WARNINGS, line)] == []
+        node.wait_for_output(FORMED)
+    assert_runbook([node.output() for node in nodes])
 
     bootstrap = ",".join(f"{name}:19092" for name in NAMES.values())
     kcat(bootstrap, "-P", "-t", "orders", "-X", "acks=all", stdin="\n".join(RECORDS) + "\n")
     assert consume(bootstrap) == RECORDS
     [topic] = json.loads(kcat(bootstrap, "-L", "-J", "-t", "orders"))["topics"]
     assert {len(partition["replicas"]) for partition in topic["partitions"]} == {3}
+    # Through a published port, a request for the console comes from another address than the node's own.
+    proc.run(["ip", "netns", "exec", network.namespace(CLIENT), install.apt("curl", "curl"), "-fsS", "--noproxy", "*",
+              f"http://{network.address(1)}:9404/"])
     # The published listener advertises the host's ports.
     brokers = json.loads(kcat("localhost:9092", "-L", "-J", host=1))["brokers"]
     assert sorted(broker["name"] for broker in brokers) == [f"localhost:{port}" for port in (9092, 9093, 9094)]

@@ -1,8 +1,9 @@
-"""The `.tar.gz` and the `.deb` that `cargo xtask package` writes, each installed into an empty directory."""
+"""The release's files, but for its images: each package is installed into an empty directory, and run."""
 
 import os
 import re
 import shutil
+import sys
 import tarfile
 
 import pytest
@@ -12,16 +13,54 @@ from harness import install, proc
 pytestmark = [pytest.mark.alone, pytest.mark.chronik_only]
 
 
-@pytest.fixture(scope="module")
-def packages(module_servers):
-    install.xtask("package", "--out", module_servers.directory)
-    return module_servers.directory
+@pytest.mark.long
+def test_checksums_cover_every_file(release):
+    sums = release("SHA256SUMS")
+    checked = re.findall(r"(.*): OK", proc.run(["sha256sum", "--check", sums], cwd=sums.parent))
+    assert {*checked, sums.name} == {path.name for path in sums.parent.iterdir()}
 
 
-def test_archive_runs_where_it_is_unpacked_and_accepts_its_samples(packages, tmp_path):
-    with tarfile.open(next(packages.glob("*.tar.gz"))) as archive:
+def test_third_parties_are_those_that_are_shipped(release, unpacked):
+    text = release("chronik-third-party-*").read_text()
+    crates = set(re.findall(r"^(\S+) \d\S*: \S", text.split("\n======== ")[0], re.M))
+    assert {"tokio", "aws-lc-sys", "webpki-root-certs"} <= crates and not {"proptest", "cc", "chronik-log"} & crates
+    assert "Permission is hereby granted" in text
+    assert (unpacked / "THIRD-PARTY.txt").read_text() == text
+
+
+@pytest.mark.long
+def test_symbols_belong_to_the_binary(release, unpacked, tmp_path):
+    with tarfile.open(release("chronik-symbols-*")) as archive:
         archive.extractall(tmp_path, filter="data")
-    [unpacked] = tmp_path.iterdir()
+    gdb = [install.apt("gdb", "gdb"), "-batch", "-ex", "info address main"]
+    assert 'Symbol "main" is' not in proc.run([*gdb, unpacked / "chronik"], expect=None)
+    assert 'Symbol "main" is' in proc.run([*gdb, shutil.copy(unpacked / "chronik", tmp_path)])
+
+
+def test_helm_reads_the_chart(release, unpacked):
+    version = unpacked.name.split("-")[1]
+    rendered = proc.run([install.kubernetes() / "helm", "template", "kafka", release("chronik-*.tgz"),
+                         "--kube-version=1.34", "--set=image.repository=registry.example/chronik"])
+    assert f"registry.example/chronik:{version}" in rendered
+
+
+def test_wheel_has_the_command_and_the_fixture_of_the_docs(release, tmp_path):
+    page = (install.ROOT / "docs/use/testing.md").read_text()
+    example = re.search(r"^```python\n(# test_with_fixture.py\n.*?)^```$", page, re.M | re.S)[1]
+    (tmp_path / "test_with_fixture.py").write_text(example)
+    site = tmp_path / "site"
+    proc.run([sys.executable, "-m", "pip", "install", "--no-index", "--target", site, release("*.whl")])
+    env = {"PYTHONPATH": site}
+    assert "Usage: chronik" in proc.run([site / "bin/chronik", "--help"], env=env)
+    assert "2 passed" in proc.run([sys.executable, "-m", "pytest", "test_with_fixture.py"], cwd=tmp_path, env=env)
+
+
+@pytest.mark.long
+def test_actionlint_accepts_the_workflow():
+    proc.run([install.actionlint(), install.ROOT / ".github/workflows/release.yml"])
+
+
+def test_archive_runs_where_it_is_unpacked_and_accepts_its_samples(unpacked):
     # The secure sample needs the operator's keys and passwords. crates/chronik/tests/it/samples.rs starts it with some.
     samples = [path for path in unpacked.glob("samples/*.properties") if path.name != "secure.properties"]
     assert samples
@@ -30,14 +69,14 @@ def test_archive_runs_where_it_is_unpacked_and_accepts_its_samples(packages, tmp
 
 
 @pytest.mark.root
-def test_deb_installs_serves_with_the_units_command_and_leaves_the_data_when_purged(servers, packages):
+def test_deb_installs_serves_with_the_units_command_and_leaves_the_data_when_purged(servers, release, libraries):
     root = servers.directory / "root"
     (root / "etc").mkdir(parents=True)
     for name in ("passwd", "group", "shadow", "gshadow"):
         (root / "etc" / name).touch()
     dpkg = ["dpkg", f"--root={root}", "--force-script-chrootless"]
-    proc.run([*dpkg, "--force-depends", "--install", next(packages.glob("*.deb"))])
-    for library in install.packed_libraries():
+    proc.run([*dpkg, "--force-depends", "--install", release("*.deb")])
+    for library in libraries:
         (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(library, root / library[1:])
     uid, gid = map(int, re.search(r"^chronik:[^:]*:(\d+):(\d+):", (root / "etc/passwd").read_text(), re.M).groups())

@@ -1,62 +1,44 @@
 """Testcontainers' own Kafka modules for Java, Python and Node start the image for tests and send one order.
 
-They need a container engine: Docker if one is running, else Debian's Podman, which serves Docker's API.
+The engine is Podman, and in the long form Docker too.
 """
 
-import os
 import shutil
 import sys
 
 import pytest
 
 from harness import install, proc
+from harness.marks import short_form
+from ship.engines import Docker, Podman
 
-pytestmark = [pytest.mark.alone, pytest.mark.chronik_only]
+pytestmark = [pytest.mark.alone, pytest.mark.chronik_only, pytest.mark.root]
 SOURCES = install.PROGRAMS / "testcontainers"
 ORDER = "one coffee after a start in "
 # The modules for Confluent's image compare the tag with Confluent's versions.
 IMAGE, CONFLUENT = "localhost/chronik-test:latest", "localhost/chronik-test:8.3.0"
+ENVIRONMENT = {
+    # The reaper is an image that would have to be pulled.
+    "TESTCONTAINERS_RYUK_DISABLED": "true",
+    # The Python module finds its host from fields that Podman's list of containers lacks.
+    "TESTCONTAINERS_CONNECTION_MODE": "docker_host", "TESTCONTAINERS_HOST_OVERRIDE": "localhost"}
 
 
-def start_podman(servers):
-    """Starts a Podman service that keeps everything in the test's directory, and returns its clients' environment."""
-    if os.geteuid() != 0:
-        pytest.skip("needs Docker, or root for Podman")
-    install.apt("podman", "podman", "runc", "containernetworking-plugins", "iptables")
-    work = servers.directory
-    (work / "storage.conf").write_text(
-        f'[storage]\ndriver = "vfs"\nrunroot = "{work}/run"\ngraphroot = "{work}/graph"\n')
-    (work / "containers.conf").write_text(
-        '[containers]\ndefault_ulimits = ["nofile=10000:10000", "nproc=4096:4096"]\n'
-        '[engine]\nruntime = "runc"\ncgroup_manager = "cgroupfs"\nevents_logger = "file"\n')
-    env = {"CONTAINERS_STORAGE_CONF": work / "storage.conf", "CONTAINERS_CONF": work / "containers.conf",
-           "DOCKER_HOST": f"unix://{work}/podman.sock",
-           # The Python module finds its host from fields that Podman's list of containers lacks.
-           "TESTCONTAINERS_CONNECTION_MODE": "docker_host", "TESTCONTAINERS_HOST_OVERRIDE": "localhost"}
-    service = servers.program("podman", ["podman", "system", "service", "--time=0", env["DOCKER_HOST"]], env=env)
-    servers.defer(lambda: proc.run(["podman", "rm", "--all", "--force"], env=env, expect=None))
-    service.wait_until("Podman listens", (work / "podman.sock").exists)
-    return env
-
-
-@pytest.fixture(scope="module")
-def place_order(module_servers):
+@pytest.fixture(scope="module", params=short_form([Podman, Docker], Podman))
+def place_order(request, module_servers, release):
     """Loads the image into the engine. Returns a function that runs an example and checks its output."""
     def run(command, **more):
-        out = proc.run(command, env={**env, **more}, expect=None)
+        with engine.network():
+            out = proc.run(command, env={**engine.env, **ENVIRONMENT, **more}, expect=None)
         if ORDER not in out:
-            logs = [proc.run([engine, "logs", id_], env=env, expect=None)
-                    for id_ in proc.run([engine, "ps", "--all", "--quiet"], env=env).split()]
+            logs = [engine("logs", id_, expect=None) for id_ in engine("ps", "--all", "--quiet").split()]
             pytest.fail("\n".join([out[-3000:], *logs]))
         print(out[out.index(ORDER):].splitlines()[0])
 
-    install.apt("busybox", "busybox-static")
-    engine = "docker" if proc.run(["sh", "-c", "docker info >/dev/null 2>&1 && echo up"], expect=None) else "podman"
-    env = {"TESTCONTAINERS_RYUK_DISABLED": "true", **(start_podman(module_servers) if engine == "podman" else {})}
-    install.xtask("image", "--for-tests", "--out", module_servers.directory)
-    proc.run([engine, "load", "--input", module_servers.directory / "chronik-test.tar"], env=env)
+    engine = request.param(module_servers)
+    engine("load", "--input", release("chronik-test-image-*"))
     for tag in (IMAGE, CONFLUENT):
-        proc.run([engine, "tag", "chronik-test:latest", tag], env=env)
+        engine("tag", "chronik-test:latest", tag)
     return run
 
 
@@ -67,7 +49,9 @@ def test_java(place_order):
 
     sources = sorted(path for path in (SOURCES / "java").rglob("*") if path.is_file())
     target = install.once("testcontainers-java", sources, build) / "target"
-    place_order(["java", *install.LIGHT_JVM, "-cp", f"{target}/classes:{target}/dependency/*", "Shop", IMAGE])
+    # By default the module asks for a newer API than Debian's Docker has.
+    place_order(["java", *install.LIGHT_JVM, f"-Dapi.version={Docker.API}", "-cp",
+                 f"{target}/classes:{target}/dependency/*", "Shop", IMAGE])
 
 
 @pytest.mark.parametrize("mode", ["kraft", "zookeeper"])

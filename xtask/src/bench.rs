@@ -4,7 +4,6 @@ use std::os::unix::process::CommandExt;
 
 use anyhow::{Context, Result};
 
-use crate::image::build::target_dir;
 use crate::repo::Repo;
 use crate::step::Step;
 
@@ -20,7 +19,7 @@ pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     Step::new("build", "cargo build --quiet --release --package chronik-bench --features brokers")
         .run(repo.root())?;
-    let program = target_dir(&repo)?.join("release/chronik-bench");
+    let program = repo.target_dir()?.join("release/chronik-bench");
     let here = std::env::current_dir()?;
     let error = Step::new("bench", "").program(&program).command(&here).args(&options.arguments).exec();
     Err(error).with_context(|| format!("run {}", program.display()))

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 
-use crate::image::build;
 use crate::repo::Repo;
 use crate::step::{Step, seconds};
 
@@ -96,7 +95,7 @@ fn long_steps() -> Vec<Step> {
         Step::new("scale", "cargo test --package chronik-sim --test seeds work_follows")
             .env("SCALE_PARTITIONS", "50000"),
         Step::new("release", "cargo build --release --package chronik"),
-        Step::new("package", "cargo xtask package"),
+        Step::new("package", "cargo xtask release"),
         Step::new("bench", "cargo test --package chronik-bench --features brokers"),
         Step::new("fuzz", "cargo xtask fuzz"),
         Step::new("clients", "clients/run all"),
@@ -106,7 +105,7 @@ fn long_steps() -> Vec<Step> {
 
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
-    let target_dir = build::target_dir(&repo)?;
+    let target_dir = repo.target_dir()?;
     let mut steps = if options.long { long_steps() } else { ci_steps(&std::env::current_exe()?) };
     for name in options.only.iter().chain(&options.skip) {
         ensure!(

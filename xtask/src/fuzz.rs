@@ -36,7 +36,7 @@ pub fn run(options: &Options) -> Result<()> {
     for name in &options.targets {
         ensure!(known.contains(name), "no fuzz target {name}; there are {}", known.join(", "));
     }
-    let target_dir = crate::image::build::target_dir(&repo)?.join("fuzz");
+    let target_dir = repo.target_dir()?.join("fuzz");
     let host = host_triple()?;
     Step::new("build", "cargo build --package chronik-fuzz")
         .argument("--target")

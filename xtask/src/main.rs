@@ -2,7 +2,7 @@
 //!
 //! `tidy` checks the rules about the code that no compiler knows, `fuzz` builds and runs the fuzz targets
 //! without an installed `cargo-fuzz`, `deny` checks the licences and known vulnerabilities of the
-//! dependencies, `image` builds the container image, `package` the packages, `ci` runs all that CI runs, in
+//! dependencies, `image` builds a container image, `release` all that is shipped, `ci` runs all that CI runs, in
 //! order, and `bench` compares Chronik with other brokers. Nothing here is part of the product.
 
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
@@ -12,7 +12,7 @@ mod ci;
 mod deny;
 mod fuzz;
 mod image;
-mod package;
+mod release;
 mod repo;
 mod step;
 mod tidy;
@@ -40,10 +40,10 @@ enum Command {
     Deny,
     /// Build the fuzz targets and run them for a bounded time on the checked-in corpus
     Fuzz(fuzz::Options),
-    /// Build the static binary and the container image, without a container engine
+    /// Build the static binary and one container image, without a container engine
     Image(image::Options),
-    /// Build the static binary, and write it as .tar.gz and .deb
-    Package(package::Options),
+    /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences and checksums
+    Release(release::Options),
     /// Compare Chronik with its peers under the same load, in one table
     Bench(bench::Options),
 }
@@ -65,7 +65,7 @@ fn run(command: Command) -> Result<()> {
         Command::Deny => deny::run(),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::Image(options) => image::run(&options),
-        Command::Package(options) => package::run(&options),
+        Command::Release(options) => release::run(&options),
         Command::Bench(options) => bench::run(&options),
     }
 }

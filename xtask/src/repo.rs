@@ -9,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 /// A checkout of this repository with its list of files.
 pub struct Repo {
@@ -43,8 +44,9 @@ pub struct Target {
 }
 
 #[derive(Deserialize)]
-struct Metadata {
+struct Workspace {
     packages: Vec<Package>,
+    target_directory: PathBuf,
 }
 
 impl Repo {
@@ -96,15 +98,34 @@ impl Repo {
         path.strip_prefix(&self.root).ok()?.to_str().map(String::from)
     }
 
-    /// The workspace's packages by name.
-    pub fn packages(&self) -> Result<BTreeMap<String, Package>> {
+    /// Runs `cargo metadata` with these options.
+    pub fn metadata<T: DeserializeOwned>(&self, options: &[&str]) -> Result<T> {
         let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
+            .args(["metadata", "--format-version", "1"])
+            .args(options)
             .current_dir(&self.root)
             .output()
             .context("run cargo metadata")?;
         ensure!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-        let metadata: Metadata = serde_json::from_slice(&output.stdout).context("parse cargo metadata")?;
-        Ok(metadata.packages.into_iter().map(|package| (package.name.clone(), package)).collect())
+        serde_json::from_slice(&output.stdout).context("parse cargo metadata")
+    }
+
+    fn workspace(&self) -> Result<Workspace> {
+        self.metadata(&["--no-deps", "--offline"])
+    }
+
+    /// The workspace's packages by name.
+    pub fn packages(&self) -> Result<BTreeMap<String, Package>> {
+        Ok(self.workspace()?.packages.into_iter().map(|package| (package.name.clone(), package)).collect())
+    }
+
+    /// Chronik's version.
+    pub fn version(&self) -> Result<String> {
+        Ok(self.packages()?.remove("chronik").context("there is a package chronik")?.version)
+    }
+
+    /// Cargo's target directory.
+    pub fn target_dir(&self) -> Result<PathBuf> {
+        Ok(self.workspace()?.target_directory)
     }
 }

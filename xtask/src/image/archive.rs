@@ -9,8 +9,8 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
 use super::config::{self, ARCHITECTURE, DATA, Label, USER};
@@ -28,6 +28,7 @@ pub fn write_root(root: &Path, contents: &Contents) -> Result<()> {
         match entry {
             Entry::Folder => fs::create_dir(&path),
             Entry::Link(to) => symlink(to, &path),
+            Entry::File(content) => fs::write(&path, content),
             Entry::Program(program) => fs::write(&path, program)
                 .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o755))),
         }
@@ -42,37 +43,56 @@ pub fn write_root(root: &Path, contents: &Contents) -> Result<()> {
     Ok(())
 }
 
-/// Writes the image, and returns its id.
-pub fn write_image(path: &Path, contents: &Contents, label: &Label) -> Result<String> {
+/// A part of the image, which is stored under its digest.
+struct Blob {
+    digest: String,
+    content: Vec<u8>,
+}
+
+impl Blob {
+    fn new(content: Vec<u8>) -> Blob {
+        Blob { digest: format!("sha256:{}", sha256(&content)), content }
+    }
+
+    fn path(&self) -> String {
+        format!("blobs/{}", self.digest.replace(':', "/"))
+    }
+
+    fn descriptor(&self, media_type: &str) -> Value {
+        json!({ "mediaType": media_type, "digest": self.digest, "size": self.content.len() })
+    }
+}
+
+/// Returns the image's archive.
+pub fn image(contents: &Contents, label: &Label) -> Result<Vec<u8>> {
     let Label { kind, name, version } = label;
-    let layer = layer(contents)?;
-    let config = serde_json::to_vec(&config::config(&digest(&layer), *kind, version))?;
-    let manifest = serde_json::to_vec(&json!({
+    let layer = Blob::new(layer(contents)?);
+    let config = Blob::new(serde_json::to_vec(&config::config(&layer.digest, *kind, version))?);
+    let manifest = Blob::new(serde_json::to_vec(&json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST,
-        "config": descriptor("application/vnd.oci.image.config.v1+json", &config),
-        "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer)],
-    }))?;
-    let mut listed = descriptor(MANIFEST, &manifest);
-    listed["platform"] = json!({ "os": "linux", "architecture": ARCHITECTURE });
-    listed["annotations"] = json!({
-        "io.containerd.image.name": format!("docker.io/library/{name}:latest"),
-        "org.opencontainers.image.ref.name": "latest",
+        "config": config.descriptor("application/vnd.oci.image.config.v1+json"),
+        "layers": [layer.descriptor("application/vnd.oci.image.layer.v1.tar")],
+    }))?);
+    // Engines that store images in containerd take the tags from here, and the others from `manifest.json`.
+    let listed = label.tags().into_iter().map(|tag| {
+        let mut listed = manifest.descriptor(MANIFEST);
+        listed["platform"] = json!({ "os": "linux", "architecture": ARCHITECTURE });
+        listed["annotations"] = json!({
+            "io.containerd.image.name": format!("docker.io/library/{name}:{tag}"),
+            "org.opencontainers.image.ref.name": tag,
+        });
+        listed
     });
-    let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": [listed] });
-    let of_docker = json!([{
-        "Config": blob(&config),
-        "RepoTags": label.tags(),
-        "Layers": [blob(&layer)],
-    }]);
+    let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": listed.collect::<Vec<_>>() });
+    let tags: Vec<_> = label.tags().iter().map(|tag| format!("{name}:{tag}")).collect();
+    let of_docker = json!([{ "Config": config.path(), "RepoTags": tags, "Layers": [layer.path()] }]);
     let mut files = vec![
-        (blob(&config), config.clone()),
-        (blob(&layer), layer),
-        (blob(&manifest), manifest),
         ("index.json".to_owned(), serde_json::to_vec(&index)?),
         ("manifest.json".to_owned(), serde_json::to_vec(&of_docker)?),
         ("oci-layout".to_owned(), serde_json::to_vec(&json!({ "imageLayoutVersion": "1.0.0" }))?),
     ];
+    files.extend([config, layer, manifest].map(|blob| (blob.path(), blob.content)));
     files.sort();
     let mut archive = Builder::new(Vec::new());
     for folder in ["blobs/", "blobs/sha256/"] {
@@ -81,9 +101,7 @@ pub fn write_image(path: &Path, contents: &Contents, label: &Label) -> Result<St
     for (name, content) in &files {
         add_file(&mut archive, name, content, 0o644)?;
     }
-    let bytes = archive.into_inner()?;
-    fs::write(path, bytes).with_context(|| format!("write {}", path.display()))?;
-    Ok(digest(&config))
+    Ok(archive.into_inner()?)
 }
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
@@ -93,6 +111,7 @@ fn layer(contents: &Contents) -> Result<Vec<u8>> {
     let mut archive = Builder::new(Vec::new());
     for (path, entry) in contents {
         match entry {
+            Entry::File(content) => add_file(&mut archive, path, content, 0o644)?,
             Entry::Program(program) => add_file(&mut archive, path, program, 0o755)?,
             // Only the data directory belongs to the image's user.
             Entry::Folder => {
@@ -129,20 +148,12 @@ fn header(kind: EntryType, mode: u32, size: u64) -> Header {
     header
 }
 
-fn digest(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    digest.iter().fold("sha256:".to_owned(), |mut shown, byte| {
+/// Returns the SHA-256 digest in hexadecimal.
+pub fn sha256(bytes: &[u8]) -> String {
+    digest(&SHA256, bytes).as_ref().iter().fold(String::new(), |mut shown, byte| {
         let _ = write!(shown, "{byte:02x}");
         shown
     })
-}
-
-fn blob(bytes: &[u8]) -> String {
-    format!("blobs/{}", digest(bytes).replace(':', "/"))
-}
-
-fn descriptor(kind: &str, bytes: &[u8]) -> Value {
-    json!({ "mediaType": kind, "digest": digest(bytes), "size": bytes.len() })
 }
 
 #[cfg(test)]
@@ -168,24 +179,17 @@ mod tests {
 
     #[test]
     fn every_part_is_found_by_its_digest_and_the_same_program_gives_the_same_image() {
-        let dir = tempfile::tempdir().unwrap();
-        let first = dir.path().join("1.tar");
-        let second = dir.path().join("2.tar");
         let contents = contents::plain(b"program".to_vec());
         let label = Label { kind: Kind::Plain, name: "chronik".to_owned(), version: "1.0".to_owned() };
-        let id = write_image(&first, &contents, &label).unwrap();
-        assert_eq!(write_image(&second, &contents, &label).unwrap(), id);
-        let bytes = fs::read(&first).unwrap();
-        assert_eq!(bytes, fs::read(&second).unwrap());
+        let bytes = image(&contents, &label).unwrap();
+        assert_eq!(bytes, image(&contents, &label).unwrap());
+        let digest = |bytes: &[u8]| format!("sha256:{}", sha256(bytes));
         let entries = entries(&bytes);
         let parsed = |name: &str| serde_json::from_slice::<Value>(&entries[name]).unwrap();
         let find = |descriptor: &Value| {
-            let digest = descriptor["digest"].as_str().unwrap();
-            let content = &entries[&format!("blobs/{}", digest.replace(':', "/"))];
-            assert_eq!(
-                (self::digest(content).as_str(), &descriptor["size"]),
-                (digest, &content.len().into())
-            );
+            let named = descriptor["digest"].as_str().unwrap();
+            let content = &entries[&format!("blobs/{}", named.replace(':', "/"))];
+            assert_eq!((digest(content).as_str(), &descriptor["size"]), (named, &content.len().into()));
             content.clone()
         };
         let manifest: Value = serde_json::from_slice(&find(&parsed("index.json")["manifests"][0])).unwrap();
@@ -193,8 +197,8 @@ mod tests {
         let layer = find(&manifest["layers"][0]);
         assert_eq!(config["rootfs"]["diff_ids"][0], digest(&layer));
         assert_eq!(
-            self::entries(&layer).keys().collect::<Vec<_>>(),
-            ["chronik", "var/", "var/lib/", "var/lib/chronik/"]
+            self::entries(&layer).into_keys().collect::<Vec<_>>().join(" "),
+            "chronik etc/ etc/ssl/ etc/ssl/certs/ etc/ssl/certs/ca-certificates.crt var/ var/lib/ var/lib/chronik/"
         );
         let of_docker = &parsed("manifest.json")[0];
         for part in [&of_docker["Config"], &of_docker["Layers"][0]] {

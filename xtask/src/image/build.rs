@@ -17,45 +17,64 @@ use crate::step::Step;
 const HEADERS_OF_GLIBC: &str = "-U_FORTIFY_SOURCE -std=gnu11 -DMI_HAS_EXECINFOH=0";
 
 /// The largest binary that is shipped.
-const SHIPPED_BYTES_MAX: u64 = 34_000_000;
+const SHIPPED_BYTES_MAX: usize = 34_000_000;
 /// The file with the symbols of the shipped binary. Debuggers and `perf` find it if it lies next to that.
 pub const SYMBOLS: &str = "chronik.debug";
 
-/// Chooses the binary of an image or a package.
+/// Chooses the binary of an image or a release.
 #[derive(clap::Args)]
 pub struct Choice {
-    /// Use this static binary instead of building one
+    /// Use this static binary, which still has its symbols, instead of building one
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
     /// For tests: use this dynamically linked binary. An image also gets the libraries that it needs
     #[arg(long, value_name = "FILE", conflicts_with = "binary")]
     dynamic: Option<PathBuf>,
+    /// A static busybox to use as the test image's shell
+    #[arg(long, value_name = "FILE", default_value = "/bin/busybox")]
+    busybox: PathBuf,
 }
 
-/// The binary of an image or a package.
+/// The binary of an image or a release.
 pub struct Binary {
+    /// The file that the linker wrote.
     pub path: PathBuf,
+    /// Its content without the symbols.
     pub program: Vec<u8>,
+    /// The content of [`SYMBOLS`].
+    pub symbols: Vec<u8>,
     /// The paths of the shared libraries that it loads. Empty for all that is shipped.
     pub libraries: Vec<String>,
-    /// Set if the binary was built here.
-    pub symbols: Option<PathBuf>,
 }
 
 impl Choice {
-    /// Builds or reads the binary.
-    pub fn binary(&self, repo: &Repo, target_dir: &Path) -> Result<Binary> {
+    /// Builds or reads the binary, and separates its symbols.
+    pub fn binary(&self, repo: &Repo) -> Result<Binary> {
         let given = self.binary.clone().or_else(|| self.dynamic.clone());
-        let is_built = given.is_none();
-        let path = given.map_or_else(|| static_binary(repo, target_dir), Ok)?;
-        let program = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
-        let libraries = if self.dynamic.is_some() {
-            libraries(&path)?
-        } else {
-            check_static(&program).with_context(|| format!("{}", path.display()))?;
-            Vec::new()
-        };
-        Ok(Binary { symbols: is_built.then(|| path.with_file_name(SYMBOLS)), path, program, libraries })
+        let path = std::path::absolute(given.map_or_else(|| static_binary(repo), Ok)?)?;
+        let (program, symbols) = split(&path)?;
+        if self.dynamic.is_some() {
+            return Ok(Binary { libraries: libraries(&path)?, path, program, symbols });
+        }
+        check_static(&program).with_context(|| format!("{}", path.display()))?;
+        ensure!(
+            program.len() <= SHIPPED_BYTES_MAX,
+            "the binary has {} bytes without its symbols, and at most {SHIPPED_BYTES_MAX} are shipped: \
+             `nm --size-sort --demangle {}` shows what is large",
+            program.len(),
+            path.display()
+        );
+        Ok(Binary { path, program, symbols, libraries: Vec::new() })
+    }
+
+    /// Reads the test image's shell.
+    pub fn busybox(&self) -> Result<Vec<u8>> {
+        let path = self.busybox.display();
+        let shell = fs::read(&self.busybox).with_context(|| {
+            format!("read {path}: install Debian's busybox-static, or name one with --busybox")
+        })?;
+        check_static(&shell).with_context(|| path.to_string())?;
+        Ok(shell)
     }
 }
 
@@ -65,26 +84,27 @@ fn libraries(binary: &Path) -> Result<Vec<String>> {
     Ok(text.split_whitespace().filter(|word| word.starts_with('/')).map(String::from).collect())
 }
 
-/// Returns cargo's target directory.
-pub fn target_dir(repo: &Repo) -> Result<PathBuf> {
-    #[derive(serde::Deserialize)]
-    struct Metadata {
-        target_directory: PathBuf,
-    }
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .args(["metadata", "--format-version", "1", "--no-deps", "--offline"])
-        .current_dir(repo.root())
-        .output()
-        .context("run cargo metadata")?;
-    ensure!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Metadata = serde_json::from_slice(&output.stdout).context("parse cargo metadata")?;
-    Ok(metadata.target_directory)
+/// Returns the binary without its symbols, and the symbols.
+fn split(binary: &Path) -> Result<(Vec<u8>, Vec<u8>)> {
+    let folder = tempfile::tempdir()?;
+    let objcopy = |name, options: &str, output| -> Result<Vec<u8>> {
+        let step = Step::new(name, &format!("objcopy {options}")).argument(&binary.to_string_lossy());
+        step.argument(output).run(folder.path())?;
+        Ok(fs::read(folder.path().join(output))?)
+    };
+    let symbols = objcopy("symbols", "--only-keep-debug", SYMBOLS)?;
+    let strip = format!("--strip-all --remove-section=.gnu_debuglink --add-gnu-debuglink={SYMBOLS}");
+    Ok((objcopy("strip", &strip, "chronik")?, symbols))
 }
 
-/// Builds the static binary, moves its symbols into a file next to it, and returns its path.
-fn static_binary(repo: &Repo, target_dir: &Path) -> Result<PathBuf> {
-    let target = format!("{}-unknown-linux-musl", std::env::consts::ARCH);
+/// Returns the target that is shipped, for this machine's processor.
+pub fn target() -> String {
+    format!("{}-unknown-linux-musl", std::env::consts::ARCH)
+}
+
+/// Builds the static binary, and returns its path.
+fn static_binary(repo: &Repo) -> Result<PathBuf> {
+    let target = target();
     add_target(repo, &target)?;
     let mut build =
         Step::new("static", "cargo rustc --profile dist --locked --package chronik --bin chronik --target")
@@ -97,21 +117,7 @@ fn static_binary(repo: &Repo, target_dir: &Path) -> Result<PathBuf> {
         build = build.env(&format!("CC_{name}"), "cc").env(&format!("CFLAGS_{name}"), HEADERS_OF_GLIBC);
     }
     build.run(repo.root())?;
-    let folder = target_dir.join(target).join("dist/stripped");
-    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
-    Step::new("symbols", &format!("objcopy --only-keep-debug ../chronik {SYMBOLS}")).run(&folder)?;
-    Step::new("strip", &format!("objcopy --strip-all --add-gnu-debuglink={SYMBOLS} ../chronik chronik"))
-        .run(&folder)?;
-    let binary = folder.join("chronik");
-    let bytes = fs::metadata(&binary)?.len();
-    ensure!(
-        bytes <= SHIPPED_BYTES_MAX,
-        "{} has {bytes} bytes, and at most {SHIPPED_BYTES_MAX} are shipped: `nm --size-sort --demangle {}` shows what \
-         is large",
-        binary.display(),
-        folder.join(SYMBOLS).display()
-    );
-    Ok(binary)
+    Ok(repo.target_dir()?.join(target).join("dist/chronik"))
 }
 
 fn exists(program: &str) -> bool {
@@ -138,7 +144,7 @@ fn add_target(repo: &Repo, target: &str) -> Result<()> {
 }
 
 /// Checks that an ELF executable is statically linked, that is, has no interpreter.
-pub fn check_static(program: &[u8]) -> Result<()> {
+fn check_static(program: &[u8]) -> Result<()> {
     const INTERPRETER: u32 = 3;
     let field = |at: usize, size: usize| {
         let bytes = program.get(at..at + size)?;

@@ -21,6 +21,17 @@ pub enum Kind {
     ForStrimzi,
 }
 
+impl Kind {
+    /// Returns the name of this variant's image.
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Plain => "chronik",
+            Kind::ForTests => "chronik-test",
+            Kind::ForStrimzi => "chronik-strimzi",
+        }
+    }
+}
+
 /// The image's variant, name and version.
 pub struct Label {
     pub kind: Kind,
@@ -33,11 +44,10 @@ pub struct Label {
 const CONFLUENT: &str = "8.3.0";
 
 impl Label {
-    /// Returns the image's `name:version` tags.
-    pub fn tags(&self) -> Vec<String> {
+    /// Returns the image's tags, without its name.
+    pub fn tags(&self) -> Vec<&str> {
         let confluent = (self.kind == Kind::ForTests).then_some(CONFLUENT);
-        let versions = ["latest", &self.version].into_iter().chain(confluent);
-        versions.map(|version| format!("{}:{version}", self.name)).collect()
+        ["latest", &self.version].into_iter().chain(confluent).collect()
     }
 }
 

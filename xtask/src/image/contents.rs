@@ -1,20 +1,20 @@
-//! The files in an image: the program and its data directory. The test image adds a shell, and the scripts with which
-//! Testcontainers' modules start Kafka.
+//! The files in an image: the program, the public root certificates and the data directory. The test image adds a
+//! shell, and the scripts with which Testcontainers' modules start Kafka.
 //!
 //! Paths are sorted, so that a directory precedes its contents and the image is reproducible.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 
 use anyhow::{Context, Result};
+use base64::prelude::{BASE64_STANDARD, Engine};
 
-use super::build::check_static;
 use super::config::{DATA, PROGRAM};
 
 /// One entry of the file system.
 pub enum Entry {
     Folder,
+    File(Vec<u8>),
     /// An executable.
     Program(Vec<u8>),
     /// A symbolic link to this path.
@@ -24,6 +24,8 @@ pub enum Entry {
 /// The entries by path, without a leading or trailing slash.
 pub type Contents = BTreeMap<String, Entry>;
 
+/// The first place in which a node looks for the system's trust store.
+const ROOTS: &str = "etc/ssl/certs/ca-certificates.crt";
 /// The busybox commands that the modules' start scripts and health checks use.
 const APPLETS: &[&str] = &[
     "[", "awk", "cat", "chmod", "cp", "cut", "date", "echo", "env", "false", "grep", "head", "hostname",
@@ -48,16 +50,38 @@ const SCRIPTS: &[(&str, &str)] = &[
 /// The directories in which the modules put their own scripts.
 const FOLDERS: &[&str] = &["tmp", "opt/kafka", "usr/sbin", "etc/kafka/secrets"];
 
-/// Returns the contents of the plain image: the program and an empty data directory.
-pub fn plain(program: Vec<u8>) -> Contents {
+/// Returns what every image has: the program and the root certificates.
+fn base(program: Vec<u8>) -> Contents {
     let mut contents = Contents::from([(PROGRAM.to_owned(), Entry::Program(program))]);
+    add(&mut contents, ROOTS, Entry::File(roots()));
+    contents
+}
+
+/// Returns Mozilla's root certificates as PEM. The building machine's own file would add its owner's private CAs.
+fn roots() -> Vec<u8> {
+    const BYTES_PER_LINE: usize = 48;
+    let mut pem = String::new();
+    for certificate in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
+        pem.push_str("-----BEGIN CERTIFICATE-----\n");
+        for line in certificate.chunks(BYTES_PER_LINE) {
+            BASE64_STANDARD.encode_string(line, &mut pem);
+            pem.push('\n');
+        }
+        pem.push_str("-----END CERTIFICATE-----\n");
+    }
+    pem.into_bytes()
+}
+
+/// Returns the contents of the plain image, which adds an empty data directory.
+pub fn plain(program: Vec<u8>) -> Contents {
+    let mut contents = base(program);
     add_folder(&mut contents, DATA);
     contents
 }
 
-/// Returns the contents of the image for Strimzi: the program, and the scripts that it interprets.
+/// Returns the contents of the image for Strimzi, which adds the scripts that the program interprets.
 pub fn for_strimzi(program: Vec<u8>) -> Contents {
-    let mut contents = Contents::from([(PROGRAM.to_owned(), Entry::Program(program))]);
+    let mut contents = base(program);
     for name in ["run", "liveness", "readiness"] {
         let script = format!("#!/{PROGRAM} strimzi\n").into_bytes();
         add(&mut contents, &format!("opt/kafka/kafka_{name}.sh"), Entry::Program(script));
@@ -65,17 +89,10 @@ pub fn for_strimzi(program: Vec<u8>) -> Contents {
     contents
 }
 
-/// Returns the contents of the test image. `busybox` is the path of a statically linked busybox.
-///
-/// # Errors
-/// `busybox` does not exist or is dynamically linked.
-pub fn for_tests(program: Vec<u8>, busybox: &Path) -> Result<Contents> {
+/// Returns the contents of the test image.
+pub fn for_tests(program: Vec<u8>, busybox: Vec<u8>) -> Contents {
     let mut contents = plain(program);
-    let shell = fs::read(busybox).with_context(|| {
-        format!("read {}: install Debian's busybox-static, or name one with --busybox", busybox.display())
-    })?;
-    check_static(&shell).with_context(|| format!("{}", busybox.display()))?;
-    add(&mut contents, "bin/busybox", Entry::Program(shell));
+    add(&mut contents, "bin/busybox", Entry::Program(busybox));
     for applet in APPLETS {
         add(&mut contents, &format!("bin/{applet}"), Entry::Link("/bin/busybox".to_owned()));
     }
@@ -88,7 +105,7 @@ pub fn for_tests(program: Vec<u8>, busybox: &Path) -> Result<Contents> {
     for folder in FOLDERS {
         add_folder(&mut contents, folder);
     }
-    Ok(contents)
+    contents
 }
 
 /// Adds these files of this machine, under the same paths.

@@ -1,12 +1,12 @@
-//! `cargo xtask image`: builds the container image without a container engine.
+//! `cargo xtask image`: builds one container image without a container engine.
 //!
-//! It builds the static binary, lays out the root file system (only the binary and an empty data directory), and writes
-//! an archive that `docker load`, `podman load` and any OCI tool can read. The output is reproducible. `--for-tests`
-//! builds the variant that Testcontainers can start, and `--for-strimzi` the one for Strimzi's operator.
+//! It builds the static binary, lays out the root file system, and writes an archive that `docker load`, `podman load`
+//! and any OCI tool can read. The output is reproducible. `--for-tests` builds the variant that Testcontainers can
+//! start, and `--for-strimzi` the one for Strimzi's operator.
 
 pub mod archive;
 pub mod build;
-mod config;
+pub mod config;
 mod contents;
 
 use std::fs;
@@ -16,7 +16,9 @@ use anyhow::{Context, Result};
 
 use crate::repo::Repo;
 
+use build::{Binary, Choice};
 use config::{Kind, Label};
+use contents::Contents;
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -24,7 +26,7 @@ pub struct Options {
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    choice: build::Choice,
+    choice: Choice,
     /// Name of the image [default: chronik, chronik-test or chronik-strimzi]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -34,39 +36,39 @@ pub struct Options {
     /// Include the three programs that Strimzi's operator runs in a Kafka pod
     #[arg(long, conflicts_with = "for_tests")]
     for_strimzi: bool,
-    /// A static busybox to use as the test image's shell
-    #[arg(long, value_name = "FILE", default_value = "/bin/busybox")]
-    busybox: PathBuf,
 }
 
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
-    let target_dir = build::target_dir(&repo)?;
-    let out = options.out.clone().unwrap_or_else(|| target_dir.join("image"));
-    let build::Binary { program, libraries, .. } = options.choice.binary(&repo, &target_dir)?;
-    let (kind, file, mut contents) = if options.for_tests {
-        (Kind::ForTests, "chronik-test", contents::for_tests(program, &options.busybox)?)
-    } else if options.for_strimzi {
-        (Kind::ForStrimzi, "chronik-strimzi", contents::for_strimzi(program))
-    } else {
-        (Kind::Plain, "chronik", contents::plain(program))
+    let out = options.out.clone().unwrap_or(repo.target_dir()?.join("image"));
+    let kind = match (options.for_tests, options.for_strimzi) {
+        (true, _) => Kind::ForTests,
+        (_, true) => Kind::ForStrimzi,
+        _ => Kind::Plain,
     };
-    contents::add_libraries(&mut contents, &libraries)?;
+    let contents = contents(kind, &options.choice.binary(&repo)?, &options.choice)?;
     fs::create_dir_all(&out).with_context(|| format!("create {}", out.display()))?;
-    let root = out.join(file.replace("chronik", "rootfs"));
+    let root = out.join(kind.name().replace("chronik", "rootfs"));
     archive::write_root(&root, &contents)?;
-    let version = repo.packages()?.remove("chronik").context("there is a package chronik")?.version;
-    let label = Label { kind, name: options.name.clone().unwrap_or_else(|| file.to_owned()), version };
-    let image = out.join(file).with_extension("tar");
-    let id = archive::write_image(&image, &contents, &label)?;
+    let name = options.name.as_deref().unwrap_or(kind.name()).to_owned();
+    let label = Label { kind, name, version: repo.version()? };
+    let image = out.join(kind.name()).with_extension("tar");
+    fs::write(&image, archive::image(&contents, &label)?)
+        .with_context(|| format!("write {}", image.display()))?;
     eprintln!("root file system  {}", root.display());
-    eprintln!(
-        "image             {} ({:.1} MB), {}",
-        image.display(),
-        fs::metadata(&image)?.len() as f64 / 1_000_000.0,
-        label.tags().join(", "),
-    );
-    eprintln!("id                {id}");
+    eprintln!("image             {}, with the tags {}", label.name, label.tags().join(", "));
     eprintln!("\nload it with: docker load --input {}", image.display());
     Ok(())
+}
+
+/// Returns the files of an image of this kind.
+pub fn contents(kind: Kind, binary: &Binary, choice: &Choice) -> Result<Contents> {
+    let program = binary.program.clone();
+    let mut contents = match kind {
+        Kind::Plain => contents::plain(program),
+        Kind::ForTests => contents::for_tests(program, choice.busybox()?),
+        Kind::ForStrimzi => contents::for_strimzi(program),
+    };
+    contents::add_libraries(&mut contents, &binary.libraries)?;
+    Ok(contents)
 }

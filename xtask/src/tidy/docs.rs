@@ -1,5 +1,5 @@
 //! Checks that every Markdown page outside test fixtures is reachable by links from README.md, and that no link to a
-//! file is broken.
+//! file is broken. Users' pages do not send their readers to the test suites, which no release contains.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::repo::Repo;
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut open = vec!["README.md".to_owned()];
     let mut reached = BTreeSet::new();
-    let mut findings = Vec::new();
+    let mut findings = cited_suites(repo)?;
     while let Some(page) = open.pop() {
         if !page.ends_with("md") || !repo.contains(&page) || !reached.insert(page.clone()) {
             continue;
@@ -41,6 +41,21 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             "link it from the page above it, or delete it",
         )
     }));
+    Ok(findings)
+}
+
+fn cited_suites(repo: &Repo) -> Result<Vec<Finding>> {
+    let is_for_users =
+        |page: &&str| ["README.md", "docs/use/", "docs/operate/"].iter().any(|start| page.starts_with(start));
+    let mut findings = Vec::new();
+    for page in repo.files_ending(".md").filter(is_for_users) {
+        for (index, _) in
+            repo.read(page)?.lines().enumerate().filter(|(_, line)| line.contains("clients/run"))
+        {
+            let remedy = "say what is tested, and keep the command in clients/README.md";
+            findings.push(Finding::new(page, index + 1, "a page for users cites clients/run", remedy));
+        }
+    }
     Ok(findings)
 }
 

@@ -13,6 +13,7 @@ const PAGES: &[(&str, &str)] = &[
     ("docs/reference/commands.md", "crates/chronik/src/pages.rs"),
     ("docs/reference/configuration.md", "crates/config/tests/it/reference.rs"),
     ("docs/reference/helm-values.md", "clients/kubernetes/test_helm.py"),
+    ("docs/reference/clients.md", "clients/product/test_pages.py"),
 ];
 
 pub fn is_generated(file: &str) -> bool {

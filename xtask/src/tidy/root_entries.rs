@@ -10,6 +10,7 @@ use crate::repo::Repo;
 const ALLOWED: &[&str] = &[
     ".cargo",
     ".ci",
+    ".github",
     ".gitignore",
     "ARCHITECTURE.md",
     "CHANGELOG.md",

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::{Files, Parts, tar_gz};
+use super::{Files, LICENCES, Parts, tar_gz};
 use crate::repo::Repo;
 
 /// The CPU architecture, by its Debian name.
@@ -54,6 +54,7 @@ fn files(repo: &Repo, parts: &Parts) -> Result<Files> {
         ("usr/lib/systemd/system/chronik.service".to_owned(), (false, unit.as_bytes().to_vec())),
         (CONFIGURATION.to_owned(), (false, repo.read("deploy/package/server.properties")?.into_bytes())),
         ("usr/share/doc/chronik/copyright".to_owned(), (false, repo.read("LICENSE")?.into_bytes())),
+        (format!("usr/share/doc/chronik/{LICENCES}"), (false, parts.licences.clone())),
     ]);
     let places = [
         ("bash", "usr/share/bash-completion/completions/chronik"),

@@ -1,0 +1,12 @@
+"""The plugin that pytest loads when this package is installed."""
+
+import pytest
+
+from . import cluster
+
+
+@pytest.fixture
+def chronik_cluster():
+    """A new cluster of three nodes, with `bootstrap_servers`, `schema_registry_url` and `chaos_url`."""
+    with cluster() as running:
+        yield running

@@ -1,0 +1,197 @@
+//! `cargo xtask release`: writes all that is shipped for this machine's processor into one folder.
+//!
+//! The files depend only on the binary and the checkout. One that differs between processors has the processor in its
+//! name, so the folders of several machines can be merged; only their `SHA256SUMS` must be joined.
+
+mod deb;
+mod licences;
+mod wheel;
+
+use std::collections::BTreeMap;
+use std::env::consts::ARCH;
+use std::fmt::Write;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use tar::Builder;
+
+use crate::image::archive::{add_file, add_folder, sha256};
+use crate::image::config::{Kind, Label};
+use crate::image::{self, build};
+use crate::repo::Repo;
+
+/// The name of the list of dependencies inside a package.
+const LICENCES: &str = "THIRD-PARTY.txt";
+const COMPOSE: &str = "docker-compose.cluster.yml";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Output directory [default: chronik-VERSION in the target directory]
+    #[arg(long, value_name = "DIRECTORY")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    choice: build::Choice,
+}
+
+/// Files by path: whether they can be executed, and their content.
+type Files = BTreeMap<String, (bool, Vec<u8>)>;
+
+/// What goes into the packages.
+struct Parts {
+    version: String,
+    program: Vec<u8>,
+    licences: Vec<u8>,
+    compression: Compression,
+    /// The completion scripts, by shell.
+    completions: BTreeMap<&'static str, Vec<u8>>,
+}
+
+/// The release's folder, and the lines of `SHA256SUMS` for the files written so far.
+struct Folder {
+    path: PathBuf,
+    checksums: String,
+}
+
+impl Folder {
+    fn write(&mut self, name: &str, bytes: &[u8]) -> Result<()> {
+        let path = self.path.join(name);
+        fs::write(&path, bytes).with_context(|| format!("write {}", path.display()))?;
+        eprintln!("{} ({:.1} MB)", path.display(), bytes.len() as f64 / 1_000_000.0);
+        Ok(writeln!(self.checksums, "{}  {name}", sha256(bytes))?)
+    }
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    let repo = Repo::open()?;
+    let version = version(&repo)?;
+    // What can be missing is read before the long build.
+    options.choice.busybox()?;
+    let licences = licences::list(&repo)?.into_bytes();
+    let binary = options.choice.binary(&repo)?;
+    // A dynamically linked binary is large, and its packages are only installed by tests.
+    let compression = if binary.libraries.is_empty() { Compression::best() } else { Compression::none() };
+    let completions =
+        ["bash", "zsh", "fish"].into_iter().map(|shell| Ok((shell, completions(&binary.path, shell)?)));
+    let parts = Parts {
+        version: version.clone(),
+        program: binary.program.clone(),
+        licences,
+        compression,
+        completions: completions.collect::<Result<_>>()?,
+    };
+    let path = options.out.clone().unwrap_or(repo.target_dir()?.join(format!("chronik-{version}")));
+    fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
+    let mut folder = Folder { path, checksums: String::new() };
+
+    let name = format!("chronik-{version}-linux-{ARCH}");
+    folder.write(&format!("{name}.tar.gz"), &tar_gz(&archive(&repo, &parts, &name)?, compression)?)?;
+    folder.write(&deb::file_name(&version), &deb::build(&repo, &parts)?)?;
+    folder.write(&wheel::file_name(&version), &wheel::build(&repo, &parts)?)?;
+    for kind in [Kind::Plain, Kind::ForTests, Kind::ForStrimzi] {
+        let label = Label { kind, name: kind.name().to_owned(), version: version.clone() };
+        let image = image::archive::image(&image::contents(kind, &binary, &options.choice)?, &label)?;
+        // Not compressed, because Podman 4.3 fails to load a gzipped archive with several tags.
+        folder.write(&format!("{}-image-{version}-{ARCH}.tar", kind.name()), &image)?;
+    }
+    folder.write(COMPOSE, repo.read(COMPOSE)?.as_bytes())?;
+    folder.write(&format!("chronik-{version}.tgz"), &tar_gz(&chart(&repo)?, Compression::best())?)?;
+    let symbols = Files::from([(build::SYMBOLS.to_owned(), (false, binary.symbols))]);
+    folder.write(&format!("chronik-symbols-{version}-{ARCH}.tar.gz"), &tar_gz(&symbols, compression)?)?;
+    folder.write(&format!("chronik-third-party-{version}-{ARCH}.txt"), &parts.licences)?;
+    let checksums = folder.checksums.clone();
+    folder.write("SHA256SUMS", checksums.as_bytes())
+}
+
+/// Returns the version, after checking that it suits every package.
+fn version(repo: &Repo) -> Result<String> {
+    let version = repo.version()?;
+    ensure!(
+        version.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'),
+        "the version {version} has a suffix, which dpkg and pip read differently: use three numbers"
+    );
+    let chart = repo.read("deploy/helm/chronik/Chart.yaml")?;
+    for line in [format!("version: {version}"), format!("appVersion: {version}")] {
+        ensure!(
+            chart.lines().any(|found| found == line),
+            "the chart has another version: put `{line}` into Chart.yaml"
+        );
+    }
+    Ok(version)
+}
+
+/// Runs the binary to generate the completion script for `shell`.
+fn completions(binary: &Path, shell: &str) -> Result<Vec<u8>> {
+    let printed = Command::new(binary).args(["completions", shell]).output();
+    let printed = printed.with_context(|| format!("run {}", binary.display()))?;
+    ensure!(printed.status.success(), "completions {shell}: {}", String::from_utf8_lossy(&printed.stderr));
+    Ok(printed.stdout)
+}
+
+/// Returns the files of the `.tar.gz`, which can be unpacked anywhere on any Linux.
+fn archive(repo: &Repo, parts: &Parts, name: &str) -> Result<Files> {
+    let mut files = Files::from([(format!("{name}/chronik"), (true, parts.program.clone()))]);
+    for file in ["LICENSE", "CHANGELOG.md"] {
+        files.insert(format!("{name}/{file}"), (false, repo.read(file)?.into_bytes()));
+    }
+    files.insert(format!("{name}/{LICENCES}"), (false, parts.licences.clone()));
+    let samples =
+        ["server", "cluster", "secure", "controller", "broker"].map(|sample| format!("{sample}.properties"));
+    for sample in samples.iter().map(String::as_str).chain(["chronik.service"]) {
+        files.insert(
+            format!("{name}/samples/{sample}"),
+            (false, repo.read(&format!("deploy/{sample}"))?.into_bytes()),
+        );
+    }
+    for (shell, script) in &parts.completions {
+        files.insert(format!("{name}/completions/chronik.{shell}"), (false, script.clone()));
+    }
+    Ok(files)
+}
+
+/// Returns the files of the Helm chart, as `helm package` lays them out.
+fn chart(repo: &Repo) -> Result<Files> {
+    let paths = repo.files().filter_map(|file| Some((file, file.strip_prefix("deploy/helm/")?)));
+    paths.map(|(file, path)| Ok((path.to_owned(), (false, repo.read(file)?.into_bytes())))).collect()
+}
+
+/// Builds a gzipped tar of `files` and their parent directories.
+fn tar_gz(files: &Files, compression: Compression) -> Result<Vec<u8>> {
+    let mut archive = Builder::new(GzEncoder::new(Vec::new(), compression));
+    let mut last = "";
+    for (path, (is_program, content)) in files {
+        for (at, _) in path.match_indices('/') {
+            let folder = &path[..=at];
+            if !last.starts_with(folder) {
+                add_folder(&mut archive, folder, 0)?;
+            }
+        }
+        add_file(&mut archive, path, content, if *is_program { 0o755 } else { 0o644 })?;
+        last = path;
+    }
+    Ok(archive.into_inner()?.finish()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use flate2::read::GzDecoder;
+
+    use super::*;
+
+    #[test]
+    fn every_folder_comes_once_and_before_its_files() {
+        let file = |path: &str| (path.to_owned(), (false, path.as_bytes().to_vec()));
+        let files = Files::from([file("a/b/c"), file("a/b/d"), file("a/e"), file("f")]);
+        let mut archive = Vec::new();
+        GzDecoder::new(&tar_gz(&files, Compression::best()).unwrap()[..]).read_to_end(&mut archive).unwrap();
+        let mut archive = tar::Archive::new(&archive[..]);
+        let names =
+            archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string());
+        assert_eq!(names.collect::<Vec<_>>(), ["a/", "a/b/", "a/b/c", "a/b/d", "a/e", "f"]);
+    }
+}
