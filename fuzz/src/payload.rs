@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use chronik_schema::{Checks, Format, Json, Schema};
+use chronik_schema::{Checks, Format, Json, Notation, Schema};
 
 const TEXTS: [(Format, &str); 4] = [
     (
@@ -16,8 +16,10 @@ const TEXTS: [(Format, &str); 4] = [
     ),
     (
         Format::Avro,
-        r#"{"type":"record","name":"Scalars","fields":[{"name":"a","type":"boolean"},{"name":"b","type":"int"},
-            {"name":"c","type":"float"},{"name":"d","type":"double"},{"name":"e","type":"bytes"},
+        r#"{"type":"record","name":"Scalars","fields":[{"name":"a","type":"boolean"},
+            {"name":"b","type":{"type":"int","logicalType":"date"}},
+            {"name":"c","type":"float"},{"name":"d","type":"double"},
+            {"name":"e","type":{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}},
             {"name":"f","type":{"type":"fixed","name":"Two","size":2}},
             {"name":"g","type":{"type":"array","items":"null"}}]}"#,
     ),
@@ -45,7 +47,9 @@ pub(crate) fn run(bytes: &[u8]) {
     let Some(schema) = &SCHEMAS[usize::from(choice) % TEXTS.len()] else { return };
     let _ = schema.validate(&[0], payload);
     let written = std::str::from_utf8(payload).ok().and_then(|text| Json::parse(text).ok());
-    for value in schema.decode(&[0], payload).ok().into_iter().chain(written) {
+    let decoded =
+        [Notation::Standard, Notation::Plain].map(|notation| schema.decode_as(&[0], payload, notation));
+    for value in decoded.into_iter().flatten().chain(written) {
         let mut encoded = Vec::new();
         if schema.encode(&[0], &value, &mut encoded).is_ok() {
             assert_eq!(schema.validate(&[0], &encoded), Ok(()), "what we encode is valid");

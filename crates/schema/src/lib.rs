@@ -20,7 +20,7 @@ pub use json::Json;
 pub use json_schema::Allowance;
 pub use protobuf::wire as protobuf_wire;
 pub use schema::{
-    Checks, Dependency, Entity, EntityKind, Format, InvalidPayload, InvalidSchema, Policy, Rendering, Schema,
-    Tagged, UnknownMembers,
+    Checks, Dependency, Entity, EntityKind, Format, InvalidPayload, InvalidSchema, Notation, Policy,
+    Rendering, Schema, Tagged, UnknownMembers,
 };
 pub use verdict::{Hazard, Incompatibility};

@@ -71,6 +71,16 @@ pub enum UnknownMembers {
     Drop,
 }
 
+/// How a decoded Avro value is written in JSON. Other formats have one notation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Notation {
+    /// The format's own JSON encoding.
+    Standard,
+    /// For people: `12.34` and `"2027-01-07"` for logical types, and a union's value without the name of its branch
+    /// unless it could be of another one.
+    Plain,
+}
+
 /// A form of a schema's text other than the stored one: the `format` parameter of the registry's API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rendering {
@@ -269,6 +279,19 @@ impl Schema {
         each!(self, schema => schema.decode(message, payload))
     }
 
+    /// Like [`Schema::decode`], in either notation.
+    pub fn decode_as(
+        &self,
+        message: &[u32],
+        payload: &[u8],
+        notation: Notation,
+    ) -> Result<Json, InvalidPayload> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.decode_as(payload, notation),
+            _ => self.decode(message, payload),
+        }
+    }
+
     /// Returns the Protobuf messages that a payload fits equally well, the one that [`Schema::decode`] takes first.
     /// Empty if there is no doubt.
     ///
@@ -281,7 +304,7 @@ impl Schema {
         }
     }
 
-    /// Appends the payload for a value in its format's JSON encoding to `out`.
+    /// Appends the payload for a value in either [`Notation`] to `out`.
     pub fn encode(&self, message: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         self.encode_with(message, value, UnknownMembers::Refuse, out)
     }

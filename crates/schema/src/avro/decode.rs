@@ -2,14 +2,18 @@
 //!
 //! A union's value other than null is an object with the name of its branch as the only key. Bytes are a string
 //! of the characters U+0000 to U+00FF. A float is printed as the double of the same value. Logical types
-//! are not applied.
+//! are not applied. [`Notation::Plain`] differs in all of that but the bytes.
+
+use std::fmt::LowerExp;
 
 use super::Schema;
 use super::binary::{Fault, Input};
+use super::encode::has_json_type_of;
+use super::logical::Logical;
 use super::number;
 use super::types::{Budget, Kind, Record, TypeId, Types};
 use crate::json::{DEPTH_MAX, Members};
-use crate::{InvalidPayload, Json};
+use crate::{InvalidPayload, Json, Notation};
 
 /// The most values and field names in a result: some for any payload, more for each byte, and a ceiling.
 const STEPS_BASE: usize = 50_000;
@@ -17,19 +21,23 @@ const STEPS_PER_BYTE: usize = 16;
 const STEPS_MAX: usize = 200_000;
 /// What printing a float or a double costs, as the bytes of a name that cost as much.
 const REAL_BYTES: usize = 64;
+/// The same for the value of a logical type.
+const LOGICAL_BYTES: usize = 256;
 
-pub(super) fn decode(schema: &Schema, payload: &[u8]) -> Result<Json, InvalidPayload> {
-    if schema.is_bare_bytes() {
-        return Ok(latin1(payload));
-    }
+pub(super) fn decode(schema: &Schema, payload: &[u8], notation: Notation) -> Result<Json, InvalidPayload> {
     let steps = payload.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_BASE).min(STEPS_MAX);
-    let mut decoder = Decoder { types: &schema.types, input: Input(payload), budget: Budget::new(steps) };
+    let is_plain = notation == Notation::Plain;
+    let mut decoder =
+        Decoder { types: &schema.types, input: Input(payload), budget: Budget::new(steps), is_plain };
+    if schema.is_bare_bytes() {
+        return Ok(decoder.shown(schema.root, latin1(payload))?);
+    }
     let value = decoder.value(schema.root, 0)?;
     decoder.input.end()?;
     Ok(value)
 }
 
-fn latin1(bytes: &[u8]) -> Json {
+pub(super) fn latin1(bytes: &[u8]) -> Json {
     Json::String(bytes.iter().copied().map(char::from).collect())
 }
 
@@ -37,6 +45,7 @@ struct Decoder<'a> {
     types: &'a Types,
     input: Input<'a>,
     budget: Budget,
+    is_plain: bool,
 }
 
 impl Decoder<'_> {
@@ -53,20 +62,32 @@ impl Decoder<'_> {
         self.spend(name.len()).map(|()| name.to_owned())
     }
 
-    fn real(&mut self, value: f64) -> Result<Json, Fault> {
-        self.spend(REAL_BYTES).map(|()| number::to_json(number::java_text(value)))
+    fn real<F: LowerExp + Copy + Into<f64>>(&mut self, value: F) -> Result<Json, Fault> {
+        self.spend(REAL_BYTES)?;
+        let text =
+            if self.is_plain { number::java_text(value) } else { number::java_text::<f64>(value.into()) };
+        Ok(number::to_json(text))
+    }
+
+    /// Applies a logical type, if the notation has them. A value that is beyond it stays as it is.
+    fn shown(&mut self, id: TypeId, stored: Json) -> Result<Json, Fault> {
+        if self.is_plain
+            && let Some(logical) = Logical::of(&self.types[id])
+        {
+            self.spend(LOGICAL_BYTES)?;
+            return Ok(logical.show(&stored).unwrap_or(stored));
+        }
+        Ok(stored)
     }
 
     fn value(&mut self, id: TypeId, depth: usize) -> Result<Json, Fault> {
         self.spend(0)?;
-        Ok(match self.types.kind(id) {
+        let stored = match self.types.kind(id) {
             Kind::Null => Json::Null,
             Kind::Boolean => self.input.boolean()?.into(),
             Kind::Int => self.input.int()?.into(),
             Kind::Long => self.input.long()?.into(),
-            Kind::Float => {
-                self.input.array().and_then(|bytes| self.real(f32::from_le_bytes(bytes).into()))?
-            }
+            Kind::Float => self.input.array().and_then(|bytes| self.real(f32::from_le_bytes(bytes)))?,
             Kind::Double => self.input.array().and_then(|bytes| self.real(f64::from_le_bytes(bytes)))?,
             Kind::Bytes => latin1(self.input.bytes()?),
             Kind::Fixed(size) => latin1(self.input.take(*size)?),
@@ -82,15 +103,25 @@ impl Decoder<'_> {
             Kind::Map(value) => self.map(*value, depth + 1)?,
             Kind::Union(branches) => self.union(branches, depth + 1)?,
             Kind::Record(record) => self.record(record, depth + 1)?,
-        })
+        };
+        self.shown(id, stored)
     }
 
     fn union(&mut self, branches: &[TypeId], depth: usize) -> Result<Json, Fault> {
         let branch = branches[self.input.index(branches.len(), "union branch")?];
-        Ok(match self.value(branch, depth)? {
-            Json::Null => Json::Null,
-            value => Json::from(Members::from([(self.name(self.types[branch].label())?, value)])),
-        })
+        let value = self.value(branch, depth)?;
+        if value.is_null() || (self.is_plain && !self.fits_another(branches, branch, &value)?) {
+            return Ok(value);
+        }
+        Ok(Json::from(Members::from([(self.name(self.types[branch].label())?, value)])))
+    }
+
+    /// Returns whether a value of the branch `own` could be taken for one of another branch.
+    fn fits_another(&mut self, branches: &[TypeId], own: TypeId, value: &Json) -> Result<bool, Fault> {
+        self.spend(8 * branches.len())?;
+        let mut others = branches.iter().filter(|branch| **branch != own).map(|branch| &self.types[*branch]);
+        Ok(others
+            .any(|other| has_json_type_of(&other.kind, value) || Logical::shown_like(other, value).is_some()))
     }
 
     fn record(&mut self, record: &Record, depth: usize) -> Result<Json, Fault> {

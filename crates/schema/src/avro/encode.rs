@@ -1,14 +1,16 @@
 //! Encodes a JSON value as an Avro payload.
 //!
 //! It takes Avro's JSON encoding, and also what a person would write: a field that has a default may be left
-//! out, and a union's value needs no branch name if it fits exactly one branch. Unknown fields are refused
-//! unless the caller says otherwise, because a misspelled one would silently get its default.
+//! out, a union's value needs no branch name if it fits exactly one branch, and a logical type may be written as it is
+//! shown. Unknown fields are refused unless the caller says otherwise, because a misspelled one would silently get its
+//! default.
 
 use super::Schema;
 use super::binary::Fault;
+use super::logical::Logical;
 use super::name::clip;
 use super::number;
-use super::types::{Budget, Kind, Record, TypeId, Types};
+use super::types::{Budget, Kind, Record, Type, TypeId, Types};
 use crate::json::{DEPTH_MAX, Members};
 use crate::{InvalidPayload, Json, UnknownMembers};
 
@@ -23,9 +25,12 @@ pub(super) fn encode(
     unknown: UnknownMembers,
     out: &mut Vec<u8>,
 ) -> Result<(), InvalidPayload> {
-    if let Some(bytes) = value.as_str().filter(|_| schema.is_bare_bytes()).and_then(latin1) {
-        out.extend(bytes);
-        return Ok(());
+    if schema.is_bare_bytes() {
+        let stored = stored(&schema.types[schema.root], value)?;
+        if let Some(bytes) = stored.as_ref().unwrap_or(value).as_str().and_then(latin1) {
+            out.extend(bytes);
+            return Ok(());
+        }
     }
     let start = out.len();
     let mut encoder =
@@ -36,7 +41,14 @@ pub(super) fn encode(
     })
 }
 
-fn latin1(text: &str) -> Option<Vec<u8>> {
+/// Returns the value in Avro's JSON encoding, if it is written as its logical type is shown.
+fn stored(ty: &Type, value: &Json) -> Result<Option<Json>, Fault> {
+    let Some(logical) = Logical::shown_like(ty, value) else { return Ok(None) };
+    let misfit = || Fault::new(format!("expected {logical}, found {}", clip(&value.to_string())));
+    logical.store(value).map(Some).ok_or_else(misfit)
+}
+
+pub(super) fn latin1(text: &str) -> Option<Vec<u8>> {
     text.chars().map(|char| u8::try_from(char).ok()).collect()
 }
 
@@ -74,6 +86,8 @@ impl Encoder<'_> {
         if depth > 2 * DEPTH_MAX {
             return Err(Fault::new("the value is nested more than 400 levels deep"));
         }
+        let stored = stored(&self.types[id], value)?;
+        let value = stored.as_ref().unwrap_or(value);
         match (self.types.kind(id), value) {
             (Kind::Union(branches), _) => self.union(id, branches, value, depth + 1),
             (Kind::Record(record), Json::Object(members)) => self.record(record, members, depth + 1),
@@ -216,9 +230,12 @@ impl Encoder<'_> {
         let types = self.types;
         let mut fitting = None;
         let mut faults = Vec::new();
+        // Avro's own encoding comes first: beside a string, a date needs the name of its branch.
+        let is_standard = branches.iter().any(|&branch| has_json_type_of(types.kind(branch), value));
         for (index, &branch) in branches.iter().enumerate() {
             self.spend(0)?;
-            if !has_json_type_of(types.kind(branch), value) {
+            let is_shown = !is_standard && Logical::shown_like(&types[branch], value).is_some();
+            if !is_shown && !has_json_type_of(types.kind(branch), value) {
                 continue;
             }
             match (self.branch(index, branch, value, depth), fitting) {
@@ -244,7 +261,7 @@ impl Encoder<'_> {
 }
 
 /// Returns whether a branch is worth trying for a value that does not name one.
-fn has_json_type_of(kind: &Kind, value: &Json) -> bool {
+pub(super) fn has_json_type_of(kind: &Kind, value: &Json) -> bool {
     matches!(
         (kind, value),
         (Kind::Null, Json::Null)

@@ -12,6 +12,7 @@ mod encode;
 mod example;
 mod explain;
 mod hazards;
+mod logical;
 mod name;
 mod number;
 mod parse;
@@ -25,8 +26,8 @@ mod validate;
 use self::print::Style;
 use self::types::{Kind, TypeId, Types};
 use crate::{
-    Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Policy, Rendering,
-    Tagged, UnknownMembers,
+    Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Notation, Policy,
+    Rendering, Tagged, UnknownMembers,
 };
 
 pub use self::number::respell_as_java;
@@ -121,7 +122,11 @@ impl Schema {
     }
 
     pub(crate) fn decode(&self, _: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
-        decode::decode(self, payload)
+        self.decode_as(payload, Notation::Standard)
+    }
+
+    pub(crate) fn decode_as(&self, payload: &[u8], notation: Notation) -> Result<Json, InvalidPayload> {
+        decode::decode(self, payload, notation)
     }
 
     pub(crate) fn encode(

@@ -4,11 +4,12 @@
 
 mod hostile;
 mod payloads;
+mod plain;
 mod texts;
 mod verdicts;
 
 use super::Schema;
-use crate::{Checks, InvalidSchema, Json, UnknownMembers};
+use crate::{Checks, InvalidSchema, Json, Notation, UnknownMembers};
 
 fn quoted(text: &str) -> String {
     text.replace('\'', "\"")
