@@ -474,6 +474,11 @@ def node(script, *args):
     return ["env", f"NODE_PATH={kafkajs()}/node_modules", "node", PROGRAMS / "kafkajs" / script, *args]
 
 
+def openid_provider(*args):
+    """Returns the command for `programs/oidc/provider.js`."""
+    return ["env", f"NODE_PATH={_npm('oidc')}/node_modules", "node", PROGRAMS / "oidc/provider.js", *args]
+
+
 def python_serializers():
     """Returns the folder with what confluent-kafka's serializers need."""
     return pip("python-serializers", *SERIALIZER_PACKAGES)
@@ -495,5 +500,5 @@ STEPS = {
     "chronik": chronik_binary, "kafka": kafka_home, "python": python, "browser": browser, "kcat": kcat,
     "rdkafka_performance": rdkafka_performance, "paced": paced, "librdkafka-tests": librdkafka_tests,
     "franz-go": franz_go, "franz-go-tests": franz_go_tests, "kafkajs": kafkajs, "kerberos": kerberos,
-    "seaweedfs": seaweedfs, "azurite": azurite,
+    "seaweedfs": seaweedfs, "azurite": azurite, "openid-provider": lambda: _npm("oidc"),
 }

@@ -5,6 +5,7 @@
 
 import json
 import os
+import re
 import statistics
 import sys
 import time
@@ -14,8 +15,9 @@ import pytest
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from harness import client, install, proc, registry
+from harness import client, debezium, install, proc, registry
 from harness.brokers import REPLICATED
+from harness.options import options, sized
 from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
@@ -69,7 +71,8 @@ def page(browser, broker):
     made, problems = new_page(browser, broker), []
     # Chromium also logs the status of a form that is shown again with its mistake.
     made.on("console", lambda message: message.type in ("error", "warning")
-            and not message.location["url"].endswith("/records/write") and problems.append(message.text))
+            and not re.search(r"/records/write$|/schemas/new$|where=", message.location["url"])
+            and problems.append(message.text))
     made.on("pageerror", lambda error: problems.append(str(error)))
     made.on("request", lambda sent: sent.url.startswith((broker.console, "data:")) or problems.append(sent.url))
     yield made
@@ -117,6 +120,13 @@ def test_find_and_open_a_topic_by_keyboard(page):
     assert page.locator("section:has(h2:text('Producers')) tbody tr").count() == 1
 
 
+def test_checkbox_of_the_search_form_refreshes_the_list(page):
+    page.goto("/topics")
+    assert page.locator("text=__consumer_offsets").count() == 0
+    page.check("text=Show internal topics")
+    page.locator("text=__consumer_offsets").wait_for()
+
+
 def test_read_open_and_search_records(page):
     page.goto("/records?topic=orders")
     assert page.locator(".records li").count() == 50
@@ -126,6 +136,34 @@ def test_read_open_and_search_records(page):
     page.fill("input[name=key]", "customer-7")
     page.keyboard.press("Enter")
     page.locator("text=50 found among").wait_for()
+
+
+def finish_search(page):
+    """Waits for the last step of a search, and returns the places of its records."""
+    page.locator(".records").wait_for(state="attached")
+    page.locator(".searcher").wait_for(state="detached", timeout=sized(1, 10) * proc.DEADLINE * 1000)
+    return page.locator(".records .place").all_inner_texts()
+
+
+@pytest.mark.parametrize("start", ["newest", "oldest"])
+def test_pages_of_a_search_have_each_match_once(broker, page, start):
+    where = "value.lines.exists(line, line.article == 'A-3')"
+    page.goto(f"/records?topic=orders&from={start}&window=7&where={where}")
+    places = finish_search(page)
+    while page.locator("#more a").count():
+        page.goto(page.locator("#more a").get_attribute("href"))
+        places += finish_search(page)
+    printed = chronik("consume", "orders", "--where", where, "--format", r"%p:%o\n", "-b", broker.bootstrap).split()
+    assert (len(places), sorted(places)) == (118, sorted(printed))
+
+
+def test_mistakes_in_an_expression_are_explained(broker, page):
+    page.goto("/records?topic=orders&where=order > 1")
+    assert "value.order" in page.locator("[role=alert]").inner_text()
+    assert page.input_value("input[name=where]") == "order > 1"
+    page.goto("/records?topic=orders&where=value.ordr > 1")
+    page.locator("#progress", has_text="there is no field ordr").wait_for()
+    assert "there is no field ordr" in chronik("consume", "orders", "--where", "value.ordr > 1", "-b", broker.bootstrap)
 
 
 def test_new_record_appears_without_a_reload(broker, page):
@@ -245,6 +283,40 @@ def test_read_and_write_avro_and_see_what_was_aborted(broker, page):
     assert (written.key(), written.value()) == (None, registry.framed(second, b"\x0e\x06UPS\x02\x01"))
 
 
+def test_register_a_schema_from_its_topic(broker, page, tmp_path):
+    def submit(button, *fields):
+        page.fill("textarea[name=schema]", json.dumps(SHIPMENT | {"fields": [*SHIPMENT["fields"], *fields]}))
+        page.click(f"button:has-text('{button}')")
+
+    client.administer(broker.bootstrap, lambda admin: admin.create_topics([NewTopic("returns", 1)]))
+    price = {"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}}
+    reason = {"name": "reason", "type": "string"}
+    reload_until(page, "/topic?name=returns", ".title", "Add a schema")
+    page.click("text=Add a schema…")
+    submit("Register", price)
+    page.wait_for_url("**/schema?subject=returns-value&version=1")
+    page.click("text=Topic returns")
+    page.click("text=Value schema")
+    page.click("text=New version…")
+    submit("Compare", price, reason)
+    page.locator("pre ins", has_text="reason").wait_for()
+    assert "would be refused" in page.locator("[role=status]").inner_text()
+    (tmp_path / "new.avsc").write_text(page.input_value("textarea[name=schema]"))
+    page.click("button:has-text('Register')")
+    headline, problem, remedy = page.locator("[role=alert]").inner_text().splitlines()
+    assert (headline.endswith("(BACKWARD):"), "Shipment.reason" in problem, remedy.split()[0]) == (
+        True, True, "remedy:")
+    refusal = chronik("schema", "register", "returns-value", tmp_path / "new.avsc", "--registry", broker.registry,
+                      expect=1)
+    assert refusal.splitlines() == [f"error: {headline}", problem, remedy]
+
+    submit("Register", price | {"type": price["type"] | {"scale": 4}})
+    page.locator("[role=status]", has_text="12.34 is read as 0.1234").wait_for()
+    page.click("button:has-text('Register')")
+    page.click("text=Compare with version 1")
+    page.locator("text=backward: version 2 reads all records of version 1").wait_for()
+
+
 def test_read_and_write_protobuf_and_empty_the_topic(broker, page):
     client.administer(broker.bootstrap, lambda admin: admin.create_topics([NewTopic("sensors", 1)]))
     value = registry.framed(registry.Registry(broker.registry).register("sensors-value", SENSOR, "PROTOBUF"),
@@ -266,16 +338,26 @@ def test_read_and_write_protobuf_and_empty_the_topic(broker, page):
     page.locator("text=No records").wait_for()
 
 
-def test_queue_shows_its_records_and_leads_to_its_dead_letters(broker, page):
+def test_queue_shows_its_records_and_puts_its_dead_letters_back(broker, page):
+    client.administer(broker.bootstrap, lambda admin: admin.create_topics([NewTopic("jobs", 1)]))
+    client.produce(broker.bootstrap, "jobs", [{"value": f"job {n}"} for n in range(10)])
     for line in ("topic create dlq.work --config errors.deadletterqueue.group.enable=true",
                  "group alter packers --set errors.deadletterqueue.topic.name=dlq.work",
-                 "group reset packers --share --topic orders --to-earliest --execute",
-                 "consume orders --share packers --reject -n 3"):
+                 "group reset packers --share --topic jobs --to-earliest --execute",
+                 "consume jobs --share packers --reject -n 3"):
         chronik(*line.split(), "--bootstrap-server", broker.bootstrap)
     reload_until(page, "/group?id=packers", ".facts", "Dead\n3")
     screenshot(page, "queue")
     page.click("text=Read the dead letters")
     page.locator(".records li").nth(2).wait_for()
+    page.go_back()
+    page.click("text=Put them back…")
+    page.locator("text=3 dead letters would be written to jobs again").wait_for()
+    page.click("button:has-text('Put back')")
+    page.locator("text=3 dead letters put back").wait_for()
+    page.locator("text=There are none to put back").wait_for()
+    values = [message.value() for message in client.read_messages(broker.bootstrap, "jobs")]
+    assert values[10:] == values[:3]
 
 
 def test_create_and_delete_a_topic_and_see_it_in_the_history(page):
@@ -350,6 +432,106 @@ def test_log_in_and_out(servers, browser):
     page.wait_for_url("**/topics")
     page.click("text=log out")
     page.locator("h1:has-text('Log in')").wait_for()
+
+
+def openid_broker(servers, token_seconds=3600):
+    """Starts a provider, and a node whose console logs in there. Only alice has rights."""
+    port, = proc.free_ports(1)
+    issuer, prefix = f"http://127.0.0.1:{port}", "listener.name.login.oauthbearer.sasl"
+    broker = servers.broker({
+        "sasl.enabled.mechanisms": "OAUTHBEARER", f"{prefix}.jaas.config": "x.OAuthBearerLoginModule required;",
+        f"{prefix}.oauthbearer.jwks.endpoint.url": f"{issuer}/jwks", f"{prefix}.oauthbearer.expected.issuer": issuer,
+        f"{prefix}.oauthbearer.expected.audience": "kafka", "chronik.console.oidc.scope": "openid kafka",
+        "chronik.console.oidc.client.id": "console", "chronik.console.oidc.client.secret": "a secret: +/",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS;User:alice", "chronik.registry.security.listener": "PLAINTEXT",
+    }, listeners={"LOGIN": "SASL_PLAINTEXT"}).with_console().with_registry()
+    command = install.openid_provider(port, f"{broker.console}/login/callback", token_seconds)
+    provider = servers.program("provider", command)
+    provider.wait_for_output("listening")
+    return provider, broker.start()
+
+
+def log_in_at_provider(servers, browser, broker, user, path):
+    """Returns a page that has logged in on its way to `path`. The provider is another site than the console."""
+    page = new_page(browser, broker)
+    servers.defer(page.close)
+    # The provider's pages ask for a font.
+    page.route("https://**/*", lambda route: route.abort())
+    page.goto(path)
+    page.click("text=Log in with OpenID Connect")
+    page.fill("input[name=login]", user)
+    page.fill("input[name=password]", "any")
+    page.click("button:has-text('Sign-in')")
+    page.click("button:has-text('Continue')")
+    page.wait_for_url(broker.console + path)
+    return page
+
+
+def order_events(schema_ids, count):
+    """Customer 4711 has orders of 12.34, of 100.00 and, after an update, of 123.45. They are among the oldest."""
+    own = {1001: (None, debezium.row(1001, 4711, 1234)), 1002: (None, debezium.row(1002, 4711, 10000)),
+           1003: (debezium.row(1003, 4711, 9990, 20825), debezium.row(1003, 4711, 12345, 20825))}
+    for order in range(1000, 1000 + count):
+        other = debezium.row(order, order % 4000, order * 37 % 30000)
+        yield debezium.event(schema_ids, order, *own.get(order, (other, None) if order % 50 == 0 else (None, other)))
+
+
+def test_log_in_by_openid_and_find_one_order_among_debezium_records(servers, browser):
+    """The records come from a generator, not from Debezium itself."""
+    _, broker = openid_broker(servers)
+    count, schemas = sized(2000, 1_000_000), registry.Registry(broker.registry)
+    client.administer(broker.bootstrap, lambda admin: admin.create_topics([NewTopic("orders", 3)]))
+    schema_ids = schemas.register("orders-key", debezium.KEY), schemas.register("orders-value", debezium.ENVELOPE)
+    client.produce(broker.bootstrap, "orders", order_events(schema_ids, count))
+
+    page = log_in_at_provider(servers, browser, broker, "alice", "/records?topic=orders")
+    where, began = "value.after.customer_id == 4711 && value.after.total > 100.00", time.monotonic()
+    page.fill("input[name=where]", where)
+    page.keyboard.press("Enter")
+    page.locator("#progress").wait_for()
+    if options.long:
+        first = page.locator("progress").get_attribute("value")
+        page.locator(f"progress:not([value='{first}'])").wait_for()
+    assert len(finish_search(page)) == 1
+    print(f"{count} records searched in {time.monotonic() - began:.1f} s")
+    assert f"1 found among {count} records" in page.locator("#progress").inner_text().replace("\u202f", "")
+    assert "total: 99.90 → 123.45" in page.locator(".records .value").inner_text()
+    page.click(".records summary")
+    assert page.locator(".change ins").all_inner_texts() == ["123.45"]
+    assert page.locator(".change tr:has-text('ordered_on') td").last.inner_text() == '"2027-01-07"'
+    screenshot(page, "search")
+    if options.long:
+        page.reload()
+        page.click("#stop")
+        assert finish_search(page) == [] and page.locator("text=Search on").is_visible()
+
+    for query in ('key={"id":1001}', 'key={ "id": 1001 }', 'text="total": 12.34,'):
+        page.goto(f"/records?topic=orders&from=oldest&{query}")
+        assert page.locator(".records .key").first.inner_text().endswith('{"id":1001}'), query
+    page.goto('/records?topic=orders&from=oldest&value-as=avro-json&text={"int":20825}')
+    assert page.locator(".records .key").first.inner_text().endswith('{"id":1003}')
+    consume = ["consume", "orders", "-n", "1", "-b", broker.bootstrap]
+    assert '"total":123.45,"ordered_on":"2027-01-07"' in chronik(*consume, "--where", where)
+    assert '"ordered_on":{"int":20825}' in chronik(*consume, "--where", "key.id == 1003", "--avro-json")
+
+    stranger = log_in_at_provider(servers, browser, broker, "mallory", "/topics")
+    assert [stranger.goto(path).status for path in ("/records?topic=orders", "/schema?subject=orders-value")] == [
+        403, 403]
+    stranger.click("text=mallory · log out")
+    stranger.locator("h1:has-text('Log in')").wait_for()
+    assert stranger.request.get("/login/oidc", max_redirects=0).status == 303
+    assert "not begun in this browser" in stranger.request.get("/login/callback?code=stolen&state=other").text()
+
+
+@pytest.mark.long
+def test_openid_session_outlasts_its_first_token(servers, browser):
+    provider, broker = openid_broker(servers, token_seconds=8)
+    page = log_in_at_provider(servers, browser, broker, "alice", "/topics")
+    # Three refreshes take longer than a token lasts. Each refresh token is valid once.
+    provider.wait_until("the token is refreshed three times", every=0.5, condition=lambda: (
+        page.goto("/topics").ok and provider.output().count("granted refresh_token") >= 3))
+    assert page.goto("/topics").ok
 
 
 def load_seconds(url):

@@ -97,6 +97,8 @@ def sections():
              "in Kafka's pods, which the image for Strimzi replaces", "kubernetes/strimzi*"),
             ("Prometheus", "2.42", "the alert rules", "product/alerts"),
             ("MIT Kerberos", "1.20", "logins of clients, nodes and commands", "auth/kerberos"),
+            ("oidc-provider", pinned("programs/oidc/package.json", '"oidc-provider": "'),
+             "the console's login by OpenID Connect, in Chromium", "product/console"),
             ("SeaweedFS", installed("seaweedfs="), "tiered storage in S3", "tiered/tiered_stores*"),
             ("Azurite", installed("azurite@"), "tiered storage in Azure", "tiered/tiered_stores*"),
         ],

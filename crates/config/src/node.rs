@@ -15,7 +15,8 @@ use super::listener::address;
 use super::log_dirs::absolute;
 use super::setting::{FileReader, Known, key, missing, settings};
 use super::{
-    AuthorizerConfig, ConfigError, Layers, ListenerConfig, Lookup, QuorumConfig, TelemetryConfig, TierConfig,
+    AuthorizerConfig, ConfigError, Layers, ListenerConfig, Lookup, QuorumConfig, Secret, TelemetryConfig,
+    TierConfig,
 };
 
 settings! { FileReader, Broker;
@@ -49,6 +50,10 @@ settings! { FileReader, Broker;
         pub console_hosts: Vec<Arc<str>> = "chronik.console.hosts",
         /// Networks that may use the console, besides this machine.
         pub console_networks: Vec<Network> = networks(read, key!("chronik.console.networks"))?,
+        /// The console's client id at the OpenID provider; `None` disables that login.
+        pub console_client_id: Option<Arc<str>> = "chronik.console.oidc.client.id",
+        pub console_client_secret: Option<Secret> = "chronik.console.oidc.client.secret",
+        pub console_scope: Arc<str> = "chronik.console.oidc.scope",
         /// Networks that may read per-topic and per-group metrics when client access is restricted.
         pub metrics_networks: Vec<Network> = networks(read, key!("chronik.metrics.networks"))?,
         /// How the metrics of clients are received.

@@ -1,7 +1,6 @@
 //! Runs a request's handler if the visitor may use it, and turns its result into a response.
 
 use chronik_admin::Error;
-use chronik_admin::schemas::Refusal;
 use chronik_security::sasl::is_same_secret;
 use hyper::http::StatusCode;
 
@@ -12,7 +11,7 @@ use super::{LOGIN_PATH, Page, login, page};
 
 /// Checks the login and the CSRF token, runs the handler, and converts its result or error into a response.
 pub(crate) fn answer(visit: &Visit, make: Page) -> Response {
-    let is_login = visit.here == LOGIN_PATH;
+    let is_login = visit.path().starts_with(LOGIN_PATH);
     match &visit.entrance {
         AccessMode::Closed(reason) => {
             return page::refusal(visit, StatusCode::SERVICE_UNAVAILABLE, reason);
@@ -34,6 +33,7 @@ pub(crate) fn answer(visit: &Visit, make: Page) -> Response {
             &format!("The node is not serving yet: {reason}"),
         );
     }
+    visit.refresh_token();
     match make(visit) {
         Ok(Answer::Page(markup) | Answer::Part(markup)) => response::html(StatusCode::OK, markup),
         Ok(Answer::Redirect(next)) => response::redirect(&next),
@@ -44,24 +44,12 @@ pub(crate) fn answer(visit: &Visit, make: Page) -> Response {
 }
 
 fn failed(visit: &Visit, error: &anyhow::Error) -> Response {
-    let status = match error.downcast_ref::<Error>() {
-        // The password was changed or the user deleted since the login.
+    match error.downcast_ref::<Error>() {
+        // The password was changed, the user was deleted, or the token has expired.
         Some(Error::Login { .. }) if visit.session_id().is_some() => {
             visit.console.sessions.end(visit.session_id());
-            return login::ask(visit, Some("You were logged out: the node no longer accepts your password."));
+            login::ask(visit, Some("You were logged out: the node no longer accepts your credentials."))
         }
-        Some(Error::MissingTopic { .. } | Error::MissingPartition { .. } | Error::NothingToDelete { .. }) => {
-            StatusCode::NOT_FOUND
-        }
-        Some(error) if error.is_denied() => StatusCode::FORBIDDEN,
-        Some(Error::Refused { .. }) => StatusCode::BAD_REQUEST,
-        Some(_) => StatusCode::BAD_GATEWAY,
-        None => {
-            let of_registry = error.downcast_ref::<Refusal>().map(|refusal| refusal.status);
-            of_registry
-                .and_then(|status| StatusCode::from_u16(status).ok())
-                .unwrap_or(StatusCode::BAD_REQUEST)
-        }
-    };
-    page::refusal(visit, status, &chronik_admin::text::format_error(error))
+        _ => page::refusal(visit, page::status_of(error), &chronik_admin::text::format_error(error)),
+    }
 }

@@ -4,12 +4,14 @@
 //! - It is open without a login only if no listener of the broker authenticates its clients.
 //! - It cannot check client certificates, so it never uses a listener that requires one. If such a listener exists, the
 //!   console needs a SASL listener other than the inter-broker one, which may be on a private network.
+//! - With OpenID Connect, it prefers a listener that accepts the tokens of a provider.
 //!
 //! The choice is made for each request, since `ssl.client.auth` can change while the node runs.
 
 use chronik_config::Endpoint;
 
 use crate::node::LocalNode;
+use crate::openid;
 
 /// How the console's requests enter the node, and whether visitors must log in.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +33,13 @@ impl AccessMode {
             let mut all = listeners.advertised_broker.iter();
             all.find(|advertised| advertised.listener == bound.listener).unwrap_or(bound).clone()
         };
-        let all = listeners.broker.iter().map(advertised).collect();
+        let mut all: Vec<_> = listeners.broker.iter().map(advertised).collect();
+        if node.options().console_client_id.is_some() {
+            let has_provider = |at: &Endpoint| {
+                config.security.listener(&at.listener).is_some_and(|its| openid::issuer(its).is_some())
+            };
+            all.sort_by_key(|listener| !has_provider(listener));
+        }
         AccessMode::choose(all, &listeners.inter_broker, |listener| {
             config.security.requires_certificate(listener)
         })

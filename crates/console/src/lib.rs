@@ -20,6 +20,7 @@ mod history;
 mod json;
 mod login;
 pub mod node;
+mod openid;
 mod page;
 mod parts;
 mod rates;
@@ -44,6 +45,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use guard::Guard;
@@ -58,8 +60,10 @@ pub use guard::host;
 
 /// The most pages rendered concurrently. Further requests wait.
 const CONCURRENT_PAGES_MAX: usize = 8;
-/// The most concurrent logins. They have their own limit, because anybody can start one, and it may wait for a KDC.
+/// The most concurrent logins. They have their own limit, because anybody can start one, and it may wait for a KDC
+/// or an OpenID provider.
 const CONCURRENT_LOGINS_MAX: usize = 4;
+/// This path and those below it need no session.
 const LOGIN_PATH: &str = "/login";
 /// The largest accepted form body.
 const FORM_BYTES_MAX: usize = 64 << 10;
@@ -71,6 +75,8 @@ type Page = fn(&Visit) -> Result<Answer>;
 
 const PAGES: &[(&str, Page)] = &[
     ("/", cluster::show),
+    (openid::BEGIN_PATH, login::begin_at_provider),
+    (openid::CALLBACK_PATH, login::return_from_provider),
     ("/broker", cluster::broker::show),
     ("/rates", rates::show),
     ("/topics", topics::list::list),
@@ -81,14 +87,17 @@ const PAGES: &[(&str, Page)] = &[
     ("/topic/delete", topics::delete::ask),
     ("/records", records::show),
     ("/records/new", records::follow),
+    ("/records/search", records::search_on),
     ("/records/write", records::write::ask),
     ("/record", records::one),
     ("/groups", groups::list::list),
     ("/group", groups::show::show),
     ("/group/reset", groups::reset::ask),
+    ("/group/redrive", groups::redrive::ask),
     ("/group/delete", groups::delete::ask),
     ("/transactions", transactions::list),
     ("/schemas", schemas::list::list),
+    ("/schemas/new", schemas::register::ask),
     ("/schema", schemas::subject::show),
     ("/history", history::recent::show),
     ("/history/why", history::why::show),
@@ -108,7 +117,9 @@ const ACTIONS: &[(&str, Page)] = &[
     ("/topic/delete", topics::delete::delete),
     ("/records/write", records::write::write),
     ("/group/reset", groups::reset::reset),
+    ("/group/redrive", groups::redrive::redrive),
     ("/group/delete", groups::delete::delete),
+    ("/schemas/new", schemas::register::submit),
     ("/users", access::users::add),
     ("/users/delete", access::users::delete),
     ("/rules", access::rules::add),
@@ -123,6 +134,8 @@ pub struct Console {
     sessions: Sessions,
     rates: Rates,
     trends: Trends,
+    /// Held during a redrive. Two at once, as after a double click, would put the same letters back twice.
+    redriving: Mutex<()>,
     page_permits: Arc<Semaphore>,
     login_permits: Arc<Semaphore>,
 }
@@ -135,6 +148,7 @@ impl Console {
             sessions: Sessions::new(&*node),
             rates: Rates::default(),
             trends: Trends::default(),
+            redriving: Mutex::new(()),
             page_permits: Arc::new(Semaphore::new(CONCURRENT_PAGES_MAX)),
             login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS_MAX)),
             node,
@@ -178,7 +192,8 @@ async fn render(console: Arc<Console>, from: IpAddr, head: Parts, body: Incoming
     let Ok(body) = Limited::new(body, FORM_BYTES_MAX).collect().await else {
         return guard::Refusal::TooLong.into_response();
     };
-    let permits = if head.uri.path() == LOGIN_PATH { &console.login_permits } else { &console.page_permits };
+    let permits =
+        if head.uri.path().starts_with(LOGIN_PATH) { &console.login_permits } else { &console.page_permits };
     // Move the permit into the blocking task, which keeps running if the visitor disconnects.
     let permit = Arc::clone(permits).acquire_owned().await;
     // The Kafka client blocks, so the page is rendered on a blocking thread.

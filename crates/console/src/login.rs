@@ -1,37 +1,143 @@
-//! Logging in and out. A login succeeds if the node accepts a Kafka client with the visitor's name and password.
+//! Logging in and out. A login succeeds if the node accepts a Kafka client with the visitor's name and password, or
+//! with the token that the visitor has got from the OpenID provider.
+
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use chronik_admin::text::format_error;
 use chronik_admin::{Error, Security};
 use chronik_config::{Endpoint, ListenerSecurity, Secret};
 use chronik_net::kerberos;
 use chronik_security::sasl::kerberos::{Krb5Entry, Name};
-use chronik_security::sasl::{JaasEntry, Mechanism};
+use chronik_security::sasl::{JaasEntry, Mechanism, is_same_secret};
 use hyper::http::{StatusCode, header};
 use maud::html;
 
 use super::entrance::AccessMode;
-use super::page;
+use super::openid::{BEGIN_PATH, CALLBACK_PATH, Provider};
 use super::response::{self, Response};
-use super::visit::{Answer, Visit};
+use super::session::{Session, secret};
+use super::visit::{Answer, Visit, link};
+use super::{LOGIN_PATH, page};
+
+/// How long a visitor may take at the OpenID provider.
+const PROVIDER_SECONDS: u32 = 600;
+/// The longest address that a login at the provider returns to. It must fit into a cookie.
+const NEXT_BYTES_MAX: usize = 2000;
+
+/// Returns the security settings of the console's listener; `None` if it needs no login.
+fn listener(visit: &Visit) -> Option<Arc<ListenerSecurity>> {
+    let AccessMode::Login(endpoint) = &visit.entrance else { return None };
+    visit.console.node.config().security.listener(&endpoint.listener).cloned()
+}
 
 /// Renders the login page, with `problem` as the reason if a login failed or expired.
 pub(crate) fn ask(visit: &Visit, problem: Option<&str>) -> Response {
-    let next = if visit.is_form() { visit.field("next") } else { visit.here.as_str() };
+    let is_first_try = !visit.is_form() && !visit.path().starts_with(LOGIN_PATH);
+    let next = if is_first_try { visit.here.as_str() } else { visit.field("next") };
+    let has_provider = visit.console.node.options().console_client_id.is_some();
+    let takes_passwords = listener(visit).is_some_and(|listener| {
+        listener.sasl.mechanisms.iter().any(|name| **name != *Mechanism::OauthBearer.name())
+    });
     let form = html! {
         section.narrow.card {
             h1 { "Log in" }
-            p { "Use your Kafka client credentials. The cluster's ACLs decide what you can see and do." }
+            p { "The cluster's ACLs decide what you can see and do." }
             @if let Some(problem) = problem { p.bad role="alert" { (problem) } }
-            form method="post" action="/login" {
-                input type="hidden" name="next" value=(next);
-                label { "User" input name="user" autocomplete="username" required autofocus value=(visit.field("user")); }
-                label { "Password" input type="password" name="password" autocomplete="current-password" required; }
-                button.main { "Log in" }
+            // A link, because the Content-Security-Policy lets no form lead to another site.
+            @if has_provider { p { a.button.main href=(link(BEGIN_PATH, &[("next", next)])) { "Log in with OpenID Connect" } } }
+            @if takes_passwords || !has_provider {
+                p { @if has_provider { "Or use" } @else { "Use" } " your Kafka client credentials." }
+                form method="post" action="/login" {
+                    input type="hidden" name="next" value=(next);
+                    label { "User" input name="user" autocomplete="username" required autofocus value=(visit.field("user")); }
+                    label { "Password" input type="password" name="password" autocomplete="current-password" required; }
+                    button.main { "Log in" }
+                }
             }
         }
     };
     let markup = page::frame(visit, "Log in", &form);
     response::html(StatusCode::UNAUTHORIZED, markup)
+}
+
+/// Sends the browser to the OpenID provider. A cookie keeps what is needed when it returns.
+pub(crate) fn begin_at_provider(visit: &Visit) -> Result<Answer> {
+    let Some(listener) = listener(visit) else { return Ok(Answer::Redirect("/".to_owned())) };
+    let provider = Provider::discover(visit.console.node.options(), &listener).context("OpenID Connect")?;
+    let state = secret();
+    let verifier = secret();
+    let next = Some(visit.field("next")).filter(|next| next.len() <= NEXT_BYTES_MAX).unwrap_or_default();
+    let pending = format!("{state}.{verifier}.{}", URL_SAFE_NO_PAD.encode(next));
+    let away = response::redirect(&provider.login_url(&callback(visit), &state, &verifier));
+    Ok(Answer::Other(with_cookie(visit, away, &login_cookie(visit, &pending, PROVIDER_SECONDS))))
+}
+
+/// Handles the browser's return from the OpenID provider, and starts a session.
+pub(crate) fn return_from_provider(visit: &Visit) -> Result<Answer> {
+    let Some(listener) = listener(visit) else { return Ok(Answer::Redirect("/".to_owned())) };
+    let pending: Vec<_> = visit.pending_login.as_deref().unwrap_or_default().split('.').collect();
+    // Without this check, a link could log a visitor in as somebody else.
+    let (verifier, next) = match pending[..] {
+        [state, verifier, next] if is_same_secret(visit.field("state"), state) => (verifier, next),
+        _ => {
+            let problem = "This login has taken too long, or was not begun in this browser. Log in again.";
+            return Ok(Answer::Other(ask(visit, Some(problem))));
+        }
+    };
+    let answer = match session_of_code(visit, &listener, verifier) {
+        Ok(session) => {
+            let next =
+                String::from_utf8(URL_SAFE_NO_PAD.decode(next).unwrap_or_default()).unwrap_or_default();
+            let next = own_path(&next);
+            // After a redirect, the request would still count as the provider's, and lack the session's cookie.
+            let body = html! { p { "You are logged in. " a href=(next) { "Continue" } } };
+            let done = response::html(StatusCode::OK, page::frame(visit, "Logged in", &body));
+            let done = response::with_header(done, header::REFRESH, &format!("0; url={next}"));
+            with_cookie(visit, done, &visit.console.sessions.begin(session))
+        }
+        Err(error) => ask(visit, Some(&format!("The login has failed: {}", format_error(&error)))),
+    };
+    Ok(Answer::Other(with_cookie(visit, answer, &login_cookie(visit, "", 0))))
+}
+
+/// Redeems the provider's code, and logs in to the listener with the token.
+fn session_of_code(visit: &Visit, listener: &ListenerSecurity, verifier: &str) -> Result<Session> {
+    if visit.field("code").is_empty() {
+        bail!("the provider says {} {}", visit.field("error"), visit.field("error_description"));
+    }
+    let provider = Provider::discover(visit.console.node.options(), listener)?;
+    let grant = provider.redeem(&callback(visit), visit.field("code"), verifier)?;
+    let security = logging_in(listener.clone(), Mechanism::OauthBearer, &JaasEntry::of(&[]))?;
+    security.use_token(Arc::clone(&grant.token));
+    match visit.client_as(Some(security.clone())).brokers() {
+        Ok(_) => {}
+        Err(Error::Login { .. }) => bail!(
+            "the listener refuses the provider's token, whose issuer is {} and whose audience is {}. Compare them              with sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience",
+            grant.claims["iss"],
+            grant.claims["aud"]
+        ),
+        Err(error) => return Err(error.into()),
+    }
+    let user = grant.subject().context("the token has no subject")?.to_owned();
+    Ok(Session::new(&user, Mechanism::OauthBearer, security, Some(grant)))
+}
+
+fn callback(visit: &Visit) -> String {
+    format!("{}{CALLBACK_PATH}", visit.origin)
+}
+
+/// It is `SameSite=Lax`, since it must come back with a request that the provider's page has begun.
+fn login_cookie(visit: &Visit, value: &str, seconds: u32) -> String {
+    let name = visit.console.sessions.login_cookie();
+    format!("{name}={value}; Path={CALLBACK_PATH}; Max-Age={seconds}; HttpOnly; SameSite=Lax")
+}
+
+fn with_cookie(visit: &Visit, response: Response, cookie: &str) -> Response {
+    let secure = if visit.origin.starts_with("https:") { "; Secure" } else { "" };
+    response::with_header(response, header::SET_COOKIE, &format!("{cookie}{secure}"))
 }
 
 /// Handles the login form: authenticates as a client with the given name and password, and starts a session.
@@ -56,11 +162,9 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
         };
         match visit.client_as(Some(security.clone())).brokers() {
             Ok(_) => {
-                let cookie = visit.console.sessions.begin(user, mechanism, security);
-                let next = response::redirect(
-                    Some(visit.field("next")).filter(|next| is_own_path(next)).unwrap_or("/"),
-                );
-                return Ok(Answer::Other(response::with_header(next, header::SET_COOKIE, &cookie)));
+                let cookie = visit.console.sessions.begin(Session::new(user, mechanism, security, None));
+                let next = response::redirect(own_path(visit.field("next")));
+                return Ok(Answer::Other(with_cookie(visit, next, &cookie)));
             }
             Err(Error::Login { reason, .. }) => {
                 tracing::debug!(%mechanism, reason, "a login to the console failed");
@@ -72,17 +176,17 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
     match refusal {
         Some(_) => Ok(Answer::Other(ask(visit, Some("Unknown user or wrong password.")))),
         None => bail!(
-            "listener {listener} accepts only tokens (OAUTHBEARER); the console needs one of SCRAM-SHA-512, \
-             SCRAM-SHA-256, PLAIN and GSSAPI in its sasl.enabled.mechanisms"
+            "listener {listener} accepts only tokens (OAUTHBEARER); set chronik.console.oidc.client.id, or add one of \
+             SCRAM-SHA-512, SCRAM-SHA-256, PLAIN and GSSAPI to its sasl.enabled.mechanisms"
         ),
     }
 }
 
-/// Whether a browser that is redirected to `target` stays on this host. Browsers read a backslash as a slash, and
-/// ignore tabs and line breaks.
-fn is_own_path(target: &str) -> bool {
+/// Returns `target` if a browser that is redirected to it stays on this host, or else `/`. Browsers read a backslash as
+/// a slash, and ignore tabs and line breaks.
+fn own_path(target: &str) -> &str {
     let is_plain = target.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
-    is_plain && target.starts_with('/') && !target.starts_with("//")
+    if is_plain && target.starts_with('/') && !target.starts_with("//") { target } else { "/" }
 }
 
 /// Builds the visitor's client settings for this listener, for use on this node and on the other brokers.
@@ -105,11 +209,15 @@ fn security(
     } else {
         JaasEntry::of(&[("username", user), ("password", password)])
     };
-    listener.sasl.own_mechanism = mechanism.name().into();
-    listener.sasl.jaas = [(mechanism.name().into(), Secret::new(jaas.to_text()))].into();
-    let mut security = Security::of_listener(listener)?;
+    let mut security = logging_in(listener, mechanism, &jaas)?;
     security.local_service = local_service;
     Ok(security)
+}
+
+fn logging_in(mut listener: ListenerSecurity, mechanism: Mechanism, jaas: &JaasEntry) -> Result<Security> {
+    listener.sasl.own_mechanism = mechanism.name().into();
+    listener.sasl.jaas = [(mechanism.name().into(), Secret::new(jaas.to_text()))].into();
+    Security::of_listener(listener)
 }
 
 /// Ends the visitor's session.

@@ -1,5 +1,7 @@
 //! The layout shared by all pages, and the error page.
 
+use chronik_admin::Error;
+use chronik_admin::schemas::Refusal;
 use hyper::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
@@ -69,6 +71,24 @@ pub(crate) fn frame(visit: &Visit, title: &str, body: &Markup) -> Markup {
 /// Answers a request for something that does not exist.
 pub(crate) fn not_found(visit: &Visit, reason: &str) -> Answer {
     Answer::Other(refusal(visit, StatusCode::NOT_FOUND, reason))
+}
+
+/// Returns the status of the page that shows an error.
+pub(crate) fn status_of(error: &anyhow::Error) -> StatusCode {
+    match error.downcast_ref::<Error>() {
+        Some(Error::MissingTopic { .. } | Error::MissingPartition { .. } | Error::NothingToDelete { .. }) => {
+            StatusCode::NOT_FOUND
+        }
+        Some(error) if error.is_denied() => StatusCode::FORBIDDEN,
+        Some(Error::Refused { .. }) => StatusCode::BAD_REQUEST,
+        Some(_) => StatusCode::BAD_GATEWAY,
+        None => {
+            let of_registry = error.downcast_ref::<Refusal>().map(|refusal| refusal.status);
+            of_registry
+                .and_then(|status| StatusCode::from_u16(status).ok())
+                .unwrap_or(StatusCode::BAD_REQUEST)
+        }
+    }
 }
 
 /// Renders an error page.

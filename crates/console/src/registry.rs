@@ -12,11 +12,13 @@ use chronik_registry::api::Request;
 use chronik_schema::Json;
 use tokio::runtime::Handle;
 
-use super::node::{LocalRegistry, LocalSchemas};
+use super::REQUEST_TIMEOUT;
+use super::node::{LocalRegistry, LocalSchemas, ParsedVersion};
 use super::visit::Visit;
 
 /// How long a page waits for the registry to load or to catch up with its topic.
 const TIMEOUT: Duration = Duration::from_secs(3);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The visitor's access to the registry.
 pub(crate) struct Registry(Box<dyn LocalRegistry>);
@@ -45,27 +47,46 @@ impl Registry {
     /// # Errors
     /// A [`Refusal`], or the registry does not answer in time.
     pub(crate) fn get(&self, target: &str) -> Result<Json> {
-        let response = wait(self.0.ask(Request::new("GET", target, Vec::new())?))??;
-        let response = response.context("Only the registry's leader can answer this.")?;
+        self.ask(Request::new("GET", target, Vec::new())?, TIMEOUT)
+    }
+
+    /// Like [`Registry::get`], for a POST.
+    pub(crate) fn post(&self, target: &str, body: &Json) -> Result<Json> {
+        self.ask(Request::new("POST", target, body.to_string().into_bytes())?, REQUEST_TIMEOUT)
+    }
+
+    fn ask(&self, request: Request, timeout: Duration) -> Result<Json> {
+        let response = wait(self.0.ask(request), timeout)??;
+        let response =
+            response.context("Another registry still leads: send this to it, or use the command.")?;
         let json = Json::parse(&response.body)?;
         if response.status >= 300 {
-            let message = json.get("message").and_then(Json::as_str).unwrap_or_default().to_owned();
-            bail!(Refusal { status: response.status, message });
+            bail!(Refusal::new(response.status, &json));
         }
         Ok(json)
     }
 
+    /// Returns the schemas that are loaded here, for a page that can do without them.
+    pub(crate) fn loaded(&self) -> Result<Box<dyn LocalSchemas>> {
+        Ok(wait(self.0.schemas(false), SHORT_TIMEOUT)??)
+    }
+
     /// Returns all schemas that were registered so far or, if the end of their topic is unknown, those loaded here.
     pub(crate) fn schemas(&self) -> Result<Box<dyn LocalSchemas>> {
-        match wait(self.0.schemas(true)) {
+        match wait(self.0.schemas(true), TIMEOUT) {
             Ok(Ok(schemas)) => Ok(schemas),
-            _ => Ok(wait(self.0.schemas(false))??),
+            _ => Ok(wait(self.0.schemas(false), TIMEOUT)??),
         }
     }
 }
 
+/// Returns the latest version of a subject, or of the one that it is an alias for.
+pub(crate) fn latest(schemas: &dyn LocalSchemas, subject: String) -> Result<Option<ParsedVersion>> {
+    Ok(schemas.pick(Box::new(|state| state.live(&state.unaliased(subject)).next_back()))?)
+}
+
 /// Blocks a page's thread until `answer` is ready.
-fn wait<T>(answer: impl Future<Output = T>) -> Result<T> {
-    let answer = Handle::current().block_on(async { tokio::time::timeout(TIMEOUT, answer).await });
+fn wait<T>(answer: impl Future<Output = T>, timeout: Duration) -> Result<T> {
+    let answer = Handle::current().block_on(async { tokio::time::timeout(timeout, answer).await });
     answer.ok().context("The schema registry does not answer: its topic is loading, or has no leader.")
 }

@@ -38,6 +38,6 @@ pub fn wrong_method(allowed: &str) -> Response {
 
 pub(crate) fn with_header(mut response: Response, name: HeaderName, value: &str) -> Response {
     let Ok(value) = HeaderValue::from_str(value) else { return empty(StatusCode::INTERNAL_SERVER_ERROR) };
-    response.headers_mut().insert(name, value);
+    response.headers_mut().append(name, value);
     response
 }

@@ -21,6 +21,7 @@ use hyper::http::{HeaderMap, header};
 use parking_lot::Mutex;
 
 use super::node::LocalNode;
+use super::openid::Grant;
 
 /// A session expires after this long without a request.
 const IDLE_MAX: Duration = Duration::from_mins(30);
@@ -43,30 +44,47 @@ pub(crate) struct Session {
     /// The CSRF token that the visitor's forms must contain.
     pub token: Arc<str>,
     pub security: Security,
+    /// What the OpenID provider has granted, after a login there.
+    pub grant: Option<Arc<Grant>>,
     mechanism: Mechanism,
 }
 
 impl Session {
+    pub(crate) fn new(user: &str, mechanism: Mechanism, security: Security, grant: Option<Grant>) -> Session {
+        let grant = grant.map(Arc::new);
+        Session { id: secret().into(), user: user.into(), token: secret().into(), security, grant, mechanism }
+    }
+
     /// Returns the principal that a login with the session's credentials gets on `listener`.
     ///
     /// With PLAIN and SCRAM it is the user's name, since the console never logs in with a delegation token. With
-    /// Kerberos, the listener's rules map the name in the ticket, which the KDC may spell unlike the typed one.
+    /// OAUTHBEARER that name is the subject of a token that the listener has accepted. With Kerberos, the listener's
+    /// rules map the name in the ticket, which the KDC may spell unlike the typed one.
     pub(crate) fn principal(&self, listener: &ListenerSecurity) -> Option<Principal> {
         match self.mechanism {
-            Mechanism::Plain | Mechanism::Scram(_) => Some(Principal::user(&self.user)),
+            Mechanism::Plain | Mechanism::Scram(_) | Mechanism::OauthBearer => {
+                Some(Principal::user(&self.user))
+            }
             Mechanism::Gssapi => {
                 let (krb5, _) = kerberos::settings(&listener.sasl).ok()?;
                 let rules = NameRules::parse(&listener.sasl.kerberos.rules, krb5.default_realm()).ok()?;
                 Some(Principal::user(&rules.apply(&self.security.local_kerberos_name()?)?))
             }
-            Mechanism::OauthBearer => None,
         }
     }
 }
 
-/// Returns a random string for use as a session id or token.
-fn secret() -> String {
-    URL_SAFE_NO_PAD.encode(rand::random::<[u8; 24]>())
+/// Returns a random string that nobody can guess. It is long enough for PKCE.
+pub(crate) fn secret() -> String {
+    URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
+}
+
+/// Returns the value of a request's cookie.
+pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    let cookies = headers.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
+    let mut cookies =
+        cookies.flat_map(|cookies| cookies.split(';')).filter_map(|one| one.trim().split_once('='));
+    cookies.find(|(known, _)| *known == name).map(|(_, value)| value)
 }
 
 impl Sessions {
@@ -82,12 +100,14 @@ impl Sessions {
         &self.token
     }
 
+    /// Returns the name of the cookie that a browser holds while it logs in at the OpenID provider.
+    pub(crate) fn login_cookie(&self) -> String {
+        format!("{}-login", self.cookie)
+    }
+
     /// Returns the request's session, if any, and resets its idle timer.
     pub(crate) fn find(&self, headers: &HeaderMap) -> Option<Session> {
-        let cookies = headers.get_all(header::COOKIE).iter().filter_map(|cookies| cookies.to_str().ok());
-        let mut cookies =
-            cookies.flat_map(|cookies| cookies.split(';')).filter_map(|one| one.trim().split_once('='));
-        let (_, id) = cookies.find(|(name, _)| *name == self.cookie)?;
+        let id = cookie(headers, &self.cookie)?;
         let mut by_id = self.by_id.lock();
         let (used, session) = by_id.get_mut(id)?;
         if used.elapsed() > IDLE_MAX {
@@ -105,14 +125,12 @@ impl Sessions {
     }
 
     /// Starts a session, and returns the cookie that names it.
-    pub(crate) fn begin(&self, user: &str, mechanism: Mechanism, security: Security) -> String {
-        let id: Arc<str> = secret().into();
-        let session =
-            Session { id: Arc::clone(&id), user: user.into(), token: secret().into(), security, mechanism };
+    pub(crate) fn begin(&self, session: Session) -> String {
+        let id = Arc::clone(&session.id);
         let mut by_id = self.by_id.lock();
         by_id.retain(|_, (used, _)| used.elapsed() <= IDLE_MAX);
         if by_id.len() >= SESSIONS_MAX {
-            let mut counts: HashMap<&str, usize> = HashMap::from([(user, 1)]);
+            let mut counts: HashMap<&str, usize> = HashMap::from([(&*session.user, 1)]);
             for (_, session) in by_id.values() {
                 *counts.entry(&session.user).or_default() += 1;
             }

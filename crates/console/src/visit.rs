@@ -12,8 +12,8 @@ use maud::Markup;
 
 use super::entrance::AccessMode;
 use super::response::Response;
-use super::session::Session;
-use super::{Console, REQUEST_TIMEOUT};
+use super::session::{Session, cookie};
+use super::{Console, REQUEST_TIMEOUT, guard};
 
 /// The result of a request handler.
 pub(crate) enum Answer {
@@ -40,6 +40,10 @@ pub(crate) struct Visit {
     method: Method,
     /// The request's path and query.
     pub here: String,
+    /// The scheme, host and port that the browser uses. A proxy names the scheme in `X-Forwarded-Proto`.
+    pub origin: String,
+    /// The value of the cookie of a login at the OpenID provider that has begun.
+    pub pending_login: Option<String>,
     pub began: Instant,
 }
 
@@ -50,8 +54,12 @@ impl Visit {
         let fields = form_urlencoded::parse(query.as_bytes()).chain(form_urlencoded::parse(form));
         let fields = fields.map(|(name, value)| (name.into_owned(), value.into_owned())).collect();
         let here = asked.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
+        let scheme = asked.headers.get("x-forwarded-proto");
+        let has_tls = scheme.is_some_and(|scheme| scheme.as_bytes().starts_with(b"https"));
         Visit {
             entrance: AccessMode::of(&*console.node),
+            origin: format!("{}://{}", if has_tls { "https" } else { "http" }, guard::host(asked)),
+            pending_login: cookie(&asked.headers, &console.sessions.login_cookie()).map(str::to_owned),
             console,
             address,
             session,
@@ -129,6 +137,13 @@ impl Visit {
 
     pub(crate) fn session_id(&self) -> Option<&str> {
         self.session.as_ref().map(|session| &*session.id)
+    }
+
+    /// Replaces the visitor's token of the OpenID provider, if there is one and it is due.
+    pub(crate) fn refresh_token(&self) {
+        if let Some(grant) = self.session.as_ref().and_then(|session| session.grant.as_ref()) {
+            grant.refresh();
+        }
     }
 
     /// Returns a client with the visitor's credentials.

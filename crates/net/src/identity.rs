@@ -69,6 +69,14 @@ impl Identity {
         self.token.get_or_init(|| OwnToken::start(move || settings())).as_deref()
     }
 
+    /// Makes logins use `token`, so that none is fetched.
+    ///
+    /// # Panics
+    /// The identity has a token already.
+    pub fn use_token(&self, token: Arc<OwnToken>) {
+        assert!(self.token.set(Some(token)).is_ok(), "a token is given before the first login");
+    }
+
     /// Makes a link of a new connection to `host`, with TLS if the protocol has it.
     ///
     /// # Errors

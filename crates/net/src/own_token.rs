@@ -49,6 +49,16 @@ impl OwnToken {
         Some(own)
     }
 
+    /// Holds a token that the caller has obtained, and keeps fresh with [`OwnToken::replace`].
+    pub fn given(token: Token) -> Arc<OwnToken> {
+        Arc::new(OwnToken(Mutex::new(Ok(token))))
+    }
+
+    /// Makes later logins use `token`.
+    pub fn replace(&self, token: Token) {
+        *self.0.lock() = Ok(token);
+    }
+
     /// Returns the newest token.
     ///
     /// # Errors

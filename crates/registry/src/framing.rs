@@ -11,7 +11,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use chronik_schema::{Format, InvalidPayload, Json, Schema};
+use chronik_schema::{Format, InvalidPayload, Json, Notation, Schema};
 use smallvec::{SmallVec, smallvec};
 use uuid::Uuid;
 
@@ -152,9 +152,9 @@ impl<'a> Framed<'a> {
     }
 
     /// Decodes the payload.
-    pub fn decode(&self, schema: &Schema) -> Result<Reading, InvalidPayload> {
+    pub fn decode(&self, schema: &Schema, notation: Notation) -> Result<Reading, InvalidPayload> {
         self.read_with(schema, |schema, message, payload| {
-            let data = schema.decode(message, payload)?;
+            let data = schema.decode_as(message, payload, notation)?;
             Ok(Reading {
                 data,
                 message: message.to_vec(),

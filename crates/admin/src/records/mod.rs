@@ -1,6 +1,7 @@
 //! Reading and writing the records of topics.
 
 mod catalog;
+mod expression;
 mod fetch;
 mod internal;
 mod outcome;
@@ -11,6 +12,7 @@ mod whole;
 
 pub use catalog::{CatalogReader, write_catalog};
 pub(crate) use catalog::{POLL, SENDING};
+pub use expression::{Expression, without_schema};
 pub(crate) use fetch::fetch_one;
 pub use fetch::{Fetched, fetch};
 pub use internal::InternalRecord;

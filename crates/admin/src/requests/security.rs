@@ -147,6 +147,11 @@ impl Security {
         })
     }
 
+    /// Makes OAUTHBEARER logins use `token`. Must be called before the first login.
+    pub fn use_token(&self, token: Arc<OwnToken>) {
+        self.identity.use_token(token);
+    }
+
     /// Returns the same protocol and stores, with the login of a SCRAM user.
     ///
     /// # Errors

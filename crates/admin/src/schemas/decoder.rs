@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Identifier, Part};
-use chronik_schema::{Json, Schema};
+use chronik_schema::{Json, Notation, Schema};
 
 use super::{Registry, framed};
 
@@ -61,10 +61,11 @@ impl Decoder {
         topic: &str,
         part: Part,
         record: &Record<'_>,
+        notation: Notation,
     ) -> Result<Option<Decoded>> {
         let Some(framed) = framed(record, part) else { return Ok(None) };
         let schema = self.schema(registry, topic, part, framed.identifier)?;
-        let reading = schema.and_then(|schema| framed.decode(schema).ok());
+        let reading = schema.and_then(|schema| framed.decode(schema, notation).ok());
         Ok(reading.map(|reading| Decoded {
             identifier: framed.identifier,
             doubt: reading.doubt(),

@@ -3,11 +3,14 @@
 mod decoder;
 mod registry;
 mod usage;
+mod verdict;
 
 pub use decoder::{Decoded, Decoder};
 pub use registry::{Refusal, Registry, Stored, escape};
 pub use usage::{framed, scan};
+pub use verdict::{Comparison, Verdict};
 
+use chronik_registry::model::{Reference, VersionNumber};
 use chronik_schema::{Format, Json};
 
 /// Returns a schema's text for reading: JSON with one member a line, Protobuf as it is.
@@ -16,6 +19,16 @@ pub fn pretty(format: Format, text: &str) -> String {
         Ok(json) if format != Format::Protobuf => format!("{json:#}\n"),
         _ => text.to_owned(),
     }
+}
+
+/// Parses `NAME=SUBJECT` or `NAME=SUBJECT@VERSION`.
+pub fn reference(text: &str) -> Result<Reference, String> {
+    let (name, target) = text.split_once('=').ok_or("write it as NAME=SUBJECT or NAME=SUBJECT@VERSION")?;
+    let numbered = target
+        .rsplit_once('@')
+        .and_then(|(subject, version)| Some((subject, VersionNumber(version.parse().ok()?))));
+    let (subject, version) = numbered.unwrap_or((target, VersionNumber::LATEST));
+    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
 }
 
 /// Returns the lines of two texts, each with `-` if only the old one has it, `+` if only the new one, or else a blank.

@@ -14,6 +14,7 @@ use chronik_registry::model::{Content, SchemaId, name};
 use chronik_schema::{Checks, Dependency, Json, Schema};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::verdict;
 use crate::{Client, Owner, Security, platform};
 use chronik_net::url;
 
@@ -27,6 +28,14 @@ const REFERENCES_DEPTH_MAX: usize = 100;
 pub struct Refusal {
     pub status: u16,
     pub message: String,
+}
+
+impl Refusal {
+    /// Reads the answer. The reasons why a schema is incompatible get a line each.
+    pub fn new(status: u16, answer: &Json) -> Refusal {
+        let message = answer.get("message").and_then(Json::as_str);
+        Refusal { status, message: message.map_or_else(|| answer.to_string(), verdict::in_lines) }
+    }
 }
 
 /// A version as the registry describes it.
@@ -127,9 +136,7 @@ impl Registry {
             format!("{} is no schema registry: its answer ({status}) is not JSON", self.url)
         })?;
         if status >= 300 {
-            let message =
-                json.get("message").and_then(Json::as_str).map_or_else(|| json.to_string(), str::to_owned);
-            bail!(Refusal { status, message });
+            bail!(Refusal::new(status, &json));
         }
         Ok(json)
     }

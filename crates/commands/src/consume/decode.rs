@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use chronik_admin::note;
+use chronik_admin::records::without_schema;
 use chronik_admin::schemas::{Decoded, Decoder, Registry, framed};
 use chronik_admin::text::format_error;
 use chronik_records::batch::Record;
 use chronik_registry::framing::Part;
+use chronik_schema::Notation;
 
 use super::Arguments;
 use crate::Printer;
@@ -47,8 +49,11 @@ impl<'a> Decoding<'a> {
             self.has_looked = true;
             self.registry = self.arguments.location.find(&self.arguments.connect).unwrap_or_else(warn);
         }
-        let decoded =
-            self.decoder.decode(self.registry.as_mut()?, topic, part, record).unwrap_or_else(warn)?;
+        let notation = if self.arguments.avro_json { Notation::Standard } else { Notation::Plain };
+        let decoded = self
+            .decoder
+            .decode(self.registry.as_mut()?, topic, part, record, notation)
+            .unwrap_or_else(warn)?;
         if let Some(doubt) = decoded.doubt.as_ref().filter(|doubt| self.doubts.insert((*doubt).clone())) {
             note!(
                 "warning: the {} at offset {}, and others like it: {}",
@@ -60,11 +65,20 @@ impl<'a> Decoding<'a> {
         Some(decoded)
     }
 
-    /// Prints a record, unless `--key` or `--grep` leave it out. Returns whether it was printed.
+    /// Prints a record, unless `--where`, `--key` or `--grep` leave it out. Returns whether it was printed.
     ///
     /// JSON output keeps the bytes, so that `produce --json` can write them again, and adds what was decoded.
     pub fn print(&mut self, printer: &mut Printer, place: Place<'_>, record: &Record<'_>) -> Result<bool> {
         let decoded = [Part::Key, Part::Value].map(|part| self.decode(place.topic, part, record));
+        let data = |part: Part| match part.of(&decoded[0], &decoded[1]) {
+            Some(decoded) => decoded.data.clone(),
+            None => without_schema(part.of(record.key, record.value)),
+        };
+        if let Some(expression) = &self.arguments.expression
+            && !expression.matches(place.partition, record, &data)?
+        {
+            return Ok(false);
+        }
         let [key, value] =
             decoded.each_ref().map(|decoded| decoded.as_ref().map(|decoded| decoded.data.to_string()));
         let [shown_key, shown_value] = [(&key, record.key), (&value, record.value)]

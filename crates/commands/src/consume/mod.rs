@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_admin::group::{self, Kind, Offsets};
-use chronik_admin::records::{From, Position, Span, fetch, positions};
+use chronik_admin::records::{Expression, From, Position, Span, fetch, positions};
 use chronik_admin::text::time;
 use chronik_admin::{Client, Isolation, Topic, note, platform};
 use chronik_records::batch::Record;
@@ -22,6 +22,7 @@ use crate::options::candidates::{groups, topics};
 use crate::options::connect::Connect;
 use crate::options::registry::Location;
 use crate::options::topic_pattern::matching;
+use crate::output::print::printable;
 use crate::output::record::{Layout, Place};
 use crate::terminal::progress::Progress;
 use decode::Decoding;
@@ -45,11 +46,11 @@ pub struct Arguments {
     until: Option<From>,
     /// Start at this group's committed offsets (--from applies to partitions without one), and commit what was printed;
     /// the group must have no members
-    #[arg(long, short, value_name = "GROUP", conflicts_with_all = ["key", "grep"], add = groups())]
+    #[arg(long, short, value_name = "GROUP", conflicts_with_all = ["key", "grep", "expression"], add = groups())]
     group: Option<String>,
     /// Join this share group, and accept each record after printing it; waits for new records, like --follow
     #[arg(long, value_name = "GROUP", add = groups(),
-        conflicts_with_all = ["partition", "from", "until", "group", "key", "grep", "read_committed"])]
+        conflicts_with_all = ["partition", "from", "until", "group", "key", "grep", "expression", "read_committed"])]
     share: Option<String>,
     /// With --share: hold the printed records and release them at the end, which uses up one delivery attempt of each
     #[arg(long, requires = "share", conflicts_with = "reject")]
@@ -63,6 +64,10 @@ pub struct Arguments {
     /// Only records whose key, value or headers match this regular expression
     #[arg(long, value_name = "REGEX")]
     grep: Option<Regex>,
+    /// Only records for which this CEL expression is true, such as 'value.total > 100 && key.id == 7'; it sees key,
+    /// value, headers, partition, offset and timestamp
+    #[arg(long = "where", value_name = "EXPRESSION")]
+    expression: Option<Expression>,
     /// Stop after this many records
     #[arg(long, short = 'n', value_name = "N")]
     max_messages: Option<u64>,
@@ -78,6 +83,9 @@ pub struct Arguments {
     /// Print keys and values as they are stored [default: as JSON, if they name a schema of the registry]
     #[arg(long)]
     raw: bool,
+    /// Print Avro in its own JSON encoding [default: with decimals, dates and times, and plain unions]
+    #[arg(long, conflicts_with = "raw")]
+    avro_json: bool,
     #[command(flatten)]
     layout: Layout,
     #[command(flatten)]
@@ -121,12 +129,23 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         }
         sources.push(Source { topic, positions });
     }
-    let progress = if printer.is_terminal() { Progress::hidden() } else { Progress::new(None) };
+    let progress = if arguments.is_search() {
+        let positions = sources.iter().flat_map(|source| &source.positions);
+        Progress::of_search(positions.map(|position| (position.end - position.next).max(0) as u64).sum())
+    } else if printer.is_terminal() {
+        Progress::hidden()
+    } else {
+        Progress::new(None)
+    };
     let left = arguments.max_messages.unwrap_or(u64::MAX);
     let mut reader =
         Reader { arguments, client, isolation, decoding: Decoding::new(arguments), left, progress };
     let result = reader.run(&mut sources, printer);
     reader.progress.finish();
+    let failure = arguments.expression.as_ref().and_then(Expression::failure);
+    if let Some(failure) = failure.filter(|_| reader.left == left) {
+        note!("no record matches; {}", printable(&failure));
+    }
     result
 }
 
@@ -217,6 +236,8 @@ impl Reader<'_> {
             let position = &mut source.positions[at];
             let before = position.next;
             let end = position.end;
+            let left = self.left;
+            let mut bytes = 0;
             fetched.read(position, |timestamp_type, record| {
                 if self.left == 0 || (!self.arguments.follows() && record.offset.0 >= end) {
                     return Ok(false);
@@ -229,10 +250,20 @@ impl Reader<'_> {
                 };
                 if self.decoding.print(printer, place, record)? {
                     self.left -= 1;
-                    self.progress.add(1, record.value.map_or(0, <[u8]>::len) as u64);
+                    bytes += record.value.map_or(0, <[u8]>::len) as u64;
+                    if printer.is_terminal() {
+                        self.progress.finish();
+                    }
                 }
                 Ok(true)
             })?;
+            if self.arguments.is_search() {
+                // What was found is on the screen before the progress line is drawn below it.
+                printer.flush()?;
+                self.progress.add(left - self.left, (position.next.min(end) - before) as u64);
+            } else {
+                self.progress.add(left - self.left, bytes);
+            }
             if position.next > before {
                 offsets.insert((source.topic.name.clone(), position.partition), position.next);
             }
@@ -251,6 +282,11 @@ impl Arguments {
     /// Returns whether reading continues past the end offset.
     fn follows(&self) -> bool {
         self.follow || self.idle_timeout.is_some()
+    }
+
+    /// Returns whether a known range of records is filtered.
+    fn is_search(&self) -> bool {
+        !self.follows() && (self.key.is_some() || self.grep.is_some() || self.expression.is_some())
     }
 
     /// Returns whether a record passes the `--key` and `--grep` filters.

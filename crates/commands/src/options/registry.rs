@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use chronik_admin::note;
-use chronik_admin::schemas::{Registry, Stored, escape};
-use chronik_registry::model::{Content, Reference, VersionNumber};
+use chronik_admin::schemas::{Registry, Stored, escape, reference};
+use chronik_registry::model::{Content, Reference};
 use chronik_schema::Format;
 
 use crate::options::connect::Connect;
@@ -63,15 +63,6 @@ pub struct SchemaFile {
 
 fn format(name: &str) -> Result<Format, String> {
     Format::from_name(&name.to_uppercase()).ok_or_else(|| "it must be avro, protobuf or json".into())
-}
-
-fn reference(text: &str) -> Result<Reference, String> {
-    let (name, target) = text.split_once('=').ok_or("write it as NAME=SUBJECT or NAME=SUBJECT@VERSION")?;
-    let numbered = target
-        .rsplit_once('@')
-        .and_then(|(subject, version)| Some((subject, VersionNumber(version.parse().ok()?))));
-    let (subject, version) = numbered.unwrap_or((target, VersionNumber::LATEST));
-    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
 }
 
 impl SchemaFile {

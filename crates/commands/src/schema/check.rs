@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use chronik_admin::schemas::{Decoder, Registry, escape, framed, scan};
+use chronik_admin::schemas::{Decoder, Registry, Verdict, framed, scan};
 use chronik_admin::text::counted;
 use chronik_registry::framing::Part;
 use chronik_schema::{Format, Json, Policy, Schema};
@@ -36,16 +36,9 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Result<()> {
     let content = arguments.schema.read()?;
     let mut registry = target.open()?;
-    let path =
-        format!("/compatibility/subjects/{}/versions?verbose=true&warnings=true", escape(&arguments.subject));
-    let verdict = registry.call("POST", &path, Some(&content.to_json()))?;
-    let texts = |name| -> Vec<String> {
-        let items = verdict.get(name).and_then(Json::as_array).unwrap_or_default();
-        items.iter().filter_map(Json::as_str).map(str::to_owned).collect()
-    };
-    let messages = texts("messages");
-    let warnings = texts("warnings");
-    let is_compatible = verdict.get("is_compatible") == Some(&true.into());
+    let answer = registry.call("POST", &Verdict::target(&arguments.subject), Some(&content.to_json()))?;
+    let verdict = Verdict::new(&answer);
+    let is_compatible = verdict.is_compatible;
     let (tested, problems) = match (&arguments.topic, registry.parse(&arguments.subject, &content)) {
         (Some(topic), Ok(schema)) => test_records(arguments, target, &mut registry, topic, &schema)?,
         (Some(_), Err(error)) if is_compatible => return Err(error),
@@ -54,17 +47,14 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
     let records = [("tested", (tested as i64).into()), ("problems", Json::array(problems.clone()))];
     let members = [
         ("compatible", is_compatible.into()),
-        ("messages", Json::array(messages.clone())),
-        ("warnings", Json::array(warnings.clone())),
+        ("messages", Json::array(verdict.messages.clone())),
+        ("warnings", Json::array(verdict.warnings.clone())),
         ("records", Json::object(records)),
     ];
     document(printer, &Json::object(members))?;
-    let verdict = if is_compatible { "compatible" } else { "not compatible" };
-    printer.line(format!("{verdict} with {}", arguments.subject))?;
-    for message in messages.iter().filter_map(|message| plain(message)) {
-        printer.line(format!("  {message}"))?;
-    }
-    warnings.iter().try_for_each(|warning| printer.line(format!("  warning: {warning}")))?;
+    let words = if is_compatible { "compatible" } else { "not compatible" };
+    printer.line(format!("{words} with {}", arguments.subject))?;
+    verdict.lines().into_iter().try_for_each(|line| printer.line(line))?;
     if let Some(topic) = &arguments.topic {
         let verb = if problems.is_empty() { "reads" } else { "cannot read" };
         printer.line(format!(
@@ -78,14 +68,6 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
         bail!("the schema did not pass");
     }
     Ok(())
-}
-
-/// Unwraps one of the registry's messages; `None` for those that only repeat the request.
-fn plain(message: &str) -> Option<String> {
-    match message.split_once("description:'").filter(|_| message.starts_with("{errorType")) {
-        Some((_, text)) => Some(text.trim_end_matches("'}").replace("', remedy:'", "\n    remedy: ")),
-        None => (!message.starts_with('{')).then(|| message.to_owned()),
-    }
 }
 
 /// Returns how many records were tested, and a line for each kind of failure.

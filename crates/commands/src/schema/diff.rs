@@ -1,8 +1,8 @@
 //! `chronik schema diff`.
 
 use anyhow::{Context, Result};
-use chronik_admin::schemas::{differences, escape, pretty};
-use chronik_schema::{Json, Policy, Schema};
+use chronik_admin::schemas::{Comparison, differences, escape, pretty};
+use chronik_schema::Json;
 
 use super::{Target, document};
 use crate::Printer;
@@ -44,21 +44,14 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
     let lines = differences(&old_text, &new_text).into_iter().map(|(mark, line)| format!("{mark} {line}"));
     let before = registry.parse(&old.subject, &old.content)?;
     let after = registry.parse(&new.subject, &new.content)?;
-    let problems = |reader: &Schema, writer| -> Vec<String> {
-        let found = reader.incompatibilities(writer, Policy::Strict);
-        found.into_iter().map(|found| format!("{}: {}", found.path, found.problem)).collect()
-    };
-    let backward = problems(&after, &before);
-    let forward = problems(&before, &after);
-    let mut warnings =
-        after.hazards(&before).into_iter().map(|hazard| format!("{}: {}", hazard.path, hazard.problem));
+    let comparison = Comparison::new(&before, &after);
     if printer.is_json() {
         let versions =
             [("from", old.version.into()), ("to", new.version.into()), ("lines", Json::array(lines))];
         let verdicts = [
-            ("backward", Json::array(backward)),
-            ("forward", Json::array(forward)),
-            ("warnings", Json::array(warnings)),
+            ("backward", Json::array(comparison.backward)),
+            ("forward", Json::array(comparison.forward)),
+            ("warnings", Json::array(comparison.warnings)),
         ];
         return document(printer, &Json::object(versions.into_iter().chain(verdicts)));
     }
@@ -67,15 +60,5 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
         old.version, old.id, new.version, new.id
     ))?;
     lines.into_iter().try_for_each(|line| printer.line(line))?;
-    for (level, reader, writer, problems) in
-        [("backward", &new, &old, backward), ("forward", &old, &new, forward)]
-    {
-        let verb = if problems.is_empty() { "reads all" } else { "cannot read all" };
-        printer.line(format!(
-            "{level}: version {} {verb} records of version {}",
-            reader.version, writer.version
-        ))?;
-        problems.iter().try_for_each(|problem| printer.line(format!("  {problem}")))?;
-    }
-    warnings.try_for_each(|warning| printer.line(format!("warning: {warning}")))
+    comparison.lines(old.version, new.version).into_iter().try_for_each(|line| printer.line(line))
 }

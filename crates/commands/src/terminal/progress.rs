@@ -15,6 +15,7 @@ pub struct Progress {
     started: Duration,
     is_watched: bool,
     bytes_total: Option<u64>,
+    template: &'static str,
     bar: Option<ProgressBar>,
     records: u64,
     bytes: u64,
@@ -24,7 +25,27 @@ impl Progress {
     /// `bytes_total` is the expected number of bytes, if known.
     pub fn new(bytes_total: Option<u64>) -> Self {
         let is_watched = platform::current().has_terminal() && std::io::stderr().is_terminal();
-        Self { started: platform::elapsed(), is_watched, bytes_total, bar: None, records: 0, bytes: 0 }
+        let template = match bytes_total {
+            Some(_) => "{bar:30} {bytes}/{total_bytes} {bytes_per_sec} {eta} {msg}",
+            None => "{spinner} {bytes} {bytes_per_sec} {elapsed} {msg}",
+        };
+        Self {
+            started: platform::elapsed(),
+            is_watched,
+            bytes_total,
+            template,
+            bar: None,
+            records: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Creates a counter of the records that were found and, in place of bytes, of the offsets that were searched.
+    pub fn of_search(offsets_total: u64) -> Self {
+        Self {
+            template: "{bar:30} {human_pos} of {human_len} searched  {msg}",
+            ..Self::new(Some(offsets_total))
+        }
     }
 
     /// Creates a counter that draws nothing, for commands whose own output goes to the terminal.
@@ -39,7 +60,7 @@ impl Progress {
             return;
         }
         if self.bar.is_none() && platform::elapsed() >= self.started + QUIET {
-            self.bar = Some(bar(self.bytes_total));
+            self.bar = Some(bar(self.bytes_total, self.template));
         }
         if let Some(bar) = &self.bar {
             bar.set_position(self.bytes);
@@ -57,7 +78,7 @@ impl Progress {
         self.bytes
     }
 
-    /// Clears the progress line and returns the elapsed time.
+    /// Clears the progress line until more is added, and returns the elapsed time.
     pub fn finish(&mut self) -> Duration {
         if let Some(bar) = self.bar.take() {
             bar.finish_and_clear();
@@ -66,13 +87,9 @@ impl Progress {
     }
 }
 
-fn bar(bytes_total: Option<u64>) -> ProgressBar {
+fn bar(bytes_total: Option<u64>, template: &str) -> ProgressBar {
     let target = ProgressDrawTarget::stderr_with_hz(DRAWS_PER_SECOND);
     let bar = ProgressBar::with_draw_target(bytes_total, target);
-    let template = match bytes_total {
-        Some(_) => "{bar:30} {bytes}/{total_bytes} {bytes_per_sec} {eta} {msg}",
-        None => "{spinner} {bytes} {bytes_per_sec} {elapsed} {msg}",
-    };
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style);
     }

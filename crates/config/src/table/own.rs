@@ -15,6 +15,12 @@ keys! { OWN, Broker;
         "Host names besides localhost under which the HTTP port and the registry are reached, such as console.example.";
     "chronik.console.networks", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Addresses or networks (10.0.0.0/8) of other machines and of proxies that may use the console.";
+    "chronik.console.oidc.client.id", String = null, Any, Medium, ReadOnly, public, Acts,
+        "The console's client id at the OpenID provider of the listener's OAUTHBEARER tokens; unset offers no such login.";
+    "chronik.console.oidc.client.secret", Password = null, Any, Medium, ReadOnly, public, Acts,
+        "The console's client secret at the OpenID provider; unset for a public client.";
+    "chronik.console.oidc.scope", String = "openid", Any, Low, ReadOnly, public, Acts,
+        "The scopes that the console asks the OpenID provider for, separated by spaces.";
     "chronik.metrics.networks", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Addresses or networks that may read per-topic and per-group metrics when authentication or ACLs are enabled.";
     "chronik.telemetry.max.series", Int = "50000", Min(0), Low, ReadOnly, public, Acts,

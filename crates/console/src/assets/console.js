@@ -74,6 +74,20 @@
       if (part.id !== "live") return;
       if (document.hidden || part.contains(document.activeElement) || !getSelection().isCollapsed) event.preventDefault();
     });
+    // A search asks for one step after the other. Once it has stopped or failed, the page shows a link that goes on.
+    const stop = document.getElementById("stop");
+    if (stop) {
+      stop.hidden = false;
+      stop.addEventListener("click", () => { stop.disabled = true; });
+      document.addEventListener("htmx:beforeRequest", (event) => {
+        if (!stop.disabled) return;
+        event.preventDefault();
+        event.target.remove();
+      });
+      document.addEventListener("htmx:afterRequest", (event) => {
+        if (!event.detail.successful) document.querySelector(".searcher")?.remove();
+      });
+    }
     document.addEventListener("htmx:afterSwap", () => {
       reveal(document);
       document.querySelectorAll(".records > li:nth-child(n+500)").forEach((old) => old.remove());

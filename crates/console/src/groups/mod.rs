@@ -1,10 +1,11 @@
 //! The console's Groups section: the list, a group's members and lag, the queue of a share group, the
-//! tasks and topology of a streams group, resetting its offsets, and deleting it.
+//! tasks and topology of a streams group, resetting its offsets, putting its dead letters back, and deleting it.
 
 pub(crate) mod delete;
 mod lag;
 pub(crate) mod list;
 mod queue;
+pub(crate) mod redrive;
 pub(crate) mod reset;
 pub(crate) mod show;
 mod streams;

@@ -5,7 +5,6 @@ use chronik_admin::view::{self, Cell};
 use maud::{Markup, html};
 
 use super::{offset_link, reset_link};
-use crate::parts::quoted;
 use crate::table::{Table, render_value};
 use crate::visit::{Visit, link};
 
@@ -40,8 +39,8 @@ pub(super) fn partitions(visit: &Visit, id: &str, status: &Status) -> Markup {
         p.quiet { (status.notes().join(" ")) }
         @if let Dead::Letters { topic, .. } = &status.dead {
             p {
-                a href=(link("/records", &[("topic", topic)])) { "Read the dead letters" } ", or put them back with "
-                code { (visit.command(&format!("group redrive {}", quoted(id)))) }
+                a href=(link("/records", &[("topic", topic)])) { "Read the dead letters" } " · "
+                a href=(link("/group/redrive", &[("id", id)])) { "Put them back…" }
             }
         }
     }

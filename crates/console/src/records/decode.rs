@@ -3,17 +3,20 @@
 //! Unless the visitor has chosen a format, the first of these applies: a record of an internal topic; a schema that the
 //! registry has and that the payload matches to the last byte; text; a number, which is only a guess; binary.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use chronik_admin::records::InternalRecord;
+use chronik_admin::records::{InternalRecord, without_schema};
 use chronik_admin::schemas::framed;
 use chronik_records::batch::Record;
 use chronik_registry::Version;
 use chronik_registry::framing::{Framed, Identifier, Part, Reading};
+use chronik_schema::{Json, Notation};
 
-use super::format::Format;
-use crate::node::LocalSchemas;
+use super::format::{Format, notation};
+use crate::node::{LocalSchemas, ParsedVersion};
 use crate::registry::Registry;
 use crate::visit::Visit;
 
@@ -94,45 +97,81 @@ fn is_readable(text: &str, limit: usize) -> bool {
     !text.chars().take(limit).any(|letter| letter.is_control() && !letter.is_whitespace())
 }
 
+/// A key or a value. What has a schema is not printed yet, since an expression needs no text.
+enum Read {
+    WithSchema(Reading, Arc<Version>),
+    Other(Decoded),
+}
+
 /// Decodes the records of one page.
 pub(crate) struct Decoder<'a> {
     visit: &'a Visit,
     topic: &'a str,
-    key_format: Format,
-    value_format: Format,
+    key_as: (Format, Notation),
+    value_as: (Format, Notation),
     /// The most bytes that are kept of a key, of a value, and of the headers together.
     pub limit: usize,
     /// Loaded for the first record that seems to name a schema. The error says why there are none.
     schemas: OnceCell<Result<Box<dyn LocalSchemas>, String>>,
+    /// The schemas that records have named so far.
+    named: RefCell<BTreeMap<(Part, Identifier), ParsedVersion>>,
 }
 
 impl<'a> Decoder<'a> {
     /// Creates a decoder with the formats that the request has chosen.
     pub(crate) fn new(visit: &'a Visit, topic: &'a str, limit: usize) -> Decoder<'a> {
-        let [key_format, value_format] = [Part::Key, Part::Value].map(|part| Format::chosen(visit, part));
-        Decoder { visit, topic, key_format, value_format, limit, schemas: OnceCell::new() }
+        let [key_as, value_as] =
+            [Part::Key, Part::Value].map(|part| (Format::chosen(visit, part), notation(visit, part)));
+        Decoder { visit, topic, key_as, value_as, limit, schemas: OnceCell::new(), named: RefCell::default() }
     }
 
     /// Returns a record's key and value.
     pub(super) fn decode(&self, record: &Record<'_>) -> [Decoded; 2] {
-        let internal = InternalRecord::decode(self.topic, record.key, record.value);
-        let (key, value) = internal.map_or((None, None), |internal| (Some(internal.key), internal.value));
-        [(Part::Key, key), (Part::Value, value)].map(|(part, internal)| {
-            let bytes = part.of(record.key, record.value);
-            let format = part.of(self.key_format, self.value_format);
-            let text = |text, basis| Decoded::text(text, basis, bytes.map_or(0, <[u8]>::len), self.limit);
-            let plain = || Decoded::plain(bytes, format, self.limit);
-            match (format, internal, framed(record, part)) {
-                (Format::Auto, Some(internal), _) => text(internal, Basis::Internal),
-                (Format::Auto, None, Some(framed)) => match self.with_schema(part, &framed) {
-                    Ok((reading, version)) => Decoded {
-                        note: reading.doubt(),
-                        ..text(reading.data.to_string(), Basis::Schema(version))
-                    },
-                    Err(note) => Decoded { note, ..plain() },
-                },
-                _ => plain(),
+        [Part::Key, Part::Value].map(|part| self.part(record, part, self.limit))
+    }
+
+    /// Returns all of a record's key or value.
+    pub(super) fn whole(&self, record: &Record<'_>, part: Part) -> Content {
+        self.part(record, part, usize::MAX).content
+    }
+
+    /// Returns what an expression sees of a record's key or value.
+    pub(super) fn data(&self, record: &Record<'_>, part: Part) -> Json {
+        match self.read(record, part, usize::MAX) {
+            Read::WithSchema(reading, _) => reading.data,
+            Read::Other(decoded) => match decoded.content {
+                Content::Text(text) => without_schema(Some(text.as_bytes())),
+                Content::Null | Content::Binary(_) => without_schema(part.of(record.key, record.value)),
+            },
+        }
+    }
+
+    fn part(&self, record: &Record<'_>, part: Part, limit: usize) -> Decoded {
+        match self.read(record, part, limit) {
+            Read::WithSchema(reading, version) => {
+                let bytes = part.of(record.key, record.value).map_or(0, <[u8]>::len);
+                let text = Decoded::text(reading.data.to_string(), Basis::Schema(version), bytes, limit);
+                Decoded { note: reading.doubt(), ..text }
             }
+            Read::Other(decoded) => decoded,
+        }
+    }
+
+    fn read(&self, record: &Record<'_>, part: Part, limit: usize) -> Read {
+        let internal = InternalRecord::decode(self.topic, record.key, record.value);
+        let internal = internal.and_then(|internal| part.of(Some(internal.key), internal.value));
+        let bytes = part.of(record.key, record.value);
+        let (format, _) = part.of(self.key_as, self.value_as);
+        let plain = || Decoded::plain(bytes, format, limit);
+        Read::Other(match (format, internal, framed(record, part)) {
+            (Format::Auto, Some(internal), _) => {
+                Decoded::text(internal, Basis::Internal, bytes.map_or(0, <[u8]>::len), limit)
+            }
+            (Format::Auto, None, Some(framed)) => match self.with_schema(part, &framed) {
+                Ok((reading, version)) => return Read::WithSchema(reading, version),
+                Err(note) => Decoded { note, ..plain() },
+            },
+            _ => plain(),
         })
     }
 
@@ -154,11 +193,17 @@ impl<'a> Decoder<'a> {
         };
         let schemas = self.schemas.get_or_init(|| self.load());
         let schemas = schemas.as_ref().map_err(|reason| is_likely.then(|| note(reason)))?;
-        let (version, schema) = schemas
-            .of_record(self.topic, part, identifier)
-            .ok_or_else(|| is_likely.then(|| note("the registry has no such schema that you may read")))?;
-        match framed.decode(&schema) {
-            Ok(reading) => Ok((reading, version)),
+        let mut named = self.named.borrow_mut();
+        let (version, schema) = match named.entry((part, identifier)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                new.insert(schemas.of_record(self.topic, part, identifier).ok_or_else(|| {
+                    is_likely.then(|| note("the registry has no such schema that you may read"))
+                })?)
+            }
+        };
+        match framed.decode(schema, part.of(self.key_as, self.value_as).1) {
+            Ok(reading) => Ok((reading, Arc::clone(version))),
             Err(error) => Err(Some(note(&format!("it does not match that schema: {error}")))),
         }
     }

@@ -1,12 +1,20 @@
 //! The formats of keys and values that need no schema. Numbers are big-endian, as Kafka's serializers write them.
 
 use chronik_registry::framing::Part;
+use chronik_schema::Notation;
 use maud::{Markup, html};
 
 use crate::visit::Visit;
 
 /// Larger 64-bit integers are not guessed. Counts and timestamps, even in microseconds, are smaller.
 const GUESSED_MAX: u64 = 1 << 53;
+/// The choice of [`Format::Auto`] with Avro's own JSON encoding.
+pub(super) const AVRO_JSON: &str = "avro-json";
+
+/// Returns the notation that the request has chosen for `part`.
+pub(super) fn notation(visit: &Visit, part: Part) -> Notation {
+    if visit.field(Format::field(part)) == AVRO_JSON { Notation::Standard } else { Notation::Plain }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {

@@ -1,12 +1,15 @@
-//! `/records`: browses a topic from its end, its beginning, an offset or a time. Records can be filtered by key or
-//! text, and followed live.
+//! `/records`: browses a topic from its end, its beginning, an offset or a time. Records can be searched by key,
+//! text or an expression, and followed live.
 //!
 //! The offsets to continue from are in the URL of the next page (`0:1500,1:1498`), so the server keeps no state per
 //! visitor.
 
+mod change;
 mod decode;
+mod filter;
 mod format;
 mod read;
+mod search;
 mod view;
 pub(crate) mod write;
 
@@ -15,19 +18,22 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, anyhow};
 use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Position, Span, positions};
-use chronik_admin::text::time;
+use chronik_admin::text::{format_error, time};
 use chronik_admin::{Client, Error, Isolation, Topic};
 use chronik_registry::framing::Part;
+use hyper::StatusCode;
 use maud::{Markup, html};
 
-use super::page;
 use super::parts::{command, count, quoted};
 use super::topics::find;
 use super::visit::{Answer, Visit, link};
+use super::{page, response};
 pub(crate) use decode::{Content, Decoder};
-use format::Format;
+pub(crate) use filter::Filter;
+use format::{AVRO_JSON, Format};
 use read::Found;
-pub(crate) use read::{Filter, Reading};
+pub(crate) use read::Reading;
+use search::Search;
 
 /// The most records taken from one partition for a page, and the most shown on a newest-first page.
 const ROWS: usize = 50;
@@ -35,8 +41,6 @@ const ROWS: usize = 50;
 const ROWS_MIN: usize = 5;
 /// The most partitions that are read together. Each takes a request, and a part of the next page's URL.
 const PARTITIONS_MAX: usize = 1000;
-/// How many of the topic's newest offsets a search from the end covers.
-const SEARCHED: i64 = 100_000;
 /// Longer keys, values and headers are truncated in the list. The record's own page shows up to `SHOWN_BYTES`.
 const LISTED_BYTES: usize = 8 << 10;
 const SHOWN_BYTES: usize = 4 << 20;
@@ -79,29 +83,21 @@ impl Wanted {
             "at" if !at.is_empty() => Order::At,
             _ => Order::Newest,
         };
-        let filter = Filter { key: visit.field("key").to_owned(), text: visit.field("text").to_owned() };
-        Ok(Wanted { topic, one, partitions, order, at, filter })
+        Ok(Wanted { topic, one, partitions, order, at, filter: Filter::default() })
     }
 
-    /// Returns how many records to take from each partition. A search takes a full page from each, since all matches
-    /// may be in one partition.
+    /// Returns how many records to take from each partition.
     fn each(&self) -> usize {
-        if !self.filter.is_empty() {
-            return ROWS;
-        }
         (4 * ROWS / self.partitions.len().max(1)).clamp(ROWS_MIN, ROWS)
     }
 
     /// Returns the range of offsets to read in each partition.
     fn begin(&self, visit: &Visit, client: &mut Client) -> Result<Vec<Position>> {
         let next = read_next(visit.field("next"));
-        if next.is_empty() && self.order == Order::Newest && self.filter.is_empty() {
-            return self.last(visit, client);
-        }
         let from = match self.order {
             _ if !next.is_empty() => From::Beginning,
-            Order::Oldest => From::Beginning,
-            Order::Newest => From::BeforeEnd(self.searched()),
+            Order::Newest if !self.is_search(visit) => return self.last(visit, client),
+            Order::Newest | Order::Oldest => From::Beginning,
             Order::At => self
                 .at
                 .parse::<From>()
@@ -140,26 +136,32 @@ impl Wanted {
         Reading { topic: &self.topic, filter: &self.filter, each, keeps_last, decoder }
     }
 
-    /// Returns how many offsets per partition a search from the end covers.
-    fn searched(&self) -> i64 {
-        SEARCHED / self.partitions.len().max(1) as i64
+    /// A live page applies its filter only to the newest records.
+    fn is_search(&self, visit: &Visit) -> bool {
+        !self.filter.is_empty() && visit.field("live").is_empty()
     }
 
-    fn command(&self, is_live: bool) -> String {
-        let Filter { key, text } = &self.filter;
+    /// Takes the next step of a search. Returns the search, and the items that it adds to the list.
+    fn search(&self, visit: &Visit, client: &mut Client) -> Result<(Search, Markup)> {
+        let is_backward = self.order == Order::Newest;
+        let mut search = Search::of(visit, self.begin(visit, client)?, is_backward)?;
+        let found = search.step(&self.reading(visit, ROWS + 1, is_backward, LISTED_BYTES), client)?;
+        let items = html! { @for record in &found { (view::row(visit, record)) } (search.next_step(visit)) };
+        Ok((search, items))
+    }
+
+    fn command(&self, visit: &Visit) -> String {
         let from = match self.order {
-            _ if is_live => "end --follow".to_owned(),
-            Order::Newest if !self.filter.is_empty() => format!("-{}", self.searched()),
-            Order::Newest => format!("-{}", self.each()),
-            Order::Oldest => "beginning".to_owned(),
+            _ if !visit.field("live").is_empty() => "end --follow".to_owned(),
+            Order::Newest if self.filter.is_empty() => format!("-{}", self.each()),
+            Order::Newest | Order::Oldest => "beginning".to_owned(),
             Order::At => quoted(&self.at),
         };
-        let partition = self.one.map(|one| format!("--partition {one}"));
-        let key = Some(key).filter(|key| !key.is_empty()).map(|key| format!("--key {}", quoted(key)));
-        let text = Some(text).filter(|text| !text.is_empty());
-        let text = text.map(|text| format!("--grep {}", quoted(&regex::escape(text))));
         let mut words = vec![format!("consume {} --from {from}", quoted(&self.topic.name))];
-        words.extend([partition, key, text].into_iter().flatten());
+        words.extend(self.one.map(|one| format!("--partition {one}")));
+        words.extend(self.filter.options());
+        words
+            .extend((visit.field(Format::field(Part::Value)) == AVRO_JSON).then(|| "--avro-json".to_owned()));
         words.push("--print partition,offset,timestamp,key,value".to_owned());
         words.join(" ")
     }
@@ -178,8 +180,9 @@ pub(crate) fn places_from(
 
 /// Returns a URL for `path` with the current topic, partition, filters and formats, plus the fields in `more`.
 fn same(visit: &Visit, path: &str, more: &[(&str, &str)]) -> String {
-    let fields = ["topic", "partition", "key", "text", Format::field(Part::Key), Format::field(Part::Value)]
-        .map(|name| (name, visit.field(name)));
+    let fields =
+        ["topic", "partition", "key", "text", "where", Format::field(Part::Key), Format::field(Part::Value)]
+            .map(|name| (name, visit.field(name)));
     link(path, &[&fields[..], more].concat())
 }
 
@@ -209,9 +212,13 @@ fn older(begun: &[Position], all: &[Found], shown: usize, each: usize) -> Option
 }
 
 /// Parses partition offsets of the form `0:1500,1:1498`.
-fn read_next(text: &str) -> BTreeMap<i32, i64> {
+fn offsets(text: &str) -> impl Iterator<Item = (i32, i64)> {
     let pairs = text.split(',').filter_map(|pair| pair.split_once(':'));
-    pairs.filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?))).collect()
+    pairs.filter_map(|(partition, offset)| Some((partition.parse().ok()?, offset.parse().ok()?)))
+}
+
+fn read_next(text: &str) -> BTreeMap<i32, i64> {
+    offsets(text).collect()
 }
 
 fn write_next(positions: &[Position]) -> String {
@@ -221,46 +228,67 @@ fn write_next(positions: &[Position]) -> String {
 /// Renders a page of records.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let mut client = visit.client();
-    let wanted = Wanted::of(visit, &mut client)?;
-    let mut places = wanted.begin(visit, &mut client)?;
+    let mut wanted = Wanted::of(visit, &mut client)?;
+    match Filter::of(visit) {
+        Ok(filter) => wanted.filter = filter,
+        Err(error) => {
+            let problem = html! { p.bad role="alert" { (format_error(&error)) } };
+            return Ok(Answer::Other(response::html(
+                StatusCode::BAD_REQUEST,
+                frame(visit, &wanted, &problem),
+            )));
+        }
+    }
+    if !wanted.is_search(visit) {
+        return Ok(Answer::Page(frame(visit, &wanted, &browse(visit, &wanted, &mut client)?)));
+    }
+    let (search, items) = wanted.search(visit, &mut client)?;
+    let content = html! {
+        p.quiet {
+            span #progress aria-live="polite" { (search.progress(wanted.filter.failure())) }
+            " " button #stop type="button" hidden { "Stop" }
+        }
+        ol.records { (items) }
+        nav.pages #more { (search.next_page(visit)) }
+    };
+    Ok(Answer::Page(frame(visit, &wanted, &content)))
+}
+
+/// Answers the request for the next step of a search with what it finds, and with the new progress.
+pub(crate) fn search_on(visit: &Visit) -> Result<Answer> {
+    let mut client = visit.client();
+    let wanted = Wanted { filter: Filter::of(visit)?, ..Wanted::of(visit, &mut client)? };
+    let (search, items) = wanted.search(visit, &mut client)?;
+    Ok(Answer::Part(html! {
+        (items)
+        span #progress hx-swap-oob="innerHTML" { (search.progress(wanted.filter.failure())) }
+        nav #more hx-swap-oob="innerHTML" { (search.next_page(visit)) }
+    }))
+}
+
+/// Renders the list of a page that is no search.
+fn browse(visit: &Visit, wanted: &Wanted, client: &mut Client) -> Result<Markup> {
+    let mut places = wanted.begin(visit, client)?;
     let is_continued = !visit.field("next").is_empty();
     let is_newest = wanted.order == Order::Newest && !is_continued;
     let reading = wanted.reading(visit, wanted.each(), is_newest, LISTED_BYTES);
     let begun = places.clone();
-    let (mut found, seen) = reading.run(&mut client, &mut places)?;
+    let (mut found, _) = reading.run(client, &mut places)?;
     found.sort_by_key(|record| (record.timestamp, record.partition, record.offset));
     let mut before = None;
     if is_newest {
         found.reverse();
         let shown = found.len().min(ROWS);
-        before = older(&begun, &found, shown, wanted.each()).filter(|_| wanted.filter.is_empty());
+        before = older(&begun, &found, shown, wanted.each());
         found.truncate(shown);
     }
-    let name = &*wanted.topic.name;
     let is_live = !visit.field("live").is_empty();
     let is_over = places.iter().all(|place| place.next >= place.end);
     let order = if is_newest { "newest" } else { "oldest" };
     let more = same(visit, "/records", &[("from", order), ("next", &write_next(&places))]);
-    let live = same(visit, "/records", &[("live", if is_live { "" } else { "1" })]);
-    let body = html! {
-        div.title {
-            h1 { a href=(link("/topic", &[("name", name)])) { (name) } " records" }
-            a.button href=(live) { @if is_live { "Stop" } @else { "Follow live" } }
-            @if !wanted.topic.is_internal { a.button href=(link("/records/write", &[("topic", name)])) { "Write a record…" } }
-        }
-        (form(visit, &wanted))
-        @if wanted.one.is_none() && wanted.topic.partitions.len() > PARTITIONS_MAX {
-            p role="note" {
-                "Only the first " (count(PARTITIONS_MAX as i64)) " of " (count(wanted.topic.partitions.len() as i64))
-                " partitions are read. Enter another partition above, or use the command below, which reads all."
-            }
-        }
+    Ok(html! {
         p.quiet aria-live="polite" {
             @if is_live { "New records appear at the top." }
-            @else if !wanted.filter.is_empty() {
-                (count(found.len() as i64)) " found among " (count(seen as i64)) " records searched"
-                @if is_newest { ", counting back from the end" } "."
-            }
             @else if found.is_empty() { "No records." }
             @else if is_newest { "Newest first." } @else { "Oldest first." }
         }
@@ -271,15 +299,37 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         @if let Some(before) = before.filter(|_| !is_live) {
             nav.pages { a href=(same(visit, "/records", &[("before", &before)])) rel="next" { "Older →" } }
         } @else if !is_over && !is_live { nav.pages { a href=(more) rel="next" { "Next →" } } }
-        (command(visit, &wanted.command(is_live)))
+    })
+}
+
+/// Renders the page around a list.
+fn frame(visit: &Visit, wanted: &Wanted, content: &Markup) -> Markup {
+    let name = &*wanted.topic.name;
+    let is_live = !visit.field("live").is_empty();
+    let live = same(visit, "/records", &[("live", if is_live { "" } else { "1" })]);
+    let body = html! {
+        div.title {
+            h1 { a href=(link("/topic", &[("name", name)])) { (name) } " records" }
+            a.button href=(live) { @if is_live { "Stop" } @else { "Follow live" } }
+            @if !wanted.topic.is_internal { a.button href=(link("/records/write", &[("topic", name)])) { "Write a record…" } }
+        }
+        (form(visit, wanted))
+        @if wanted.one.is_none() && wanted.topic.partitions.len() > PARTITIONS_MAX {
+            p role="note" {
+                "Only the first " (count(PARTITIONS_MAX as i64)) " of " (count(wanted.topic.partitions.len() as i64))
+                " partitions are read. Enter another partition above, or use the command below, which reads all."
+            }
+        }
+        (content)
+        (command(visit, &wanted.command(visit)))
     };
-    Ok(Answer::Page(page::frame(visit, &format!("Records of {name}"), &body)))
+    page::frame(visit, &format!("Records of {name}"), &body)
 }
 
 /// Answers a live page's poll with the new records and the element that triggers the next poll.
 pub(crate) fn follow(visit: &Visit) -> Result<Answer> {
     let mut client = visit.client();
-    let wanted = Wanted::of(visit, &mut client)?;
+    let wanted = Wanted { filter: Filter::of(visit)?, ..Wanted::of(visit, &mut client)? };
     let mut places = wanted.begin(visit, &mut client)?;
     let reading = wanted.reading(visit, ROWS, true, LISTED_BYTES);
     let (mut found, _) = reading.run(&mut client, &mut places)?;
@@ -320,9 +370,12 @@ fn form(visit: &Visit, wanted: &Wanted) -> Markup {
                     }
                 }
             } }
-            label { "Key" input name="key" value=(wanted.filter.key) placeholder="whole key" size="10"; }
-            label { "Text" input #search type="search" name="text" value=(wanted.filter.text) placeholder="in key, value, headers" size="18"; }
+            label { "Key" input name="key" value=(visit.field("key")) placeholder="whole key" size="10"; }
+            label { "Text" input #search type="search" name="text" value=(visit.field("text")) placeholder="in key, value, headers" size="18"; }
             (formats(visit))
+            label.where { "Where (CEL, with key, value, headers, partition, offset and timestamp)"
+                input name="where" value=(visit.field("where")) placeholder="value.total > 100 && value.due < \"2027-02\"" spellcheck="false";
+            }
             button.main { "Read" }
         }
     }
@@ -333,6 +386,7 @@ fn formats(visit: &Visit) -> Markup {
     html! { @for part in [Part::Key, Part::Value] {
         label { (part.of("Key as", "Value as")) select name=(Format::field(part)) {
             option value="" { (Format::Auto.name()) }
+            option selected[visit.field(Format::field(part)) == AVRO_JSON] { (AVRO_JSON) }
             (Format::options(visit.field(Format::field(part))))
         } }
     } }
@@ -347,7 +401,6 @@ pub(crate) fn one(visit: &Visit) -> Result<Answer> {
     let (partition, offset) = partition.zip(offset).context("the URL must name a partition and an offset")?;
     (wanted.partitions, wanted.order, wanted.at) = (vec![partition], Order::At, offset.to_string());
     let mut places = wanted.begin(visit, &mut client)?;
-    wanted.filter = Filter::default();
     let reading = wanted.reading(visit, 1, false, SHOWN_BYTES);
     let (found, _) = reading.run(&mut client, &mut places)?;
     let name = &*wanted.topic.name;

@@ -11,9 +11,10 @@ use chronik_records::batch::{Header, Record, TimestampType};
 use chronik_types::Millis;
 
 use super::decode::{Decoded, Decoder};
+use super::filter::Filter;
 use super::format::Format;
 
-/// How long one page may search.
+/// How long one reading may take.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How many headers of a record are kept.
@@ -32,33 +33,6 @@ pub(crate) struct Found {
     pub value: Decoded,
     pub headers: Vec<(String, Decoded)>,
     pub lacks_headers: bool,
-}
-
-/// A record filter. An empty field matches everything.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Filter {
-    /// Must equal the record's key.
-    pub key: String,
-    /// Must occur in the key, the value or a header.
-    pub text: String,
-}
-
-impl Filter {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.key.is_empty() && self.text.is_empty()
-    }
-
-    fn takes(&self, record: &Record<'_>) -> bool {
-        let has = |bytes: Option<&[u8]>| {
-            let wanted = self.text.as_bytes();
-            bytes.is_some_and(|bytes| bytes.windows(wanted.len()).any(|part| part == wanted))
-        };
-        (self.key.is_empty() || record.key == Some(self.key.as_bytes()))
-            && (self.text.is_empty()
-                || has(record.key)
-                || has(record.value)
-                || record.headers.iter().any(|header| has(Some(header.key)) || has(header.value)))
-    }
 }
 
 /// The parameters for reading one page of records.
@@ -122,7 +96,7 @@ impl Reading<'_> {
                     return Ok(false);
                 }
                 *seen += 1;
-                if self.filter.takes(record) {
+                if self.filter.takes(&self.decoder, partition, record)? {
                     found.push(self.keep(partition, batch, record, &outcomes));
                     if self.keeps_last && found.len() >= 2 * self.each {
                         found.drain(..self.each);

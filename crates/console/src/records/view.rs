@@ -7,6 +7,7 @@ use chronik_admin::text::time;
 use chronik_registry::framing::Part;
 use maud::{Markup, html};
 
+use super::change::Change;
 use super::decode::{Basis, Content, Decoded};
 use super::format::Format;
 use super::read::Found;
@@ -27,7 +28,10 @@ pub(super) fn row(visit: &Visit, record: &Found) -> Markup {
                 span.place { (record.partition) span.quiet { ":" } (record.offset) }
                 time datetime=(time::format(record.timestamp)) { (time::format(record.timestamp)) }
                 span.key { (short(&record.key)) }
-                span.value { (short(&record.value)) }
+                span.value { @match Change::of(&record.value) {
+                    Some(change) => { span.tag { (change.operation) } (one_line(&change.summary())) }
+                    None => { (short(&record.value)) }
+                } }
                 span.marks { (mark(record.outcome)) }
             }
             (whole(visit, record, true))
@@ -71,6 +75,7 @@ pub(super) fn whole(visit: &Visit, record: &Found, is_listed: bool) -> Markup {
     html! {
         div.record {
             @if let Some(outcome) = record.outcome { p { (explain(outcome)) } }
+            @if let Some(change) = Change::of(&record.value) { (change.table()) }
             (part("Key", &record.key))
             (part("Value", &record.value))
             @if record.value.content == Content::Null && record.key.content != Content::Null {

@@ -16,7 +16,7 @@ use maud::{Markup, html};
 use super::format::Format;
 use crate::node::ParsedVersion;
 use crate::parts::{command, quoted, topic_link};
-use crate::registry::Registry;
+use crate::registry::{Registry, latest};
 use crate::response;
 use crate::topics::find;
 use crate::visit::{Answer, Visit, link};
@@ -48,13 +48,8 @@ impl Target {
 
     fn find_schemas(&mut self, visit: &Visit, client: &mut Client) -> Result<()> {
         let schemas = Registry::open(visit, client)?.schemas()?;
-        let latest = |part: Part| {
-            schemas.pick(Box::new(|state| {
-                state.live(&state.unaliased(part.subject(&self.topic.name))).next_back()
-            }))
-        };
-        self.value_schema = latest(Part::Value)?;
-        self.key_schema = latest(Part::Key)?;
+        self.value_schema = latest(&*schemas, Part::Value.subject(&self.topic.name))?;
+        self.key_schema = latest(&*schemas, Part::Key.subject(&self.topic.name))?;
         Ok(())
     }
 

@@ -58,7 +58,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         .column("Registered", Cell::Time, |one| one.latest.timestamp_ms)
         .page("subject");
     let body = html! {
-        div.title { h1 { "Schemas" } }
+        div.title { h1 { "Schemas" } a.button.main href="/schemas/new" { "Register a schema…" } }
         (search(visit, "Subject or format", None))
         div #found {
             p.quiet { (counted(subjects.found, "subject")) }

@@ -1,9 +1,12 @@
-//! The console's Schemas section: the subjects of the node's registry, their versions, and the differences between two.
+//! The console's Schemas section: the subjects of the node's registry, their versions, the differences between two, and
+//! registering another.
 
 pub(crate) mod list;
+pub(crate) mod register;
 pub(crate) mod subject;
 
-use maud::html;
+use chronik_admin::schemas::differences;
+use maud::{Markup, html};
 
 use super::page;
 use super::visit::{Answer, Visit};
@@ -14,4 +17,16 @@ fn no_registry_page(visit: &Visit) -> Answer {
         p { "This node has no schema registry. Set " code { "chronik.registry.listener" } " to enable it." }
     } };
     Answer::Page(page::frame(visit, "Schemas", &body))
+}
+
+/// Renders the lines of two texts, with those marked that only one has.
+fn changes(old: &str, new: &str) -> Markup {
+    html! {
+        @if old == new { p.quiet { "The two have the same text." } }
+        pre.schema { @for (mark, line) in differences(old, new) { @match mark {
+            '+' => { ins { "+ " (line) "\n" } }
+            '-' => { del { "- " (line) "\n" } }
+            _ => { "  " (line) "\n" }
+        } } }
+    }
 }

@@ -1,14 +1,14 @@
 //! `/schema`: one version of a subject, as its text or as the differences from another version.
 
 use anyhow::{Context, Result};
-use chronik_admin::schemas::{Stored, differences, escape, pretty};
+use chronik_admin::schemas::{Comparison, Stored, escape, pretty};
 use chronik_admin::text::time;
-use chronik_registry::model::name;
+use chronik_registry::model::{VersionNumber, name};
 use chronik_schema::Json;
 use chronik_types::Millis;
 use maud::{Markup, html};
 
-use super::no_registry_page;
+use super::{changes, no_registry_page};
 use crate::page;
 use crate::parts::{State, badge, command, quoted};
 use crate::registry::Registry;
@@ -50,6 +50,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                     "Compare with version " (previous)
                 }
             }
+            a.button href=(link("/schemas/new", &[("subject", subject)])) { "New version…" }
             @if let Some(topic) = &topic { a.button href=(link("/topic", &[("name", &topic.name)])) { "Topic " (topic.name) } }
         }
         (facts(&shown, &config))
@@ -61,6 +62,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
             } }
             button { "Show" }
         }
+        @if let Some(lines) = other.as_ref().and_then(|other| comparison(&registry, other, &shown)) { p.lines { (lines) } }
         (text(&shown, other.as_ref()))
         (references(&shown))
         (command(visit, &match &other {
@@ -100,14 +102,17 @@ fn text(shown: &Stored, other: Option<&Stored>) -> Markup {
     let text_of = |stored: &Stored| pretty(stored.content.format, &stored.content.text);
     let new = text_of(shown);
     let Some(old) = other.map(text_of) else { return html! { pre.schema { (new) } } };
-    html! {
-        @if old == new { p.quiet { "The two versions have the same text." } }
-        pre.schema { @for (mark, line) in differences(&old, &new) { @match mark {
-            '+' => { ins { "+ " (line) "\n" } }
-            '-' => { del { "- " (line) "\n" } }
-            _ => { "  " (line) "\n" }
-        } } }
-    }
+    changes(&old, &new)
+}
+
+/// Says which of two versions can read the other's records; nothing if one of them cannot be parsed.
+fn comparison(registry: &Registry, old: &Stored, new: &Stored) -> Option<String> {
+    let schemas = registry.schemas().ok()?;
+    let [before, after] = [old, new].map(|stored| {
+        let number = VersionNumber(stored.version as i32);
+        schemas.pick(Box::new(move |state| state.version(&stored.subject, number))).ok().flatten()
+    });
+    Some(Comparison::new(&before?.1, &after?.1).lines(old.version, new.version).join("\n"))
 }
 
 fn references(shown: &Stored) -> Markup {

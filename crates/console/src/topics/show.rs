@@ -7,10 +7,12 @@ use chronik_admin::sizes::of_partitions;
 use chronik_admin::text::joined;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{At, Client, Error, Owner, Partition, Topic};
+use chronik_registry::framing::Part;
 use maud::{Markup, html};
 
 use super::{state, tiering, traffic};
 use crate::parts::{State, badge, bytes, command, count, live, quoted};
+use crate::registry::{Registry, latest};
 use crate::table::Table;
 use crate::trends::rate;
 use crate::visit::{Answer, Visit, link};
@@ -76,7 +78,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         .column("Size", Cell::Bytes, |partition| sizes.get(&partition.index).copied())
         .page("partition");
     let content = html! {
-        (title(&topic))
+        (title(&topic, &schema_links(visit, &mut client, &topic).unwrap_or_default()))
         (facts(visit, &topic, &offsets, sizes.values().sum()))
         (traffic::consumers(visit, &mut client, &topic))
         (traffic::producers(visit, &mut client, &topic))
@@ -94,13 +96,30 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, name, &body)))
 }
 
-fn title(topic: &Topic) -> Markup {
+/// Renders links to the subjects of a topic's values and keys, as far as they exist and the visitor may see them.
+fn schema_links(visit: &Visit, client: &mut Client, topic: &Topic) -> Result<Markup> {
+    if !Registry::is_enabled(visit) || topic.is_internal {
+        return Ok(html! {});
+    }
+    let schemas = Registry::open(visit, client)?.loaded()?;
+    Ok(html! { @for part in [Part::Value, Part::Key] {
+        @let subject = part.subject(&topic.name);
+        @if let Some((version, _)) = latest(&*schemas, subject.clone())? {
+            a.button href=(link("/schema", &[("subject", &version.subject)])) { (part.of("Key schema", "Value schema")) }
+        } @else if part == Part::Value {
+            a.button href=(link("/schemas/new", &[("subject", &subject)])) { "Add a schema…" }
+        }
+    } })
+}
+
+fn title(topic: &Topic, schema_links: &Markup) -> Markup {
     let name = &*topic.name;
     let (how, words) = state(topic);
     html! { div.title {
         h1 { (name) } (badge(how, &words))
         @if topic.is_internal { (badge(State::Neutral, "internal")) }
         a.button.main href=(link("/records", &[("topic", name)])) { "Browse records" }
+        (schema_links)
         @if !topic.is_internal {
             a.button href=(link("/records/write", &[("topic", name)])) { "Write a record…" }
             a.button href=(link("/topic/empty", &[("name", name)])) { "Empty…" }

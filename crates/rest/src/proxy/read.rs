@@ -10,7 +10,7 @@ use chronik_admin::schemas::framed;
 use chronik_broker::{Meter, Schemas};
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Part, Reading};
-use chronik_schema::Json;
+use chronik_schema::{Json, Notation};
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset};
 
@@ -131,7 +131,8 @@ fn to_json(record: &Record<'_>, topic: &str, decodes: bool, schemas: Option<&Sch
         let bytes = part.of(record.key, record.value)?;
         let with_schema = framed(record, part).and_then(|framed| {
             let (version, schema) = schemas?.of_record((topic, part), framed.identifier)?;
-            let Reading { data, message, possible_messages } = framed.decode(&schema).ok()?;
+            let Reading { data, message, possible_messages } =
+                framed.decode(&schema, Notation::Standard).ok()?;
             let members = [
                 ("type", format_name(schema.format()).into()),
                 ("schema_id", version.id.0.into()),

@@ -1,0 +1,103 @@
+//! `/group/redrive`: shows which dead letters of a share group would be put back, and puts them back.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use anyhow::{Context, Result};
+use chronik_admin::queue::{Outcome, Redrive, TOPIC_KEY, dead_letter_topic};
+use chronik_admin::text::joined;
+use maud::html;
+
+use crate::parts::{command, confirm, counted, quoted};
+use crate::visit::{Answer, Visit, link};
+use crate::{REQUEST_TIMEOUT, page};
+
+/// The most letters of one request. The command has no limit.
+const LETTERS_MAX: usize = 10_000;
+
+/// What a redrive has done, or would do.
+#[derive(Default)]
+struct Tally {
+    dead_letter_topic: String,
+    put_back: usize,
+    without_headers: usize,
+    topics: BTreeSet<String>,
+    /// How many letters cannot be put back, by the reason.
+    skipped: BTreeMap<&'static str, usize>,
+    /// Whether all letters were read.
+    is_complete: bool,
+}
+
+impl Tally {
+    fn letters(&self) -> usize {
+        self.put_back + self.skipped.values().sum::<usize>()
+    }
+}
+
+/// Handles at most `letters_max` letters, for as long as a request may take.
+fn run(visit: &Visit, letters_max: usize, is_dry_run: bool) -> Result<Tally> {
+    let id = visit.raw_field("id");
+    let mut client = visit.client();
+    let topic =
+        dead_letter_topic(&mut client, id)?.with_context(|| format!("Group {id} has no {TOPIC_KEY}."))?;
+    let mut redrive = Redrive::begin(client, id, &topic, is_dry_run)?;
+    let mut tally = Tally { dead_letter_topic: topic, ..Tally::default() };
+    let began = Instant::now();
+    while tally.letters() < letters_max && began.elapsed() < REQUEST_TIMEOUT {
+        let Some(handled) = redrive.round(letters_max - tally.letters())? else {
+            return Ok(Tally { is_complete: true, ..tally });
+        };
+        for letter in handled {
+            if let Outcome::Skipped(reason) = letter.outcome {
+                *tally.skipped.entry(reason).or_default() += 1;
+                continue;
+            }
+            tally.put_back += 1;
+            tally.without_headers += usize::from(letter.outcome == Outcome::FromCopy);
+            tally.topics.insert(letter.origin.topic);
+        }
+    }
+    Ok(tally)
+}
+
+/// Shows what was just put back, and what would be next.
+pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
+    let id = visit.raw_field("id");
+    let tally = run(visit, LETTERS_MAX, true)?;
+    let topics = joined(&tally.topics, ", ");
+    let body = html! { section.narrow.card {
+        h1 { "Dead letters of " (id) }
+        @if let Some(done) = visit.number::<usize>("done")? { p.done role="status" { (counted(done, "dead letter")) " put back." } }
+        @if tally.letters() == 0 && tally.is_complete { p { "There are none to put back." } }
+        @if tally.put_back > 0 {
+            p {
+                (counted(tally.put_back, "dead letter")) " would be written to " (topics) " again, as new records. "
+                "Every other group that reads " (topics) " gets them too."
+            }
+        }
+        @if tally.without_headers > 0 {
+            p { "Of these, " (tally.without_headers) " would come from the letter's copy, without headers: the source offset is gone." }
+        }
+        @for (reason, count) in &tally.skipped {
+            p.bad { (counted(*count, "dead letter")) " would be passed over, now and later: " (reason) "." }
+        }
+        @if !tally.is_complete { p.quiet { "There may be more. The command below puts back all." } }
+        @if tally.letters() > 0 {
+            (confirm(visit, "/group/redrive", &[("id", id), ("letters", &tally.letters().to_string())], "Put back", false))
+        }
+        p {
+            a href=(link("/records", &[("topic", &tally.dead_letter_topic)])) { "Read the dead letters" } " · "
+            a href=(link("/group", &[("id", id)])) { "Back to the group" }
+        }
+        (command(visit, &format!("group redrive {}", quoted(id))))
+    } };
+    Ok(Answer::Page(page::frame(visit, &format!("Dead letters of {id}"), &body)))
+}
+
+/// Puts back as many letters as the visitor was shown.
+pub(crate) fn redrive(visit: &Visit) -> Result<Answer> {
+    let letters = visit.number::<usize>("letters")?.unwrap_or_default().min(LETTERS_MAX);
+    let _alone = visit.console.redriving.lock();
+    let done = run(visit, letters, false)?.put_back.to_string();
+    Ok(Answer::Redirect(link("/group/redrive", &[("id", visit.raw_field("id")), ("done", &done)])))
+}

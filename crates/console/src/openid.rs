@@ -1,0 +1,205 @@
+//! The console as a client of an OpenID provider: the authorization code flow (OpenID Connect Core, 3.1) with PKCE
+//! (RFC 7636).
+//!
+//! The provider is the issuer of the listener's OAUTHBEARER tokens. The console validates no token: it logs in to the
+//! listener with it, so the listener's keys, issuer and audience decide, as for any client. A login that has begun is
+//! kept in a cookie of the browser, so strangers cannot fill the node's memory with them.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use chronik_config::{ListenerSecurity, NodeConfig, Secret};
+use chronik_net::clock;
+use chronik_net::own_token::OwnToken;
+use chronik_net::url::{self, Body, Query};
+use chronik_security::sasl::bearer::Token;
+use chronik_security::sasl::{JaasEntry, Mechanism};
+use chronik_types::Millis;
+use parking_lot::Mutex;
+use serde_json::Value;
+
+pub(crate) const BEGIN_PATH: &str = "/login/oidc";
+pub(crate) const CALLBACK_PATH: &str = "/login/callback";
+
+/// The provider's endpoints, and the console's credentials for them.
+pub(crate) struct Provider {
+    authorization_url: String,
+    token_url: String,
+    /// Its `ssl.*` options are for the connections to the provider.
+    tls: JaasEntry,
+    client_id: Arc<str>,
+    client_secret: Option<Secret>,
+    scope: Arc<str>,
+    subject_claim: Arc<str>,
+}
+
+/// What a provider has granted to a visitor.
+pub(crate) struct Grant {
+    provider: Provider,
+    /// The claims of the first token, which are not validated.
+    pub claims: Value,
+    pub token: Arc<OwnToken>,
+    /// `None` if the token cannot be replaced.
+    renewal: Mutex<Option<Renewal>>,
+}
+
+struct Renewal {
+    refresh_token: Secret,
+    due: Millis,
+}
+
+/// The answer of the token endpoint.
+struct Issued {
+    token: Token,
+    claims: Value,
+    refresh_token: Option<Secret>,
+}
+
+/// Returns the URL of the provider whose tokens a listener accepts.
+pub(crate) fn issuer(listener: &ListenerSecurity) -> Option<&str> {
+    let takes_tokens = listener.sasl.mechanisms.iter().any(|name| **name == *Mechanism::OauthBearer.name());
+    listener.sasl.bearer.issuer.as_deref().filter(|_| takes_tokens && listener.protocol.has_sasl())
+}
+
+fn form(fields: &[(&str, &str)]) -> String {
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish()
+}
+
+/// Returns the claims of a JSON web token; `None` for any other token.
+fn claims(token: &str) -> Option<Value> {
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?.trim_end_matches('=')).ok()?;
+    serde_json::from_slice(&claims).ok().filter(Value::is_object)
+}
+
+impl Provider {
+    /// Asks the listener's provider for its endpoints (OpenID Connect Discovery, 4). Blocks.
+    pub(crate) fn discover(options: &NodeConfig, listener: &ListenerSecurity) -> Result<Provider> {
+        let client_id = options.console_client_id.clone().context("set chronik.console.oidc.client.id")?;
+        let issuer = issuer(listener).filter(|issuer| issuer.starts_with("http")).context(
+            "the console's listener needs the mechanism OAUTHBEARER, and the provider's URL in \
+             sasl.oauthbearer.expected.issuer",
+        )?;
+        let bearer = &listener.sasl.bearer;
+        let tls =
+            bearer.jaas.as_ref().map(|text| JaasEntry::parse(text.reveal())).transpose()?.unwrap_or_default();
+        let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let found: Value = serde_json::from_slice(&url::read(&url, &Query::get(&tls))?)
+            .with_context(|| format!("{url} is not JSON"))?;
+        ensure!(
+            found["issuer"] == issuer,
+            "the provider calls itself {}, but sasl.oauthbearer.expected.issuer is {issuer}",
+            found["issuer"]
+        );
+        let is_safe = |url: &&str| {
+            url.starts_with("https://") || (url.starts_with("http://") && issuer.starts_with("http://"))
+        };
+        let endpoint = |name: &str| {
+            let endpoint = found[name].as_str().filter(is_safe).map(str::to_owned);
+            endpoint.with_context(|| format!("{url} names no {name} with TLS"))
+        };
+        Ok(Provider {
+            authorization_url: endpoint("authorization_endpoint")?,
+            token_url: endpoint("token_endpoint")?,
+            tls,
+            client_id,
+            client_secret: options.console_client_secret.clone(),
+            scope: Arc::clone(&options.console_scope),
+            subject_claim: Arc::clone(&bearer.subject_claim),
+        })
+    }
+
+    /// Returns where the browser logs in. It comes back to `callback` with `state` and a code, which only whoever
+    /// knows `verifier` can redeem.
+    pub(crate) fn login_url(&self, callback: &str, state: &str, verifier: &str) -> String {
+        let query = form(&[
+            ("response_type", "code"),
+            ("client_id", &self.client_id),
+            ("scope", &self.scope),
+            ("redirect_uri", callback),
+            ("state", state),
+            ("code_challenge", &URL_SAFE_NO_PAD.encode(digest(&SHA256, verifier.as_bytes()))),
+            ("code_challenge_method", "S256"),
+        ]);
+        let separator = if self.authorization_url.contains('?') { '&' } else { '?' };
+        format!("{}{separator}{query}", self.authorization_url)
+    }
+
+    /// Exchanges the code for a token. Blocks.
+    pub(crate) fn redeem(self, callback: &str, code: &str, verifier: &str) -> Result<Grant> {
+        let Issued { token, claims, refresh_token } = self.issue(&[
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", callback),
+            ("code_verifier", verifier),
+        ])?;
+        let renewal = Mutex::new(refresh_token.and_then(|secret| Renewal::of(&token, secret)));
+        Ok(Grant { provider: self, claims, token: OwnToken::given(token), renewal })
+    }
+
+    fn issue(&self, fields: &[(&str, &str)]) -> Result<Issued> {
+        let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+        let basic = self.client_secret.as_ref().map(|secret| {
+            format!("Basic {}", STANDARD.encode([&self.client_id, secret.reveal()].map(encoded).join(":")))
+        });
+        let content = form(&[fields, &[("client_id", &self.client_id)]].concat());
+        let body = Body { authorization: basic.as_deref(), ..Body::form("", content) };
+        let (status, answer) = url::exchange("POST", &self.token_url, body, &self.tls)?;
+        let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
+        if status != 200 {
+            let reason = answer["error_description"].as_str().or(answer["error"].as_str());
+            bail!("the provider issues no token ({status}): {}", reason.unwrap_or("it gives no reason"));
+        }
+        // A listener cannot validate an opaque access token, but it may accept the ID token.
+        let mut tokens = ["access_token", "id_token"].into_iter().filter_map(|name| answer[name].as_str());
+        let (text, claims) = tokens
+            .find_map(|text| Some((text, claims(text)?)))
+            .context("the provider has issued no JSON web token")?;
+        let refresh_token = answer["refresh_token"].as_str().map(Secret::new);
+        Ok(Issued { token: Token::of_text(text)?, claims, refresh_token })
+    }
+}
+
+impl Renewal {
+    /// A token is replaced when half of its time has passed, so that it outlasts the page that has begun with it.
+    fn of(token: &Token, refresh_token: Secret) -> Option<Renewal> {
+        Some(Renewal { refresh_token, due: Millis(clock::now().0.midpoint(token.expires?.0)) })
+    }
+}
+
+impl Grant {
+    /// Returns the name that the listener takes from the token.
+    pub(crate) fn subject(&self) -> Option<&str> {
+        self.claims[&*self.provider.subject_claim].as_str()
+    }
+
+    /// Replaces the token if it is due. If the provider does not do that, the session ends with the old token. Blocks.
+    pub(crate) fn refresh(&self) {
+        // The lock is held during the request, since a refresh token may be valid only once.
+        let mut renewal = self.renewal.lock();
+        let Some(Renewal { refresh_token, .. }) = renewal.take_if(|renewal| renewal.due <= clock::now())
+        else {
+            return;
+        };
+        match self
+            .provider
+            .issue(&[("grant_type", "refresh_token"), ("refresh_token", refresh_token.reveal())])
+        {
+            Ok(issued) if issued.claims[&*self.provider.subject_claim].as_str() == self.subject() => {
+                *renewal = Renewal::of(&issued.token, issued.refresh_token.unwrap_or(refresh_token));
+                self.token.replace(issued.token);
+            }
+            Ok(_) => {
+                tracing::info!("a console session ends, because its refreshed token has another subject");
+            }
+            Err(error) => {
+                tracing::info!(
+                    error = format!("{error:#}"),
+                    "the token of a console session was not refreshed"
+                );
+            }
+        }
+    }
+}

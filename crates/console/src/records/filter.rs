@@ -1,0 +1,117 @@
+//! Decides which records a search finds. It compares what the console shows, not the stored bytes.
+
+use anyhow::{Context, Result};
+use chronik_admin::records::Expression;
+use chronik_records::batch::Record;
+use chronik_registry::framing::Part;
+use chronik_schema::Json;
+
+use super::decode::{Content, Decoded, Decoder};
+use super::format::Format;
+use crate::parts::quoted;
+use crate::visit::Visit;
+
+/// What JSON has between a name and its value when it is indented. A line of the list has no blank there.
+const INDENTED_COLON: &str = "\": ";
+
+/// A record filter. An empty one matches everything.
+#[derive(Default)]
+pub(crate) struct Filter {
+    /// Must equal the record's key.
+    key: Option<Typed>,
+    /// Must occur in the key, the value or a header.
+    text: Option<Typed>,
+    /// With its text.
+    expression: Option<(String, Expression)>,
+}
+
+/// What a visitor has typed, and perhaps copied from indented JSON or from a hex dump.
+struct Typed {
+    text: String,
+    /// Without the white space of indented JSON.
+    compact: String,
+    /// If it is hexadecimal digits.
+    bytes: Option<Vec<u8>>,
+}
+
+impl Typed {
+    fn new(text: &str) -> Option<Typed> {
+        let compact =
+            Json::parse(text).map_or_else(|_| text.replace(INDENTED_COLON, "\":"), |json| json.to_string());
+        let bytes = Format::Hex.encode(text).filter(|bytes| !bytes.is_empty());
+        (!text.is_empty()).then(|| Typed { text: text.to_owned(), compact, bytes })
+    }
+
+    fn equals(&self, content: &Content) -> bool {
+        match content {
+            Content::Null => false,
+            Content::Text(text) => *text == self.text || *text == self.compact,
+            Content::Binary(bytes) => Some(bytes) == self.bytes.as_ref() || bytes == self.text.as_bytes(),
+        }
+    }
+
+    fn occurs_in(&self, content: &Content) -> bool {
+        match content {
+            Content::Null => false,
+            Content::Text(text) => text.contains(&self.text) || text.contains(&self.compact),
+            Content::Binary(bytes) => {
+                let mut wanted = self.bytes.as_deref().into_iter().chain([self.text.as_bytes()]);
+                wanted.any(|wanted| bytes.windows(wanted.len()).any(|part| part == wanted))
+            }
+        }
+    }
+}
+
+impl Filter {
+    /// Reads the filter of a request.
+    ///
+    /// # Errors
+    /// The expression is not valid.
+    pub(super) fn of(visit: &Visit) -> Result<Filter> {
+        let expression = match visit.field("where") {
+            "" => None,
+            text => {
+                Some((text.to_owned(), text.parse::<Expression>().context("The expression is not valid")?))
+            }
+        };
+        Ok(Filter { key: Typed::new(visit.field("key")), text: Typed::new(visit.field("text")), expression })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.key.is_none() && self.text.is_none() && self.expression.is_none()
+    }
+
+    /// Returns whether a record matches.
+    ///
+    /// # Errors
+    /// The expression takes too much work.
+    pub(super) fn takes(&self, decoder: &Decoder<'_>, partition: i32, record: &Record<'_>) -> Result<bool> {
+        let has_text = |text: &Typed| {
+            let parts = [Part::Key, Part::Value].into_iter().map(|part| decoder.whole(record, part));
+            let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
+            let headers = headers.map(|bytes| Decoded::plain(bytes, Format::Auto, usize::MAX).content);
+            parts.chain(headers).any(|content| text.occurs_in(&content))
+        };
+        let has_key = self.key.as_ref().is_none_or(|key| key.equals(&decoder.whole(record, Part::Key)));
+        if !has_key || !self.text.as_ref().is_none_or(has_text) {
+            return Ok(false);
+        }
+        let Some((_, expression)) = &self.expression else { return Ok(true) };
+        expression.matches(partition, record, &|part| decoder.data(record, part))
+    }
+
+    /// Returns why the expression has failed for a record, if it has.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.expression.as_ref()?.1.failure()
+    }
+
+    /// Returns the options of `chronik consume` that do the same.
+    pub(super) fn options(&self) -> impl Iterator<Item = String> {
+        let key = self.key.as_ref().map(|key| format!("--key {}", quoted(&key.text)));
+        let pattern =
+            self.text.as_ref().map(|text| regex::escape(&text.text).replace(INDENTED_COLON, "\": ?"));
+        let text = pattern.map(|pattern| format!("--grep {}", quoted(&pattern)));
+        let expression = self.expression.as_ref().map(|(text, _)| format!("--where {}", quoted(text)));
+        [key, text, expression].into_iter().flatten()
+    }
+}
