@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use super::checks::violations;
 use super::concern::{Concern, concern};
+use super::policy::RULES;
 use super::setting::Reader;
 use super::shares::{DEAD_LETTER_TOPIC, DeadLetterConfig};
 use super::synonyms::effective;
@@ -241,6 +242,9 @@ fn check_broker(resource: Resource, overrides: &Overrides<'_>) -> Result<(), Con
         && let Some(names) = names(&|_, key| key.update == UpdateMode::PerBroker)
     {
         return Err(ConfigError::Conflict(format!("each broker has its own {names}: name the broker")));
+    }
+    if resource == Resource::Broker && overrides.contains_key(RULES) {
+        return Err(ConfigError::Conflict(format!("{RULES} holds for the whole cluster: name no broker")));
     }
     check_each(resource, overrides)
 }

@@ -54,6 +54,12 @@ impl Translation {
         Ok(Translation { pattern, ignores_case: parser.ignores_case })
     }
 
+    /// Compiles the pattern so that it matches only whole texts.
+    pub(super) fn whole(&self) -> Result<Regex, String> {
+        Regex::new(&format!("^(?:{})$", self.pattern))
+            .map_err(|error| error.to_string().lines().last().unwrap_or_default().to_owned())
+    }
+
     /// Whether the translation behaves like Java on `text`. Java treats `.` and `$` differently at line terminators,
     /// and does not case-fold the Kelvin sign and the long s to ASCII letters.
     pub fn applies_to(&self, text: &str) -> bool {

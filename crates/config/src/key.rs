@@ -185,6 +185,8 @@ pub enum Valid {
     ThrottledReplicas,
     /// `latest`, `earliest` or `by_duration:` and an ISO 8601 duration.
     ShareOffsetReset,
+    /// The rules of a [`TopicPolicy`](crate::TopicPolicy).
+    TopicRules,
 }
 
 /// Chronik's level of support for a key.

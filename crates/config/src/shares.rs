@@ -127,7 +127,7 @@ impl DeadLetterConfig {
 
 impl OffsetReset {
     /// Parses a value of `share.auto.offset.reset`, ignoring case.
-    pub(super) fn parse(text: &str) -> Option<OffsetReset> {
+    pub fn parse(text: &str) -> Option<OffsetReset> {
         match text.trim().to_ascii_lowercase().as_str() {
             "latest" => Some(OffsetReset::Latest),
             "earliest" => Some(OffsetReset::Earliest),

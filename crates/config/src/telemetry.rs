@@ -76,8 +76,7 @@ pub(super) fn pattern(entry: &str) -> Result<(Selector, (Translation, Regex)), C
     let selector =
         Selector::ALL.iter().find(|(_, known)| *known == name.trim()).ok_or_else(|| illegal(""))?.0;
     let translation = Translation::of(java.trim()).map_err(|why| illegal(&format!(" ({why})")))?;
-    let whole = Regex::new(&format!("^(?:{})$", translation.pattern))
-        .map_err(|error| illegal(&format!(" ({})", error.to_string().lines().last().unwrap_or_default())))?;
+    let whole = translation.whole().map_err(|why| illegal(&format!(" ({why})")))?;
     Ok((selector, (translation, whole)))
 }
 

@@ -105,6 +105,8 @@ pub(crate) fn grouped(remarks: &[Remark]) -> Vec<String> {
 fn remedy(key: &str) -> &'static str {
     if key.starts_with("zookeeper.") {
         "finish it with Kafka 3.9. Its last step restarts the controllers without this line"
+    } else if key.ends_with(".policy.class.name") {
+        "remove it, and write its rules as chronik.topic.rules"
     } else {
         "remove it to run without it"
     }

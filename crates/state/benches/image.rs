@@ -48,6 +48,7 @@ fn creation(topics: usize) -> Vec<Bytes> {
     let mut cluster = Cluster::of(BROKERS);
     let create_one = |cluster: &mut Cluster, at: usize| {
         let command = CreateTopics {
+            principal: None,
             topics: vec![topic(&format!("topic-{at}"), 3, 3)],
             validate_only: false,
             seed: Seed((at as u128) << 64 | 7),

@@ -8,7 +8,7 @@ use chronik_state::cluster::META_TOPIC;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use chronik_wire::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
-use super::{Client, Error};
+use super::{Client, Error, NewTopic};
 
 /// The topics in one broker's Metadata response.
 #[derive(Debug, Clone)]
@@ -156,6 +156,10 @@ impl Client {
         // Nothing will create the topic, so fail now instead of retrying.
         if topic.error == ErrorCode::UnknownTopicOrPartition && !create_missing {
             return Err(Error::MissingTopic { name: name.to_owned() });
+        }
+        if topic.error == ErrorCode::PolicyViolation {
+            // Only the answer to CreateTopics has a message, which names the rule.
+            self.create_topic(&NewTopic { name: name.to_owned(), ..NewTopic::default() }, true)?;
         }
         Error::check(subject, topic.error, None)?;
         Ok(topic)

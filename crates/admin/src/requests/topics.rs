@@ -69,7 +69,8 @@ impl Client {
         })
     }
 
-    /// Returns the settings that a new topic with this name would get. It is not created.
+    /// Returns the settings that a new topic with this name would get. It is not created. Returns none if the
+    /// cluster's policy forbids such a topic.
     pub fn topic_defaults(&mut self, name: &str) -> Result<BTreeMap<String, String>, Error> {
         let topic = CreatableTopic {
             name: name.into(),
@@ -82,6 +83,9 @@ impl Client {
         self.retry(|client| {
             let answer =
                 client.call_any(CREATE_VERSION_MAX, |_| request.clone())?.topics.pop().unwrap_or_default();
+            if answer.error_code == ErrorCode::PolicyViolation {
+                return Ok(BTreeMap::new());
+            }
             Error::check("the defaults of topics", answer.error_code, answer.error_message.as_deref())?;
             let configs = answer.configs.into_iter().flatten();
             Ok(configs
@@ -127,11 +131,20 @@ impl Client {
 
     /// Increases a topic's partition count to `count`.
     pub fn add_partitions(&mut self, name: &str, count: i32) -> Result<(), Error> {
+        self.create_partitions(name, count, false)
+    }
+
+    /// Asks whether the cluster would accept [`Client::add_partitions`].
+    pub fn check_partitions(&mut self, name: &str, count: i32) -> Result<(), Error> {
+        self.create_partitions(name, count, true)
+    }
+
+    fn create_partitions(&mut self, name: &str, count: i32, validate_only: bool) -> Result<(), Error> {
         let timeout_ms = self.timeout_ms();
         self.retry(|client| {
             let response = client.call_any(PARTITIONS_VERSION_MAX, |_| {
                 let topic = CreatePartitionsTopic { name: name.into(), count, assignments: None };
-                CreatePartitionsRequest { topics: vec![topic], timeout_ms, ..Default::default() }
+                CreatePartitionsRequest { topics: vec![topic], timeout_ms, validate_only }
             })?;
             let result = response.results.into_iter().next().unwrap_or_default();
             if result.error_code == ErrorCode::UnknownTopicOrPartition {

@@ -27,7 +27,7 @@ pub struct Target<'a> {
     options: &'a Options,
     pub(super) client: Client,
     pub(super) catalog: CatalogReader,
-    /// The settings of a topic that has none of its own.
+    /// The settings of a topic that has none of its own, as far as they are known.
     defaults: Settings,
     /// For each topic that an earlier pass has followed, its id in the bucket and the settings that it was given.
     followed: BTreeMap<String, (TopicId, Settings)>,

@@ -17,6 +17,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     let names: Vec<(i8, &str)> =
         resources.iter().map(|wanted| (wanted.resource_type, &*wanted.resource_name)).collect();
     let validate_only = request.validate_only;
+    let principal = context.asker();
     let whole = |at: usize| {
         let (kind, name) = names[at];
         let configs = resources[at].configs.iter();
@@ -25,7 +26,8 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         Ok(configs.map(|config| (config.name.clone(), config.value.clone())).collect())
     };
     let results =
-        alter(&context, &names, whole, |resources| ReplaceConfigs { resources, validate_only }).await;
+        alter(&context, &names, whole, |resources| ReplaceConfigs { principal, resources, validate_only })
+            .await;
     let responses = resources.iter().zip(&results).map(|(wanted, result)| {
         let (error_code, error_message) = outcome(result);
         AlterConfigsResourceResponse {

@@ -26,7 +26,8 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         });
         return Response { error_code, responses: answered(&refused.collect()), ..response };
     }
-    let command = AlterPartitionReassignments { topics, allow_replication_factor_change };
+    let command =
+        AlterPartitionReassignments { principal: context.asker(), topics, allow_replication_factor_change };
     match context.cluster().ask_and_load(command).await {
         Err(error_code) => Response { error_code, ..response },
         Ok(results) => Response { responses: answered(&results), ..response },

@@ -26,8 +26,12 @@ async fn handle(context: RequestContext, mut request: Request) -> Response {
     });
     let names: Vec<Name> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = request.topics.into_iter().map(more).collect();
-    let command =
-        CreatePartitions { topics, validate_only: request.validate_only, seed: Seed(cluster.env.random()) };
+    let command = CreatePartitions {
+        principal: context.asker(),
+        topics,
+        validate_only: request.validate_only,
+        seed: Seed(cluster.env.random()),
+    };
     let results = cluster.ask_and_await_brokers(command).await.unwrap_or_else(|code| refuse_all(names, code));
     let results = results.iter().chain(&refused).map(|(name, result)| {
         let (error_code, error_message) = outcome(result);

@@ -20,7 +20,7 @@ super::serve!(CreateTopicsRequest => async handle);
 
 async fn handle(context: RequestContext, mut request: Request) -> Response {
     let refused = refuse(&context, &mut request);
-    let mut response = create(Arc::clone(context.cluster()), request).await;
+    let mut response = create(Arc::clone(context.cluster()), context.asker(), request).await;
     if context.header.version >= 5 {
         let is_seen = |name: &str| context.may(Operation::DescribeConfigs, ResourceType::Topic, name);
         for topic in response

@@ -23,11 +23,12 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     let names: Vec<(i8, &str)> =
         resources.iter().map(|wanted| (wanted.resource_type, &*wanted.resource_name)).collect();
     let validate_only = request.validate_only;
+    let principal = context.asker();
     let results = alter(
         &context,
         &names,
         |at| changes(&context, &resources[at]),
-        |resources| AlterConfigs { resources, validate_only },
+        |resources| AlterConfigs { principal, resources, validate_only },
     )
     .await;
     let responses = resources.iter().zip(results).map(|(wanted, result)| {

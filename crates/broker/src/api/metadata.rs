@@ -8,7 +8,8 @@
 //! they are fenced (`recently_fenced`).
 //!
 //! A null topic list (or an empty one at v0) means all topics but the change feed, which Kafka does not have. A missing
-//! topic is created if both client and broker allow that, and the response waits for the controller's commit.
+//! topic is created if both client and broker allow that, and the response waits for the controller's commit. One that
+//! a rule forbids gets `POLICY_VIOLATION`. The response has no room for the rule's name, so that is logged.
 //!
 //! Topics that the client may not describe are not listed. If named, they get `TOPIC_AUTHORIZATION_FAILED` whether or
 //! not they exist.
@@ -30,7 +31,7 @@ use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{Broker, ClusterState, Partition, Topic, check_topic_name, is_internal_topic};
 use chronik_state::image::MetadataImage;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, TopicId};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
@@ -69,7 +70,11 @@ async fn handle(context: RequestContext, request: Request) -> Reply {
     let may_create = request.allow_auto_topic_creation || version < 4;
     if may_create && cluster.config.load().topics.auto_create {
         refuse(&mut wanted, &mut refused, |wanted| may_create_missing(&context, wanted));
-        create_missing(&context, &wanted).await;
+        let forbidden = create_missing(&context, &wanted).await;
+        refuse(&mut wanted, &mut refused, |wanted| match &wanted.name {
+            Some(name) if forbidden.contains(name) => Err(ErrorCode::PolicyViolation),
+            _ => Ok(()),
+        });
     }
     let is_large = {
         let state = &context.image().state;
@@ -174,22 +179,27 @@ fn to_create(context: &RequestContext, name: &str) -> Option<CreatableTopic> {
     cluster.internal_topic(name).is_none().then(|| with_defaults(name, &cluster.config().topics))
 }
 
-/// Asks the controller to create the missing topics. The caller reads the outcome from the image.
-async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic]) {
+/// Asks the controller to create the missing topics, and returns those that its policy forbids. The caller reads the
+/// others from the image.
+async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic]) -> BTreeSet<Name> {
     let cluster = context.cluster();
     let image = cluster.image();
     let names = wanted.iter().filter_map(|wanted| wanted.name.as_deref());
     let missing =
         names.filter(|name| check_topic_name(name).is_ok() && image.state.topic_named(name).is_none());
     let topics: Vec<CreatableTopic> = missing.filter_map(|name| to_create(context, name)).collect();
+    let mut forbidden = BTreeSet::new();
     if topics.is_empty() {
-        return;
+        return forbidden;
     }
     let timeout_ms = CREATION_TIMEOUT.as_millis() as i32;
     let request = CreateTopicsRequest { topics, timeout_ms, ..Default::default() };
     let answer = match forward::create_topics(context, request).await {
         Ok(answer) => answer,
-        Err(code) => return tracing::debug!(%code, "topics were not created automatically"),
+        Err(code) => {
+            tracing::debug!(%code, "topics were not created automatically");
+            return forbidden;
+        }
     };
     let mut created = Vec::new();
     for topic in answer.topics {
@@ -198,11 +208,19 @@ async fn create_missing(context: &RequestContext, wanted: &[MetadataRequestTopic
                 tracing::info!(topic = %*topic.name, "topic was created automatically");
                 created.push(topic.name);
             }
+            ErrorCode::PolicyViolation => {
+                if let Some(left_out) = context.shared.refusals.take(cluster.env.elapsed()) {
+                    let reason = topic.error_message.as_deref().unwrap_or_default();
+                    tracing::info!(principal = %context.principal, reason, left_out, "topic was not created automatically");
+                }
+                forbidden.insert(topic.name);
+            }
             code => tracing::debug!(topic = %*topic.name, %code, "topic was not created automatically"),
         }
     }
     // The response is built from this broker's image, so wait until that has the new topics.
     cluster.await_topics(&created, CREATION_TIMEOUT).await;
+    forbidden
 }
 
 /// Returns the leaders of the requested topics' partitions, or every broker if `wanted` is `None`.

@@ -21,6 +21,7 @@ use chronik_host::replicas::Replicas;
 use chronik_security::Principal;
 use chronik_state::image::MetadataImage;
 use chronik_telemetry::Origin;
+use chronik_types::Name;
 use chronik_wire::messages::EnvelopeRequest;
 use chronik_wire::{ApiKey, Request, RequestHeader, Response};
 use uuid::Uuid;
@@ -77,6 +78,11 @@ impl RequestContext {
     /// Returns the name of the API, for the log and the audit log.
     pub(crate) fn api_name(&self) -> &'static str {
         if self.is_http { HTTP } else { self.header.api.name() }
+    }
+
+    /// Returns the client's principal, as a command to the controller names it.
+    pub(crate) fn asker(&self) -> Option<Name> {
+        Some(self.principal.to_string().into())
     }
 
     /// Returns this node's view of the cluster.

@@ -160,7 +160,7 @@ mod tests {
                 line 67: warning: client.quota.callback.static.produce is ignored: it belongs to a Java plugin for quotas
                 line 68: warning: client.quota.callback.static.consume is ignored: it belongs to a Java plugin for quotas
                 line 69: warning: strimzi.authorization.token.endpoint.uri is ignored: it belongs to a Java plugin that checks rights or tokens
-                line 70: error: create.topic.policy.class.name=com.example.kafka.NamingPolicy asks for a Java plugin class, which Chronik does not have: remove it to run without it
+                line 70: error: create.topic.policy.class.name=com.example.kafka.NamingPolicy asks for a Java plugin class, which Chronik does not have: remove it, and write its rules as chronik.topic.rules
                 error: secured.properties: a node cannot start with it until 2 settings are changed
             "#]],
         );

@@ -47,6 +47,8 @@ keys! { OWN, Broker;
         "Whether a new cluster gets the topic __meta, and this broker writes every change of the cluster's metadata to it.";
     "chronik.producer.id.min", Long = "0", Range(0, 1 << 62), Low, ClusterWide, public, Acts,
         "The lowest producer id that is handed out, if set for the whole cluster; chronik tier restore raises it.";
+    "chronik.topic.rules", String = "", TopicRules, Medium, ClusterWide, public, Acts,
+        "What the controller allows of topics, such as `small: partitions<=12 except for admin; safe: replicas>=3`.";
     "chronik.tier.url", String = null, Any, High, ReadOnly, public, Acts,
         "Switches tiered storage on: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER.";
     "chronik.tier.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,

@@ -4,5 +4,6 @@
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "tests and their support modules")]
 
 mod describe;
+mod policy;
 mod reference;
 mod table;

@@ -47,6 +47,7 @@ const OTHERS: &[&str] = &[
     "chronik.broker.state.listener",
     "chronik.metrics.kafka.names",
     "chronik.producer.id.min",
+    "chronik.topic.rules",
     "chronik.ssl.allow.weak.certificates",
     "chronik.telemetry.max.series",
     "chronik.telemetry.otlp.authorization",
@@ -139,7 +140,7 @@ fn check_bounds(key: &Key, row: &Row<'_>) {
         }
         Valid::OneOfAnyCase(words) => format!("(case insensitive) [{}]", words.join(", ")),
         Valid::NonEmpty => "non-empty string".to_owned(),
-        Valid::Texts | Valid::SomeTexts | Valid::ThrottledReplicas | Valid::ShareOffsetReset => return,
+        Valid::Texts | Valid::SomeTexts | Valid::ThrottledReplicas | Valid::ShareOffsetReset | Valid::TopicRules => return,
     };
     // Exceptions: Kafka only requires `authorizer.class.name` to be non-null and validates `interval.ms` outside its
     // ConfigDef, and we accept only Kafka's built-in classes for `replica.selector.class`.

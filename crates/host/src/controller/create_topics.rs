@@ -13,12 +13,20 @@ use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use super::{outcome, refuse_all};
 use crate::cluster::{Cluster, ControllerRequest};
 
-/// Has the local controller create the topics.
-pub async fn create(cluster: Arc<Cluster>, request: CreateTopicsRequest) -> CreateTopicsResponse {
+/// Has the local controller create the topics, for a client's `principal` or else for this node.
+pub async fn create(
+    cluster: Arc<Cluster>,
+    principal: Option<Name>,
+    request: CreateTopicsRequest,
+) -> CreateTopicsResponse {
     let names = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = request.topics.into_iter().map(new_topic).collect();
-    let command =
-        CreateTopics { topics, validate_only: request.validate_only, seed: Seed(cluster.env.random()) };
+    let command = CreateTopics {
+        principal,
+        topics,
+        validate_only: request.validate_only,
+        seed: Seed(cluster.env.random()),
+    };
     let results = cluster.ask_and_await_brokers(command).await.unwrap_or_else(|code| refuse_all(names, code));
     let topics = results.iter().map(|(name, result)| answer(&cluster, name, result));
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
@@ -78,7 +86,7 @@ fn configs(cluster: &Cluster, created: &CreatedTopic) -> Vec<CreatableTopicConfi
 
 impl ControllerRequest for CreateTopicsRequest {
     fn decide(self, cluster: Arc<Cluster>) -> impl Future<Output = CreateTopicsResponse> + Send {
-        create(cluster, self)
+        create(cluster, None, self)
     }
 }
 

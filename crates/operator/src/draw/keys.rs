@@ -14,8 +14,10 @@ pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
         ("subscription", Scope::ClientMetrics),
     ] {
         let is_served = |key: &&Key| matches!(key.support, Support::Acts | Support::NoMeaning(_));
-        let is_allowed =
-            |key: &&Key| key.is_dynamic() && (level != "cluster" || key.update == UpdateMode::ClusterWide);
+        let is_allowed = |key: &&Key| match level {
+            "cluster" => key.update == UpdateMode::ClusterWide,
+            _ => key.is_dynamic() && key.valid != Valid::TopicRules,
+        };
         all.extend(keys(scope).filter(is_served).filter(is_allowed).map(|key| (level, key)));
     }
     all
@@ -55,6 +57,13 @@ pub(super) fn extremes(key: &Key) -> Vec<String> {
         (_, Valid::ShareOffsetReset) => {
             texts(&["earliest", "latest", "by_duration:PT0S", "by_duration:P99999D"])
         }
+        (_, Valid::TopicRules) => texts(&[
+            "a:name=x",
+            "b:partitions<=0",
+            "c:replicas>=3",
+            "d:retention.ms<=0",
+            "e:cleanup.policy=delete",
+        ]),
         (_, Valid::RangeF(least, most)) => vec![least.to_string(), most.to_string()],
         (Kind::Double, _) => texts(&["-1", "0", "1e-300", "1", "1e300"]),
         (Kind::Short, _) => whole(i16::MIN.into(), i16::MAX.into()),

@@ -60,7 +60,12 @@ fn topics_come_and_go() {
     cluster.ask(create(vec![topic("a", 2, 3), configured, by_hand]));
     cluster.ask(CreateTopics { validate_only: true, ..create(vec![topic("d", -1, -1)]) });
     let more = MorePartitions { name: name("b"), count: 2, assignments: None };
-    cluster.ask(CreatePartitions { topics: vec![more], validate_only: false, seed: Seed(1) });
+    cluster.ask(CreatePartitions {
+        principal: None,
+        topics: vec![more],
+        validate_only: false,
+        seed: Seed(1),
+    });
     let id = cluster.state().topic_id("a").unwrap();
     cluster.ask(DeleteTopics { topics: vec![TopicRef::Name(name("b")), TopicRef::Id(id)] });
     transcript(
@@ -187,8 +192,12 @@ fn partitions_are_refused_in_kafkas_words() {
         let assignments =
             assignments.map(|a| a.iter().map(|r| r.iter().map(|id| NodeId(*id)).collect()).collect());
         let more = MorePartitions { name: name(topic_name), count, assignments };
-        let mut results =
-            cluster.ask(CreatePartitions { topics: vec![more], validate_only: false, seed: Seed(1) });
+        let mut results = cluster.ask(CreatePartitions {
+            principal: None,
+            topics: vec![more],
+            validate_only: false,
+            seed: Seed(1),
+        });
         let why = results.remove(0).1.unwrap_err();
         writeln!(refused, "{}: {}", why.code, why.message.as_deref().unwrap_or("-")).unwrap();
     };
@@ -242,7 +251,11 @@ fn configurations_change() {
     cluster.transcript.clear();
     let mut alter = |resource: ConfigResource, key: &str, op, value: Option<&str>| {
         let operations = vec![(name(key), op, value.map(name))];
-        cluster.ask(AlterConfigs { resources: vec![(resource, operations)], validate_only: false });
+        cluster.ask(AlterConfigs {
+            principal: None,
+            resources: vec![(resource, operations)],
+            validate_only: false,
+        });
     };
     let t = || ConfigResource::topic("t");
     alter(t(), "retention.ms", AlterOp::Set, Some("1000"));
@@ -256,7 +269,7 @@ fn configurations_change() {
     alter(ConfigResource::broker(NodeId(1)), "log.retention.ms", AlterOp::Set, Some("1000000"));
     alter(ConfigResource::all_brokers(), "min.insync.replicas", AlterOp::Set, Some("2"));
     let wanted = vec![(name("segment.bytes"), Some(name("2000000")))];
-    cluster.ask(ReplaceConfigs { resources: vec![(t(), wanted)], validate_only: false });
+    cluster.ask(ReplaceConfigs { principal: None, resources: vec![(t(), wanted)], validate_only: false });
     transcript(
         &cluster,
         &expect![[r#"
@@ -297,7 +310,7 @@ fn configurations_are_refused_in_kafkas_words() {
     let mut alter = |kind, resource: &str, key: &str, op, value: Option<&str>| {
         let operations = vec![(name(key), op, value.map(name))];
         let resources = vec![(ConfigResource::new(kind, resource), operations)];
-        let mut results = cluster.ask(AlterConfigs { resources, validate_only: false });
+        let mut results = cluster.ask(AlterConfigs { principal: None, resources, validate_only: false });
         let line = match results.remove(0).1 {
             Ok(()) => "OK\n".to_owned(),
             Err(why) => format!("{}: {}\n", why.code, why.message.as_deref().unwrap_or("-")),
@@ -342,13 +355,17 @@ fn configurations_are_refused_in_kafkas_words() {
         (name("retention.ms"), AlterOp::Set, Some(name("2"))),
     ];
     let t = ConfigResource::topic("t");
-    let twice = cluster.ask(AlterConfigs { resources: vec![(t.clone(), operations)], validate_only: false });
+    let twice = cluster.ask(AlterConfigs {
+        principal: None,
+        resources: vec![(t.clone(), operations)],
+        validate_only: false,
+    });
     assert_eq!(
         twice[0].1,
         Err(CommandError::new(ErrorCode::InvalidRequest, "The request changes retention.ms twice."))
     );
     let resources = vec![(t.clone(), Vec::new()), (t, Vec::new())];
-    let twice = cluster.ask(AlterConfigs { resources, validate_only: false });
+    let twice = cluster.ask(AlterConfigs { principal: None, resources, validate_only: false });
     assert_eq!(twice.len(), 1);
     assert_eq!(twice[0].1.as_ref().unwrap_err().code, ErrorCode::InvalidRequest);
 }
@@ -686,12 +703,17 @@ fn the_change_feed_is_formed_once_and_is_not_for_clients() {
     assert_eq!((meta.leader, &meta.isr), (NodeId(1), &meta.replicas));
     cluster.ask(create(vec![topic(META_TOPIC, 1, 1)]));
     let more = MorePartitions { name: name(META_TOPIC), count: 2, assignments: None };
-    cluster.ask(CreatePartitions { topics: vec![more], validate_only: false, seed: Seed(1) });
+    cluster.ask(CreatePartitions {
+        principal: None,
+        topics: vec![more],
+        validate_only: false,
+        seed: Seed(1),
+    });
     cluster.ask(DeleteTopics { topics: vec![TopicRef::Name(name(META_TOPIC))] });
     for (key, value) in [("retention.ms", "1"), ("retention.bytes", "1000000000")] {
         let operations = vec![(name(key), AlterOp::Set, Some(name(value)))];
         let resources = vec![(ConfigResource::topic(META_TOPIC), operations)];
-        cluster.ask(AlterConfigs { resources, validate_only: false });
+        cluster.ask(AlterConfigs { principal: None, resources, validate_only: false });
     }
     transcript(
         &cluster,

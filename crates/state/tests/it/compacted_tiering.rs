@@ -20,7 +20,7 @@ fn register(cluster: &mut Cluster, id: i32, has_feature: bool, run: u128) -> Res
 fn alter(cluster: &mut Cluster, topic: &str, set: &[(&str, &str)]) -> Result<(), String> {
     let changes = set.iter().map(|(key, value)| (name(key), AlterOp::Set, Some(name(value))));
     let resources = vec![(ConfigResource::topic(topic), changes.collect())];
-    let mut results = cluster.ask(AlterConfigs { resources, validate_only: false });
+    let mut results = cluster.ask(AlterConfigs { principal: None, resources, validate_only: false });
     results.remove(0).1.map_err(|error| format!("{error:?}"))
 }
 

@@ -117,7 +117,7 @@ fn reassign(words: &mut Words<'_>) -> Command {
         nodes => Some(nodes.split(',').map(|node| NodeId(node.parse().unwrap())).collect()),
     };
     let topics = vec![(name("t"), vec![(index, wanted)])];
-    AlterPartitionReassignments { topics, allow_replication_factor_change }.into()
+    AlterPartitionReassignments { principal: None, topics, allow_replication_factor_change }.into()
 }
 
 fn command(line: &str, topic: TopicId) -> Command {

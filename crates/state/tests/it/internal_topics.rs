@@ -31,7 +31,7 @@ fn the_catalog_is_safe_from_defaults_and_from_requests() {
     let mut alter = |key, operation, value: &str| {
         let resources = vec![(catalog.clone(), vec![(name(key), operation, Some(name(value)))])];
         cluster
-            .ask(AlterConfigs { resources, validate_only: false })
+            .ask(AlterConfigs { principal: None, resources, validate_only: false })
             .remove(0)
             .1
             .map_err(|refused| refused.code)

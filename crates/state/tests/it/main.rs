@@ -11,6 +11,7 @@ mod internal_topics;
 mod kafka_log;
 mod levels;
 mod partitions;
+mod policy;
 mod properties;
 mod recent;
 mod records;

@@ -73,7 +73,7 @@ impl Cluster {
     fn set(&mut self, key: &str, value: &str) {
         let operations = vec![(name(key), AlterOp::Set, Some(name(value)))];
         let resources = vec![(ConfigResource::topic("t"), operations)];
-        self.ask(AlterConfigs { resources, validate_only: false });
+        self.ask(AlterConfigs { principal: None, resources, validate_only: false });
     }
 
     fn elect(&mut self, election: Election, partitions: &[i32]) {
@@ -84,7 +84,11 @@ impl Cluster {
     fn reassign(&mut self, index: i32, replicas: Option<&[i32]>) {
         let moves = vec![(PartitionIndex(index), replicas.map(nodes))];
         let topics = vec![(name("t"), moves)];
-        self.ask(AlterPartitionReassignments { topics, allow_replication_factor_change: true });
+        self.ask(AlterPartitionReassignments {
+            principal: None,
+            topics,
+            allow_replication_factor_change: true,
+        });
     }
 }
 
@@ -435,10 +439,18 @@ fn moves_are_refused_in_kafkas_words() {
     cluster.reassign(0, Some(&[1, 1]));
     let moves = vec![(PartitionIndex(0), Some(nodes(&[1])))];
     let topics = vec![(name("t"), moves.clone()), (name("nonesuch"), moves)];
-    cluster.ask(AlterPartitionReassignments { topics, allow_replication_factor_change: false });
+    cluster.ask(AlterPartitionReassignments {
+        principal: None,
+        topics,
+        allow_replication_factor_change: false,
+    });
     let twice = vec![(PartitionIndex(0), None), (PartitionIndex(0), None)];
     let topics = vec![(name("t"), twice)];
-    cluster.ask(AlterPartitionReassignments { topics, allow_replication_factor_change: true });
+    cluster.ask(AlterPartitionReassignments {
+        principal: None,
+        topics,
+        allow_replication_factor_change: true,
+    });
     assert_transcript(
         &cluster,
         &expect![[r#"

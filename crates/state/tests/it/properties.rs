@@ -72,6 +72,7 @@ impl Move {
             .into(),
             6 => FenceBrokers::one(id, epoch).into(),
             7 | 8 => CreateTopics {
+                principal: None,
                 topics: vec![topic(&topic_name(self.topic), self.number, (self.flags % 4) as i16)],
                 validate_only: self.wrong,
                 seed,
@@ -86,6 +87,7 @@ impl Move {
             }
             .into(),
             10 => CreatePartitions {
+                principal: None,
                 topics: vec![MorePartitions { name: named, count: self.number, assignments: None }],
                 validate_only: false,
                 seed,
@@ -98,8 +100,12 @@ impl Move {
                 let resource =
                     if self.flag(1) { ConfigResource::all_brokers() } else { ConfigResource::topic(named) };
                 let operation = (name(key[self.flags as usize % 3]), op, Some(name(value)));
-                AlterConfigs { resources: vec![(resource, vec![operation])], validate_only: self.wrong }
-                    .into()
+                AlterConfigs {
+                    principal: None,
+                    resources: vec![(resource, vec![operation])],
+                    validate_only: self.wrong,
+                }
+                .into()
             }
             12 => AllocateProducerIds { broker: id, broker_epoch: epoch }.into(),
             13 => UpdateFeatures {
@@ -121,6 +127,7 @@ impl Move {
                 let replicas = (1..5).map(NodeId).filter(|node| self.flag(node.0 as u8)).collect();
                 let wanted = (!self.wrong).then_some(replicas);
                 AlterPartitionReassignments {
+                    principal: None,
                     topics: vec![(named, vec![(PartitionIndex(self.number), wanted)])],
                     allow_replication_factor_change: self.flag(0),
                 }

@@ -22,7 +22,7 @@ fn only_what_an_assignment_depends_on_counts() {
     assert_eq!(since(&mut cluster, start), (Some(String::new()), false));
 
     let topics = vec![MorePartitions { name: name("a"), count: 3, assignments: None }];
-    cluster.ask(CreatePartitions { topics, validate_only: false, seed: Seed(1) });
+    cluster.ask(CreatePartitions { principal: None, topics, validate_only: false, seed: Seed(1) });
     assert_eq!(since(&mut cluster, start), (Some("a".into()), false));
 
     let grown = cluster.committed.end();

@@ -106,6 +106,7 @@ fn a_history_lists_each_change_with_its_cause() {
     recorder.restart(2);
     let moves = vec![(PartitionIndex(0), Some(vec![NodeId(4)]))];
     let reassign = AlterPartitionReassignments {
+        principal: None,
         topics: vec![(name("t"), moves)],
         allow_replication_factor_change: true,
     };
@@ -117,7 +118,7 @@ fn a_history_lists_each_change_with_its_cause() {
     recorder.ask(UnregisterBroker { id: NodeId(4) }).unwrap();
     let operations = vec![(name("min.insync.replicas"), AlterOp::Set, Some(name("1")))];
     let resources = vec![(ConfigResource::topic("t"), operations)];
-    recorder.ask(AlterConfigs { resources, validate_only: false });
+    recorder.ask(AlterConfigs { principal: None, resources, validate_only: false });
     recorder.ask(DeleteTopics { topics: vec![TopicRef::Name(name("t"))] });
     expect![[r#"
          18 created: leader=1 isr=[1, 2, 3] replicas=[1, 2, 3]
@@ -146,7 +147,7 @@ fn an_unclean_election_is_reported_ahead_of_broker_events() {
     let mut recorder = recorder();
     let operations = vec![(name("unclean.leader.election.enable"), AlterOp::Set, Some(name("true")))];
     let resources = vec![(ConfigResource::topic("t"), operations)];
-    recorder.ask(AlterConfigs { resources, validate_only: false });
+    recorder.ask(AlterConfigs { principal: None, resources, validate_only: false });
     recorder.propose(&[1]);
     recorder.fence(2);
     recorder.fence(3);

@@ -5,9 +5,12 @@
 //! from the cluster defaults. Changing it clears the ELR, because eligibility was decided with the old value. A
 //! partition without a leader keeps it.
 
-use chronik_config::{AlterOp, Altered, ConfigError, Resource, alter, check_change, check_supported};
+use chronik_config::{
+    AlterOp, Altered, ConfigError, Resource, TopicChange, alter, check_change, check_supported,
+};
 use chronik_types::{ErrorCode, NodeId};
 
+use super::policy::Policy;
 use super::{
     Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS, compacted_tiering, guard_internal_topics,
     repeated,
@@ -29,6 +32,8 @@ pub type ConfigResults = Vec<(ConfigResource, Result<(), CommandError>)>;
 /// Incrementally alters the configurations of resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterConfigs {
+    /// Who asks, such as `User:alice`; `None` is this node.
+    pub principal: Option<Name>,
     /// The changes for each resource.
     pub resources: Vec<(ConfigResource, Vec<ConfigChange>)>,
     /// Validate the request without changing anything.
@@ -36,12 +41,13 @@ pub struct AlterConfigs {
 }
 
 pub(super) fn decide(context: &Context<'_>, command: AlterConfigs) -> Decision<Change, ConfigResults> {
+    let policy = Policy::new(context, command.principal);
     each_once(
         command.resources,
         |(resource, _)| resource.clone(),
         command.validate_only,
         |(resource, operations), changes| {
-            alter_one(context, resource, operations).map(|decided| changes.extend(decided))
+            alter_one(context, &policy, resource, operations).map(|decided| changes.extend(decided))
         },
     )
 }
@@ -54,6 +60,7 @@ pub(super) fn check_distinct<'a>(keys: impl Iterator<Item = &'a Name>) -> Result
 
 fn alter_one(
     context: &Context<'_>,
+    policy: &Policy<'_>,
     resource: &ConfigResource,
     operations: &[ConfigChange],
 ) -> Result<Vec<Change>, CommandError> {
@@ -69,12 +76,13 @@ fn alter_one(
             Altered::Remove => altered.push((key.clone(), None)),
         }
     }
-    accept(context, resource, kind, altered)
+    accept(context, policy, resource, kind, altered)
 }
 
 /// Validates the change that `altered` makes, and returns its records.
 pub(super) fn accept(
     context: &Context<'_>,
+    policy: &Policy<'_>,
     resource: &ConfigResource,
     kind: Resource,
     mut altered: Vec<(Name, Option<Name>)>,
@@ -101,6 +109,7 @@ pub(super) fn accept(
     check_supported(kind, set).map_err(refused)?;
     if kind == Resource::Topic {
         compacted_tiering::check_topic(context, &resource.name, Some(&before), &overrides)?;
+        policy.check(&resource.name, TopicChange::Settings { before: &before, after: &overrides })?;
     }
     let cordons = |(key, value): &(Name, Option<Name>)| {
         &**key == "cordoned.log.dirs" && value.as_ref().is_some_and(|value| !value.trim().is_empty())

@@ -8,9 +8,11 @@
 //! When a reassignment replaces one in progress, the adding and removing sets are computed from the new target alone.
 //! Kafka keeps the earlier adding or removing set if the new one is empty, and then never completes the reassignment.
 
+use chronik_config::TopicChange;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::{Assigner, Replicas};
+use super::policy::Policy;
 use super::{Change, CommandError, Context, Decision, repeated};
 use super::{find_partition, named_twice};
 use crate::cluster::leadership::{Rules, Target, TopicRules, may_lead};
@@ -20,6 +22,8 @@ use crate::records::Name;
 /// Starts or cancels reassignments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartitionReassignments {
+    /// Who asks, such as `User:alice`; `None` is this node.
+    pub principal: Option<Name>,
     /// The reassignments, by topic.
     pub topics: Vec<(Name, Vec<Reassignment>)>,
     /// Whether a reassignment may change the replication factor.
@@ -37,6 +41,7 @@ pub(super) fn decide(
     command: AlterPartitionReassignments,
 ) -> Decision<Change, ReassignmentResults> {
     let assigner = Assigner::new(context);
+    let policy = Policy::new(context, command.principal);
     let twice = repeated(command.topics.iter().flat_map(|(name, partitions)| {
         partitions.iter().map(|(index, _)| (name.clone(), *index)).collect::<Vec<_>>()
     }));
@@ -56,6 +61,9 @@ pub(super) fn decide(
                         if !command.allow_replication_factor_change {
                             check_factor_unchanged(partition, wanted.len())?;
                         }
+                        if is_new_factor(partition, wanted.len()) {
+                            policy.check(&name, TopicChange::Replicas(wanted.len()))?;
+                        }
                         Ok(reassign(context, &topic_rules, topic, index, partition, &wanted))
                     }
                 });
@@ -65,6 +73,12 @@ pub(super) fn decide(
         results.push((name, altered));
     }
     Decision { changes, reply: results }
+}
+
+/// Whether `wanted` is neither the replication factor from before a reassignment in progress, nor the one after it.
+fn is_new_factor(partition: &Partition, wanted: usize) -> bool {
+    let without = |some: &[NodeId]| partition.replicas.iter().filter(|node| !some.contains(node)).count();
+    wanted != without(&partition.rare.adding_replicas) && wanted != without(&partition.rare.removing_replicas)
 }
 
 /// Checks that `wanted` equals the replication factor that the partition has once any reassignment in progress

@@ -3,10 +3,12 @@
 //! New partitions get as many replicas as the topic's partition 0 has, not counting those that a reassignment is
 //! adding.
 
+use chronik_config::TopicChange;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::Assigner;
 use super::create_topics::{PARTITIONS_MAX, excessive};
+use super::policy::Policy;
 use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
 use crate::cluster::{Random, Seed, Topic};
 use crate::records::Name;
@@ -14,6 +16,8 @@ use crate::records::Name;
 /// Add partitions to topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatePartitions {
+    /// Who asks, such as `User:alice`; `None` is this node.
+    pub principal: Option<Name>,
     /// The topics to extend.
     pub topics: Vec<MorePartitions>,
     /// Validate the request without changing anything.
@@ -38,17 +42,19 @@ type Results = Vec<(Name, Result<(), CommandError>)>;
 pub(super) fn decide(context: &Context<'_>, command: CreatePartitions) -> Decision<Change, Results> {
     let mut random = Random::new(command.seed);
     let assigner = Assigner::new(context);
+    let policy = Policy::new(context, command.principal);
     each_once(
         command.topics,
         |topic| topic.name.clone(),
         command.validate_only,
-        |topic, changes| extend(context, &assigner, topic, &mut random, changes),
+        |topic, changes| extend(context, &assigner, &policy, topic, &mut random, changes),
     )
 }
 
 fn extend(
     context: &Context<'_>,
     assigner: &Assigner<'_>,
+    policy: &Policy<'_>,
     more: &MorePartitions,
     random: &mut Random,
     changes: &mut Vec<Change>,
@@ -64,6 +70,7 @@ fn extend(
             format!("Topic {} already has {existing} partitions, and their number can only grow.", more.name);
         return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
     }
+    policy.check(&more.name, TopicChange::Partitions(more.count as usize))?;
     let additional = more.count - existing;
     if i64::from(additional) + changes.len() as i64 > PARTITIONS_MAX {
         return Err(excessive());

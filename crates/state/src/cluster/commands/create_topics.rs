@@ -7,11 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use chronik_config::{Resource, check_overrides, check_supported};
+use chronik_config::{Resource, TopicChange, check_overrides, check_supported};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
 use super::alter_configs::record;
 use super::assignment::{self, Assigner};
+use super::policy::Policy;
 use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
 use crate::cluster::ConfigResource;
 use crate::cluster::configuration;
@@ -25,6 +26,8 @@ pub const PARTITIONS_MAX: i64 = 10_000;
 /// Creates topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateTopics {
+    /// Who asks, such as `User:alice`; `None` is this node.
+    pub principal: Option<Name>,
     pub topics: Vec<NewTopic>,
     /// Validate the request without changing anything.
     pub validate_only: bool,
@@ -68,11 +71,12 @@ pub(super) fn decide(context: &Context<'_>, command: CreateTopics) -> Decision<C
     }
     let mut random = Random::new(command.seed);
     let assigner = Assigner::new(context);
+    let policy = Policy::new(context, command.principal);
     each_once(
         command.topics,
         |topic| topic.name.clone(),
         command.validate_only,
-        |topic, changes| create(context, &assigner, topic, &mut random, changes),
+        |topic, changes| create(context, &assigner, &policy, topic, &mut random, changes),
     )
 }
 
@@ -95,12 +99,13 @@ fn too_many(context: &Context<'_>, topics: &[NewTopic]) -> bool {
 fn create(
     context: &Context<'_>,
     assigner: &Assigner<'_>,
+    policy: &Policy<'_>,
     topic: &NewTopic,
     random: &mut Random,
     changes: &mut Vec<Change>,
 ) -> Result<CreatedTopic, CommandError> {
     check_name(context, &topic.name)?;
-    let configs = check_configs(context, topic)?;
+    let overrides = check_configs(context, topic)?;
     let assigned = if topic.assignments.is_empty() {
         let partitions = or_default(topic.partitions, context.options.num_partitions);
         let factor = or_default(topic.replication_factor, context.options.default_replication_factor);
@@ -109,6 +114,13 @@ fn create(
     } else {
         manual_assignment(assigner, topic)?
     };
+    let replicas = assigned.first().map_or(0, |replicas| replicas.len());
+    policy.check(
+        &topic.name,
+        TopicChange::Create { partitions: assigned.len(), replicas, overrides: &overrides },
+    )?;
+    let configs: Vec<(Name, Name)> =
+        overrides.into_iter().map(|(key, value)| (Name::from(key), Name::from(value))).collect();
     let mut id = TopicId(random.id());
     while context.state.topic(id).is_some() {
         id = TopicId(random.id());
@@ -116,12 +128,8 @@ fn create(
     changes.push(Change::new(TopicRecord { name: topic.name.clone(), topic_id: id, ..Default::default() }));
     let resource = ConfigResource::topic(topic.name.clone());
     changes.extend(configs.iter().map(|(key, value)| record(&resource, key, Some(value.clone()))));
-    let created = CreatedTopic {
-        id,
-        partitions: assigned.len() as i32,
-        replication_factor: assigned.first().map_or(0, |replicas| replicas.len() as i16),
-        configs,
-    };
+    let created =
+        CreatedTopic { id, partitions: assigned.len() as i32, replication_factor: replicas as i16, configs };
     let version = context.state.metadata_version();
     for (index, replicas) in assigned.into_iter().enumerate() {
         let partition = assigner.partition(replicas);
@@ -154,7 +162,7 @@ fn check_name(context: &Context<'_>, name: &Name) -> Result<(), CommandError> {
     }
 }
 
-fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<(Name, Name)>, CommandError> {
+fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<BTreeMap<String, String>, CommandError> {
     let without_value: Vec<&str> =
         topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     if !without_value.is_empty() {
@@ -176,7 +184,7 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<(Name, N
         .and_then(|()| check_supported(Resource::Topic, pairs()))
         .map_err(|error| CommandError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     super::compacted_tiering::check_topic(context, &topic.name, None, &overrides)?;
-    Ok(overrides.into_iter().map(|(key, value)| (Name::from(key), Name::from(value))).collect())
+    Ok(overrides)
 }
 
 fn check_counts(topic: &NewTopic) -> Result<(), CommandError> {

@@ -27,6 +27,7 @@ mod guard_internal_topics;
 mod heartbeat;
 mod maintain_internal_topics;
 mod next_step;
+mod policy;
 mod register_broker;
 mod register_controller;
 mod remove_expired_tokens;

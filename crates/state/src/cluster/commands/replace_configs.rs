@@ -3,6 +3,7 @@
 use chronik_types::ErrorCode;
 
 use super::alter_configs::{ConfigResults, accept, check_distinct, check_resource};
+use super::policy::Policy;
 use super::{Change, CommandError, Context, Decision, each_once};
 use crate::cluster::ConfigResource;
 use crate::records::Name;
@@ -13,6 +14,8 @@ pub type ConfigValue = (Name, Option<Name>);
 /// Replace whole configurations: keys that are not named go back to their defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplaceConfigs {
+    /// Who asks, such as `User:alice`; `None` is this node.
+    pub principal: Option<Name>,
     /// The new overrides of each resource.
     pub resources: Vec<(ConfigResource, Vec<ConfigValue>)>,
     /// Validate the request without changing anything.
@@ -20,18 +23,20 @@ pub struct ReplaceConfigs {
 }
 
 pub(super) fn decide(context: &Context<'_>, command: ReplaceConfigs) -> Decision<Change, ConfigResults> {
+    let policy = Policy::new(context, command.principal);
     each_once(
         command.resources,
         |(resource, _)| resource.clone(),
         command.validate_only,
         |(resource, wanted), changes| {
-            replace_one(context, resource, wanted).map(|decided| changes.extend(decided))
+            replace_one(context, &policy, resource, wanted).map(|decided| changes.extend(decided))
         },
     )
 }
 
 fn replace_one(
     context: &Context<'_>,
+    policy: &Policy<'_>,
     resource: &ConfigResource,
     wanted: &[ConfigValue],
 ) -> Result<Vec<Change>, CommandError> {
@@ -46,5 +51,5 @@ fn replace_one(
     let mut altered: Vec<ConfigValue> = wanted.iter().filter(is_new).cloned().collect();
     let is_gone = |key: &&Name| !wanted.iter().any(|(named, _)| named == *key);
     altered.extend(overrides.keys().filter(is_gone).map(|key| (key.clone(), None)));
-    accept(context, resource, kind, altered)
+    accept(context, policy, resource, kind, altered)
 }

@@ -175,7 +175,7 @@ pub fn topic(topic_name: &str, partitions: i32, replication_factor: i16) -> NewT
 }
 
 pub fn create(topics: Vec<NewTopic>) -> CreateTopics {
-    CreateTopics { topics, validate_only: false, seed: Seed(42) }
+    CreateTopics { principal: None, topics, validate_only: false, seed: Seed(42) }
 }
 
 /// Formats a change as one line, omitting uninteresting fields.

@@ -1,0 +1,340 @@
+//! `chronik.topic.rules`: what clients may make of topics, in place of Kafka's policy plugins (KIP-108, KIP-133).
+//!
+//! ```text
+//! rules     = rule {";" rule}
+//! rule      = NAME ":" condition {condition} {["except"] ("on" PATTERN... | "for" USER...)}
+//! condition = "name=" PATTERN | subject ("<=" | ">=") NUMBER | subject "=" VALUE {"|" VALUE}
+//! subject   = "partitions" | "replicas" | a topic's key
+//! ```
+//!
+//! A change is judged only by the values that it changes, so a topic that is older than a rule can still be managed.
+
+use std::iter;
+
+use regex::Regex;
+
+use super::java_regex::Translation;
+use super::synonyms::effective;
+use super::tier::topic_rules::FOLLOWS_TOTAL;
+use super::{ConfigError, Key, Kind, Layers, Lookup, Resource, Scope, Value, find};
+
+/// The broker key that holds the rules.
+pub(super) const RULES: &str = "chronik.topic.rules";
+
+/// The keys for which a negative number means no limit.
+const RETENTION: [&str; 4] =
+    ["retention.ms", "retention.bytes", "local.retention.ms", "local.retention.bytes"];
+
+/// The rules for topics.
+#[derive(Debug, Default)]
+pub struct TopicPolicy {
+    rules: Vec<Rule>,
+}
+
+/// What a request would do to a topic.
+#[derive(Clone, Copy)]
+pub enum TopicChange<'a> {
+    /// Create it.
+    Create { partitions: usize, replicas: usize, overrides: &'a dyn Lookup },
+    /// Give it this number of partitions.
+    Partitions(usize),
+    /// Give a partition this number of replicas.
+    Replicas(usize),
+    /// Change its overrides.
+    Settings { before: &'a dyn Lookup, after: &'a dyn Lookup },
+}
+
+#[derive(Debug, Default)]
+struct Rule {
+    name: String,
+    conditions: Vec<Condition>,
+    /// Whom the rule holds for. An empty list stands for all.
+    only: Selection,
+    except: Selection,
+}
+
+#[derive(Debug, Default)]
+struct Selection {
+    topics: Vec<Regex>,
+    principals: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Condition {
+    /// As it was written.
+    text: String,
+    subject: Subject,
+    test: Test,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Subject {
+    Name,
+    Partitions,
+    Replicas,
+    Setting(&'static Key),
+}
+
+#[derive(Debug)]
+enum Test {
+    Matches(Regex),
+    AtLeast(f64),
+    AtMost(f64),
+    /// Each as [`comparable`] writes it.
+    OneOf(Vec<String>),
+}
+
+impl TopicPolicy {
+    /// Returns the cluster's rules, or else those of the file. Stored text that does not parse counts as absent.
+    pub fn resolve(layers: &Layers<'_>) -> TopicPolicy {
+        let mut texts = [layers.cluster, layers.file].into_iter().filter_map(|layer| layer.get(RULES));
+        texts.find_map(|text| TopicPolicy::parse(text).ok()).unwrap_or_default()
+    }
+
+    pub(super) fn parse(text: &str) -> Result<TopicPolicy, ConfigError> {
+        let mut rules: Vec<Rule> = Vec::new();
+        for text in text.split(';').map(str::trim).filter(|text| !text.is_empty()) {
+            let invalid = |why| ConfigError::Conflict(format!("{RULES} has an invalid rule `{text}`: {why}"));
+            let rule = Rule::parse(text).map_err(invalid)?;
+            if rules.iter().any(|other| other.name == rule.name) {
+                return Err(invalid("another rule has the same name".to_owned()));
+            }
+            rules.push(rule);
+        }
+        Ok(TopicPolicy { rules })
+    }
+
+    /// Judges a change that `principal`, such as `User:alice`, asks for. `layers` has the defaults of settings.
+    ///
+    /// # Errors
+    /// A sentence that names the first rule that the change breaks.
+    pub fn check(
+        &self,
+        topic: &str,
+        principal: Option<&str>,
+        change: TopicChange<'_>,
+        layers: &Layers<'_>,
+    ) -> Result<(), String> {
+        for rule in self.rules.iter().filter(|rule| rule.holds_for(topic, principal)) {
+            for condition in &rule.conditions {
+                let value = condition.subject.new_value(topic, change, layers);
+                if let Some(value) = value.filter(|value| !condition.allows(value)) {
+                    return Err(format!(
+                        "Topic {topic} would break the rule `{}`, which requires {}, with {}={value}.",
+                        rule.name,
+                        condition.text,
+                        condition.subject.word()
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Rule {
+    fn parse(text: &str) -> Result<Rule, String> {
+        let (name, rest) = text.split_once(':').unwrap_or_default();
+        let name = name.trim();
+        if name.is_empty() || !name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter)) {
+            return Err("begin it with a name and a colon, as in `small: partitions<=12`".to_owned());
+        }
+        let mut rule = Rule { name: name.to_owned(), ..Rule::default() };
+        let mut words = words(rest)?.into_iter().peekable();
+        let is_operand = |word: &&str| !matches!(*word, "on" | "for" | "except");
+        while let Some(word) = words.next_if(is_operand) {
+            rule.conditions.push(Condition::parse(word)?);
+        }
+        if rule.conditions.is_empty() {
+            return Err("a condition such as partitions<=12 must follow the name".to_owned());
+        }
+        while let Some(word) = words.next() {
+            let (selection, keyword) = if word == "except" {
+                (&mut rule.except, words.next())
+            } else {
+                (&mut rule.only, Some(word))
+            };
+            let operands: Vec<&str> = iter::from_fn(|| words.next_if(is_operand)).collect();
+            selection.add(keyword, &operands)?;
+        }
+        Ok(rule)
+    }
+
+    fn holds_for(&self, topic: &str, principal: Option<&str>) -> bool {
+        let has_topic =
+            |selection: &Selection| selection.topics.iter().any(|pattern| pattern.is_match(topic));
+        let has_user =
+            |selection: &Selection| selection.principals.iter().any(|one| Some(&**one) == principal);
+        (self.only.topics.is_empty() || has_topic(&self.only))
+            && (self.only.principals.is_empty() || has_user(&self.only))
+            && !has_topic(&self.except)
+            && !has_user(&self.except)
+    }
+}
+
+impl Selection {
+    fn add(&mut self, keyword: Option<&str>, operands: &[&str]) -> Result<(), String> {
+        if !matches!(keyword, Some("on" | "for")) || operands.is_empty() {
+            return Err("write `on PATTERN`, `for USER`, `except on PATTERN` or `except for USER`".to_owned());
+        }
+        for &operand in operands {
+            // Either mistake would select nothing, and so go unnoticed.
+            if Condition::parse(operand).is_ok() {
+                return Err(format!("put the condition {operand} before `on` and `for`"));
+            }
+            if operand.ends_with(',') || operand.contains(',') && !operand.contains(['=', '{']) {
+                return Err(format!("separate {operand} by spaces, not by commas"));
+            }
+            match keyword {
+                Some("on") => self.topics.push(pattern(operand)?),
+                _ if operand.contains(':') => self.principals.push(operand.to_owned()),
+                _ => self.principals.push(format!("User:{operand}")),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Condition {
+    fn parse(text: &str) -> Result<Condition, String> {
+        let Some((left, operand)) = text.split_once('=') else {
+            return Err(format!("{text} is no condition; use <=, >= or = without spaces, as in replicas>=3"));
+        };
+        let word = left.strip_suffix(['<', '>']).unwrap_or(left);
+        let subject = Subject::parse(word)?;
+        let number = || {
+            let number = operand.parse::<f64>().ok().filter(|number| number.is_finite());
+            number.map(|number| subject.amount(number)).ok_or_else(|| format!("`{operand}` is no number"))
+        };
+        let test = match (subject, &left[word.len()..]) {
+            (Subject::Name, "") => Test::Matches(pattern(operand)?),
+            (_, "") => {
+                Test::OneOf(operand.split('|').map(|one| subject.choice(one)).collect::<Result<_, _>>()?)
+            }
+            _ if !subject.is_number() => return Err(format!("{word} is no number, so only = works on it")),
+            (_, "<") => Test::AtMost(number()?),
+            _ => Test::AtLeast(number()?),
+        };
+        Ok(Condition { text: text.to_owned(), subject, test })
+    }
+
+    fn allows(&self, value: &Value) -> bool {
+        let amount = match value {
+            Value::Double(number) => Some(*number),
+            other => other.as_integer().map(|number| self.subject.amount(number as f64)),
+        };
+        match &self.test {
+            Test::Matches(pattern) => pattern.is_match(&value.to_string()),
+            Test::AtLeast(least) => amount.is_some_and(|amount| amount >= *least),
+            Test::AtMost(most) => amount.is_some_and(|amount| amount <= *most),
+            Test::OneOf(choices) => choices.contains(&comparable(value)),
+        }
+    }
+}
+
+impl Subject {
+    fn parse(word: &str) -> Result<Subject, String> {
+        let mut fixed = [Subject::Name, Subject::Partitions, Subject::Replicas].into_iter();
+        let found = fixed.find(|one| one.word() == word).or(find(Scope::Topic, word).map(Subject::Setting));
+        found.ok_or_else(|| {
+            format!(
+                "{}; a condition is on one, or on name, partitions or replicas",
+                super::alter::unknown(Resource::Topic, word)
+            )
+        })
+    }
+
+    fn word(self) -> &'static str {
+        match self {
+            Subject::Name => "name",
+            Subject::Partitions => "partitions",
+            Subject::Replicas => "replicas",
+            Subject::Setting(key) => key.name,
+        }
+    }
+
+    fn is_number(self) -> bool {
+        match self {
+            Subject::Name => false,
+            Subject::Partitions | Subject::Replicas => true,
+            Subject::Setting(key) => matches!(key.kind, Kind::Short | Kind::Int | Kind::Long | Kind::Double),
+        }
+    }
+
+    /// Returns a number as bounds see it: retention without a limit is above all others.
+    fn amount(self, number: f64) -> f64 {
+        if number < 0.0 && RETENTION.contains(&self.word()) { f64::INFINITY } else { number }
+    }
+
+    /// Parses one of the values after `=`.
+    fn choice(self, text: &str) -> Result<String, String> {
+        let value = match self {
+            Subject::Setting(key) => key.parse(text).map_err(|error| error.to_string())?,
+            _ => Value::Long(text.parse().map_err(|_| format!("`{text}` is no number"))?),
+        };
+        Ok(comparable(&value))
+    }
+
+    /// Returns the value that a change gives the subject; `None` if it leaves that as it is.
+    fn new_value(self, topic: &str, change: TopicChange<'_>, layers: &Layers<'_>) -> Option<Value> {
+        match (self, change) {
+            (Subject::Name, TopicChange::Create { .. }) => Some(Value::Text(topic.into())),
+            (
+                Subject::Partitions,
+                TopicChange::Create { partitions: count, .. } | TopicChange::Partitions(count),
+            )
+            | (
+                Subject::Replicas,
+                TopicChange::Create { replicas: count, .. } | TopicChange::Replicas(count),
+            ) => Some(Value::Long(count as i64)),
+            (Subject::Setting(key), TopicChange::Create { overrides, .. }) => {
+                in_force(key.name, overrides, layers)
+            }
+            (Subject::Setting(key), TopicChange::Settings { before, after }) => {
+                let before = in_force(key.name, before, layers).as_ref().map(comparable);
+                in_force(key.name, after, layers).filter(|after| Some(comparable(after)) != before)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Returns the value that a topic works with, also where another key supplies it.
+fn in_force(name: &str, overrides: &dyn Lookup, layers: &Layers<'_>) -> Option<Value> {
+    let of = |name: &str| effective(Scope::Topic, name, overrides, layers);
+    let value = of(name);
+    match name.strip_prefix("local.") {
+        Some(total) if value.as_ref().and_then(Value::as_integer) == Some(FOLLOWS_TOTAL) => of(total),
+        None if name == "segment.bytes" => of("internal.segment.bytes").or(value),
+        _ => value,
+    }
+}
+
+/// Writes a value so that equal ones are equal texts: the order within a list means nothing.
+fn comparable(value: &Value) -> String {
+    let Value::List(elements) = value else { return value.to_string() };
+    let mut sorted = elements.clone();
+    sorted.sort_unstable();
+    sorted.join(",")
+}
+
+fn pattern(java: &str) -> Result<Regex, String> {
+    let whole = Translation::of(java).and_then(|translation| translation.whole());
+    whole.map_err(|why| format!("{java} is no regular expression that can be used ({why})"))
+}
+
+/// Splits a text at white space, except between double quotes.
+fn words(text: &str) -> Result<Vec<&str>, String> {
+    if !text.matches('"').count().is_multiple_of(2) {
+        return Err("a closing quote is missing".to_owned());
+    }
+    let mut words = Vec::new();
+    for (part, is_quoted) in text.split('"').zip([false, true].into_iter().cycle()) {
+        if is_quoted {
+            words.push(part);
+        } else {
+            words.extend(part.split_whitespace());
+        }
+    }
+    Ok(words)
+}

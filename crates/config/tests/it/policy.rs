@@ -1,0 +1,126 @@
+//! The language of `chronik.topic.rules`.
+
+use std::collections::BTreeMap;
+
+use chronik_config::{Layers, NoOverrides, Resource, TopicChange, TopicPolicy, check_overrides};
+
+const KEY: &str = "chronik.topic.rules";
+
+fn check(rules: &str, topic: &str, user: Option<&str>, change: TopicChange<'_>) -> Result<(), String> {
+    check_overrides(Resource::AllBrokers, [(KEY, rules)], &Layers::none()).unwrap();
+    let cluster = BTreeMap::from([(KEY, rules)]);
+    let layers = Layers { cluster: &cluster, ..Layers::none() };
+    TopicPolicy::resolve(&layers).check(topic, user, change, &layers)
+}
+
+fn overrides(text: &str) -> BTreeMap<&str, &str> {
+    text.split(' ').filter_map(|pair| pair.split_once('=')).collect()
+}
+
+#[test]
+fn a_new_topic_is_judged_by_the_values_that_it_would_work_with() {
+    for (condition, settings, is_allowed) in [
+        ("name=[a-z]{1,6}", "", true),
+        ("name=order", "", false),
+        ("partitions>=6 partitions<=6 replicas=1|3", "", true),
+        ("partitions<=5", "", false),
+        ("replicas>=4", "", false),
+        ("retention.ms<=604800000", "", true),
+        ("retention.ms<=86400000", "", false),
+        ("retention.ms<=86400000", "retention.ms=1000", true),
+        ("retention.ms<=86400000", "retention.ms=-1", false),
+        ("retention.ms>=86400000", "retention.ms=-1", true),
+        ("retention.bytes<=1000", "", false),
+        ("local.retention.ms<=1000", "retention.ms=1000", true),
+        ("local.retention.ms<=1000", "", false),
+        ("segment.bytes>=1048576", "internal.segment.bytes=100", false),
+        ("min.cleanable.dirty.ratio>=0.5", "min.cleanable.dirty.ratio=0.1", false),
+        ("cleanup.policy=delete|compact,delete", "cleanup.policy=delete,compact", true),
+        ("cleanup.policy=delete", "cleanup.policy=delete,compact", false),
+        ("unclean.leader.election.enable=false", "unclean.leader.election.enable=TRUE", false),
+        ("chronik.value.validation=id|payload", "", false),
+    ] {
+        let change = TopicChange::Create { partitions: 6, replicas: 3, overrides: &overrides(settings) };
+        let verdict = check(&format!("rule: {condition}"), "orders", None, change);
+        assert_eq!(verdict.is_ok(), is_allowed, "{condition} with {settings}: {verdict:?}");
+    }
+}
+
+#[test]
+fn a_change_is_judged_only_by_what_it_changes() {
+    let rules = "names: name=x; week: retention.ms<=1000; safe: replicas>=3";
+    let alter = |before, after| {
+        check(
+            rules,
+            "old",
+            None,
+            TopicChange::Settings { before: &overrides(before), after: &overrides(after) },
+        )
+    };
+    assert_eq!(alter("retention.ms=2000", "retention.ms=2000 segment.ms=5"), Ok(()));
+    assert_eq!(alter("", "retention.ms=604800000"), Ok(()));
+    assert_eq!(
+        alter("retention.ms=1000", "").unwrap_err(),
+        "Topic old would break the rule `week`, which requires retention.ms<=1000, with retention.ms=604800000."
+    );
+    assert_eq!(check(rules, "old", None, TopicChange::Partitions(9)), Ok(()));
+    assert!(check(rules, "old", None, TopicChange::Replicas(2)).unwrap_err().contains("`safe`"));
+}
+
+#[test]
+fn a_rule_holds_for_the_topics_and_users_that_it_selects() {
+    for (selection, topic, user, holds) in [
+        ("", "a", None, true),
+        ("on a b.*", "bc", None, true),
+        ("on a b.*", "ab", None, false),
+        ("except on tmp-.*", "tmp-1", None, false),
+        ("for alice User:bob", "a", Some("User:bob"), true),
+        ("for alice", "a", Some("User:alice2"), false),
+        ("for alice", "a", None, false),
+        ("except for admin", "a", None, true),
+        ("except for \"CN=Ann Lee,O=Shop\"", "a", Some("User:CN=Ann Lee,O=Shop"), false),
+        ("on a.* for alice except on ab", "ac", Some("User:alice"), true),
+        ("on a.* for alice except on ab", "ab", Some("User:alice"), false),
+    ] {
+        let verdict =
+            check(&format!("one: partitions=1 {selection};"), topic, user, TopicChange::Partitions(2));
+        assert_eq!(verdict.is_err(), holds, "{selection}: {topic} of {user:?}");
+    }
+}
+
+#[test]
+fn the_clusters_rules_replace_those_of_the_file_unless_they_are_invalid() {
+    let file = BTreeMap::from([(KEY, "none: partitions<=0")]);
+    for (stored, is_allowed) in [(None, false), (Some(""), true), (Some("nonsense"), false)] {
+        let cluster: BTreeMap<&str, &str> = stored.map(|text| (KEY, text)).into_iter().collect();
+        let layers = Layers { broker: &NoOverrides, cluster: &cluster, file: &file };
+        let verdict = TopicPolicy::resolve(&layers).check("a", None, TopicChange::Partitions(1), &layers);
+        assert_eq!(verdict.is_ok(), is_allowed, "{stored:?}");
+    }
+}
+
+#[test]
+fn a_mistake_is_refused_with_its_remedy() {
+    let refusal =
+        |resource, rules| check_overrides(resource, [(KEY, rules)], &Layers::none()).unwrap_err().to_string();
+    for (rules, words) in [
+        ("partitions<=1", "begin it with a name"),
+        ("a:", "must follow the name"),
+        ("a: partitions <= 1", "without spaces"),
+        ("a: retention.msec<=1", "did you mean retention.ms?"),
+        ("a: retention.ms<=7d", "`7d` is no number"),
+        ("a: cleanup.policy<=1", "only = works"),
+        ("a: cleanup.policy=shred", "use one of compact, delete"),
+        ("a: name=(", "no regular expression"),
+        ("a: replicas=1 for", "`for USER`"),
+        ("a: replicas=1 except admin", "`except for USER`"),
+        ("a: replicas=1 for alice,bob", "not by commas"),
+        ("a: replicas=1 for alice partitions=1", "before `on` and `for`"),
+        ("a: replicas=1 for \"x", "quote"),
+        ("a: replicas=1; a: partitions=1", "the same name"),
+    ] {
+        let said = refusal(Resource::AllBrokers, rules);
+        assert!(said.starts_with(KEY) && said.contains(words), "{rules}: {said}");
+    }
+    assert!(refusal(Resource::Broker, "a: replicas=1").ends_with("name no broker"));
+}
