@@ -51,7 +51,8 @@ pub struct Described {
     pub value: Option<String>,
     /// The source of the effective value.
     pub source: Source,
-    /// Whether changing the key needs a restart. As in Kafka, always true for a key with a listener prefix.
+    /// Whether changing the key needs a restart. As in Kafka, always true for a key with a listener prefix. Also true
+    /// for the topic keys that Kafka lacks, because MirrorMaker copies all others to the target cluster.
     pub read_only: bool,
     /// Every source that has a value, in order of precedence.
     pub synonyms: Vec<Synonym>,
@@ -207,9 +208,14 @@ fn described(key: &'static Key, value: Option<String>, synonyms: Vec<Synonym>) -
         key,
         value: value.and_then(|value| key.shown(&value)),
         source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
-        read_only: !key.is_dynamic(),
+        read_only: !key.is_dynamic() || is_own_topic_key(key),
         synonyms,
     }
+}
+
+fn is_own_topic_key(key: &Key) -> bool {
+    key.scope == Scope::Topic
+        && ["chronik.", "confluent.", "redpanda."].iter().any(|own| key.name.starts_with(own))
 }
 
 /// Builds the synonym chain of a broker key: every source that has a value, starting at the first entry for `name`

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use chronik_config::{Importance, Key, Scope, UpdateMode, Valid, find, keys};
+use chronik_config::{
+    Importance, Key, Layers, NoOverrides, Scope, UpdateMode, Valid, describe_topic, find, keys,
+};
 
 const FIXTURE: &str = include_str!("../fixtures/kafka-keys.tsv");
 
@@ -105,6 +107,15 @@ fn every_key_of_kafka_is_known_with_its_facts() {
 }
 
 #[test]
+fn the_topic_keys_that_kafka_lacks_are_described_as_read_only_so_that_mirror_maker_skips_them() {
+    let theirs: BTreeSet<&str> = rows().filter(|row| row.scope == Scope::Topic).map(|row| row.name).collect();
+    let names: Vec<&str> = keys(Scope::Topic).map(|key| key.name).collect();
+    for described in describe_topic(&NoOverrides, &Layers::none(), Some(&names)) {
+        assert_eq!(described.read_only, !theirs.contains(described.key.name), "{}", described.name);
+    }
+}
+
+#[test]
 fn nothing_is_known_that_kafka_does_not_have() {
     let theirs: BTreeSet<(Scope, &str)> = rows().map(|row| (row.scope, row.name)).collect();
     for scope in [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics] {
@@ -140,7 +151,11 @@ fn check_bounds(key: &Key, row: &Row<'_>) {
         }
         Valid::OneOfAnyCase(words) => format!("(case insensitive) [{}]", words.join(", ")),
         Valid::NonEmpty => "non-empty string".to_owned(),
-        Valid::Texts | Valid::SomeTexts | Valid::ThrottledReplicas | Valid::ShareOffsetReset | Valid::TopicRules => return,
+        Valid::Texts
+        | Valid::SomeTexts
+        | Valid::ThrottledReplicas
+        | Valid::ShareOffsetReset
+        | Valid::TopicRules => return,
     };
     // Exceptions: Kafka only requires `authorizer.class.name` to be non-null and validates `interval.ms` outside its
     // ConfigDef, and we accept only Kafka's built-in classes for `replica.selector.class`.
