@@ -12,7 +12,7 @@ use crate::{
 pub enum Command {
     /// Create, list, describe, alter and delete topics
     Topic(topic::Arguments),
-    /// Create and change topics, users and ACLs until they are as a file declares them
+    /// Make topics, schemas, queues, users, quotas and ACLs as a file declares them
     Apply(apply::Arguments),
     /// Write lines from stdin or a file to a topic
     Produce(produce::Arguments),

@@ -21,6 +21,7 @@ pub mod health;
 pub mod log_dump;
 pub mod metadata;
 mod metadata_source;
+mod moves;
 pub mod options;
 pub mod output;
 pub mod preflight;

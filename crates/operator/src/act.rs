@@ -187,6 +187,17 @@ impl Operator {
                 self.excuses.give(Excuse::Delete, topic);
                 self.settings.cleared.insert(Level::Topic(topic.into()));
             }
+            ["apply", _, "--prefix", topic, "--prune", ..] => {
+                self.excuses.give(Excuse::Delete, topic);
+                self.settings.cleared.insert(Level::Topic(topic.into()));
+            }
+            // A queue's setting makes a share group of a name that a consumer is yet to use.
+            ["group", "alter", group, ..] if outcome.json()["created"] == true => {
+                let clients = &self.ledger.lock().clients;
+                if clients.iter().any(|it| it.job.group == group && !it.job.kind.ends_with("queue")) {
+                    self.excuses.give(Excuse::Move, group);
+                }
+            }
             ["topic", "trim", topic, "--before", offset, "--partition", partition, ..] => {
                 self.excuses.trim(topic, partition.parse()?, offset.parse()?);
             }

@@ -1,6 +1,7 @@
-//! Share groups as work queues: consuming from one, its state, and its dead letters.
+//! Share groups as work queues: creating one, consuming from it, its state, and its dead letters.
 
 mod consumer;
+mod create;
 mod letters;
 mod membership;
 mod redrive;
@@ -8,6 +9,7 @@ mod source;
 mod status;
 
 pub use consumer::{Acknowledge, Acquired, ShareConsumer};
+pub use create::{Missing, create, is_queue_key, missing};
 pub use letters::{COPY_KEY, Origin, TOPIC_KEY, dead_letter_topic, progress_group};
 pub use redrive::{Outcome, Redrive, Redriven};
 pub use status::{Counts, Dead, Row, Status, status};

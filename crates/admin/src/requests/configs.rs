@@ -181,6 +181,19 @@ impl Client {
         Ok(value.filter(|value| !value.is_empty()))
     }
 
+    /// Like [`Client::setting`], just after `changes` were made, which the broker that is asked may not know yet.
+    pub fn setting_after(
+        &mut self,
+        owner: Owner,
+        key: &'static str,
+        changes: &Changes,
+    ) -> Result<Option<String>, Error> {
+        match changes.iter().find(|(changed, _)| changed == key) {
+            Some((_, Some(value))) => Ok(Some(value.clone())),
+            _ => self.setting(owner, key),
+        }
+    }
+
     /// Returns the groups that have configs of their own, whether or not they exist (ListConfigResources).
     pub fn configured_groups(&mut self) -> Result<Vec<String>, Error> {
         // Version 0 lists only subscriptions to client metrics.

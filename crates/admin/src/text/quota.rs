@@ -1,6 +1,10 @@
-//! The keys of quotas, and how their entities are shown.
+//! The keys of quotas, and how limits and entities are written.
 
+use super::byte_count;
 use crate::Entity;
+
+/// The name of the default entity.
+const EVERYBODY: &str = "*";
 
 /// Kafka's quota keys, each with its unit.
 pub const KEYS: &[(&str, &str)] = &[
@@ -17,4 +21,43 @@ pub fn whom(entity: &Entity) -> String {
         name.as_ref().map_or_else(|| format!("every other {kind}"), |name| format!("{kind} {name}"))
     };
     entity.iter().map(part).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the entity with these parts.
+pub fn entity(user: Option<&str>, client_id: Option<&str>, ip: Option<&str>) -> Entity {
+    let parts = [("user", user), ("client-id", client_id), ("ip", ip)];
+    let named = parts.into_iter().filter_map(|(kind, name)| Some((kind, name?)));
+    named.map(|(kind, name)| (kind.to_owned(), (name != EVERYBODY).then(|| name.to_owned()))).collect()
+}
+
+/// Whether two entities have the same parts, in any order.
+pub fn is_same(one: &Entity, other: &Entity) -> bool {
+    one.len() == other.len() && one.iter().all(|part| other.contains(part))
+}
+
+/// Parses a quota key.
+///
+/// # Errors
+/// There is no such key.
+pub fn key(text: &str) -> Result<String, String> {
+    if KEYS.iter().any(|(known, _)| *known == text) {
+        return Ok(text.to_owned());
+    }
+    let known: Vec<&str> = KEYS.iter().map(|(key, _)| *key).collect();
+    Err(format!("{text:?} is not a quota; valid are {}", known.join(", ")))
+}
+
+/// Parses `KEY=NUMBER`. A byte rate may have a unit.
+///
+/// # Errors
+/// There is no such key, or the value is no number.
+pub fn limit(text: &str) -> Result<(String, f64), String> {
+    let (name, value) = text.split_once('=').ok_or("write LIMIT=NUMBER, such as producer_byte_rate=1MB")?;
+    let name = key(name)?;
+    let value = match value.parse() {
+        Ok(number) => number,
+        Err(_) if name.ends_with("_byte_rate") => byte_count(value)? as f64,
+        Err(_) => return Err(format!("{text}: {value:?} is not a number")),
+    };
+    Ok((name, value))
 }

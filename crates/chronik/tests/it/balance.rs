@@ -78,6 +78,47 @@ fn a_node_that_others_cannot_replace_is_not_drained() {
     cluster.stop();
 }
 
+#[test]
+fn a_topic_gets_more_and_fewer_replicas_within_the_rules() {
+    let cluster = Cluster::start(&[]);
+    let servers = cluster.printed["bootstrapServers"].as_str().unwrap();
+    let run = |line: &str| {
+        let output =
+            chronik(&[&line.split(' ').collect::<Vec<_>>()[..], &["-b", servers]].concat(), "a\nb\n");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let has_replicas = |count: usize| {
+        wait_until("the replicas", || {
+            let status = planned(&cluster, &["cluster", "status"]);
+            let own = status["partitions"].as_array().unwrap().iter().filter(|one| one["topic"] == "orders");
+            own.map(|one| one["replicas"].as_array().unwrap().len()).eq([count; 2])
+        });
+    };
+    run("topic create orders -p 2 -r 1 --config min.insync.replicas=1");
+    run("produce orders");
+    assert!(run("topic alter orders -r 4").contains("can have only 3 replicas"));
+    let grown = run("topic alter orders -r 3 --throttle 100MB --set min.insync.replicas=2");
+    assert!(grown.contains("topic orders: replication factor 3"), "{grown}");
+    has_replicas(3);
+    assert!(run("topic alter orders -r 1 --set min.insync.replicas=2").contains("lower that too"));
+
+    let rules = "chronik.topic.rules=safe: replicas>=2 on orders; names: name=[a-z]+ for ANONYMOUS; x: name=x for bob";
+    cluster.run(&["config", "set", rules], "");
+    for (line, rule) in [
+        ("topic alter orders -r 1 --set min.insync.replicas=1", "`safe`"),
+        ("topic create Bad", "`names`"),
+        ("produce Bad", "`names`"),
+    ] {
+        let said = run(line);
+        assert!(said.contains("POLICY_VIOLATION") && said.contains(rule), "{line}: {said}");
+    }
+    assert!(run("topic create good").starts_with("created"));
+    run("topic alter orders -r 2");
+    has_replicas(2);
+    assert_eq!(cluster.run(&["consume", "orders"], "").lines().count(), 2);
+    cluster.stop();
+}
+
 /// Starts broker `id` of a cluster whose only controller, node 1, listens on `port`.
 fn member(root: &Path, id: i32, port: u16) -> Node {
     member_with(root, id, port, &[])

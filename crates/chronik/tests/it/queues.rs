@@ -56,6 +56,33 @@ fn spawn_consumer(node: &Node, more: &[&str], stdout: impl Into<Stdio>) -> Child
 }
 
 #[test]
+fn a_configured_queue_exists_before_its_first_worker() {
+    let (_dir, data) = data_dir();
+    let node = node_with_jobs(&data);
+    let alter = "group alter idle --set share.delivery.count.limit=3";
+    assert!(run(&node, alter).ends_with("created share group idle\n"));
+    assert!(!run(&node, alter).contains("created"));
+    assert!(run(&node, "group describe idle").starts_with("idle: Empty (share"));
+    run(&node, "group delete idle");
+    run(&node, "group alter idle --set consumer.session.timeout.ms=50000");
+    assert!(!run(&node, "group list").contains("idle"));
+
+    for (group, reset) in [("all", "earliest"), ("recent", "by_duration:PT1H"), ("new", "latest")] {
+        run(&node, &format!("group alter {group} --topic jobs --set share.auto.offset.reset={reset}"));
+    }
+    node.run(&["produce", "jobs"], "d\n");
+    // This does not move a group that has its place.
+    run(&node, "group alter new --topic jobs");
+    let rows: Vec<Value> = serde_json::from_str(&run(&node, "group lag all recent new -o json")).unwrap();
+    assert_eq!(rows.iter().map(|row| &row["start"]).collect::<Vec<_>>(), [0, 0, 3]);
+    assert_eq!(run(&node, "consume jobs --share new -n 1"), "d\n");
+
+    run(&node, "group reset billing --topic jobs --to-earliest --execute");
+    run(&node, "group alter billing --set share.delivery.count.limit=3");
+    assert!(fails(&node, "group alter billing --topic jobs").contains("not a share group"));
+}
+
+#[test]
 fn records_are_accepted_only_once_printed_and_the_queue_shows_each_step() {
     let (_dir, data) = data_dir();
     let node = node_with_jobs(&data);

@@ -4,18 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
+use chronik_admin::Entity;
 use chronik_admin::text::acl::{Resource, User as Principal, operation};
-use chronik_admin::text::setting;
+use chronik_admin::text::{quota, setting};
+use chronik_registry::model::{Content, name};
 use chronik_state::acl::Acl;
 use chronik_types::Network;
 use serde::Deserialize;
 use yaml_serde::Value;
 
+use crate::options::registry::SchemaFile;
+
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Declared {
     pub topics: Vec<Topic>,
+    pub schemas: Vec<Schema>,
+    pub queues: Vec<Queue>,
     pub users: Vec<User>,
+    pub quotas: Vec<Quota>,
     pub acls: Vec<Rule>,
 }
 
@@ -26,8 +33,43 @@ pub struct Topic {
     pub partitions: Option<i32>,
     pub replication_factor: Option<i16>,
     #[serde(default)]
-    config: BTreeMap<String, Value>,
+    pub config: Settings,
 }
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Schema {
+    pub subject: String,
+    /// Relative to the file that names it.
+    pub file: PathBuf,
+    pub compatibility: Option<String>,
+    #[serde(default)]
+    references: Vec<String>,
+}
+
+/// A share group.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Queue {
+    pub name: String,
+    #[serde(default)]
+    pub topics: Vec<String>,
+    #[serde(default)]
+    pub config: Settings,
+}
+
+/// The arguments of `chronik quota set`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Quota {
+    user: Option<String>,
+    client_id: Option<String>,
+    ip: Option<String>,
+    limits: Settings,
+}
+
+#[derive(Default, Deserialize)]
+pub struct Settings(BTreeMap<String, Value>);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -50,36 +92,82 @@ pub struct Rule {
 }
 
 impl Declared {
-    pub fn read(path: &Path) -> Result<Declared> {
+    /// Reads a file that must have the lists `required`, if only empty ones.
+    pub fn read(path: &Path, required: &[String]) -> Result<Declared> {
         let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-        let mut declared: Declared =
-            yaml_serde::from_str(&text).with_context(|| path.display().to_string())?;
-        let mut seen = BTreeSet::new();
-        let topics = declared.topics.iter().map(|topic| ("topic", &topic.name));
-        let mut all = topics.chain(declared.users.iter().map(|user| ("user", &user.name)));
-        if let Some((kind, name)) = all.find(|entry| !seen.insert(*entry)) {
-            bail!("{}: {kind} {name} is declared twice", path.display());
+        let shown = path.display();
+        let mut declared: Declared = yaml_serde::from_str(&text).with_context(|| shown.to_string())?;
+        let lists: Value = yaml_serde::from_str(&text).with_context(|| shown.to_string())?;
+        if let Some(list) =
+            required.iter().find(|list| !lists.get(list.as_str()).is_some_and(Value::is_sequence))
+        {
+            bail!(
+                "{shown} has no list of {list}, so --prune would delete them all; write `{list}: []` for that"
+            );
         }
+        let folder = path.with_file_name("");
         for user in &mut declared.users {
-            user.password_file = path.with_file_name("").join(&user.password_file);
+            user.password_file = folder.join(&user.password_file);
+        }
+        for schema in &mut declared.schemas {
+            schema.file = folder.join(&schema.file);
+            let (context, plain) = name::split(&schema.subject);
+            schema.subject = name::join(context, plain);
+        }
+        if declared.quotas.iter().any(|one| one.entity().is_empty()) {
+            bail!("{shown}: a quota needs a user, a clientId or an ip");
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(twice) = declared.names().find(|name| !seen.insert(name.clone())) {
+            bail!("{shown}: {twice} is declared twice");
         }
         Ok(declared)
     }
+
+    fn names(&self) -> impl Iterator<Item = String> {
+        let topics = self.topics.iter().map(|one| format!("topic {}", one.name));
+        topics
+            .chain(self.schemas.iter().map(|one| format!("schema {}", one.subject)))
+            .chain(self.queues.iter().map(|one| format!("queue {}", one.name)))
+            .chain(self.users.iter().map(|one| format!("user {}", one.name)))
+            .chain(self.quotas.iter().map(|one| format!("the quota of {}", quota::whom(&one.entity()))))
+    }
 }
 
-impl Topic {
-    /// Returns the settings as brokers take them.
-    pub fn settings(&self) -> Result<Vec<(String, String)>> {
+impl Settings {
+    /// Returns the settings as brokers take them. `owner` names them in errors.
+    pub fn pairs(&self, owner: &str) -> Result<Vec<(String, String)>> {
+        self.parse(owner, setting)
+    }
+
+    fn parse<T>(&self, owner: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>> {
         let one = |(key, value): (&String, &Value)| {
             let value = match value {
                 Value::String(text) => text.clone(),
                 Value::Number(number) => number.to_string(),
                 Value::Bool(flag) => flag.to_string(),
-                _ => bail!("topic {}: {key} must be a text, a number, true or false", self.name),
+                _ => bail!("{owner}: {key} must be a text, a number, true or false"),
             };
-            setting(&format!("{key}={value}")).map_err(|error| anyhow!("topic {}: {error}", self.name))
+            parse(&format!("{key}={value}")).map_err(|error| anyhow!("{owner}: {error}"))
         };
-        self.config.iter().map(one).collect()
+        self.0.iter().map(one).collect()
+    }
+}
+
+impl Schema {
+    pub fn read(&self) -> Result<Content> {
+        let file = SchemaFile::referring(&self.file, &self.references);
+        file.map_err(|error| anyhow!("a reference of schema {}: {error}", self.subject))?.read()
+    }
+}
+
+impl Quota {
+    pub fn entity(&self) -> Entity {
+        quota::entity(self.user.as_deref(), self.client_id.as_deref(), self.ip.as_deref())
+    }
+
+    pub fn limits(&self) -> Result<Vec<(String, f64)>> {
+        self.limits.parse(&format!("the quota of {}", quota::whom(&self.entity())), quota::limit)
     }
 }
 

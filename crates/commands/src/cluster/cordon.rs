@@ -5,12 +5,12 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use chronik_admin::{Client, LogDir, Owner, Source, Wanted, note, platform};
+use chronik_admin::{Client, LogDir, Owner, Source, note, platform};
 use chronik_types::NodeId;
 
-use super::execute::POLL_INTERVAL;
-use super::observe::{Registered, brokers};
 use crate::Printer;
+use crate::moves::execute::POLL_INTERVAL;
+use crate::moves::observe::{Registered, brokers};
 use crate::options::connect::Connect;
 
 const KEY: &str = "cordoned.log.dirs";
@@ -67,13 +67,6 @@ pub fn cordon(client: &mut Client, node: i32, only: Option<(&[LogDir], usize)>) 
     });
     let refused = set(client, node, Some(value)).err();
     refused.inspect(|error| note!("not cordoned, so new replicas may still arrive: {error:#}")).is_none()
-}
-
-/// Whether a broker says that all its directories are cordoned. One that does not answer holds up no plan: the
-/// controller refuses a move to it if it is cordoned.
-pub fn is_cordoned(client: &mut Client, node: i32) -> bool {
-    let dirs = client.log_dirs_with(NodeId(node), &Wanted::new()).unwrap_or_default();
-    !dirs.is_empty() && dirs.iter().all(|dir| dir.is_cordoned || dir.is_offline)
 }
 
 /// Returns a live broker's directories, with their replicas.

@@ -14,10 +14,10 @@ use chronik_types::NodeId;
 use serde_json::json;
 
 use super::cordon;
-use super::execute::{Execution, POLL_INTERVAL};
-use super::observe::brokers;
-use super::plan::disks::{self, Disk, DiskMove};
 use crate::Printer;
+use crate::moves::execute::{Execution, POLL_INTERVAL};
+use crate::moves::observe::brokers;
+use crate::moves::plan::disks::{self, Disk, DiskMove};
 use crate::options::partition_name::PartitionName;
 use crate::terminal::interrupt;
 

@@ -10,10 +10,10 @@ use chronik_admin::text::time;
 use chronik_admin::{Client, note, platform, quorum};
 use chronik_types::NodeId;
 
-use super::execute::{Execution, POLL_INTERVAL};
-use super::observe::brokers;
 use super::{balance, cordon, unregister, voters};
 use crate::Printer;
+use crate::moves::execute::{Execution, POLL_INTERVAL};
+use crate::moves::observe::{brokers, is_cordoned};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -45,7 +45,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let known = client.retry(brokers)?.known;
     let leaving: Vec<i32> = known.into_iter().filter(|id| !keep.contains(id)).collect();
     for id in keep {
-        if cordon::is_cordoned(&mut client, *id) && is_due(execution, &format!("uncordon broker {id}")) {
+        if is_cordoned(&mut client, *id) && is_due(execution, &format!("uncordon broker {id}")) {
             cordon::lift(&mut client, *id, None, printer)?;
         }
     }

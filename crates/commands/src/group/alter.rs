@@ -1,14 +1,15 @@
-//! `chronik group alter`: changes the configs of a group.
+//! `chronik group alter`: changes the configs of a group, and creates the queue that they are for.
 
 use anyhow::{Result, bail};
-use chronik_admin::Owner;
-use chronik_admin::text::setting;
+use chronik_admin::text::{format_error, setting};
+use chronik_admin::{Changes, Client, Owner, note, queue};
 use serde_json::json;
 
 use crate::Printer;
-use crate::options::candidates::groups;
+use crate::options::candidates::{groups, topics};
 use crate::options::connect::Connect;
 use crate::options::settings;
+use crate::output::print::printable;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -21,16 +22,51 @@ pub struct Arguments {
     /// A setting to remove, so that the default applies again (may be repeated)
     #[arg(long, short, value_name = "KEY")]
     unset: Vec<String>,
+    /// A topic of a share group without members. If it is new to the group, the group starts there now, where its
+    /// share.auto.offset.reset says (may be repeated)
+    #[arg(long = "topic", value_name = "TOPIC", add = topics())]
+    topics: Vec<String>,
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let Arguments { group, set, unset } = arguments;
+    let Arguments { group, set, unset, topics } = arguments;
     let changes = settings::changes(set, unset);
-    if changes.is_empty() {
-        bail!("nothing to change: give --set or --unset; `chronik config explain share.` lists some keys");
+    if changes.is_empty() && topics.is_empty() {
+        bail!(
+            "nothing to change: give --set, --unset or --topic; `chronik config explain share.` lists some keys"
+        );
     }
+    let mut client = connect.client();
     let owner = Owner::Group(group.clone());
-    connect.client().alter_settings(&[(owner.clone(), changes.clone())])?;
-    printer.document(&json!({ "group": group, "settings": settings::keys(&changes) }))?;
-    settings::print(printer, &owner, &changes, "was removed; the default applies")
+    if !changes.is_empty() {
+        client.alter_settings(&[(owner.clone(), changes.clone())])?;
+    }
+    settings::print(printer, &owner, &changes, "was removed; the default applies")?;
+    let mut is_created = false;
+    if !topics.is_empty() || set.iter().any(|(key, _)| queue::is_queue_key(key)) {
+        match create_queue(&mut client, group, topics, &changes) {
+            // Settings need fewer rights than a group, and no coordinator.
+            Err(error) if topics.is_empty() => {
+                note!(
+                    "note: the settings are stored, but no queue was created: {}",
+                    printable(&format_error(&error))
+                );
+            }
+            created => is_created = created?,
+        }
+    }
+    if is_created {
+        printer.line(format!("created share group {group}"))?;
+    }
+    topics.iter().try_for_each(|topic| printer.line(format!("group {group}: reads {topic}")))?;
+    printer.document(&json!({ "group": group, "settings": settings::keys(&changes), "created": is_created, "topics": topics }))
+}
+
+/// Returns whether the group is new.
+fn create_queue(client: &mut Client, group: &str, topics: &[String], changes: &Changes) -> Result<bool> {
+    let missing = queue::missing(client, group, topics)?;
+    if missing.is_new || !missing.topics.is_empty() {
+        queue::create(client, group, &missing.topics, changes)?;
+    }
+    Ok(missing.is_new)
 }

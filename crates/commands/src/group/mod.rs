@@ -22,7 +22,7 @@ crate::subcommands! {
     Describe(describe::Arguments) => describe::run,
     /// Show the lag of groups, by partition; for share groups also what is in flight and dead
     Lag(lag::Arguments) => lag::run,
-    /// Change the settings of a group, which need not exist yet
+    /// Change the settings of a group, which need not exist yet; those of a queue create its share group
     Alter(alter::Arguments) => alter::run,
     /// Put the dead letters of a share group back into their topics; all groups that read those topics get them again
     Redrive(redrive::Arguments) => redrive::run,

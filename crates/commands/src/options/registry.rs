@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use chronik_admin::note;
 use chronik_admin::schemas::{Registry, Stored, escape, reference};
 use chronik_registry::model::{Content, Reference};
-use chronik_schema::Format;
+use chronik_schema::{Format, Json};
 
 use crate::options::connect::Connect;
 
@@ -70,6 +70,12 @@ impl SchemaFile {
         SchemaFile { file: file.to_owned(), format: None, reference: Vec::new() }
     }
 
+    /// Like [`SchemaFile::at`], with references as `--reference` takes them.
+    pub fn referring(file: &Path, references: &[String]) -> Result<SchemaFile, String> {
+        let reference = references.iter().map(|text| reference(text)).collect::<Result<_, _>>()?;
+        Ok(SchemaFile { reference, ..SchemaFile::at(file) })
+    }
+
     pub fn read(&self) -> Result<Content> {
         let path = self.file.display();
         let is_stdin = self.file == Path::new("-");
@@ -91,6 +97,22 @@ impl SchemaFile {
         let text = text.with_context(|| format!("read {path}"))?;
         Ok(Content { format, text, references: self.reference.clone(), metadata: None, rule_set: None })
     }
+}
+
+/// Sets the compatibility level and the strictness of the config at `path`, such as `/config/orders-value`.
+pub fn configure(
+    registry: &mut Registry,
+    path: &str,
+    level: Option<&str>,
+    is_strict: Option<bool>,
+) -> Result<()> {
+    // A config counts as a whole, so a first one must repeat what the subject has inherited so far.
+    let config = registry.get(&format!("{path}?defaultToGlobal=true"))?;
+    let mut members = config.as_object().cloned().unwrap_or_default();
+    let before = members.shift_remove("compatibilityLevel").unwrap_or_default();
+    members.insert("compatibility".to_owned(), level.map_or(before, |level| Json::from(level.to_owned())));
+    members.extend(is_strict.map(|is_strict| ("chronikStrict".to_owned(), is_strict.into())));
+    registry.call("PUT", path, Some(&Json::from(members))).map(drop)
 }
 
 /// Registers a schema, and prints the registry's warnings to stderr.

@@ -1,10 +1,10 @@
 //! `chronik quota delete`.
 
 use anyhow::{Result, bail};
-use chronik_admin::text::quota::whom;
+use chronik_admin::text::quota::{is_same, key, whom};
 use serde_json::json;
 
-use super::{EntityArguments, key};
+use super::EntityArguments;
 use crate::Printer;
 use crate::options::connect::Connect;
 
@@ -24,9 +24,7 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let entity = arguments.whom.entity();
     let mut client = connect.client();
-    // Compare entities regardless of the order of their parts.
-    let is_same = |other: &[_]| other.len() == entity.len() && other.iter().all(|part| entity.contains(part));
-    let quotas = client.quotas()?.into_iter().filter(|quota| is_same(&quota.entity));
+    let quotas = client.quotas()?.into_iter().filter(|quota| is_same(&quota.entity, &entity));
     let there: Vec<String> = quotas.map(|quota| quota.key).collect();
     if let Some(missing) = arguments.limits.iter().find(|key| !there.contains(key)) {
         bail!("{} has no {missing}; see `chronik quota list`", whom(&entity));

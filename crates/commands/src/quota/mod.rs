@@ -6,12 +6,8 @@ mod set;
 
 use crate::options::connect::Connect;
 
-use anyhow::Result;
 use chronik_admin::Entity;
-use chronik_admin::text::quota::KEYS;
-
-/// The name of the default entity on the command line.
-const EVERYBODY: &str = "*";
+use chronik_admin::text::quota::entity;
 
 crate::subcommands! {
     shared: Connect;
@@ -40,17 +36,6 @@ struct EntityArguments {
 
 impl EntityArguments {
     fn entity(&self) -> Entity {
-        let parts = [("user", &self.user), ("client-id", &self.client_id), ("ip", &self.ip)];
-        let named = parts.into_iter().filter_map(|(kind, name)| Some((kind, name.as_ref()?)));
-        named.map(|(kind, name)| (kind.to_owned(), (name != EVERYBODY).then(|| name.clone()))).collect()
+        entity(self.user.as_deref(), self.client_id.as_deref(), self.ip.as_deref())
     }
-}
-
-/// Checks that `text` is a known quota key.
-fn key(text: &str) -> Result<String, String> {
-    if KEYS.iter().any(|(known, _)| *known == text) {
-        return Ok(text.to_owned());
-    }
-    let known: Vec<&str> = KEYS.iter().map(|(key, _)| *key).collect();
-    Err(format!("{text:?} is not a quota; valid are {}", known.join(", ")))
 }

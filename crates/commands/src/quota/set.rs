@@ -1,11 +1,10 @@
 //! `chronik quota set`.
 
 use anyhow::Result;
-use chronik_admin::text::byte_count;
-use chronik_admin::text::quota::whom;
+use chronik_admin::text::quota::{limit, whom};
 use serde_json::json;
 
-use super::{EntityArguments, key};
+use super::EntityArguments;
 use crate::Printer;
 use crate::options::connect::Connect;
 
@@ -17,17 +16,6 @@ pub struct Arguments {
     limits: Vec<(String, f64)>,
     #[command(flatten)]
     whom: EntityArguments,
-}
-
-fn limit(text: &str) -> Result<(String, f64), String> {
-    let (name, value) = text.split_once('=').ok_or("write LIMIT=NUMBER, such as producer_byte_rate=1MB")?;
-    let name = key(name)?;
-    let value = match value.parse() {
-        Ok(number) => number,
-        Err(_) if name.ends_with("_byte_rate") => byte_count(value)? as f64,
-        Err(_) => return Err(format!("{text}: {value:?} is not a number")),
-    };
-    Ok((name, value))
 }
 
 /// Runs `chronik quota set`.

@@ -6,6 +6,7 @@ use chronik_schema::Json;
 
 use super::{Target, document};
 use crate::Printer;
+use crate::options::registry::configure;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -25,17 +26,10 @@ pub fn run(arguments: &Arguments, target: &Target, printer: &mut Printer) -> Res
         .subject
         .as_ref()
         .map_or_else(|| "/config".to_owned(), |subject| format!("/config/{}", escape(subject)));
-    let in_force = format!("{path}?defaultToGlobal=true");
-    let mut config = registry.get(&in_force)?;
     if arguments.compatibility.is_some() || arguments.strict.is_some() {
-        // A config counts as a whole, so a first one must repeat what the subject has inherited so far.
-        let mut members = config.as_object().cloned().unwrap_or_default();
-        let level = members.shift_remove("compatibilityLevel").unwrap_or_default();
-        members.insert("compatibility".to_owned(), arguments.compatibility.clone().map_or(level, Json::from));
-        members.extend(arguments.strict.map(|is_strict| ("chronikStrict".to_owned(), is_strict.into())));
-        registry.call("PUT", &path, Some(&Json::from(members)))?;
-        config = registry.get(&in_force)?;
+        configure(&mut registry, &path, arguments.compatibility.as_deref(), arguments.strict)?;
     }
+    let config = registry.get(&format!("{path}?defaultToGlobal=true"))?;
     document(printer, &config)?;
     let row = |(key, value): (&String, &Json)| {
         vec![key.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)]

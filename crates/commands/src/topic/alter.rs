@@ -1,14 +1,19 @@
-//! `chronik topic alter`: adds partitions to a topic and changes its configs.
+//! `chronik topic alter`: changes a topic's configs and replication factor, and adds partitions.
 
-use anyhow::{Result, bail};
-use chronik_admin::text::setting;
-use chronik_admin::{Error, Owner};
+use anyhow::{Result, anyhow, bail};
+use chronik_admin::text::{byte_count, counted, setting};
+use chronik_admin::{Changes, Client, Error, Owner};
 use serde_json::json;
 
 use crate::Printer;
+use crate::moves::execute::{AT_ONCE, Execution};
+use crate::moves::observe::{observe, open_brokers};
+use crate::moves::{Plan, carry_out, plan};
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
 use crate::options::settings;
+
+const MIN_IN_SYNC: &str = "min.insync.replicas";
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -18,6 +23,12 @@ pub struct Arguments {
     /// New number of partitions; it can only grow, and keys will map to other partitions
     #[arg(long, short, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
+    /// New number of replicas of each partition; waits until they are copied. Safe to interrupt and to run again
+    #[arg(long, short, value_parser = clap::value_parser!(u16).range(1..))]
+    replication_factor: Option<u16>,
+    /// Throttle for the new replicas, per second and broker, such as 50MB [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = byte_count, requires = "replication_factor")]
+    throttle: Option<u64>,
     /// A setting and its value, such as retention.ms=86400000 (may be repeated)
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = setting)]
     set: Vec<(String, String)>,
@@ -31,9 +42,9 @@ pub struct Arguments {
 /// # Errors
 /// There is no such topic, or the cluster refuses a change.
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let Arguments { name, partitions, set, unset } = arguments;
-    if partitions.is_none() && set.is_empty() && unset.is_empty() {
-        bail!("nothing to change: give --partitions, --set or --unset");
+    let Arguments { name, partitions, replication_factor, throttle, set, unset } = arguments;
+    if partitions.is_none() && replication_factor.is_none() && set.is_empty() && unset.is_empty() {
+        bail!("nothing to change: give --partitions, --replication-factor, --set or --unset");
     }
     let mut client = connect.client();
     // The controller's answer for a missing topic counts as transient, and would be retried until the timeout.
@@ -46,11 +57,55 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     if !changes.is_empty() {
         client.alter_settings(&[(owner.clone(), changes.clone())])?;
     }
+    settings::print(printer, &owner, &changes, "was removed; the broker's value applies")?;
+    if let Some(factor) = *replication_factor {
+        let execution =
+            Execution { execute: true, throttle: *throttle, at_once: AT_ONCE, connect: connect.clone() };
+        replicate(&mut client, name, factor.into(), &changes, &execution)?;
+        printer.line(format!("topic {name}: replication factor {factor}"))?;
+    }
     if let Some(count) = partitions {
         client.add_partitions(name, *count)?;
+        printer.line(format!("topic {name}: {count} partitions"))?;
     }
-    printer
-        .document(&json!({ "name": name, "partitions": partitions, "settings": settings::keys(&changes) }))?;
-    settings::print(printer, &owner, &changes, "was removed; the broker's value applies")?;
-    partitions.map_or(Ok(()), |count| printer.line(format!("topic {name}: {count} partitions")))
+    printer.document(&json!({
+        "name": name,
+        "partitions": partitions,
+        "replicationFactor": replication_factor,
+        "settings": settings::keys(&changes),
+    }))
+}
+
+/// Reassigns the topic's partitions to `factor` replicas each, and waits for that. Its settings have just had `changes`.
+fn replicate(
+    client: &mut Client,
+    name: &str,
+    factor: usize,
+    changes: &Changes,
+    execution: &Execution,
+) -> Result<()> {
+    let observed = observe(client)?;
+    let open = open_brokers(client, &observed);
+    let moves = plan::replicate(name, factor, &observed.brokers, &open, &observed.partitions);
+    let moves = moves.map_err(|reason| anyhow!(reason))?;
+    if moves.iter().any(|one| one.to.len() < one.from.len()) {
+        let least = client.setting_after(Owner::Topic(name.to_owned()), MIN_IN_SYNC, changes)?;
+        if let Some(least) = least.and_then(|text| text.parse::<usize>().ok()).filter(|least| *least > factor)
+        {
+            bail!(
+                "topic {name} has {MIN_IN_SYNC}={least}: lower that too, with --set {MIN_IN_SYNC}={factor}"
+            );
+        }
+    }
+    let own = observed.partitions.iter().map(|one| &one.name).filter(|one| one.topic == name);
+    let plan = Plan::of_some(&observed, own.cloned().collect(), moves, execution)?;
+    carry_out(execution, client, &observed, &plan, |_| ())?;
+    if let Some(first) = plan.left_out.first() {
+        bail!(
+            "left out: {}, such as {}, without a leader to copy from; run this again when there is one",
+            counted(plan.left_out.len(), "partition"),
+            first.name
+        );
+    }
+    Ok(())
 }

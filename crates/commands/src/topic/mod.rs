@@ -17,7 +17,7 @@ crate::subcommands! {
     List(list::Arguments) => list::run,
     /// Show partitions, offsets and configuration of topics
     Describe(describe::Arguments) => describe::run,
-    /// Change the settings of a topic, or add partitions
+    /// Change the settings or the replication factor of a topic, or add partitions
     Alter(alter::Arguments) => alter::run,
     /// Delete the oldest records of a topic, or all of them; a dry run unless --execute is given
     Trim(trim::Arguments) => trim::run,

@@ -9,6 +9,7 @@ const ACTIONS: &[(usize, &str)] = &[
     (6, "{setting}"),
     (5, "chronik topic alter {topic} {feature}"),
     (1, "chronik topic alter {topic} --partitions {2|3}"),
+    (1, "chronik topic alter {topic} --replication-factor {1|2|3}"),
     (2, "chronik topic trim {topic} --before {offset} --partition {partition} --execute"),
     (1, "chronik topic delete {topic} --execute"),
     (2, "chronik topic delete {topic} --execute; chronik topic create {topic} {features}"),
@@ -21,6 +22,11 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik consume {topic} --share cli-queue -n 5 --idle-timeout 1s {|--release|--reject}"),
     (1, "chronik topic describe {topic}; describe-partitions {topic}"),
     (1, "chronik apply $FILES/declared.yaml"),
+    (
+        1,
+        "chronik apply $FILES/declared.yaml; \
+         chronik apply $FILES/emptied.yaml --prefix declared --prune topics,schemas,queues,quotas,acls",
+    ),
     (1, "replace-settings {topic} {|retention.ms=-1|cleanup.policy=compact}"),
     (3, "reassign {topic} {partition} {brokers}"),
     (1, "reassign {topic} {partition} {brokers}; reassign {topic} {partition} cancel"),

@@ -137,7 +137,8 @@ impl<T> GroupShard<T> {
         }
     }
 
-    /// As in Kafka, a reset creates a missing group, and takes offsets beyond the end of the log.
+    /// As in Kafka, a reset creates a missing group, and takes offsets beyond the end of the log. A request without
+    /// topics only creates the group.
     fn plan_reset(
         &self,
         at: &EventContext<'_>,
@@ -179,6 +180,8 @@ impl<T> GroupShard<T> {
                     known.begin_initializing(topic, *index);
                 }
             });
+        } else if request.topics.is_empty() && draft.group().epoch == 0 {
+            self.raise_share_epoch(at, &mut draft);
         }
         let partitions = starts
             .into_iter()

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_admin::{Client, Error, facts};
+use chronik_admin::{Client, Error, Wanted, facts};
 use chronik_types::NodeId;
 use chronik_wire::messages::ListPartitionReassignmentsRequest;
 
@@ -114,4 +114,18 @@ pub fn in_progress(client: &mut Client) -> Result<BTreeMap<PartitionName, Moving
         }
     }
     Ok(found)
+}
+
+/// Returns the live brokers that are not cordoned.
+pub fn open_brokers(client: &mut Client, observed: &Observed) -> Brokers {
+    let mut open = observed.brokers.clone();
+    open.rack_of.retain(|id, _| !is_cordoned(client, *id));
+    open
+}
+
+/// Whether a broker says that all its directories are cordoned. One that does not answer holds up no plan: the
+/// controller refuses a move to it if it is cordoned.
+pub fn is_cordoned(client: &mut Client, node: i32) -> bool {
+    let dirs = client.log_dirs_with(NodeId(node), &Wanted::new()).unwrap_or_default();
+    !dirs.is_empty() && dirs.iter().all(|dir| dir.is_cordoned || dir.is_offline)
 }

@@ -1,21 +1,24 @@
 //! Replica placement: pure functions from the current cluster state to a list of reassignments.
 //!
-//! Every plan keeps each partition's replication factor, never puts two replicas on one broker, and moves only to live
-//! brokers. It never reduces the number of racks that a partition spans, unless the drained node was the last in its
+//! No plan puts two replicas on one broker, or moves one to a broker that is down. All but `replicate` keep each
+//! partition's replication factor, and the number of racks that it spans, unless the drained node was the last in its
 //! rack. Plans are deterministic, so a new run continues an interrupted one.
 
 pub mod disks;
 mod drain;
 mod rebalance;
+mod replicate;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::options::partition_name::PartitionName;
 
 pub use drain::{drain, hand_over};
 pub use rebalance::rebalance;
+pub use replicate::replicate;
 
 /// The live brokers and their racks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,6 +77,17 @@ impl Brokers {
             })
             .collect();
         racks.len()
+    }
+
+    /// Returns the best broker of `among` for one more replica: the least loaded of those that add most racks.
+    fn addition(
+        &self,
+        replicas: &[i32],
+        among: impl Iterator<Item = i32>,
+        load: &BTreeMap<i32, usize>,
+    ) -> Option<i32> {
+        let free = among.filter(|id| !replicas.contains(id));
+        free.min_by_key(|id| (Reverse(self.racks(&[replicas, &[*id]].concat())), load.get(id), *id))
     }
 
     /// Returns the number of replicas on each live broker.

@@ -44,10 +44,7 @@ pub fn drain(node: i32, brokers: &Brokers, partitions: &[Placed]) -> Result<Vec<
             continue;
         }
         let left: Vec<i32> = partition.replicas.iter().copied().filter(|id| *id != node).collect();
-        let free = brokers.rack_of.keys().copied().filter(|id| *id != node && !left.contains(id));
-        let spread = |id: i32| brokers.racks(&[&left[..], &[id]].concat());
-        let widest = free.clone().map(spread).max();
-        match least(&load, free.filter(|id| Some(spread(*id)) == widest)) {
+        match brokers.addition(&left, brokers.rack_of.keys().copied().filter(|id| *id != node), &load) {
             Some(next) => {
                 *load.entry(next).or_default() += 1;
                 partition.replicas = left;

@@ -59,6 +59,34 @@ fn a_drain_hands_over_first_and_spreads_what_it_moves() {
 }
 
 #[test]
+fn new_replicas_go_to_other_racks_and_evenly_to_open_brokers() {
+    let live = brokers(&[(1, "a"), (2, "a"), (3, "b"), (4, "b"), (5, "c")]);
+    let open = brokers(&[(1, "a"), (2, "a"), (3, "b"), (4, "b")]);
+    let partitions = [placed("t", 0, &[1]), placed("t", 1, &[2]), placed("u", 0, &[1])];
+    let moves = replicate("t", 2, &live, &open, &partitions).unwrap();
+    assert_eq!(shown(&moves), ["t-0 [1] -> [1, 3]", "t-1 [2] -> [2, 4]"]);
+    assert_eq!(replicate("t", 2, &live, &open, &after(&partitions, &moves)), Ok(Vec::new()));
+    assert!(replicate("t", 5, &live, &open, &partitions).unwrap_err().contains("only 4 replicas, not 5"));
+}
+
+#[test]
+fn a_partition_keeps_its_leader_its_replicas_in_sync_and_its_racks() {
+    let live = brokers(&[(1, "a"), (2, "a"), (3, "b")]);
+    let partitions = [
+        placed("t", 0, &[1, 2, 3]),
+        Placed { leader: Some(2), ..placed("t", 1, &[1, 2, 3]) },
+        Placed { isr: vec![1, 2], ..placed("t", 2, &[1, 2, 3]) },
+    ];
+    let moves = replicate("t", 2, &live, &live, &partitions).unwrap();
+    assert_eq!(
+        shown(&moves),
+        ["t-0 [1, 2, 3] -> [1, 3]", "t-1 [1, 2, 3] -> [2, 3]", "t-2 [1, 2, 3] -> [1, 2]"]
+    );
+    let lagging = [Placed { isr: vec![1], ..placed("t", 0, &[1, 2, 3]) }];
+    assert!(replicate("t", 2, &live, &live, &lagging).unwrap_err().contains("fewer than 2 replicas in sync"));
+}
+
+#[test]
 fn a_drain_that_would_cost_replicas_is_refused() {
     let three = brokers(&[(1, ""), (2, ""), (3, "")]);
     let partitions = [placed("a", 0, &[1, 2]), placed("b", 7, &[3, 1, 2])];

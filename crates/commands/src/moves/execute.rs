@@ -25,6 +25,8 @@ use crate::options::partition_name::PartitionName;
 const TIMEOUT_MS: i32 = 30_000;
 /// How often the progress is polled.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How many partitions move at a time, by default.
+pub const AT_ONCE: u16 = 20;
 const PREFERRED: i8 = 0;
 /// The most partitions in one request to the controller, which writes a record for each in one batch.
 const CHANGED_MAX: usize = 1000;
@@ -38,7 +40,7 @@ pub struct Execution {
     #[arg(long, value_name = "SIZE", value_parser = byte_count)]
     pub throttle: Option<u64>,
     /// Maximum number of partitions to move at a time
-    #[arg(long, value_name = "PARTITIONS", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "PARTITIONS", default_value_t = AT_ONCE, value_parser = clap::value_parser!(u16).range(1..))]
     pub at_once: u16,
     #[command(flatten)]
     pub connect: Connect,

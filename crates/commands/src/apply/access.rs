@@ -1,0 +1,131 @@
+//! Plans the users, quotas and ACLs.
+//!
+//! Pruning spares the super users, which brokers log in as, and the user of this command with its ACLs.
+
+use anyhow::Result;
+use chronik_admin::text::acl::sentence;
+use chronik_admin::text::quota::{is_same, whom};
+use chronik_admin::{Client, ClientOptions, Error, Quota, authorizer, credentials};
+use chronik_security::sasl::scram::Hash;
+
+use super::change::Change;
+use super::planner::{Kind, Planner};
+use crate::options::password;
+
+const HASHES: [Hash; 2] = [Hash::Sha256, Hash::Sha512];
+
+pub fn plan(planner: &mut Planner<'_>) -> Result<()> {
+    let own = planner.connect.options().security.and_then(|security| security.user());
+    let own = own.map(|name| format!("User:{name}"));
+    plan_users(planner)?;
+    if planner.pruning.has(Kind::Users) {
+        prune_users(planner, own.as_deref())?;
+    }
+    if !planner.declared.quotas.is_empty() || planner.pruning.has(Kind::Quotas) {
+        plan_quotas(planner)?;
+    }
+    if !planner.declared.acls.is_empty() || planner.pruning.has(Kind::Acls) {
+        plan_acls(planner, own.as_deref())?;
+    }
+    Ok(())
+}
+
+fn plan_users(planner: &mut Planner<'_>) -> Result<()> {
+    for user in &planner.declared.users {
+        let name = &user.name;
+        let password = password::read(&user.password_file)?;
+        let mut hashes = HASHES.to_vec();
+        let line = match credentials::find(&mut planner.client, Some(name))? {
+            None => format!("+ user {name}"),
+            Some(_) => match untested_hashes(planner.connect.options(), name, &password) {
+                Some(untested) => {
+                    hashes = untested;
+                    String::new()
+                }
+                None => format!("~ user {name}: password"),
+            },
+        };
+        planner.add(line, Change::SetPassword { user: name.clone(), password, hashes });
+    }
+    Ok(())
+}
+
+/// Brokers reveal nothing of a stored password, so only a login shows whether it is this one, and each hash has its
+/// own. Returns `None` unless the password works with all that the listener offers, and otherwise those that it does
+/// not.
+fn untested_hashes(options: ClientOptions, user: &str, password: &str) -> Option<Vec<Hash>> {
+    let own = options.security.as_ref().filter(|security| security.protocol.has_sasl())?;
+    let mut untested = Vec::new();
+    for hash in HASHES {
+        let security = Some(own.as_scram_user(credentials::shown(hash), user, password).ok()?);
+        match Client::new(ClientOptions { security, ..options.clone() }).brokers() {
+            Ok(_) => {}
+            Err(Error::Login { lacks_mechanism: true, .. }) => untested.push(hash),
+            Err(_) => return None,
+        }
+    }
+    (untested.len() < HASHES.len()).then_some(untested)
+}
+
+fn prune_users(planner: &mut Planner<'_>, own: Option<&str>) -> Result<()> {
+    let super_users = authorizer::rules(&mut planner.client).super_users;
+    for credentials::User { name, .. } in credentials::find(&mut planner.client, None)?.unwrap_or_default() {
+        let principal = format!("User:{name}");
+        let is_kept = super_users.iter().map(|user| &**user).chain(own).any(|user| user == principal)
+            || planner.declared.users.iter().any(|user| user.name == name);
+        if planner.pruning.covers(Kind::Users, &name) && !is_kept {
+            planner.add(format!("- user {name}"), Change::DeleteUser(name));
+        }
+    }
+    Ok(())
+}
+
+fn plan_quotas(planner: &mut Planner<'_>) -> Result<()> {
+    let mut undeclared = planner.client.quotas()?;
+    for wanted in &planner.declared.quotas {
+        let entity = wanted.entity();
+        for (key, value) in wanted.limits()? {
+            let at = undeclared.iter().position(|quota| quota.key == key && is_same(&quota.entity, &entity));
+            let line = match at.map(|at| undeclared.remove(at).value) {
+                None => format!("+ quota of {}: {key}={value}", whom(&entity)),
+                Some(before) if before.total_cmp(&value).is_eq() => continue,
+                Some(before) => format!("~ quota of {}: {key} {before} -> {value}", whom(&entity)),
+            };
+            planner.add(line, Change::SetQuota { entity: entity.clone(), key, value });
+        }
+    }
+    for Quota { entity, key, value } in undeclared {
+        if entity
+            .iter()
+            .any(|(_, name)| planner.pruning.covers(Kind::Quotas, name.as_deref().unwrap_or_default()))
+        {
+            planner.add(
+                format!("- quota of {}: {key}={value}", whom(&entity)),
+                Change::DeleteQuota { entity, key },
+            );
+        }
+    }
+    Ok(())
+}
+
+fn plan_acls(planner: &mut Planner<'_>, own: Option<&str>) -> Result<()> {
+    let existing = planner.client.acls()?;
+    let mut declared = Vec::new();
+    for rule in &planner.declared.acls {
+        for acl in rule.acls()? {
+            if !existing.contains(&acl) && !declared.contains(&acl) {
+                planner.add(format!("+ ACL: {}", sentence(&acl)), Change::AddAcl(acl.clone()));
+            }
+            declared.push(acl);
+        }
+    }
+    for acl in existing {
+        if planner.pruning.covers(Kind::Acls, &acl.name)
+            && !declared.contains(&acl)
+            && own != Some(&*acl.principal)
+        {
+            planner.add(format!("- ACL: {}", sentence(&acl)), Change::DeleteAcl(acl));
+        }
+    }
+    Ok(())
+}

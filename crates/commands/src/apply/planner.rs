@@ -1,0 +1,115 @@
+//! The plan while it is made, and what it may delete.
+
+use anyhow::Result;
+use chronik_admin::schemas::Registry;
+use chronik_admin::{Changes, Client, Owner, Source};
+
+use super::change::Change;
+use super::file::Declared;
+use crate::options::connect::Connect;
+
+/// What can be pruned. Each but the last is a list of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Kind {
+    Topics,
+    Schemas,
+    Queues,
+    Users,
+    Quotas,
+    Acls,
+    Settings,
+}
+
+#[derive(clap::Args)]
+pub struct Pruning {
+    /// Delete what the file does not declare, of these kinds, separated by commas. Topics lose their records; settings
+    /// are those of declared topics and queues
+    #[arg(long, value_name = "KINDS", value_delimiter = ',')]
+    prune: Vec<Kind>,
+    /// Prune only what has a name that begins with this; for an ACL, the name of its resource
+    #[arg(long, value_name = "TEXT", requires = "prune")]
+    prefix: Option<String>,
+}
+
+pub struct Planner<'a> {
+    pub client: Client,
+    /// Set if the plan concerns schemas.
+    pub registry: Option<Registry>,
+    pub connect: &'a Connect,
+    pub declared: &'a Declared,
+    pub pruning: &'a Pruning,
+    /// Each change with its line of the diff. The line is empty if the change is made only because nothing shows that
+    /// it is needless.
+    pub steps: Vec<(String, Change)>,
+}
+
+impl Pruning {
+    pub fn has(&self, kind: Kind) -> bool {
+        self.prune.contains(&kind)
+    }
+
+    /// Whether a thing of this kind and name goes if the file lacks it.
+    pub fn covers(&self, kind: Kind, name: &str) -> bool {
+        self.has(kind) && name.starts_with(self.prefix.as_deref().unwrap_or_default())
+    }
+
+    /// Returns the names of the file's lists that are pruned.
+    pub fn lists(&self) -> Vec<String> {
+        let listed = self.prune.iter().filter(|kind| **kind != Kind::Settings);
+        listed.map(|kind| format!("{kind:?}").to_lowercase()).collect()
+    }
+}
+
+impl Planner<'_> {
+    pub fn add(&mut self, line: String, change: Change) {
+        self.steps.push((line, change));
+    }
+
+    /// Returns the changes that give a topic or a group the `wanted` settings, and a phrase for each. The cluster has
+    /// said that it would accept them.
+    pub fn settings(
+        &mut self,
+        owner: &Owner,
+        name: &str,
+        wanted: Vec<(String, String)>,
+    ) -> Result<(Changes, Vec<String>)> {
+        let mut own = self.client.settings(owner)?;
+        own.retain(|setting| matches!(setting.source, Source::Topic | Source::Group));
+        let value_of = |key: &str| own.iter().find(|setting| setting.name == key)?.value.as_deref();
+        // Moves of replicas set and remove their throttles themselves.
+        let is_pruned = |key: &&String| {
+            self.pruning.covers(Kind::Settings, name)
+                && !key.ends_with(".throttled.replicas")
+                && wanted.iter().all(|(other, _)| other != *key)
+        };
+        let removed: Changes = own
+            .iter()
+            .map(|setting| &setting.name)
+            .filter(is_pruned)
+            .map(|key| (key.clone(), None))
+            .collect();
+        let set = wanted
+            .into_iter()
+            .filter(|(key, value)| !value_of(key).is_some_and(|before| is_same(before, value)));
+        let changes: Changes = set.map(|(key, value)| (key, Some(value))).chain(removed).collect();
+        let phrase = |(key, value): &(String, Option<String>)| {
+            format!(
+                "{key} {} -> {}",
+                value_of(key).unwrap_or("(default)"),
+                value.as_deref().unwrap_or("(default)")
+            )
+        };
+        let phrases = changes.iter().map(phrase).collect();
+        if !changes.is_empty() {
+            self.client.check_settings(owner.clone(), changes.clone())?;
+        }
+        Ok((changes, phrases))
+    }
+}
+
+/// Whether a described value is the declared one. Brokers write every double with a fraction.
+fn is_same(described: &str, declared: &str) -> bool {
+    described == declared
+        || described.contains('.')
+            && described.parse::<f64>().is_ok_and(|number| declared.parse() == Ok(number))
+}

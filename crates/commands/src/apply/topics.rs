@@ -1,0 +1,90 @@
+//! Plans the topics.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, bail};
+use chronik_admin::queue::TOPIC_KEY;
+use chronik_admin::{Client, NewTopic, Owner, Topic, authorizer, note};
+
+use super::change::Change;
+use super::file;
+use super::planner::{Kind, Planner};
+
+/// Returns the topics that the cluster has.
+pub fn plan(planner: &mut Planner<'_>) -> Result<Vec<Topic>> {
+    let existing = planner.client.retry(Client::all_topics)?;
+    for wanted in &planner.declared.topics {
+        match existing.iter().find(|topic| topic.name == wanted.name) {
+            Some(topic) => alter(planner, wanted, topic)?,
+            None => create(planner, wanted)?,
+        }
+    }
+    if planner.pruning.has(Kind::Topics) {
+        prune(planner, &existing)?;
+    }
+    Ok(existing)
+}
+
+fn create(planner: &mut Planner<'_>, wanted: &file::Topic) -> Result<()> {
+    let new = NewTopic {
+        name: wanted.name.clone(),
+        partitions: wanted.partitions,
+        replication_factor: wanted.replication_factor,
+        settings: wanted.config.pairs(&format!("topic {}", wanted.name))?,
+    };
+    let checked = planner.client.create_topic(&new, true)?;
+    let mut phrases = vec![
+        format!("partitions {}", checked.partitions),
+        format!("replication factor {}", checked.replication_factor),
+    ];
+    phrases.extend(new.settings.iter().map(|(key, value)| format!("{key}={value}")));
+    planner.add(format!("+ topic {}: {}", new.name, phrases.join(", ")), Change::CreateTopic(new));
+    Ok(())
+}
+
+fn alter(planner: &mut Planner<'_>, wanted: &file::Topic, topic: &Topic) -> Result<()> {
+    let name = &topic.name;
+    let count = i32::try_from(topic.partitions.len())?;
+    match wanted.partitions {
+        Some(fewer) if fewer < count => {
+            bail!("topic {name} has {count} partitions, and cannot shrink to {fewer}")
+        }
+        Some(more) if more > count => {
+            planner.client.check_partitions(name, more)?;
+            let change = Change::AddPartitions { topic: name.clone(), count: more };
+            planner.add(format!("~ topic {name}: partitions {count} -> {more}"), change);
+        }
+        _ => {}
+    }
+    // A partition that is being moved has more replicas for a while.
+    let factor = topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
+    if let Some(other) = wanted.replication_factor.filter(|wanted| usize::try_from(*wanted) != Ok(factor)) {
+        note!(
+            "warning: topic {name} keeps its replication factor {factor}; `chronik topic alter {name} \
+             --replication-factor {other}` changes it"
+        );
+    }
+    let owner = Owner::Topic(name.clone());
+    let (changes, phrases) = planner.settings(&owner, name, wanted.config.pairs(&owner.shown())?)?;
+    if !changes.is_empty() {
+        planner.add(format!("~ topic {name}: {}", phrases.join(", ")), Change::Configure(owner, changes));
+    }
+    Ok(())
+}
+
+/// Spares the registry's topic, those of declared queues, and names that begin with `_`, as internal ones do.
+fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
+    let mut kept: BTreeSet<String> = planner.declared.topics.iter().map(|topic| topic.name.clone()).collect();
+    kept.extend(authorizer::rules(&mut planner.client).schemas_topic.map(|name| name.to_string()));
+    for queue in &planner.declared.queues {
+        kept.extend(queue.topics.iter().cloned());
+        let settings = queue.config.pairs(&format!("queue {}", queue.name))?;
+        kept.extend(settings.into_iter().filter(|(key, _)| key == TOPIC_KEY).map(|(_, topic)| topic));
+    }
+    for Topic { name, .. } in existing {
+        if planner.pruning.covers(Kind::Topics, name) && !name.starts_with('_') && !kept.contains(name) {
+            planner.add(format!("- topic {name}"), Change::DeleteTopic(name.clone()));
+        }
+    }
+    Ok(())
+}

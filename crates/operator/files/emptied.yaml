@@ -1,0 +1,5 @@
+topics: []
+schemas: []
+queues: []
+quotas: []
+acls: []
