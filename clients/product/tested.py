@@ -76,6 +76,8 @@ def sections():
         "Kafka itself": [
             ("Kafka's command-line tools", kafka, "print what they print with Kafka", "compat/kafka_tools"),
             ("Kafka's broker", kafka, "takes turns with Chronik on one directory", "migration/takeover"),
+            ("MirrorMaker 2", maven("java/mirror-maker-pom.xml", "connect-mirror"),
+             "copies a validated topic to Kafka and to Chronik", "migration/mirror_maker*"),
             ("Kafka's earlier releases", pinned("migration/origins.py", r'Origin\("[^"]*", "'),
              "their clusters are taken over and given back", "migration/origins*"),
         ],
