@@ -76,7 +76,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }))
 }
 
-/// Reassigns the topic's partitions to `factor` replicas each, and waits for that. Its settings have just had `changes`.
+/// Reassigns the topic's partitions to `factor` replicas each, and waits. Its settings have just had `changes`.
 fn replicate(
     client: &mut Client,
     name: &str,
