@@ -43,7 +43,7 @@ use crate::segment::WriteBuffers;
 use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
 use generation::Generation;
-use policy::{Observed, POSTPONED_AGE_MAX, Step, next_step};
+use policy::{AGE_MAX, Observed, POSTPONED_AGE_MAX, Step, next_step};
 use syncer::Syncer;
 
 pub(crate) use deferred::Deferred;
@@ -118,7 +118,7 @@ struct State {
     room: usize,
     /// [`Journal::maintain`] is about to run, is running, or has failed since the last tick.
     is_claimed: bool,
-    /// A file has been emptied since [`Journal::tick`] last said so.
+    /// A file has been emptied, or found empty when it was due, since [`Journal::tick`] last said so.
     was_emptied: bool,
     /// See [`Observed::age`]. Time is counted in ticks.
     age: Duration,
@@ -253,11 +253,11 @@ impl Journal {
         self.buffers().new_count()
     }
 
-    /// Creates the files of the logs that have none at this moment. Blocks.
+    /// Creates the files of the `count` logs that have waited longest for them. Blocks.
     ///
     /// Errors: as [`Journal::maintain`].
-    pub fn create_logs(&self) -> Result<(), LogError> {
-        self.buffers().flush_new(self.uncreated_count()).map_err(|error| self.unflushed(error))
+    pub fn create_logs(&self, count: usize) -> Result<(), LogError> {
+        self.buffers().flush_new(count).map_err(|error| self.unflushed(error))
     }
 
     /// Returns an error for each log whose folder could not be created since the last call. The journal has given up
@@ -296,14 +296,17 @@ impl Journal {
     }
 
     /// Call this after each [`Journal::TICK`]. Notes the time and the free disk space, and goes on like
-    /// [`Journal::maintain`]. Returns whether a file has been emptied since it last returned true, once background work
-    /// is not postponed. Blocks.
+    /// [`Journal::maintain`]. Returns true after a file has been emptied or was due to be, once background work is not
+    /// postponed. Blocks.
     pub fn tick(&self) -> Result<bool, LogError> {
         self.buffers().tick(self.files.disk().space(&self.dir).ok());
         {
             let state = &mut *self.state.lock();
             let is_in_use = state.previous.is_some() || state.used_percent() > 0;
-            state.age = if is_in_use { state.age + Self::TICK } else { Duration::ZERO };
+            state.age += Self::TICK;
+            if !is_in_use && state.age >= AGE_MAX {
+                (state.was_emptied, state.age) = (true, Duration::ZERO);
+            }
             state.postponement = state.postponement.saturating_sub(Self::TICK);
         }
         // Another thread may be at work, which can take seconds.

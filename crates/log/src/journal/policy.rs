@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::disk::ONE_BY_ONE_MAX;
 
 /// A file with entries is replaced after this time.
-const AGE_MAX: Duration = Duration::from_secs(10);
+pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
 /// From this [`Observed::age`] on, work is not postponed.
 pub(super) const POSTPONED_AGE_MAX: Duration = Duration::from_secs(30);
 /// The current file is replaced when so many percent of it are used. The rest takes the entries until then.
@@ -20,7 +20,7 @@ const FULL_PERCENT: usize = 75;
 pub(super) struct Observed {
     /// How many percent of the current file are used, rounded up.
     pub(super) used_percent: usize,
-    /// The time since a file was last emptied, or the journal was last found empty.
+    /// The time since a file was last emptied, or found empty when it was due.
     pub(super) age: Duration,
     /// How many logs the previous file covers. `None` once they are all synced and that file is empty.
     pub(super) covered: Option<usize>,

@@ -202,6 +202,12 @@ fn it_is_kept_when_a_segment_could_not_be_synced() {
 }
 
 #[test]
+fn an_unused_journal_counts_as_emptied_every_ten_seconds() {
+    let (dir, _) = start(&MemoryDisk::new(1));
+    assert_eq!((0..40).filter(|_| journal(&dir).tick().unwrap()).count(), 2);
+}
+
+#[test]
 fn nothing_is_left_after_it_is_closed() {
     survives(3, |disk, dir, _| {
         journal(dir).close().unwrap();

@@ -21,7 +21,7 @@ impl Log {
     /// Runs `append` so that its batches reach the operating system, and so outlive this process, unless the log has no
     /// files yet ([`Log::is_buffered`]).
     pub fn write_through<T>(&mut self, append: impl FnOnce(&mut Log) -> T) -> T {
-        self.sync.writes_through = true;
+        (self.sync.writes_through, self.sync.wrote_through) = (true, true);
         let appended = append(self);
         self.sync.writes_through = false;
         appended
@@ -78,7 +78,7 @@ impl Log {
         self.sync.note_append(copy.as_ref());
         let copy = copy?;
         let buffers = self.buffers()?;
-        let is_busy = buffers.count_append();
+        let is_busy = buffers.count_append() && !self.sync.wrote_through;
         let active = self.segments.last()?;
         match active.files.buffered() {
             Some(file) if self.sync.writes_through && !file.is_missing() => None,

@@ -48,6 +48,9 @@ pub(super) struct SyncState {
     pub(super) avoids_journal: bool,
     /// Set during [`Log::write_through`].
     pub(super) writes_through: bool,
+    /// Whether that was used since the files were last synced. Each such append would close a write buffer, and each
+    /// buffer costs a sync.
+    pub(super) wrote_through: bool,
 }
 
 /// The part of [`SyncState`] that is empty once everything is synced.
@@ -336,6 +339,7 @@ impl Log {
         let id = sync.pending.under_way.last().map_or(0, |last| last.id + 1);
         sync.pending.under_way.push(UnderWay { id, end: self.end, done: false });
         sync.holds_descriptors = false;
+        sync.wrote_through &= entry.is_some();
         let files = std::mem::take(&mut sync.pending.dirty);
         let mut dirs = SmallVec::new();
         let dir_is_dirty = std::mem::take(&mut sync.dir_is_dirty);

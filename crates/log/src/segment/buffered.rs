@@ -7,7 +7,7 @@
 //!
 //! - A log has at most one buffer, for its active segment. [`WriteBuffers`] holds it until it is flushed.
 //! - A flush that finds the disk full loses nothing, and can be repeated.
-//! - Reads and appends never wait for a flush.
+//! - Reads and buffered appends never wait for a flush, and nothing but a sync waits for a sync.
 //! - A buffer whose folder cannot be created, or whose log is deleted on a full disk, is *abandoned*: its log fails,
 //!   and the journal goes on without it.
 
@@ -76,8 +76,10 @@ pub(crate) struct BufferedFile {
     segment: Arc<SegmentFiles>,
     /// Never held during disk I/O.
     buffer: Mutex<Buffer>,
-    /// Held during a flush or a sync.
+    /// Held during a flush.
     flushed: Mutex<Flushed>,
+    /// Held during a sync, which a flush does not wait for.
+    syncing: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -237,6 +239,7 @@ impl WriteBuffers {
             segment: Arc::clone(segment),
             buffer: Mutex::new(Buffer { position, missing, ..Buffer::default() }),
             flushed: Mutex::default(),
+            syncing: Mutex::default(),
         });
         first.into_iter().for_each(|bytes| file.buffer.lock().push(self, bytes));
         *segment.buffered.lock() = Arc::downgrade(&file);
@@ -506,13 +509,17 @@ impl File for BufferedFile {
 
     /// Syncs what has been flushed.
     fn sync_data(&self) -> io::Result<()> {
-        let flushed = &mut *self.flushed.lock();
-        refuse_if(flushed.has_failed)?;
+        let _syncing = self.syncing.lock();
+        let flushed = {
+            let flushed = &mut *self.flushed.lock();
+            refuse_if(flushed.has_failed)?;
+            std::mem::take(flushed)
+        };
         let path = self.segment.path(Kind::Log);
         let synced = self
             .sync_file(&flushed.metadata, &path.with_file_name(partition_metadata::NAME))
             .and_then(|()| self.sync_file(&flushed.log, &path));
-        *flushed = Flushed { has_failed: synced.is_err(), ..Flushed::default() };
+        self.flushed.lock().has_failed |= synced.is_err();
         synced
     }
 

@@ -482,7 +482,11 @@ impl State {
 
     /// Advances the high watermark if possible, and completes the requests that waited for it.
     fn advance(&mut self) {
-        let Some(own) = self.own_end() else { return };
+        let Some((mut own, log)) = self.own_end().zip(self.log.as_ref()) else { return };
+        if own > log.durable_offset() && log.is_buffered() {
+            // `flush.messages` has just been raised, and the last batches would not outlive this process.
+            own = log.durable_offset();
+        }
         let target = match &self.role {
             Role::None => return,
             Role::Leader(leading) => leading.committed(own, self.settings.min_in_sync(leading.replicas())),

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
-use chronik_log::{Journal, SyncJob};
+use chronik_log::SyncJob;
 use chronik_runtime::env::{Env, Urgency};
 
 use crate::data_dir::DataDir;
 use crate::sync_rounds::{Owner, Queue};
+
+/// Followers leave a backlog of logs without files. A new leader creates this many, more than a usual replication
+/// factor, which slows producers down to the rate at which the disk takes new logs.
+const CREATED_FOR_EACH_LEADER: usize = 4;
 
 /// Queues logs for the next round. With [`Urgency::Inline`] and no round running, it ends before this returns.
 pub(super) fn join(
@@ -49,9 +53,9 @@ fn sync(dir: &DataDir, queue: Queue, logs: &[Arc<dyn Owner>], env: &dyn Env) {
     let now = env.now();
     let (owners, jobs): (Vec<_>, Vec<_>) =
         logs.iter().filter_map(|log| Some((log, log.begin_sync(queue, now)?))).unzip();
-    if queue == Queue::Files && jobs.iter().any(SyncJob::creates_files) {
-        // Followers leave a backlog, so this slows producers down to the rate at which the disk takes new logs.
-        dir.with_journal(Journal::create_logs);
+    let new = jobs.iter().filter(|job| job.creates_files()).count();
+    if queue == Queue::Files && new > 0 {
+        dir.with_journal(|journal| journal.create_logs(CREATED_FOR_EACH_LEADER * new));
     }
     let _locks: Vec<_> = owners.iter().map(|owner| owner.sync_lock()).collect();
     let began = env.elapsed();
@@ -62,7 +66,7 @@ fn sync(dir: &DataDir, queue: Queue, logs: &[Arc<dyn Owner>], env: &dyn Env) {
         // The time of the other rounds depends too much on what they write.
         Queue::Journal if !owners.is_empty() => dir.sync_stalls.lock().note_sync(began, ended),
         Queue::Journal => {}
-        // The bounds are recorded before anything is acknowledged. A journal entry has them already.
+        // The bounds are recorded before the round answers its requests. A journal entry has them already.
         Queue::Files => dir.bounds.write_noted(),
     }
 }

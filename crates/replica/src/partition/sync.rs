@@ -194,7 +194,9 @@ impl Owner for Partition {
         state.sync = if hold.is_some() { Sync::Held } else { Sync::Idle };
         state.synced();
         // After a sync that found the disk full, the next one waits for the periodic flush.
-        let is_due = !state.is_sync_owed && (state.dirty_bytes > 0 || !state.waits.durable.is_empty());
+        let is_wanted =
+            state.dirty_bytes > 0 && state.log.as_ref().is_some_and(|log| state.wants_sync(log.end_offset()));
+        let is_due = !state.is_sync_owed && (is_wanted || !state.waits.durable.is_empty());
         is_due.then(|| state.request_sync())?
     }
 }

@@ -249,6 +249,16 @@ fn a_busy_node_keeps_appends_in_memory() {
 }
 
 #[test]
+fn a_log_that_is_also_written_through_begins_no_buffers() {
+    let disk = MemoryDisk::new(1);
+    let dir = busy(&disk);
+    let mut log = open(&dir, 0).unwrap();
+    assert!(write(&mut log, 10) && log.write_through(|log| write(log, 10)) && write(&mut log, 10));
+    assert!(!log.is_buffered());
+    assert!(!write(&mut log, ENTRY_BYTES_MAX) && write(&mut log, 10) && log.is_buffered());
+}
+
+#[test]
 fn a_quiet_node_writes_each_append_to_its_file() {
     let disk = MemoryDisk::new(1);
     let (_dir, log) = three_records(&disk);
