@@ -136,7 +136,8 @@ impl Expression {
             expression: self,
             variables: self.uses.variables.iter().map(|name| (*name, variable(name))).collect(),
             spent: AtomicUsize::new(0),
-            item_max: AtomicUsize::new(0),
+            // A loop variable may also hold a constant of the expression.
+            item_max: AtomicUsize::new(self.text_bytes / STEP_BYTES),
         };
         let mut context = Context::with_env(Arc::clone(&self.env));
         context.set_variable_resolver(&evaluation);

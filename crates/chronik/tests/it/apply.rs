@@ -111,6 +111,8 @@ fn every_kind_is_declared_and_pruned_only_on_request() {
     let all = ["--prune", "topics,schemas,queues,users,quotas,acls"];
     assert_eq!(apply(empty, &[]), "nothing to change\n");
     assert!(apply("topics: []", &all).contains("has no list of schemas"));
+    let only_the_queue = "{topics: [], queues: [{name: shop.workers}]}";
+    assert_eq!(apply(only_the_queue, &["--prune", "topics", "--prefix", "shop."]), "nothing to change\n");
     let pruned = apply(empty, &[&all[..], &["--prefix", "shop."]].concat());
     let kinds: Vec<&str> = pruned.lines().map(|line| line.split(" of ").next().unwrap()).collect();
     assert_eq!(

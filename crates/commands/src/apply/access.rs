@@ -2,10 +2,10 @@
 //!
 //! Pruning spares the super users, which brokers log in as, and the user of this command with its ACLs.
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use chronik_admin::text::acl::sentence;
 use chronik_admin::text::quota::{is_same, whom};
-use chronik_admin::{Client, ClientOptions, Error, Quota, authorizer, credentials};
+use chronik_admin::{Client, ClientOptions, Error, Owner, Quota, Source, credentials};
 use chronik_security::sasl::scram::Hash;
 
 use super::change::Change;
@@ -68,10 +68,19 @@ fn untested_hashes(options: ClientOptions, user: &str, password: &str) -> Option
 }
 
 fn prune_users(planner: &mut Planner<'_>, own: Option<&str>) -> Result<()> {
-    let super_users = authorizer::rules(&mut planner.client).super_users;
+    let broker = planner.client.brokers()?.into_iter().next().context("the cluster has no broker")?;
+    let settings =
+        planner.client.settings(&Owner::Broker(broker)).context("find super.users, which --prune spares")?;
+    let listed = settings.into_iter().find(|setting| setting.name == "super.users");
+    let is_hidden = listed.as_ref().is_some_and(|one| one.value.is_none() && one.source != Source::Default);
+    ensure!(
+        !is_hidden || !planner.pruning.covers(Kind::Users, ""),
+        "these brokers hide super.users, which must be spared: prune users only with --prefix"
+    );
+    let super_users = listed.and_then(|setting| setting.value).unwrap_or_default();
     for credentials::User { name, .. } in credentials::find(&mut planner.client, None)?.unwrap_or_default() {
         let principal = format!("User:{name}");
-        let is_kept = super_users.iter().map(|user| &**user).chain(own).any(|user| user == principal)
+        let is_kept = super_users.split(';').map(str::trim).chain(own).any(|user| user == principal)
             || planner.declared.users.iter().any(|user| user.name == name);
         if planner.pruning.covers(Kind::Users, &name) && !is_kept {
             planner.add(format!("- user {name}"), Change::DeleteUser(name));

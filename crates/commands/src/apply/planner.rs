@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 use chronik_admin::schemas::Registry;
-use chronik_admin::{Changes, Client, Owner, Source};
+use chronik_admin::{Changes, Client, Owner, Source, note, tier};
+use clap::builder::NonEmptyStringValueParser;
 
 use super::change::Change;
 use super::file::Declared;
@@ -27,7 +28,7 @@ pub struct Pruning {
     #[arg(long, value_name = "KINDS", value_delimiter = ',')]
     prune: Vec<Kind>,
     /// Prune only what has a name that begins with this; for an ACL, the name of its resource
-    #[arg(long, value_name = "TEXT", requires = "prune")]
+    #[arg(long, value_name = "TEXT", requires = "prune", value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
 }
 
@@ -74,6 +75,14 @@ impl Planner<'_> {
         wanted: Vec<(String, String)>,
     ) -> Result<(Changes, Vec<String>)> {
         let mut own = self.client.settings(owner)?;
+        let effective = |key: &str| own.iter().find(|setting| setting.name == key)?.value.as_deref();
+        // A restore marks its topics with a setting, and stops filling those that lack it.
+        if effective(tier::ENABLE_KEY) == Some("true") && tier::is_read_only(effective(tier::READ_ONLY_KEY)) {
+            note!(
+                "warning: topic {name} follows a bucket or is being restored, so its settings stay as they are"
+            );
+            return Ok((Vec::new(), Vec::new()));
+        }
         own.retain(|setting| matches!(setting.source, Source::Topic | Source::Group));
         let value_of = |key: &str| own.iter().find(|setting| setting.name == key)?.value.as_deref();
         // Moves of replicas set and remove their throttles themselves.

@@ -50,6 +50,9 @@ fn prune(planner: &mut Planner<'_>) -> Result<()> {
         if listed.kind != group::Kind::Share.name()
             || !planner.pruning.covers(Kind::Queues, &name)
             || planner.declared.queues.iter().any(is_declared)
+            || name
+                .strip_suffix(&progress_group(""))
+                .is_some_and(|of| !planner.pruning.covers(Kind::Queues, of))
         {
             continue;
         }

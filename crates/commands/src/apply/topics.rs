@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
-use chronik_admin::queue::TOPIC_KEY;
+use chronik_admin::group::share;
+use chronik_admin::queue::{TOPIC_KEY, dead_letter_topic, missing};
 use chronik_admin::{Client, NewTopic, Owner, Topic, authorizer, note};
 
 use super::change::Change;
@@ -80,6 +81,12 @@ fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
         kept.extend(queue.topics.iter().cloned());
         let settings = queue.config.pairs(&format!("queue {}", queue.name))?;
         kept.extend(settings.into_iter().filter(|(key, _)| key == TOPIC_KEY).map(|(_, topic)| topic));
+        kept.extend(dead_letter_topic(&mut planner.client, &queue.name)?);
+        if !missing(&mut planner.client, &queue.name, &[])?.is_new {
+            kept.extend(
+                share::starts(&mut planner.client, &queue.name, None)?.into_keys().map(|(topic, _)| topic),
+            );
+        }
     }
     for Topic { name, .. } in existing {
         if planner.pruning.covers(Kind::Topics, name) && !name.starts_with('_') && !kept.contains(name) {

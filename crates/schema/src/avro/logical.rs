@@ -62,6 +62,10 @@ impl Logical {
         };
         let clock = |clock, digits| Logical::Clock { clock, digits };
         Some(match (name.strip_prefix("io.debezium.").unwrap_or(name), &ty.kind) {
+            // The specification has such a type ignored. A guess would be wrong by powers of ten.
+            ("decimal", _) if ty.properties.get("scale").is_some() && number("scale").is_none() => {
+                return None;
+            }
             ("decimal", Kind::Bytes) => decimal(None),
             ("decimal", Kind::Fixed(size @ ..=DECIMAL_BYTES_MAX)) => decimal(Some(*size)),
             ("data.VariableScaleDecimal", Kind::Record(record)) if record.fields.len() == 2 => {
@@ -127,7 +131,10 @@ impl Logical {
     /// Converts a shown value to Avro's JSON encoding; `None` if it is malformed, or would have to be rounded.
     pub(super) fn store(self, shown: &Json) -> Option<Json> {
         let (Json::Number(text) | Json::String(text)) = shown else { return None };
-        let since_epoch = |text: &str| Some(text.parse::<DateTime>().ok()?.duration_since(EPOCH).as_nanos());
+        let since_epoch = |text: &str| {
+            jiff::fmt::temporal::Pieces::parse(text).ok().filter(|pieces| pieces.offset().is_none())?;
+            Some(text.parse::<DateTime>().ok()?.duration_since(EPOCH).as_nanos())
+        };
         let in_units = |nanos: i128, unit_ns: i128| {
             i64::try_from(nanos / unit_ns).ok().filter(|_| nanos % unit_ns == 0).map(Json::from)
         };
