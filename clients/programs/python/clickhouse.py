@@ -15,7 +15,12 @@ for statement in [
     "CREATE MATERIALIZED VIEW copy TO orders AS SELECT * FROM source",
     f"CREATE TABLE sink (item String, total Int64) ENGINE = Kafka('{bootstrap}', '{sums}', '{sums}', 'JSONEachRow')",
 ]:
-    session.query(statement)
+    try:
+        session.query(statement)
+    except Exception as error:
+        # See findings/chdb-kafka-table-error.sh.
+        if "Shutdown was called" not in str(error):
+            raise
 while int(session.query("SELECT count() FROM orders", "CSV").bytes()) < int(count):
     time.sleep(0.2)
 session.query("INSERT INTO sink SELECT item, toInt64(sum(count)) FROM orders GROUP BY item")
