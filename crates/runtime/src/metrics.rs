@@ -14,20 +14,6 @@ use crate::share_state::ShareStateMetrics;
 use crate::shares::ShareMetrics;
 use crate::usage::Usage;
 
-/// A group's committed offset and lag for one partition.
-pub struct Progress {
-    /// The group.
-    pub group: Arc<str>,
-    /// The topic.
-    pub topic: Arc<str>,
-    /// The partition's index.
-    pub partition: i32,
-    /// The group's committed offset.
-    pub committed: i64,
-    /// The consumer lag in records, if this broker has a replica to compute it from.
-    pub lag: Option<i64>,
-}
-
 crate::metrics! {
     /// A topic's produce and consume traffic on this node since it started, and its replicas here.
     #[derive(Debug, Default)]
@@ -125,8 +111,6 @@ crate::metrics! {
             "Data points of clients that the OTLP address has accepted";
         pub telemetry_points_dropped: Counter = "chronik_telemetry_points_dropped_total",
             "Data points of clients that were neither shown nor exported";
-        group_left_out: Gauge = "chronik_group_partitions_left_out",
-            "Committed offsets that the page leaves out because there are too many";
         pub streams_rebalances: Counter = "chronik_streams_group_rebalances_total",
             "Times that a streams group needed a new assignment";
     }
@@ -166,11 +150,9 @@ impl Metrics {
         }
     }
 
-    /// Renders all metrics in Prometheus' text format, including the offsets and lag of `groups`. `left_out` is the
-    /// number of group partitions omitted.
-    pub fn page(&self, groups: &[Progress], left_out: usize) -> String {
+    /// Renders all metrics in Prometheus' text format.
+    pub fn page(&self) -> String {
         let mut page = String::new();
-        self.group_left_out.set(left_out as i64);
         write_all(&mut page, Metrics::METRICS, self);
         self.requests.write(&mut page);
         let topics = self.topics();
@@ -183,28 +165,11 @@ impl Metrics {
         self.usage.write(&mut page);
         self.shares.write(&mut page);
         self.share_state.write(&mut page);
-        self.write_groups(&mut page, groups);
-        page + "# EOF\n"
-    }
-
-    fn write_groups(&self, page: &mut String, groups: &[Progress]) {
-        let mut family = Family::new(page, "chronik_groups", "Groups that this node coordinates");
+        let mut family = Family::new(&mut page, "chronik_groups", "Groups that this node coordinates");
         for ((protocol, state), count) in &*self.group_counts.lock() {
             family.sample(&[("protocol", protocol), ("state", state)], count);
         }
-        let mut by_partition = |name, help, read: fn(&Progress) -> Option<i64>| {
-            let mut family = Family::new(page, name, help);
-            for (of, value) in groups.iter().filter_map(|of| Some((of, read(of)?))) {
-                family.sample(
-                    &[("group", &of.group), ("topic", &of.topic), ("partition", &of.partition)],
-                    &value,
-                );
-            }
-        };
-        let help = "Next offset that a group reads, of the groups that this node coordinates";
-        by_partition("chronik_group_committed_offset", help, |of| Some(of.committed));
-        let help = "Records that a group has not read, where this node has a replica";
-        by_partition("chronik_group_lag", help, |of| of.lag);
+        page + "# EOF\n"
     }
 }
 
@@ -222,7 +187,7 @@ mod tests {
         metrics.bytes_in.inc_by(42);
         metrics.requests.answered(ApiKey::Fetch, false, Duration::from_millis(1));
         metrics.isr_changed(&[NodeId(1), NodeId(2)], &[NodeId(1)]);
-        let page = metrics.page(&[], 0);
+        let page = metrics.page();
         assert!(page.contains("chronik_produced_bytes_total 42"), "{page}");
         assert!(page.contains("chronik_request_seconds_count{api=\"Fetch\"} 1"), "{page}");
         assert!(page.contains("chronik_request_seconds_bucket{le=\"0.0032\",api=\"Fetch\"} 1"), "{page}");

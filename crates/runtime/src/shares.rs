@@ -21,8 +21,6 @@ crate::metrics! {
         pub archiving: u64 = "chronik_share_records_archiving", "Records whose dead letter is not durable yet";
         pub dead: u64 = "chronik_share_records_dead_total",
             "Records that were rejected or used up their delivery attempts";
-        pub oldest_age_seconds: u64 = "chronik_share_oldest_record_age_seconds",
-            "Estimated age of the oldest unfinished record";
     }
 }
 

@@ -166,10 +166,8 @@ impl Service for Shares {
         };
         metrics.sessions.set(self.sessions.count() as i64);
         metrics.partitions.set(count as i64);
-        let now = self.cluster().env.now();
         let usage = named.iter().filter_map(|queue| {
-            let Counts { waiting, acquired, redelivered, archiving, dead, oldest, .. } = queue.counts()?;
-            let age_ms = oldest.map_or(0, |oldest| now.0.saturating_sub(oldest.0).max(0));
+            let Counts { waiting, acquired, redelivered, archiving, dead, .. } = queue.counts()?;
             Some(SharePartitionUsage {
                 group: queue.key.group.clone(),
                 partition: queue.source.name.clone(),
@@ -178,7 +176,6 @@ impl Service for Shares {
                 redelivered,
                 archiving,
                 dead,
-                oldest_age_seconds: age_ms.unsigned_abs() / 1000,
             })
         });
         *metrics.usage.lock() = usage.collect();

@@ -8,10 +8,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_host::replicas::replication::Key;
+use chronik_runtime::wait::unless;
 use chronik_tier::Record;
-use chronik_tier::bucket::{StoreId, identity_object};
+use chronik_tier::bucket::{self, OWN_FOLDER, StoreId, identity_object};
 use uuid::Uuid;
 
 use super::job::Job;
@@ -21,6 +23,8 @@ use super::{Failure, Tiering, is_chronik};
 const SAMPLE_MAX: usize = 16;
 /// The other brokers get this many attempts' time to leave their probes, before their absence is reported.
 const QUIET_ATTEMPTS: u32 = 3;
+/// How long a trial of the store may take.
+const TRIAL_TIME: Duration = Duration::from_secs(4);
 
 /// What this broker knows of its store.
 #[derive(Default)]
@@ -75,6 +79,27 @@ impl Job {
 }
 
 impl Tiering {
+    /// Writes, reads, lists and deletes a small object. Nothing else asks the store before a topic is tiered.
+    ///
+    /// # Errors
+    /// Which of these failed, and why.
+    pub async fn try_store(&self) -> Result<(), String> {
+        let bucket = &self.remote.bucket;
+        // Trials that overlap must not delete each other's objects.
+        let name = format!("{OWN_FOLDER}trials/{}", Uuid::from_u128(self.env().random()));
+        let failed =
+            |verb: &'static str| move |error: bucket::Error| format!("cannot {verb} an object: {error}");
+        let trial = async {
+            bucket.put_object(&name, "\n".into()).await.map_err(failed("write"))?;
+            let read = bucket.get_object(&name).await.map_err(failed("read"));
+            let listed = bucket.list_objects(&name).await.map_err(failed("list"));
+            let deleted = bucket.delete_object(&name).await.map_err(failed("delete"));
+            read.and(listed).and(deleted)
+        };
+        let outcome = unless(trial, self.env().sleep(TRIAL_TIME)).await;
+        outcome.unwrap_or_else(|| Err(format!("it does not answer within {} seconds", TRIAL_TIME.as_secs())))
+    }
+
     pub(super) fn is_store_usable(&self) -> bool {
         self.store.lock().is_usable
     }

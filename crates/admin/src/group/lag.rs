@@ -1,24 +1,32 @@
 //! A group's lag: its committed offsets against the ends of their partitions.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::Result;
+use chronik_types::Millis;
 
-use super::Described;
 use super::coordinator::{self, Committed};
-use crate::{At, Client, Error, by_topic};
+use super::{Described, Offsets, Total};
+use crate::records::{From, Position, Span, first_timestamp, positions};
+use crate::{At, Client, Error, Isolation, by_topic, platform};
+
+/// How long the oldest records are looked for.
+const READ_TIME: Duration = Duration::from_secs(2);
 
 /// One partition of a group.
 pub struct Row {
     pub group: String,
     pub topic: String,
     pub partition: i32,
-    /// `None` if the partition is assigned but has no committed offset.
+    /// `None` if the partition is assigned, or others of its topic have committed offsets, but it has none.
     pub committed: Option<Committed>,
     /// The end offset; `None` if the topic was deleted.
     pub end: Option<i64>,
     /// The client id and host of the member that the partition is assigned to.
     pub owner: Option<String>,
+    /// The timestamp of the first record that is not committed, if [`find_oldest`] has found one.
+    pub oldest: Option<Millis>,
 }
 
 impl Row {
@@ -34,15 +42,25 @@ impl Row {
         }
         self.end.zip(self.committed.as_ref()).map(|(end, committed)| (end - committed.offset).max(0))
     }
+
+    /// Returns what the partition adds to the total of its group.
+    pub fn total(&self) -> Total {
+        match (self.offset(), self.end) {
+            (None, Some(end)) => Total::without_commit(end),
+            (offset, _) => Total::of_partition(offset, self.lag()),
+        }
+    }
 }
 
-/// Returns a row for every partition that the group has a committed offset for or is assigned.
+/// Returns a row for every partition of the topics in which the group has a committed offset or an assignment.
 /// A share group has no committed offsets: see [`crate::queue::status`].
 pub fn rows_of(client: &mut Client, described: &Described) -> Result<Vec<Row>, Error> {
     let group = &described.group;
     let mut committed = client.retry(|client| coordinator::committed(client, group))?;
     let owners = described.owners();
-    let all: BTreeSet<(String, i32)> = committed.keys().chain(owners.keys()).cloned().collect();
+    let mut all: BTreeSet<(String, i32)> = committed.keys().chain(owners.keys()).cloned().collect();
+    let others = client.partitions_of(all.iter().map(|(topic, _)| topic.as_str()).collect())?;
+    all.extend(others);
     let wanted = by_topic(all.iter().map(|(topic, partition)| (topic.as_str(), *partition)));
     let ends = client.every_offset(&wanted, At::End)?;
     // The source topics of a streams task may differ in their number of partitions, so not all of its partitions exist.
@@ -53,8 +71,34 @@ pub fn rows_of(client: &mut Client, described: &Described) -> Result<Vec<Row>, E
         end: ends.get(&key).copied().flatten(),
         committed: committed.remove(&key),
         owner: owners.get(&key).cloned(),
+        oldest: None,
         topic: key.0,
         partition: key.1,
     });
     Ok(rows.collect())
+}
+
+/// Reads the first record that is not committed in the partitions that have lag, for two seconds at most. A topic that
+/// the client may not read is skipped.
+pub fn find_oldest(client: &mut Client, rows: &mut [Row]) {
+    let deadline = platform::elapsed() + READ_TIME;
+    for rows in rows.chunk_by_mut(|one, next| (&one.group, &one.topic) == (&next.group, &next.topic)) {
+        let behind: Vec<&mut Row> = rows.iter_mut().filter(|row| row.lag() > Some(0)).collect();
+        if !behind.is_empty() && platform::elapsed() < deadline {
+            let _ = find_in_topic(client, behind, deadline);
+        }
+    }
+}
+
+/// `rows` are of one topic, in the order of their partitions.
+fn find_in_topic(client: &mut Client, rows: Vec<&mut Row>, deadline: Duration) -> Result<()> {
+    let topic = client.topic_now(&rows[0].topic, false)?;
+    let partitions: Vec<i32> = rows.iter().map(|row| row.partition).collect();
+    let whole = Span { from: From::Beginning, until: None, committed: &Offsets::new() };
+    let readable = positions(client, &topic, &partitions, &whole, Isolation::ReadCommitted)?;
+    for (row, readable) in rows.into_iter().zip(readable) {
+        let position = Position { next: readable.next.max(row.offset().unwrap_or(0)), ..readable };
+        row.oldest = first_timestamp(client, &topic, position, Isolation::ReadCommitted, deadline)?;
+    }
+    Ok(())
 }

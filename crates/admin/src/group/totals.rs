@@ -20,6 +20,8 @@ pub struct Total {
     pub partitions: usize,
     /// The number of partitions whose lag is unknown, and so missing from `lag`.
     pub unknown: usize,
+    /// The number of those that have had records, and lack a committed offset.
+    pub without_commit: usize,
     pub lag: i64,
     /// The sum of the committed offsets, or of a share group's start offsets. It grows with each record consumed.
     pub position: i64,
@@ -31,9 +33,16 @@ impl Total {
         Total {
             partitions: 1,
             unknown: usize::from(lag.is_none()),
+            without_commit: 0,
             lag: lag.unwrap_or(0),
             position: position.unwrap_or(0),
         }
+    }
+
+    /// Returns the total of a partition that ends at `end`, and for which the group has committed nothing.
+    pub fn without_commit(end: i64) -> Total {
+        let count = usize::from(end > 0);
+        Total { partitions: 1, unknown: count, without_commit: count, ..Total::default() }
     }
 
     /// Adds up a group's topics.
@@ -48,6 +57,7 @@ impl Total {
     pub fn add(&mut self, other: Total) {
         self.partitions += other.partitions;
         self.unknown += other.unknown;
+        self.without_commit += other.without_commit;
         // A client can commit any number.
         self.lag = self.lag.saturating_add(other.lag);
         self.position = self.position.saturating_add(other.position);
@@ -56,6 +66,11 @@ impl Total {
     /// Returns the lag, unless it is unknown for every partition.
     pub fn known_lag(&self) -> Option<i64> {
         (self.unknown < self.partitions).then_some(self.lag)
+    }
+
+    /// Formats the lag, with `≥` if some partitions are missing from it.
+    pub fn lag_text(&self) -> Option<String> {
+        Some(format!("{}{}", if self.unknown > 0 { "≥ " } else { "" }, self.known_lag()?))
     }
 }
 
@@ -97,7 +112,7 @@ pub fn totals(
                 offsets.retain(|(name, _), _| is_wanted(name));
             }
             fetch_missing_ends(client, &committed, &mut ends)?;
-            all.extend(committed.into_iter().map(|(group, offsets)| (group, against(offsets, &ends))));
+            all.extend(committed.into_iter().map(|(group, offsets)| (group, against(&offsets, &ends))));
         }
     }
     Ok(all)
@@ -120,18 +135,31 @@ fn fetch_missing_ends(
     committed: &BTreeMap<String, Offsets>,
     ends: &mut Ends,
 ) -> Result<(), Error> {
-    let missing: BTreeSet<_> =
-        committed.values().flat_map(BTreeMap::keys).filter(|key| !ends.contains_key(*key)).collect();
+    let new = || committed.values().flat_map(BTreeMap::keys).filter(|key| !ends.contains_key(*key));
+    let missing = client.partitions_of(new().map(|(topic, _)| topic.as_str()).collect())?;
+    let missing: BTreeSet<_> = missing.into_iter().chain(new().cloned()).collect();
     let found =
         client.end_offsets(&by_topic(missing.iter().map(|(topic, index)| (topic.as_str(), *index))))?;
-    ends.extend(missing.into_iter().map(|key| (key.clone(), found.get(key).copied())));
+    for key in missing {
+        let end = found.get(&key).copied();
+        ends.insert(key, end);
+    }
     Ok(())
 }
 
-fn against(offsets: Offsets, ends: &Ends) -> Totals {
-    sum_by_topic(offsets.into_iter().map(|(key, committed)| {
-        let lag = ends.get(&key).copied().flatten().map(|end| end.saturating_sub(committed.offset).max(0));
-        (key.0, Total::of_partition(Some(committed.offset), lag))
+/// Adds up all partitions of the topics in which a group has `offsets`.
+fn against(offsets: &Offsets, ends: &Ends) -> Totals {
+    let topics: BTreeSet<&String> = offsets.keys().map(|(topic, _)| topic).collect();
+    let partitions =
+        topics.into_iter().flat_map(|topic| ends.range((topic.clone(), 0)..=(topic.clone(), i32::MAX)));
+    sum_by_topic(partitions.map(|(key, end)| {
+        let total = match (offsets.get(key).map(|committed| committed.offset), *end) {
+            (None, Some(end)) => Total::without_commit(end),
+            (offset, end) => {
+                Total::of_partition(offset, end.zip(offset).map(|(end, at)| end.saturating_sub(at).max(0)))
+            }
+        };
+        (key.0.clone(), total)
     }))
 }
 
@@ -141,12 +169,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_without_an_end_offset_is_counted_as_unknown() {
+    fn a_partition_without_an_end_offset_or_a_commit_is_counted_as_unknown() {
         let key = |topic: &str, index| (topic.to_owned(), index);
         let at = |offset| Committed { offset, leader_epoch: -1, metadata: String::new() };
         let offsets = Offsets::from([(key("a", 0), at(4)), (key("a", 1), at(1)), (key("b", 0), at(9))]);
-        let totals = against(offsets, &Ends::from([(key("a", 0), Some(10)), (key("a", 1), None)]));
-        assert_eq!(totals["a"], Total { partitions: 2, unknown: 1, lag: 6, position: 5 });
+        let of_a = (0..).zip([Some(10), None, Some(3), Some(0)]).map(|(index, end)| (key("a", index), end));
+        let totals = against(&offsets, &of_a.chain([(key("b", 0), None), (key("c", 0), Some(7))]).collect());
+        assert_eq!(totals["a"], Total { partitions: 4, unknown: 2, without_commit: 1, lag: 6, position: 5 });
+        assert_eq!((totals["a"].lag_text().unwrap(), totals.len()), ("≥ 6".to_owned(), 2));
         assert_eq!((totals["a"].known_lag(), totals["b"].known_lag()), (Some(6), None));
     }
 }

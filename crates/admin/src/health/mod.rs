@@ -11,6 +11,7 @@ mod transactions;
 
 pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
 pub use finding::{Finding, Severity};
+pub use tier::try_stores;
 
 use crate::Client;
 use crate::facts::Facts;

@@ -1,5 +1,7 @@
 //! Checks tiered storage: the store, the catalog, the uploads, Kafka brokers, and the way back to Kafka.
 
+use std::collections::BTreeSet;
+
 use super::Finding;
 use crate::facts::Facts;
 use crate::text::{counted, named};
@@ -27,6 +29,27 @@ pub(super) fn check(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     ask().unwrap_or_else(|error| {
         vec![Finding::warning(ABOUT, format!("not checked: {error}"), "see `chronik tier status`")]
     })
+}
+
+/// Has each broker that has an object store try it, which shows wrong keys before a topic depends on them.
+pub fn try_stores(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+    // A broker that does not answer is another check's finding.
+    let answering: BTreeSet<_> = facts.known_dirs().map(|(id, _)| id).collect();
+    let brokers = client.brokers().into_iter().flatten().filter(|id| answering.contains(id));
+    let tried: Vec<_> = brokers.filter_map(|id| Some((id, client.try_store(id).ok()??))).collect();
+    let mut findings = Vec::new();
+    for (id, failure) in tried.iter().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?))) {
+        findings.push(Finding::wrong(
+            ABOUT,
+            format!("broker {id}: the object store fails: {failure}"),
+            "check the store's address or mount, and the credentials: a broker must write, read, list and delete",
+        ));
+    }
+    if findings.is_empty() && !tried.is_empty() {
+        let text = format!("{} can write, read, list and delete objects", counted(tried.len(), "broker"));
+        findings.push(Finding::fine(ABOUT, text));
+    }
+    findings
 }
 
 fn partitions_with(status: &Status, is_so: fn(&TieredPartition) -> bool) -> Vec<String> {

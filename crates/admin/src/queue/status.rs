@@ -11,9 +11,9 @@ use chronik_types::Millis;
 
 use super::letters::{Letters, dead_letter_topic};
 use crate::group::share::{self, Start};
-use crate::records::{Position, fetch_one};
+use crate::records::{Position, first_timestamp};
 use crate::text::format_error;
-use crate::{At, Client, Error, Isolation, Topic, Wanted, platform};
+use crate::{At, Client, Error, Isolation, Wanted, platform};
 
 /// How long dead letters are counted, and how long the oldest records are looked for.
 const READ_TIME: Duration = Duration::from_secs(2);
@@ -186,30 +186,12 @@ fn find_oldest(client: &mut Client, rows: &mut [Row], wanted: &Wanted) -> Result
             let first = firsts.get(&(row.topic.clone(), row.partition));
             if let (Some(start), Some(first), Some(end)) = (row.start, first, row.end) {
                 let position = Position { partition: row.partition, next: start.max(*first), end };
-                row.counts.oldest = first_timestamp(client, &topic, position, deadline).or(row.counts.oldest);
+                let found = first_timestamp(client, &topic, position, Isolation::ReadUncommitted, deadline);
+                row.counts.oldest = found.ok().flatten().or(row.counts.oldest);
             }
         }
     }
     Ok(())
-}
-
-fn first_timestamp(
-    client: &mut Client,
-    topic: &Topic,
-    mut position: Position,
-    deadline: Duration,
-) -> Option<Millis> {
-    let mut found = None;
-    // One batch at a time. Further fetches are needed only to pass transaction markers.
-    while found.is_none() && position.next < position.end && platform::elapsed() < deadline {
-        let fetched = fetch_one(client, topic, position, Isolation::ReadUncommitted, 1).ok()?;
-        let read = fetched.read(&mut position, |_, record| {
-            found = Some(record.timestamp);
-            Ok(false)
-        });
-        read.ok().filter(|()| !fetched.records.is_empty())?;
-    }
-    found.filter(|timestamp| *timestamp != Millis::NONE)
 }
 
 #[cfg(test)]

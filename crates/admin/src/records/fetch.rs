@@ -9,10 +9,10 @@ use bytes::Bytes;
 use chronik_client::fetch::Read;
 use chronik_client::topic_client::Retry;
 use chronik_records::batch::{Entry, Header, Record, TimestampType};
-use chronik_types::{ErrorCode, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Offset, PartitionIndex};
 
 use super::position::Position;
-use crate::{Client, Error, Isolation, Topic};
+use crate::{Client, Error, Isolation, Topic, platform};
 
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
 /// How long a broker may take to get records from its object store.
@@ -50,6 +50,29 @@ pub(crate) fn fetch_one(
     let read = Read { bytes_max, wait: REMOTE_WAIT, is_committed: isolation == Isolation::ReadCommitted };
     let fetched = fetch_as(client, topic, &[position], read)?.pop();
     Ok(fetched.unwrap_or_else(|| Fetched::new(position.partition, Bytes::new())))
+}
+
+/// Returns the timestamp of the first record from `position` on, if it has one and is found before `deadline`.
+pub(crate) fn first_timestamp(
+    client: &mut Client,
+    topic: &Topic,
+    mut position: Position,
+    isolation: Isolation,
+    deadline: Duration,
+) -> Result<Option<Millis>> {
+    let mut found = None;
+    // One batch at a time. Further fetches are needed only to pass markers and aborted transactions.
+    while found.is_none() && position.next < position.end && platform::elapsed() < deadline {
+        let fetched = fetch_one(client, topic, position, isolation, 1)?;
+        if fetched.records.is_empty() {
+            break;
+        }
+        fetched.read(&mut position, |_, record| {
+            found = Some(record.timestamp);
+            Ok(false)
+        })?;
+    }
+    Ok(found.filter(|timestamp| *timestamp != Millis::NONE))
 }
 
 /// Leaves out the partitions of a leader that throttles the client, which may go on for longer than any timeout.

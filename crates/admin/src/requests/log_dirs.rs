@@ -80,7 +80,8 @@ impl LogDir {
 impl Client {
     /// Returns a broker's log directories. The list is empty if the user is not authorized to describe the cluster.
     pub fn log_dirs(&mut self, node: NodeId) -> Result<Vec<LogDir>, Error> {
-        let answer = self.call_node(node, VERSION_MAX, |_| DescribeLogDirsRequest { topics: None })?;
+        let answer = self
+            .call_node(node, VERSION_MAX, |_| DescribeLogDirsRequest { topics: None, tries_store: false })?;
         log_dirs(answer)
     }
 
@@ -98,8 +99,15 @@ impl Client {
             topic: name.as_str().into(),
             partitions: partitions.iter().copied().map(PartitionIndex).collect(),
         });
-        let request = DescribeLogDirsRequest { topics: Some(topics.collect()) };
+        let request = DescribeLogDirsRequest { topics: Some(topics.collect()), tries_store: false };
         self.call_node(node, VERSION_MAX, |_| request)
+    }
+
+    /// Has a broker try its object store. Returns `None` if it has none, or else why the trial failed, if it did.
+    pub(crate) fn try_store(&mut self, node: NodeId) -> Result<Option<Result<(), String>>, Error> {
+        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()), tries_store: true };
+        let state = self.call_node(node, VERSION_MAX, request)?.tier.pop().filter(|state| state.has_store);
+        Ok(state.map(|state| if state.failure.is_empty() { Ok(()) } else { Err(state.failure.to_string()) }))
     }
 
     /// Starts moving a broker's replicas to its log directory `path`. Skips partitions that no longer exist.
@@ -125,7 +133,7 @@ impl Client {
     /// authorized to describe the cluster.
     pub fn storage(&mut self, node: Option<NodeId>) -> Result<Storage, Error> {
         // An empty topic list returns the directories without their replicas.
-        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()) };
+        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()), tries_store: false };
         let mut answer = match node {
             Some(node) => self.call_node(node, VERSION_MAX, request)?,
             None => self.call_any(VERSION_MAX, request)?,

@@ -1,6 +1,6 @@
 //! ListOffsets: a partition's start and end offsets, and the offset for a timestamp.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::offsets::{EARLIEST, EARLIEST_LOCAL, LATEST, Lookup};
 use chronik_client::route::TopicRef;
@@ -94,6 +94,16 @@ impl Client {
     /// A leader does not answer in time, or refuses.
     pub fn every_offset(&mut self, wanted: &Wanted, at: At) -> Result<FoundOffsets, Error> {
         self.look_up(wanted, at, true)
+    }
+
+    /// Returns every partition of those of the named topics that exist and may be described.
+    pub(crate) fn partitions_of(&mut self, names: BTreeSet<&str>) -> Result<Vec<(String, i32)>, Error> {
+        let names: Vec<&str> = names.into_iter().collect();
+        let topics = self.retry(|client| client.topics_named(&names))?;
+        let each = topics
+            .iter()
+            .flat_map(|topic| topic.partitions.iter().map(|one| (topic.name.clone(), one.index)));
+        Ok(each.collect())
     }
 
     /// Groups partitions by leader, omitting those that have none or do not exist.

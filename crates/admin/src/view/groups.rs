@@ -1,5 +1,7 @@
 //! The views of a group: its members, its lag, the queue of a share group, and the moves of a reset.
 
+use serde_json::Value;
+
 use super::{Cell, View};
 use crate::group::{self, Described, Kind, Member, Move};
 use crate::platform;
@@ -27,15 +29,20 @@ pub fn members(group: &Described) -> View<'_, Member> {
 }
 
 pub fn lag(rows: &[group::Row]) -> View<'_, group::Row> {
+    let now = platform::now();
     View::of(rows)
         .field("group", "Group", Cell::Group, |row| &row.group)
         .field("topic", "Topic", Cell::Topic, |row| &row.topic)
         .field("partition", "Partition", Cell::Id, |row| row.partition)
-        .field("committed", "Committed", Cell::Count, group::Row::offset)
+        .json("committed", group::Row::offset)
+        .column("Committed", Cell::Count, |row| row.offset().map_or_else(|| "none".into(), Value::from))
         .json("leaderEpoch", |row| Some(row.committed.as_ref()?.leader_epoch))
         .json("metadata", |row| Some(&row.committed.as_ref()?.metadata))
         .field("end", "End", Cell::Count, |row| row.end)
         .field("lag", "Lag", Cell::Count, group::Row::lag)
+        .field("oldestAgeMs", "Oldest", Cell::Age, move |row| {
+            Some(now.0.saturating_sub(row.oldest?.0).max(0))
+        })
         .field("owner", "Owner", Cell::Text, |row| &row.owner)
 }
 

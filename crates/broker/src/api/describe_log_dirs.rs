@@ -7,6 +7,7 @@
 //!
 //! Tagged fields of our own have the state of tiered storage and, whichever topics were asked for, the replicas that
 //! the broker cannot serve, its other problems, and the partitions in which a transaction keeps consumers waiting.
+//! With the request's tagged field `tries_store`, the broker first tries each operation that it needs of its store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,9 +24,21 @@ use chronik_wire::messages::describe_log_dirs_response::{
 
 use crate::context::RequestContext;
 
-super::serve!(DescribeLogDirsRequest => handle);
+super::serve!(DescribeLogDirsRequest => async handle);
 
-fn handle(context: &RequestContext, request: Request) -> Response {
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let failure = match &context.shared.tiering {
+        Some(tiering) if request.tries_store => Box::pin(tiering.try_store()).await.err(),
+        _ => None,
+    };
+    let mut response = describe_all(&context, &request);
+    if let (Some(failure), Some(state)) = (failure, response.tier.first_mut()) {
+        state.failure = failure.into();
+    }
+    response
+}
+
+fn describe_all(context: &RequestContext, request: &Request) -> Response {
     let replicas = context.replicas();
     let partitions: Vec<Arc<Partition>> = match &request.topics {
         None => replicas.partitions.all(),

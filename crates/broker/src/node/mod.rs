@@ -252,8 +252,13 @@ impl Node {
     /// The metrics page, in Prometheus' text format.
     pub fn metrics_page(&self) -> String {
         let of_services: String = self.services.iter().map(|service| service.metrics()).collect();
-        let (groups, left_out) = self.host.coordinators.progress_of_groups();
-        of_services + &self.metrics.page(&groups, left_out)
+        of_services + &self.metrics.page()
+    }
+
+    /// The lag of the groups that this node coordinates, as lines to put before [`Node::metrics_page`]. It asks other
+    /// brokers, for a few seconds at most. Calls must not overlap.
+    pub async fn lag_metrics(&self) -> String {
+        Box::pin(self.host.coordinators.lag_metrics()).await
     }
 
     /// The metrics of tiered storage under Kafka's names; empty without an object store.

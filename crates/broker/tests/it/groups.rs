@@ -177,12 +177,15 @@ fn the_metrics_page_tells_how_far_groups_are() {
     let mut world = World::new(&MemoryDisk::new(1));
     world.find();
     world.client.call(10, &groups::commit(10, ("here", world.topic), -1));
-    let page = world.node.metrics_page();
+    let mut page = String::new();
+    world.tasks.finish(async { page = world.node.lag_metrics().await });
     let labels = format!("{{group=\"{GROUP}\",topic=\"here\",partition=\"0\"}}");
     for line in [
         format!("chronik_group_committed_offset{labels} 42"),
         // The topic is empty and the committed offset is ahead, but lag is never negative.
         format!("chronik_group_lag{labels} 0"),
+        format!("chronik_group_lag_seconds{labels} 0"),
+        format!("chronik_group_records_without_commit{} 0", labels.replace('0', "1")),
         "chronik_group_partitions_left_out 0".to_owned(),
     ] {
         assert!(page.contains(&line), "{line} in {page}");

@@ -1,10 +1,11 @@
-//! `chronik group lag`: each partition's committed offset, end offset, lag and owner, and the group's total lag.
+//! `chronik group lag`: each partition's committed offset, end offset, lag in records and in time, and owner; and the
+//! group's total lag.
 //!
 //! Each share group gets a table of its own.
 
 use anyhow::Result;
 use chronik_admin::group::coordinator;
-use chronik_admin::group::{Kind, Row, describe, rows_of};
+use chronik_admin::group::{Kind, Row, Total, describe, find_oldest, rows_of};
 use chronik_admin::queue::status;
 use chronik_admin::view::{self, Cell, View};
 use serde_json::Value;
@@ -38,6 +39,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
             rows.extend(rows_of(&mut client, &described)?);
         }
     }
+    find_oldest(&mut client, &mut rows);
     if printer.is_json() {
         let queues = queues
             .iter()
@@ -62,13 +64,19 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
 fn print(rows: &[Row], printer: &mut Printer) -> Result<()> {
     printer.rows(&view::groups::lag(rows))?;
     printer.line("")?;
-    let groups: Vec<&[Row]> = rows.chunk_by(|one, next| one.group == next.group).collect();
-    // Partitions without an end offset, as of deleted topics, do not count. The total is unknown if any other partition
-    // has no committed offset.
-    let totals = View::of(&groups).column("Group", Cell::Group, |rows| &rows[0].group).column(
-        "Total lag",
-        Cell::Count,
-        |rows| rows.iter().filter(|row| row.end.is_some()).map(Row::lag).sum::<Option<i64>>(),
-    );
-    printer.rows(&totals)
+    let mut totals = Vec::new();
+    for rows in rows.chunk_by(|one, next| one.group == next.group) {
+        let mut total = Total::default();
+        // Partitions without an end offset, as of deleted topics, do not count.
+        for row in rows.iter().filter(|row| row.end.is_some()) {
+            total.add(row.total());
+        }
+        totals.push((&rows[0].group, total));
+    }
+    let view = View::of(&totals)
+        .column("Group", Cell::Group, |(group, _)| group)
+        .column("Total lag", Cell::Count, |(_, total)| total.lag_text())
+        .column("Partitions without commit", Cell::Count, |(_, total)| total.without_commit)
+        .shown_if(totals.iter().any(|(_, total)| total.without_commit > 0), &["Partitions without commit"]);
+    printer.rows(&view)
 }

@@ -22,7 +22,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let members = group::member_counts(&mut client, &groups);
     let deadline = client.deadline();
     let totals = group::totals(&mut client, &groups, None, deadline)?;
-    let lag = |listed: &Listed| Total::of_group(totals.get(&listed.group)?).known_lag();
+    let total = |listed: &Listed| totals.get(&listed.group).map(Total::of_group);
+    let lag = |listed: &Listed| total(listed)?.known_lag();
     if arguments.by_lag {
         groups.sort_by_cached_key(|listed| Reverse(lag(listed)));
     }
@@ -33,7 +34,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         .field("type", "Type", Cell::Text, |listed| &listed.kind)
         .json("protocolType", |listed| &listed.protocol)
         .field("members", "Members", Cell::Count, |listed| members.get(&listed.group).copied())
-        .field("lag", "Lag", Cell::Count, lag)
+        .json("lag", lag)
+        .column("Lag", Cell::Count, |listed| total(listed)?.lag_text())
+        .json("partitionsWithoutCommit", |listed| Some(total(listed)?.without_commit))
         .field("coordinator", "Coordinator", Cell::Broker, |listed| listed.coordinator.0);
     printer.list(&view, "no groups")
 }

@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use super::lag::{Lag, state};
 use super::{offset_link, queue, reset_link, streams};
 use crate::page;
-use crate::parts::{command, count, live, quiet, quoted};
+use crate::parts::{State, badge, command, count, live, quiet, quoted};
 use crate::table::Table;
 use crate::trends::{Trend, rate};
 use crate::visit::{Answer, Visit, link};
@@ -29,8 +29,9 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
             status.rows.iter().map(|row| (row.topic.clone(), Total::of_partition(row.start, row.counts.lag)));
         (sum_by_topic(each), queue::facts(&status), queue::partitions(visit, id, &status))
     } else {
-        let rows = group::rows_of(&mut client, &group)?;
-        let each = rows.iter().map(|row| (row.topic.clone(), Total::of_partition(row.offset(), row.lag())));
+        let mut rows = group::rows_of(&mut client, &group)?;
+        group::find_oldest(&mut client, &mut rows);
+        let each = rows.iter().map(|row| (row.topic.clone(), row.total()));
         (sum_by_topic(each), html! {}, partitions(visit, id, &rows))
     };
     let statuses = group::streams::statuses(&mut client, &group)?;
@@ -46,6 +47,9 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         @for status in &statuses { div.trouble role="alert" { p { (status) } } }
         dl.facts {
             div { dt { "Lag" } dd { (lag.number()) } }
+            @if lag.total.without_commit > 0 {
+                div { dt { "Partitions without commit" } dd { (lag.total.without_commit) } }
+            }
             (facts)
             div { dt title="Records per second, by the offsets that the group commits" { "Consumed" } dd { (rate(trend.as_ref())) } }
             div { dt { "Members" } dd { (group.members.len()) } }
@@ -108,7 +112,10 @@ fn partitions(visit: &Visit, id: &str, rows: &[Row]) -> Markup {
     }
     let table = Table::new(visit, "", view::groups::lag(rows))
         .without("Group")
-        .draw("Committed", |row| offset_link(&row.topic, row.partition, row.offset()))
+        .draw("Committed", |row| match row.offset() {
+            None if row.lag().is_none() => badge(State::Warning, "no commit"),
+            offset => offset_link(&row.topic, row.partition, offset),
+        })
         .draw("Owner", |row| {
             row.owner.as_ref().map_or_else(|| quiet("unassigned"), |owner| html! { (owner) })
         })

@@ -27,6 +27,7 @@ use chronik_types::uuid_from_text;
 use indexmap::IndexMap;
 
 use crate::cluster::{Cluster, Registration};
+use crate::coordinators::lag::Ages;
 use crate::coordinators::producer_connections::ProducerConnections;
 use crate::coordinators::producer_ids::ProducerIds;
 use crate::coordinators::share_state::remote::Outboxes;
@@ -206,6 +207,7 @@ impl Host {
             producer_connections: ProducerConnections::default(),
             last_txn_offset_commit: Default::default(),
             share_state_outboxes: Outboxes::default(),
+            ages: Ages::default(),
         });
         Ok(Host { cluster, replicas, coordinators, lifecycle })
     }

@@ -1,4 +1,4 @@
-//! Looks up the high watermarks of partitions at their leaders, for share groups: where a new group starts, and its lag.
+//! Looks up the high watermarks of partitions at their leaders, for the start of a new share group and for lag.
 //!
 //! Local partitions are read directly, others with one ListOffsets request per leader.
 

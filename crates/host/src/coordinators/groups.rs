@@ -2,6 +2,7 @@
 //!
 //! The group logic itself is in [`chronik_coordinator::group`].
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use chronik_coordinator::engine::Shard;
 use chronik_coordinator::group::{GroupReply, GroupRequest, Groups, ShareJob};
 use chronik_state::cluster::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, Name};
 
 use super::{Coordinators, Hosted, share_jobs};
 use crate::cluster::Cluster;
@@ -74,6 +75,23 @@ impl Coordinators {
             .into_iter()
             .map(|shard| self.ask_groups(writes, Ok(shard), request.clone()))
             .collect()
+    }
+
+    /// Returns how often the epoch of a streams group was bumped since the last call.
+    pub(crate) fn take_streams_rebalances(&self) -> u64 {
+        let shards = self.engine.shards::<Groups>().all();
+        shards.iter().filter_map(|shard| shard.inspect(Groups::take_streams_rebalances)).sum()
+    }
+
+    /// Counts the groups by type and state.
+    pub(crate) fn count_groups(&self) -> BTreeMap<(Name, Name), i64> {
+        let mut counts = BTreeMap::new();
+        for shard in self.engine.shards::<Groups>().all() {
+            for group in shard.inspect(Groups::all_groups).unwrap_or_default() {
+                *counts.entry((group.group_type, group.group_state)).or_default() += 1;
+            }
+        }
+        counts
     }
 
     fn ask_groups(

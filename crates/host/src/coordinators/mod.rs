@@ -3,7 +3,7 @@
 
 pub(crate) mod end_offsets;
 pub mod groups;
-mod lag;
+pub(crate) mod lag;
 pub mod markers;
 pub mod membership;
 pub(crate) mod producer_connections;
@@ -40,6 +40,7 @@ pub struct Coordinators {
     pub(crate) producer_ids: ProducerIds,
     pub producer_connections: producer_connections::ProducerConnections,
     pub(crate) share_state_outboxes: share_state::remote::Outboxes,
+    pub(crate) ages: lag::Ages,
     /// When a producer last committed offsets here with the transaction protocol before KIP-890, by `Env::elapsed`.
     pub last_txn_offset_commit: parking_lot::Mutex<Option<std::time::Duration>>,
 }

@@ -91,8 +91,9 @@ impl Pages {
                 // The page grows with the cluster, so render it for one request at a time, and without blocking other
                 // tasks on this thread.
                 let _rendering = self.rendering.lock().await;
-                let with_names = may_see_names(node, &head, from);
-                tokio::task::block_in_place(|| metrics(node, self.kafkas.as_ref(), &head.headers, with_names))
+                let lag =
+                    if may_see_names(node, &head, from) { Some(node.lag_metrics().await) } else { None };
+                tokio::task::block_in_place(|| metrics(node, self.kafkas.as_ref(), &head.headers, lag))
             }
             "/healthz" => healthz(node, &head, from).await,
             "/livez" => livez(node),
@@ -105,9 +106,12 @@ impl Pages {
     }
 }
 
-fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, with_names: bool) -> Response {
-    let of_clients = if with_names { node.client_metrics() } else { String::new() };
-    let mut page = of_clients + &process_metrics::lines() + &node.metrics_page();
+/// Renders the metrics page. `lag` is `None` for a request that may not see names.
+fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, lag: Option<String>) -> Response {
+    let with_names = lag.is_some();
+    let mut page = lag.map(|lag| lag + &node.client_metrics()).unwrap_or_default()
+        + &process_metrics::lines()
+        + &node.metrics_page();
     if let Some(kafkas) = kafkas {
         kafkas.add(&mut page, node);
     }

@@ -10,8 +10,8 @@ mod offsets;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_types::Name;
 use chronik_types::codec::DecodeError;
+use chronik_types::{Name, PartitionIndex, TopicId};
 
 use crate::Encoded;
 use crate::group::consumer::ConsumerGroup;
@@ -46,6 +46,15 @@ impl GroupState {
     /// Every group that has committed offsets.
     pub fn groups_with_offsets(&self) -> impl ExactSizeIterator<Item = (&Name, &Offsets)> {
         self.offsets.iter()
+    }
+
+    /// The initialized partitions of every share group.
+    pub fn share_partitions(&self) -> impl Iterator<Item = (&Name, TopicId, PartitionIndex)> {
+        self.share.iter().flat_map(|(name, group)| {
+            let known = &group.own.partitions;
+            let of_topic = move |topic| known.initialized(topic).map(move |index| (name, topic, index));
+            known.topics().into_iter().flat_map(of_topic)
+        })
     }
 
     /// The generation of a classic group that was written last.
