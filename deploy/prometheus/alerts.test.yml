@@ -131,3 +131,72 @@ tests:
             exp_annotations:
               summary: "The catalog has lost segments of orders: 120 offsets cannot be read"
               todo: "Delete nothing in the bucket; chronik tier rebuild"
+  - name: all nodes of production stop answering, and staging goes on
+    interval: 1m
+    input_series:
+      - { series: 'up{job="chronik",namespace="prod",instance="a"}', values: "1 1 0x30" }
+      - { series: 'chronik_controller_active{job="chronik",namespace="prod",instance="a"}', values: "1 1 stale" }
+      - { series: 'up{job="chronik",namespace="staging",instance="b"}', values: "1x32" }
+      - { series: 'chronik_controller_active{job="chronik",namespace="staging",instance="b"}', values: "1x32" }
+      - { series: 'up{job="postgres",namespace="prod",instance="c"}', values: "0x32" }
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 30m
+        exp_samples:
+          - labels: 'ALERTS{alertname="ChronikClusterDown",alertstate="firing",job="chronik",namespace="prod",severity="page"}'
+            value: 1
+  - name: all targets of a job of any name vanish
+    interval: 1m
+    input_series:
+      - { series: 'up{job="kafka",instance="a"}', values: "1 1 stale" }
+      - { series: 'chronik_controller_active{job="kafka",instance="a"}', values: "1 1 stale" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: ChronikClusterDown }
+      - eval_time: 30m
+        alertname: ChronikClusterDown
+        exp_alerts:
+          - exp_labels: { severity: page, job: kafka }
+            exp_annotations:
+              summary: "No node of kafka answers Prometheus"
+              todo: "chronik cluster status; if that works, look at Prometheus' targets"
+  - name: one node is restarted, and another never answers
+    interval: 1m
+    input_series:
+      - { series: 'chronik_controller_active{job="kafka",instance="a"}', values: "1x20" }
+      - { series: 'up{job="kafka",instance="b"}', values: "1x7 0 0 0 1x10" }
+      - { series: 'up{job="kafka",instance="c"}', values: "0x20" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ChronikNodeDown
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: kafka, instance: c }
+            exp_annotations:
+              summary: "c does not answer Prometheus, so its other alerts cannot fire"
+              todo: "chronik cluster status; the node's log says why it ended"
+  - name: one group catches up, and another stands still in one partition
+    interval: 1m
+    input_series:
+      - { series: 'chronik_group_lag_seconds{group="audit",topic="orders",partition="0"}', values: "0x25 3000 2000 1000 0x9" }
+      - { series: 'chronik_group_lag_seconds{group="billing",topic="orders",partition="0"}', values: "1x40" }
+      - { series: 'chronik_group_lag_seconds{group="billing",topic="orders",partition="1"}', values: "0+60x40" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: ChronikGroupBehind }
+      - eval_time: 28m
+        alertname: ChronikGroupBehind
+        exp_alerts:
+          - exp_labels: { severity: ticket, group: billing, topic: orders }
+            exp_annotations: { summary: "Group billing is 28m 0s behind in orders", todo: "chronik group lag billing" }
+  - name: a queue has no worker, and dead letters lie behind the last redrive
+    interval: 1m
+    input_series:
+      - { series: 'chronik_share_oldest_record_age_seconds{group="workers",topic="jobs"}', values: "0+60x40" }
+      - { series: 'chronik_share_oldest_record_age_seconds{group="workers.redrive",topic="dlq.jobs"}', values: "0+60x40" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: ChronikQueueBehind }
+      - eval_time: 30m
+        alertname: ChronikQueueBehind
+        exp_alerts:
+          - exp_labels: { severity: ticket, group: workers, topic: jobs }
+            exp_annotations:
+              summary: "A record of jobs has waited 30m 0s for group workers"
+              todo: "chronik group lag workers"

@@ -1,7 +1,8 @@
 //! The three places where an operator hears of trouble: `doctor`, the health page, and the alert rules.
 //!
 //! `chronik cluster status` stands for the console's health page, which has the same judge. A rule counts as firing if
-//! it would once its condition has lasted.
+//! it would once its condition has lasted. Only the rules about the nodes' own state count: `doctor` judges neither
+//! Prometheus' scrapes nor how fast consumers are.
 
 use crate::operator::Operator;
 use crate::site::User;
@@ -38,7 +39,9 @@ impl Operator {
             wrong.or(doctor.result.err().filter(|_| findings.is_empty()).map(|error| error.to_string()));
         let status = self.command(User::Admin, "cluster status").result.err().map(|error| error.to_string());
         let earlier = std::mem::replace(pages, self.site.metrics());
-        let mut rules = RULES.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
+        let group = RULES.split("- name: ").find(|group| group.starts_with("chronik-nodes\n"));
+        let lines = group.expect("the rules have a group about nodes").lines();
+        let mut rules = lines.filter_map(|line| line.trim().strip_prefix("expr: "));
         let rule = rules.find(|rule| fires(rule, &earlier, pages)).map(String::from);
         Alarms([("doctor", wrong), ("the health page", status), ("the alert rules", rule)])
     }

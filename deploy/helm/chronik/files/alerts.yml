@@ -1,30 +1,81 @@
-# Rules for Prometheus: what an operator of Chronik wants to be told. `for` is long enough for a node that is restarted.
+# Rules for Prometheus; docs/operate/alerts.md says what to do about each. `for` is long enough for a restart of a node.
+# A cluster is all targets with the same `cluster`, `namespace` and `job`. The first two may be missing.
 groups:
-  - name: chronik
+  - name: chronik-scrapes
+    rules:
+      - alert: ChronikClusterDown
+        expr: >-
+          group by (cluster, namespace, job) (up{job=~".*chronik.*"} or last_over_time(chronik_controller_active[1d]))
+          unless on (cluster, namespace, job) chronik_controller_active
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "No node of {{ $labels.job }} answers Prometheus"
+          todo: "chronik cluster status; if that works, look at Prometheus' targets"
+      - alert: ChronikNodeDown
+        expr: up == 0 and on (cluster, namespace, job) chronik_controller_active
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus, so its other alerts cannot fire"
+          todo: "chronik cluster status; the node's log says why it ended"
+      - alert: ChronikNamesHidden
+        expr: max by (cluster, namespace, job) (chronik_metrics_names_hidden) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Prometheus gets no metrics of topics and groups, so their alerts cannot fire"
+          todo: "Add Prometheus to chronik.metrics.networks, or the name that it uses to chronik.console.hosts"
+      - alert: ChronikLagIncomplete
+        expr: sum by (cluster, namespace, job) (chronik_group_partitions_left_out) > 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The lag of {{ $value }} partitions of groups is not reported"
+          todo: "chronik group lag; delete the groups that are no longer used"
+  - name: chronik-consumers
+    rules:
+      - alert: ChronikGroupBehind
+        expr: max by (cluster, namespace, job, group, topic) (chronik_group_lag_seconds) > 900
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
+          todo: "chronik group lag {{ $labels.group }}"
+      - alert: ChronikQueueBehind
+        expr: >-
+          max by (cluster, namespace, job, group, topic)
+          (chronik_share_oldest_record_age_seconds{group!~".*[.]redrive"}) > 900
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A record of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for group {{ $labels.group }}"
+          todo: "chronik group lag {{ $labels.group }}"
+  - name: chronik-nodes
     rules:
       - alert: ChronikNoLeader
-        expr: max(chronik_partitions_leaderless) > 0
+        expr: max by (cluster, namespace, job) (chronik_partitions_leaderless) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} partitions have no leader: they can be neither read nor written"
           todo: "chronik cluster status; chronik cluster why TOPIC-PARTITION"
       - alert: ChronikUnderMinIsr
-        expr: sum(chronik_partitions_under_min_isr) > 0
+        expr: sum by (cluster, namespace, job) (chronik_partitions_under_min_isr) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} partitions refuse acks=all: fewer than min.insync.replicas are in sync"
           todo: "chronik cluster status"
       - alert: ChronikNoController
-        expr: sum(chronik_controller_active) != 1
+        expr: sum by (cluster, namespace, job) (chronik_controller_active) != 1
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} nodes say that they are the active controller"
           todo: "Is a majority of the controllers running? /readyz of each tells what it waits for"
       - alert: ChronikVoterBehind
-        expr: max(chronik_quorum_voters_behind) > 0
+        expr: max by (cluster, namespace, job) (chronik_quorum_voters_behind) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -44,7 +95,7 @@ groups:
           summary: "{{ $labels.instance }} cannot serve {{ $value }} of its replicas: a disk has failed, or a log cannot be opened or read"
           todo: "chronik cluster status names the partitions and the reason"
       - alert: ChronikUnderReplicated
-        expr: sum(chronik_partitions_under_replicated) > 0
+        expr: sum by (cluster, namespace, job) (chronik_partitions_under_replicated) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -99,21 +150,21 @@ groups:
           summary: "{{ $labels.dir }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk left"
           todo: "chronik topic list shows sizes"
       - alert: ChronikRetentionBlocked
-        expr: max by (topic, reason) (chronik_retention_blocked_age_seconds) > 0
+        expr: max by (cluster, namespace, job, topic, reason) (chronik_retention_blocked_age_seconds) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: "Retention cannot delete old segments of {{ $labels.topic }}: {{ $labels.reason }}"
           todo: "docs/operate/metrics.md explains the reasons"
       - alert: ChronikDeadLettersBlocked
-        expr: sum by (group, topic) (chronik_share_dead_letters_blocked) > 0
+        expr: sum by (cluster, namespace, job, group, topic) (chronik_share_dead_letters_blocked) > 0
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $value }} dead letters of group {{ $labels.group }} cannot be written to {{ $labels.topic }}: its queue will stop"
           todo: "chronik doctor"
       - alert: ChronikBrokerFenced
-        expr: max(chronik_brokers_fenced) > 0
+        expr: max by (cluster, namespace, job) (chronik_brokers_fenced) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -134,7 +185,7 @@ groups:
           summary: "{{ $labels.instance }} cannot compact {{ $value }} partitions"
           todo: "The node's log says why, once for each"
       - alert: ChronikControllerChanges
-        expr: changes(max(chronik_controller_epoch)[1h:1m]) > 5
+        expr: changes(max by (cluster, namespace, job) (chronik_controller_epoch)[1h:1m]) > 5
         labels: { severity: ticket }
         annotations:
           summary: "The active controller has changed {{ $value }} times within an hour"
@@ -182,7 +233,7 @@ groups:
           summary: "{{ $labels.instance }} cannot read {{ $value }} partitions of __remote_log_metadata"
           todo: "chronik topic describe __remote_log_metadata"
       - alert: ChronikRemoteSegmentsLost
-        expr: sum by (topic) (chronik_tier_unlisted_offsets) > 0
+        expr: sum by (cluster, namespace, job, topic) (chronik_tier_unlisted_offsets) > 0
         for: 5m
         labels: { severity: page }
         annotations:
