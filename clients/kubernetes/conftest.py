@@ -13,7 +13,7 @@ from kubernetes.kubelet import Kubelet, chronik_image
 def images(module_servers):
     install.kubernetes()
     install.java("Steady")
-    return {"chronik": chronik_image(module_servers.directory / "image")}
+    return {"registry.example.com/chronik": chronik_image(module_servers.directory / "image")}
 
 
 @pytest.fixture(scope="module")

@@ -3,7 +3,8 @@
 It runs the one container of each pod as the spec says: the image's root (read-only), user, command, environment,
 volumes, probes, preStop hook and grace period. Each pod has a network namespace with an address that no pod had before.
 Names are in a hosts file that all pods share, where a Service's name stands for its ready pods. There are no cgroups,
-no capabilities to drop, no liveness probes and no network policies.
+no capabilities to drop, no liveness probes and no network policies. A pod that names no group for its volumes gets a
+user and a group, as on OpenShift. A claim is a folder, or with a StorageClass a tmpfs of its size.
 """
 
 import base64
@@ -27,6 +28,7 @@ from harness.load import Background
 from kubernetes.control_plane import HOST, MACHINES, PORT, PREFIX
 
 HOSTS_BYTES = 16 << 10
+ASSIGNED_ID = 1_000_680_000
 
 
 @dataclasses.dataclass
@@ -54,7 +56,7 @@ class Kubelet(Background):
     def __init__(self, servers, plane, images):
         self.plane, self.images, self.folder = plane, images, servers.directory / "pods"
         self.folder.mkdir()
-        self.pods, self.addresses = {}, itertools.count(2)
+        self.pods, self.addresses, self.mounts = {}, itertools.count(2), []
         self.hosts = self.folder / "hosts"
         self.hosts.write_text("")
         super().__init__(servers)
@@ -93,6 +95,18 @@ class Kubelet(Background):
             pod.is_gone = True
         for pod in self.pods.values():
             pod.join()
+        for folder in self.mounts:
+            proc.run(["umount", folder])
+
+    def provision(self, claim, folder):
+        """Gives a claim the size that it asks for."""
+        meta, size = claim["metadata"], claim["spec"]["resources"]["requests"]["storage"]
+        if claim["status"].get("capacity") != {"storage": size}:
+            again = "remount," if folder in self.mounts else ""
+            proc.run(["mount", "-t", "tmpfs", "-o", f"{again}size={size.removesuffix('i')}", "tmpfs", folder])
+            self.mounts += [] if again else [folder]
+            path = f"/api/v1/namespaces/{meta['namespace']}/persistentvolumeclaims/{meta['name']}/status"
+            self.plane.call("PATCH", path, {"status": {"phase": "Bound", "capacity": {"storage": size}}})
 
     def pod(self, name):
         """Returns the latest pod of that name, if there was one."""
@@ -112,6 +126,8 @@ class Pod(threading.Thread):
         self.folder = kubelet.folder / f"{self.name}.{self.number}"
         self.machine = MACHINES[int(spec["metadata"]["labels"].get("apps.kubernetes.io/pod-index", 0)) % len(MACHINES)]
         [self.container] = self.spec["containers"]
+        if "fsGroup" not in self.spec["securityContext"]:
+            self.spec["securityContext"] |= {"runAsUser": ASSIGNED_ID, "fsGroup": ASSIGNED_ID}
         self.image = kubelet.images[self.container["image"].partition(":")[0]]
         self.address = self.failure = self.program = self.token = None
         self.is_ready = self.is_gone = False
@@ -169,6 +185,8 @@ class Pod(threading.Thread):
                     return False
                 folder = self.volumes[volume["name"]] = self.kubelet.folder / claim["metadata"]["uid"]
                 folder.mkdir(exist_ok=True)
+                if claim["spec"].get("storageClassName"):
+                    self.kubelet.provision(claim, folder)
                 folder.chmod(0o2770)
                 os.chown(folder, 0, self.spec["securityContext"]["fsGroup"])
             elif (files := self.files(volume)) is None:

@@ -13,17 +13,22 @@ import signal
 import socket
 import ssl
 import tarfile
+import time
 
 import pytest
 
 from harness import install, proc
+from harness.asserts import assert_contains
 from kubernetes import chart_values
 from kubernetes.control_plane import certificate
+from kubernetes.kubelet import ASSIGNED_ID
 
 pytestmark = [pytest.mark.alone, pytest.mark.chronik_only, pytest.mark.root]
 CHART = install.ROOT / "deploy/helm/chronik"
 GUIDE = (install.ROOT / "docs/operate/kubernetes.md").read_text()
 VALUES = dict(re.findall(r"(?s)```yaml\n# (\S+\.yaml)\n(.*?)```", GUIDE))
+TEMPLATE = f"helm template kafka {CHART} --kube-version 1.34 -f image.yaml"
+INSTALL = f"helm install kafka {CHART} -f image.yaml"
 PODS = ["kafka-0", "kafka-1", "kafka-2"]
 STUBS = {"cert-manager.io": ["Certificate"], "monitoring.coreos.com": ["ServiceMonitor", "PrometheusRule"]}
 
@@ -123,13 +128,54 @@ def test_examples_are_accepted(release):
                          "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}})
     release.run("kubectl wait --for=condition=established crd --all")
     for name in VALUES:
-        release.run(f"helm lint --strict {CHART} -f {name} && helm template kafka {CHART} -f {name} --kube-version 1.34"
+        release.run(f"helm lint --strict {CHART} -f image.yaml -f {name} && {TEMPLATE} -f {name}"
                     " | kubectl apply --dry-run=server --validate=strict -f -")
-    assert "replica" in release.run(f"helm lint {CHART} --set replica=5", expect="failure")
+
+
+def test_values_that_are_not_safe_or_would_be_changed_are_refused(release):
+    ingress = "ingress: {enabled: true, tls: false}, console: {hosts: [a], networks: [b]}"
+    for values, words in [
+            ("replica: 5", "replica"), ("image: {repository: ''}", "image.repository is empty"),
+            ("external: {type: NodePort}", "allowOutsideWithoutAuth"), (ingress, "allowOutsideWithoutAuth"),
+            ("auth: {enabled: true}", "allowPasswordsWithoutTls"),
+            (f"auth: {{enabled: true}}, tls: {{enabled: true}}, {ingress}", "allowPasswordsWithoutTls"),
+            ("config: {ssl.key.password: guess}", "has a secret"),
+            ("""config: {sasl.jaas.config: 'Plain required user_a="guess";'}""", "has a secret"),
+            ("config: {log.retention.ms: 9007199254740993}", "put it in quotes"),
+            ("config: {log: {retention: {hours: 1}}}", "is a mapping")]:
+        assert words in release.run(f"{TEMPLATE} -f -", stdin=f"{{{values}}}", expect="failure"), values
+
+
+def test_pods_tell_nothing_about_a_password(release):
+    first, second = (release.run(f"{TEMPLATE} -s templates/nodes.yaml --set auth.enabled=true,auth.adminPassword={word}"
+                                 " --set insecure.allowPasswordsWithoutTls=true") for word in ("one", "two"))
+    assert first == second
+
+
+def test_rules_read_only_their_release(release):
+    rendered = release.run(f"{TEMPLATE} -s templates/monitoring.yaml --set metrics.rules=true")
+    rules = json.loads(rendered.partition("\nspec: ")[2])
+    (release.folder / "rules.json").write_text(json.dumps(rules))
+    proc.run([install.apt("promtool", "prometheus"), "check", "rules", release.folder / "rules.json"])
+    for rule in (rule for group in rules["groups"] for rule in group["rules"]):
+        selectors = re.findall(r"\b(?:up|chronik_\w+)\b(.*?job=\S+?\"|)", rule["expr"])
+        assert set(selectors) == {f'{{namespace="{release.namespace}",job="chronik-kafka"'}, rule
+
+
+def test_chart_is_a_dependency_with_a_condition(release):
+    (shop := release.folder / "shop").mkdir()
+    (shop / "Chart.yaml").write_text(json.dumps({
+        "apiVersion": "v2", "name": "shop", "version": "1.0.0",
+        "dependencies": [{"name": "chronik", "version": "*", "condition": "chronik.enabled"}]}))
+    (shop / "values.yaml").write_text("chronik: {image: {repository: a}, podSecurityContext: {runAsUser: null}}")
+    template = "helm template shop shop --kube-version 1.34 --set chronik.enabled"
+    rendered = release.run(f"mkdir shop/charts && cp -r {CHART} shop/charts && {template}=true")
+    assert "name: shop-chronik\n" in rendered and "runAsGroup" in rendered and "runAsUser" not in rendered
+    assert "kind:" not in release.run(f"{template}=false")
 
 
 def install_as_in_the_guide(release):
-    release.follow("helm install kafka deploy/helm/chronik  #")
+    release.follow("helm install")
     release.follow("rollout status")
     proc.eventually(lambda: release.follow("cluster status"))
     release.settled(3)
@@ -176,7 +222,8 @@ def test_a_cluster_lives_through_its_operations(release, kubelet, load):
     release.follow("replicas=3")
     release.resized(3)
     clients.survived("3 to 5 to 3 brokers")
-    assert "cannot shrink" in release.run(f"helm upgrade kafka {CHART} --set replicas=2", expect="failure")
+    assert "cannot shrink" in release.run(f"helm upgrade kafka {CHART} --reuse-values --set replicas=2",
+                                          expect="failure")
 
     # The first pod is the one that began the cluster.
     release.replaced(lambda: release.follow("delete pvc"), "kafka-0")
@@ -197,6 +244,46 @@ def test_a_cluster_lives_through_its_operations(release, kubelet, load):
 
 
 @pytest.mark.long
+def test_a_cluster_on_a_platform_grows_its_volumes_and_is_uninstalled(release, kubelet, load):
+    release.plane.call("POST", "/apis/storage.k8s.io/v1/storageclasses", {
+        "metadata": {"name": "growing"}, "provisioner": "stand-in", "allowVolumeExpansion": True})
+    odd = " a\\b\tü $(HOME) #\r\n= "
+    config = {"log.retention.bytes": 2**63 - 1, "log.segment.bytes": 10**9, "log.cleanup.policy": ["compact", "delete"],
+              "log.cleaner.min.cleanable.ratio": 0.25, "broker.rack": odd}
+    (release.folder / "odd.yaml").write_text(json.dumps({"config": config, "topics": [
+        {"name": "orders", "partitions": 6, "config": {"retention.ms": 2**63 - 1, "cleanup.policy": ["delete"]}},
+        {"name": "copies", "partitions": 6, "config": {"cleanup.policy": "delete"}}]}))
+    release.run("kubectl create secret generic tokens --from-literal=key=secret")
+    release.run(f"{INSTALL} -f platform.yaml -f odd.yaml --set storage.className=growing")
+    # A node trims its values, as Kafka does.
+    assert release.settled(3)["brokers"][0]["rack"].strip() == odd.strip()
+    pods = [kubelet.pod(name) for name in PODS]
+    assert pods[0].latest["metadata"]["labels"].items() >= {"team": "payments", "cost-center": "4711"}.items()
+    assert (pods[0].volumes["data-0"] / "log").stat().st_uid == ASSIGNED_ID
+    assert_contains(release.chronik("config", "describe", "0"), str(2**63 - 1), "1000000000", "compact,delete", "0.25")
+    assert str(2**63 - 1) in release.chronik("topic", "describe", "orders", "-o", "json")
+
+    def sizes():
+        return {int(re.search(r"chronik_log_dir_total_bytes{.*} (\d+)", pod.get("/metrics")[1])[1]) for pod in pods}
+
+    clients = load(release.bootstrap)
+    assert sizes() == {10 << 30}
+    assert "--cascade=orphan" in release.follow("storage.size=20Gi", expect="failure")
+    for words in "patch pvc", "wait pvc", "--cascade=orphan", "storage.size=20Gi":
+        release.follow(words)
+    release.settled(3)
+    release.wait("the brokers have the space", lambda: sizes() == {20 << 30})
+    clients.finish("volumes grown")
+    assert all(kubelet.pod(pod.name) is pod and not (pod.restarts or pod.is_terminating) for pod in pods)
+
+    began = time.monotonic()
+    release.follow("helm uninstall")
+    release.wait("the nodes have ended", lambda: not any(pod.program.alive for pod in pods))
+    print(f"\nuninstalled in {time.monotonic() - began:.0f} s")
+    assert time.monotonic() - began < 60
+
+
+@pytest.mark.long
 def test_secured_cluster_renews_its_certificate(release, kubelet, load):
     def issue():
         hosts = [f"DNS:{name}.{release.namespace}.svc.cluster.local" for name in ("kafka", "*.kafka-nodes")]
@@ -213,7 +300,7 @@ def test_secured_cluster_renews_its_certificate(release, kubelet, load):
     certificate(release.folder, "ca", "/CN=ca", ca=None)
     issue()
     release.follow("create secret generic alice")
-    release.run(f"helm install kafka {CHART} -f secure.yaml -f topics.yaml -f racks.yaml --set storage.volumes=2"
+    release.run(f"{INSTALL} -f secure.yaml -f topics.yaml -f racks.yaml --set storage.volumes=2"
                 " --set registry.enabled=true --set 'console.networks={10.0.0.0/8},metrics.networks={10.0.0.0/8}'")
     assert [broker["rack"] for broker in release.settled(3)["brokers"]] == ["zone-a", "zone-b", "zone-c"]
     password = base64.b64decode(release.plane.find(release.namespace, "secrets/alice")["data"]["password"]).decode()
@@ -238,7 +325,7 @@ def test_secured_cluster_renews_its_certificate(release, kubelet, load):
 @pytest.mark.long
 @pytest.mark.parametrize(("name", "brokers", "voters"), [("one", 1, 1), ("separate", 4, 3)])
 def test_shape(release, load, name, brokers, voters):
-    release.run(f"helm install kafka {CHART} -f {name}.yaml -f topics.yaml")
+    release.run(f"{INSTALL} -f {name}.yaml -f topics.yaml")
     release.settled(brokers, voters)
     clients = load(release.bootstrap)
     release.follow("retention")

@@ -1,22 +1,28 @@
 # The source of values.schema.json and docs/reference/helm-values.md: `UPDATE_EXPECT=1 clients/run helm -k generated`.
 # A comment of one line describes the value below it. `One of: a, b` lists the values that it may have.
 
+# For the `condition` of a chart that has this one as a dependency. The chart itself ignores it.
+enabled: true
 # Number of brokers. Change it with `helm upgrade`, not with `kubectl scale`.
 replicas: 3
-# Name of the StatefulSet, and of the Service that clients connect to; empty for the name of the release.
+# Name of the StatefulSet, and of the Service that clients connect to; empty for the name of the release, or as a dependency for RELEASE-chronik.
 name: ""
 # Kafka's cluster id; empty derives one from the namespace and the name. It must never change.
 clusterId: ""
 # The DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
-# Keys of server.properties. They override those of the chart.
+# Keys of server.properties. They override those of the chart, and `null` removes one. Secrets must be `${env:NAME}` or `${dir:FOLDER:FILE}`.
 config: {}
+# Labels of everything that the chart creates, including the pods.
+labels: {}
 
 image:
-  # Where you have pushed the image of `cargo xtask image`.
-  repository: chronik
+  # Where you have pushed Chronik's image. It is required.
+  repository: ""
   # Its tag; empty for the chart's appVersion.
   tag: ""
+  # Its digest, such as sha256:4f5c..., which then decides in place of the tag.
+  digest: ""
   # When to pull it. One of: IfNotPresent, Always, Never
   pullPolicy: IfNotPresent
   # References to the Secrets that are needed to pull it.
@@ -33,11 +39,11 @@ controllers:
   resources: {requests: {cpu: 50m, memory: 64Mi}}
 
 storage:
-  # Number of volumes of each broker. Kubernetes does not allow changing this or the two below.
+  # Number of volumes of each broker. It must never change.
   volumes: 1
-  # Size of each.
+  # Size of each. The guide has the steps to raise it.
   size: 10Gi
-  # Their StorageClass; empty for the default.
+  # Their StorageClass; empty for the default. It must never change.
   className: ""
 
 # Requests and limits of a broker. Memory beyond some 100 MiB is page cache.
@@ -48,8 +54,20 @@ antiAffinity: preferred
 nodeSelector: {}
 # Taints that the pods tolerate.
 tolerations: []
-# Annotations of the pods.
+# The PriorityClass of the pods; empty for the default.
+priorityClassName: ""
+# More labels of the pods.
+podLabels: {}
+# Annotations of the nodes' pods.
 podAnnotations: {}
+# Security context of the pods. `null` removes a field, for example to let OpenShift choose the ids.
+podSecurityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch, seccompProfile: {type: RuntimeDefault}}
+# Security context of their containers.
+securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+# More volumes of the nodes' pods.
+extraVolumes: []
+# Where the nodes mount them.
+extraVolumeMounts: []
 # More environment variables of the nodes.
 env: []
 # How long a terminating pod waits until the cluster can do without it. It stops after that in any case.
@@ -74,8 +92,18 @@ external:
   hosts: []
   # The NodePort of broker 0. Broker N has this plus N.
   firstNodePort: 30092
-  # Annotations of these Services.
+  # Annotations of all these Services.
   annotations: {}
+  # More annotations of each broker's Service, by id.
+  brokerAnnotations: []
+  # The networks from which the load balancers accept connections; empty for all.
+  sourceRanges: []
+  # Add a Service that leads to any ready broker, for `bootstrap.servers`. Its NodePort is the one below broker 0's.
+  bootstrap: false
+  # Its host, for the certificate that cert-manager writes.
+  bootstrapHost: ""
+  # More annotations of that Service.
+  bootstrapAnnotations: {}
 
 tls:
   # Encrypt all listeners.
@@ -93,6 +121,12 @@ auth:
   # Password with which the nodes log in to each other; empty generates one and keeps it. It must never change.
   nodePassword: ""
 
+insecure:
+  # Allow `external` and `ingress` without `auth`: everybody who reaches them can do everything.
+  allowOutsideWithoutAuth: false
+  # Allow `auth` without `tls`, or without `ingress.tls`: everybody who sees the traffic can take over accounts.
+  allowPasswordsWithoutTls: false
+
 # Topics, as in the file of `chronik apply`.
 topics: []
 # SCRAM users, each with `name`, and `secretName` for a Secret with the key `password`.
@@ -105,6 +139,18 @@ console:
   hosts: []
   # Networks from which the console and `/logs` may be used, such as that of your ingress controller.
   networks: []
+
+ingress:
+  # Create an Ingress that leads from `console.hosts` to the console of broker 0.
+  enabled: false
+  # Its IngressClass; empty for the default.
+  className: ""
+  # Its annotations.
+  annotations: {}
+  # Serve it with TLS.
+  tls: true
+  # A Secret with the certificate for these hosts; empty for that of the ingress controller.
+  secretName: ""
 
 registry:
   # Serve the schema registry and records over HTTP on port 8081.

@@ -1,16 +1,60 @@
 {{- define "chronik.name" -}}
-{{ .Values.name | default .Release.Name }}
+{{ .Values.name | default (ternary .Release.Name (print .Release.Name "-" .Chart.Name) .Chart.IsRoot) }}
 {{- end }}
 
 {{- define "chronik.selector" -}}
-app.kubernetes.io/name: chronik
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ .Chart.Name }}
+app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end }}
 
 {{- define "chronik.labels" -}}
 {{ include "chronik.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- with omit .Values.labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/version"
+      "app.kubernetes.io/managed-by" "app.kubernetes.io/component" }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* The labels of the pods of `component`. They have no version, so that a new chart alone restarts nothing. */}}
+{{- define "chronik.podLabels" -}}
+{{- $own := set (include "chronik.selector" .root | fromYaml) "app.kubernetes.io/component" .component }}
+{{- merge $own .root.Values.podLabels .root.Values.labels | toJson }}
+{{- end }}
+
+{{/* A mapping without its fields that are null. Helm removes them itself only in some cases. */}}
+{{- define "chronik.withoutNulls" -}}
+{{- $kept := dict }}
+{{- range $key, $value := . }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $kept $key $value }}{{ end }}
+{{- end }}
+{{- toJson $kept }}
+{{- end }}
+
+{{/* The text of the `value` of the setting `key`. Helm reads every number in a file as a float. */}}
+{{- define "chronik.setting" -}}
+{{- if kindIs "string" .value }}
+{{- .value }}
+{{- else if kindIs "slice" .value }}
+{{- range $at, $item := .value }}{{ if $at }},{{ end }}{{ include "chronik.setting" (dict "key" $.key "value" $item) }}{{ end }}
+{{- else if kindIs "map" .value }}
+{{- fail (printf "the setting %s is a mapping: write its whole name as one key, and with --set each dot in it as \\." .key) }}
+{{- else if and (kindIs "float64" .value) (eq .value 9223372036854775807.0) }}
+{{- "9223372036854775807" }}
+{{- else if and (kindIs "float64" .value) (or (ge .value 9007199254740992.0) (le .value -9007199254740992.0)) }}
+{{- fail (printf "Helm has rounded the number of the setting %s: put it in quotes" .key) }}
+{{- else }}
+{{- toJson .value }}
+{{- end }}
+{{- end }}
+
+{{/* How often `auth.adminPassword` has changed. Unlike a checksum, it restarts the pods and tells nothing. */}}
+{{- define "chronik.passwordChanges" -}}
+{{- $kept := lookup "v1" "Secret" .Release.Namespace (print (include "chronik.name" .) "-admin") }}
+{{- $before := dig "data" "password" "" $kept | b64dec }}
+{{- $count := dig "metadata" "annotations" "chronik/password-changes" "0" $kept | int }}
+{{- add $count (ternary 0 1 (or (not $before) (eq $before (.Values.auth.adminPassword | default $before)))) }}
 {{- end }}
 
 {{/* The domain below which each pod has its name. */}}
@@ -52,13 +96,10 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{/* What the pods of nodes and of jobs have in common. */}}
 {{- define "chronik.pod" -}}
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 65532
-  runAsGroup: 65532
-  fsGroup: 65532
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
+securityContext: {{ include "chronik.withoutNulls" .Values.podSecurityContext }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
@@ -66,12 +107,10 @@ tolerations: {{ toJson .Values.tolerations }}
 
 {{- define "chronik.container" -}}
 name: chronik
-image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- $image := print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) }}
+image: {{ compact (list $image .Values.image.digest) | join "@" | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+securityContext: {{ include "chronik.withoutNulls" .Values.securityContext }}
 {{- end }}
 
 {{/* With these three, `chronik` in a pod reaches the cluster as its administrator. */}}
@@ -110,9 +149,7 @@ spec:
   backoffLimit: {{ .retries }}
   template:
     metadata:
-      labels:
-        {{- include "chronik.selector" .root | nindent 8 }}
-        app.kubernetes.io/component: job
+      labels: {{ include "chronik.podLabels" (dict "root" .root "component" "job") }}
     spec:
       {{- include "chronik.pod" .root | nindent 6 }}
       automountServiceAccountToken: false

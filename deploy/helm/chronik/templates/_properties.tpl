@@ -119,6 +119,10 @@
 {{- $_ := set $own $key $value }}
 {{- end }}
 {{- range $key, $value := $own }}
-{{ $key }}={{ if kindIs "string" $value }}{{ $value | replace "\\" "\\\\" | replace "\n" "\\n" }}{{ else }}{{ toJson $value }}{{ end }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $text := include "chronik.setting" (dict "key" $key "value" $value) }}
+{{- $text = $text | replace "\\" "\\\\" | replace "\n" "\\n" | replace "\r" "\\r" | replace "\t" "\\t" | replace "\f" "\\f" }}
+{{ $key }}={{ regexReplaceAllLiteral "^ | $" $text "\\u0020" }}
+{{- end }}
 {{- end }}
 {{- end }}

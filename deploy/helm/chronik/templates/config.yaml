@@ -1,16 +1,5 @@
 {{- $name := include "chronik.name" . }}
 {{- $voters := include "chronik.voters" . }}
-{{- with dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
-{{- if lt (int $voters) (int .voters) }}
-{{- fail (printf "the quorum has %s voters and cannot shrink to %s: keep replicas and controllers.replicas at %s or more" .voters $voters .voters) }}
-{{- end }}
-{{- if ne .separate (toString $.Values.controllers.separate) }}
-{{- fail "controllers.separate cannot change: the voters would be replaced by empty ones" }}
-{{- end }}
-{{- end }}
-{{- if and (or .Values.users .Values.acls) (not .Values.auth.enabled) }}
-{{- fail "users and acls need auth.enabled" }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -30,7 +19,15 @@ data:
   {{- range $at, $user := .Values.users }}
   {{- $users = append $users (dict "name" $user.name "passwordFile" (printf "password-%d" $at)) }}
   {{- end }}
-  declared.json: {{ dict "topics" .Values.topics "users" $users "acls" .Values.acls | toJson | quote }}
+  {{- $topics := deepCopy .Values.topics }}
+  {{- range $topic := $topics }}
+  {{- range $key, $value := $topic.config }}
+  {{- if not (kindIs "invalid" $value) }}
+  {{- $_ := set $topic.config $key (include "chronik.setting" (dict "key" $key "value" $value)) }}
+  {{- end }}
+  {{- end }}
+  {{- end }}
+  declared.json: {{ dict "topics" $topics "users" $users "acls" .Values.acls | toJson | quote }}
 ---
 {{- $kept := dig "data" dict (lookup "v1" "Secret" .Release.Namespace (print $name "-admin")) }}
 {{- $admin := .Values.auth.adminPassword | default (get $kept "password" | b64dec) | default (randAlphaNum 32) }}
@@ -51,6 +48,7 @@ kind: Secret
 metadata:
   name: {{ $name }}-admin
   labels: {{- include "chronik.labels" . | nindent 4 }}
+  annotations: {chronik/password-changes: {{ include "chronik.passwordChanges" . | quote }}}
 data:
   client.properties: {{ print (join "\n" $client) "\n" | b64enc }}
   {{- if .Values.auth.enabled }}
@@ -72,7 +70,7 @@ spec:
   {{- $service := print $name "." .Release.Namespace }}
   {{- $names := list $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) }}
   {{- $addresses := list }}
-  {{- range .Values.external.hosts }}
+  {{- range append .Values.external.hosts .Values.external.bootstrapHost | compact }}
   {{- if regexMatch "^[0-9.]+$" . }}{{ $addresses = append $addresses . }}{{ else }}{{ $names = append $names . }}{{ end }}
   {{- end }}
   dnsNames: {{ append $names (print "*." (include "chronik.domain" .)) | toJson }}

@@ -5,12 +5,17 @@
 {{- $selector := print (include "chronik.selector" $) "\napp.kubernetes.io/component: " $pool.component }}
 {{- $dirs := list }}
 {{- range until (int $pool.volumes) }}{{ $dirs = append $dirs (printf "/var/lib/chronik/data-%d/log" .) }}{{ end }}
+{{- $size := dig "metadata" "annotations" "chronik/size" $pool.size (lookup "apps/v1" "StatefulSet" $.Release.Namespace $pool.name) }}
+{{- if ne $size $pool.size }}
+{{- fail (printf "the StatefulSet %s cannot change its volumes from %s to %s: grow its claims with `kubectl patch pvc`, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $pool.name $size $pool.size $pool.name) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $pool.name }}
   labels: {{- include "chronik.labels" $ | nindent 4 }}
+  annotations: {chronik/size: {{ quote $pool.size }}}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ $pool.replicas }}
@@ -21,10 +26,11 @@ spec:
     matchLabels: {{- $selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- $selector | nindent 8 }}
+      labels: {{ include "chronik.podLabels" (dict "root" $ "component" $pool.component) }}
       annotations:
         {{- $first := include "chronik.properties" (dict "root" $ "pool" $pool "id" $pool.first) }}
-        checksum/config: {{ print $first $v.external.hosts $v.auth.adminPassword | sha256sum }}
+        checksum/config: {{ print $first $v.external.hosts | sha256sum | quote }}
+        chronik/password-changes: {{ include "chronik.passwordChanges" $ | quote }}
         {{- with $v.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- include "chronik.pod" $ | nindent 6 }}
@@ -60,13 +66,14 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
             - {name: MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
-            - {name: KAFKA_LOG_DIRS, value: {{ join "," $dirs | quote }}}
+            {{- $logDirs := get $v.config "log.dirs" | default $dirs }}
+            - {name: KAFKA_LOG_DIRS, value: {{ include "chronik.setting" (dict "key" "log.dirs" "value" $logDirs) | quote }}}
             {{- /* A broker asks itself, so that its hook gets an answer while no other pod is ready. */}}
             {{- $own := printf "%s-$(CHRONIK_NODE).%s:9092" $name (include "chronik.domain" $) }}
             {{- ternary $own (include "chronik.bootstrap" $) $isBroker | include "chronik.adminEnv" | nindent 12 }}
             {{- with $v.env }}{{ toYaml . | nindent 12 }}{{ end }}
           {{- with $v.tier.secretName }}
-          envFrom: [{secretRef: {name: {{ . }}}}]
+          envFrom: [{secretRef: {name: {{ quote . }}}}]
           {{- end }}
           ports:
             - {name: http, containerPort: 9404}
@@ -87,18 +94,20 @@ spec:
             {{- range until (int $pool.volumes) }}
             - {name: data-{{ . }}, mountPath: /var/lib/chronik/data-{{ . }}}
             {{- end }}
+            {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: config, configMap: {name: {{ $name }}}}
         {{- include "chronik.adminVolumes" $ | nindent 8 }}
+        {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     {{- range until (int $pool.volumes) }}
     - metadata: {name: data-{{ . }}}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $v.storage.className }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
-        resources: {requests: {storage: {{ $pool.size }}}}
+        resources: {requests: {storage: {{ quote $pool.size }}}}
     {{- end }}
 ---
 apiVersion: policy/v1

@@ -1,0 +1,41 @@
+{{- /* Refuses values that would not work or would not be safe. It renders nothing. */}}
+{{- $name := include "chronik.name" . }}
+{{- $voters := include "chronik.voters" . }}
+{{- $v := .Values }}
+{{- if not $v.image.repository }}
+{{- fail "image.repository is empty: push Chronik's image to your registry, and name it there" }}
+{{- end }}
+{{- with dig "data" dict (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
+{{- if lt (int $voters) (int .voters) }}
+{{- fail (printf "the quorum has %s voters and cannot shrink to %s: keep replicas and controllers.replicas at %s or more" .voters $voters .voters) }}
+{{- end }}
+{{- if ne .separate (toString $.Values.controllers.separate) }}
+{{- fail "controllers.separate cannot change: the voters would be replaced by empty ones" }}
+{{- end }}
+{{- end }}
+{{- if and (or .Values.users .Values.acls) (not .Values.auth.enabled) }}
+{{- fail "users and acls need auth.enabled" }}
+{{- end }}
+{{- if and (or (ne $v.external.type "None") $v.ingress.enabled) (not $v.auth.enabled) (not $v.insecure.allowOutsideWithoutAuth) }}
+{{- fail "everybody outside could do everything: set auth.enabled and tls.enabled, or insecure.allowOutsideWithoutAuth if that is meant" }}
+{{- end }}
+{{- if and $v.auth.enabled (or (not $v.tls.enabled) (and $v.ingress.enabled (not $v.ingress.tls))) (not $v.insecure.allowPasswordsWithoutTls) }}
+{{- fail "passwords would cross the network unencrypted: set tls.enabled and keep ingress.tls, or set insecure.allowPasswordsWithoutTls if that is meant" }}
+{{- end }}
+{{- if and $v.external.sourceRanges (ne $v.external.type "LoadBalancer") }}
+{{- fail "external.sourceRanges would restrict nothing: it needs the external.type LoadBalancer" }}
+{{- end }}
+{{- if and $v.ingress.enabled (not (and $v.console.hosts $v.console.networks)) }}
+{{- fail "the console would refuse the Ingress: name its hosts in console.hosts, and the network of the ingress controller in console.networks" }}
+{{- end }}
+
+{{- /* A secret in `config` would be in the ConfigMap, and the pods' checksum would confirm a guess of it. */}}
+{{- $secretKey := `(password|passphrase|secret|authorization|\.token|(secret|access|account|keystore)\.key|connection\.string|credentials\.json)$` }}
+{{- range $key, $value := $v.config }}
+{{- $text := toString ($value | default "") }}
+{{- $literal := regexReplaceAllLiteral `\$\{[^}]*\}` $text `""` }}
+{{- $hasLogin := and (hasSuffix "jaas.config" $key) (regexMatch `(?i)(password|secret|user_[^=\s]*)\s*=\s*"?[^"\s;]` $literal) }}
+{{- if or $hasLogin (and (regexMatch $secretKey $key) $text (eq $text $literal)) }}
+{{- fail (printf "config has a secret in %s: put it into a Secret, and write ${env:NAME} with `env`, or ${dir:FOLDER:FILE} with `extraVolumes`" $key) }}
+{{- end }}
+{{- end }}
