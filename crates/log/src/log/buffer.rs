@@ -72,7 +72,9 @@ impl Log {
         let is_copied = self.buffers().is_some() && (len <= ENTRY_BYTES_MAX || self.lacks_folder());
         let copy = is_copied.then(|| {
             let mut copy = Vec::with_capacity(len);
-            parts.iter().for_each(|part| copy.extend_from_slice(part));
+            for part in parts {
+                copy.extend_from_slice(part);
+            }
             Bytes::from(copy)
         });
         self.sync.note_append(copy.as_ref());

@@ -281,7 +281,9 @@ impl SyncJob {
                 if let Err(error) =
                     whole.sync(usize::MAX, &mut || each(&mut others)).map_err(SyncError::failed)
                 {
-                    others.iter_mut().for_each(|one| one.result = Err(error.clone()));
+                    for one in others {
+                        one.result = Err(error.clone());
+                    }
                 }
             }
         }

@@ -241,7 +241,9 @@ impl WriteBuffers {
             flushed: Mutex::default(),
             syncing: Mutex::default(),
         });
-        first.into_iter().for_each(|bytes| file.buffer.lock().push(self, bytes));
+        if let Some(bytes) = first {
+            file.buffer.lock().push(self, bytes);
+        }
         *segment.buffered.lock() = Arc::downgrade(&file);
         let mut registry = self.registry.lock();
         registry.new.extend(missing.map(|_| Arc::downgrade(&file)));

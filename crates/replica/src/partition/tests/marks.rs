@@ -26,7 +26,7 @@ fn every_change_marks_and_reading_does_not() {
         ("opening", &|| {}),
         ("leading", &|| lead(&partition, 1, 1, &[1])),
         ("an append", &|| drop(append(&partition, &["a", "b"], false))),
-        ("a sync", &|| _ = partition.sync(&at_once())),
+        ("a sync", &|| partition.sync(&at_once())),
         ("deleting records", &|| _ = partition.with_log(|log, _| log.delete_records(Offset(1)))),
         ("new settings", &|| partition.reconfigure(settings(2, 1))),
         ("a new leader epoch", &|| lead(&partition, 2, 2, &[1, 2])),
