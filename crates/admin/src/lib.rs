@@ -4,6 +4,7 @@
 //! All of them reach the outside through the [`platform`].
 
 pub mod authorizer;
+mod committed;
 pub mod credentials;
 pub mod facts;
 pub mod group;

@@ -7,6 +7,7 @@ use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::{ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
 
+use crate::committed::{Committed, Offsets};
 use crate::{Client, CoordinatorType, Error};
 
 /// A commit is one batch of `__consumer_offsets`, which takes a little more than 1 MB by default.
@@ -22,17 +23,6 @@ pub struct Listed {
     pub protocol: String,
     pub coordinator: NodeId,
 }
-
-/// A committed offset.
-#[derive(Clone)]
-pub struct Committed {
-    pub offset: i64,
-    pub leader_epoch: i32,
-    pub metadata: String,
-}
-
-/// Committed offsets by topic and partition.
-pub type Offsets = BTreeMap<(String, i32), Committed>;
 
 /// Collects the offsets of an OffsetFetch response, or of one of its groups: they have the same fields, but no common
 /// type.

@@ -6,8 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use chronik_types::Millis;
 
-use super::coordinator::{self, Committed};
-use super::{Described, Offsets, Total};
+use super::{Committed, Described, Offsets, Total, coordinator};
 use crate::records::{From, Position, Span, first_timestamp, positions};
 use crate::{At, Client, Error, Isolation, by_topic, platform};
 

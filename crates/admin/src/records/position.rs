@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use chronik_types::Millis;
 
-use crate::group::Offsets;
+use crate::committed::Offsets;
 use crate::text::{is_number, time};
 use crate::{At, Client, Error, Isolation, Topic};
 

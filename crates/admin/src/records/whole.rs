@@ -11,7 +11,7 @@ use chronik_records::batch::Record;
 use chronik_types::{Offset, PartitionIndex};
 
 use super::{Fetched, From, Span, positions};
-use crate::group::Offsets;
+use crate::committed::Offsets;
 use crate::{Client, Isolation, Topic};
 
 const READ: Read = Read { bytes_max: 4 << 20, wait: Duration::from_millis(500), is_committed: false };

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use chronik_types::{Millis, TopicId};
 
 use super::append::Extent;
+use super::sync::WriteThrough;
 use super::{Context, Log};
 use crate::disk::File;
 use crate::error::LogError;
@@ -21,9 +22,9 @@ impl Log {
     /// Runs `append` so that its batches reach the operating system, and so outlive this process, unless the log has no
     /// files yet ([`Log::is_buffered`]).
     pub fn write_through<T>(&mut self, append: impl FnOnce(&mut Log) -> T) -> T {
-        (self.sync.writes_through, self.sync.wrote_through) = (true, true);
+        self.sync.write_through = WriteThrough::Now;
         let appended = append(self);
-        self.sync.writes_through = false;
+        self.sync.write_through = WriteThrough::Recently;
         appended
     }
 
@@ -80,12 +81,13 @@ impl Log {
         self.sync.note_append(copy.as_ref());
         let copy = copy?;
         let buffers = self.buffers()?;
-        let is_busy = buffers.count_append() && !self.sync.wrote_through;
+        let is_busy = buffers.count_append() && self.sync.write_through == WriteThrough::Earlier;
+        let writes_through = self.sync.write_through == WriteThrough::Now;
         let active = self.segments.last()?;
         match active.files.buffered() {
-            Some(file) if self.sync.writes_through && !file.is_missing() => None,
+            Some(file) if writes_through && !file.is_missing() => None,
             Some(file) => buffers.append(&file, active.size, &copy).then_some(file),
-            None if self.sync.writes_through || !is_busy && !self.files.is_crowded() => None,
+            None if writes_through || !is_busy && !self.files.is_crowded() => None,
             None => {
                 let name = self.name().filter(|_| buffers.has_room(len))?;
                 Some(buffers.begin(name, &active.files, active.size, None, Some(copy)))

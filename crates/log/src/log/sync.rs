@@ -46,11 +46,17 @@ pub(super) struct SyncState {
     pub(super) needs_files: bool,
     /// Whether every job syncs the files, because the log is about to move.
     pub(super) avoids_journal: bool,
-    /// Set during [`Log::write_through`].
-    pub(super) writes_through: bool,
-    /// Whether that was used since the files were last synced. Each such append would close a write buffer, and each
-    /// buffer costs a sync.
-    pub(super) wrote_through: bool,
+    pub(super) write_through: WriteThrough,
+}
+
+/// When [`Log::write_through`] was last used.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum WriteThrough {
+    #[default]
+    Earlier,
+    /// Since the files were last synced. Each further use would close a write buffer, and each buffer costs a sync.
+    Recently,
+    Now,
 }
 
 /// The part of [`SyncState`] that is empty once everything is synced.
@@ -341,7 +347,9 @@ impl Log {
         let id = sync.pending.under_way.last().map_or(0, |last| last.id + 1);
         sync.pending.under_way.push(UnderWay { id, end: self.end, done: false });
         sync.holds_descriptors = false;
-        sync.wrote_through &= entry.is_some();
+        if entry.is_none() {
+            sync.write_through = WriteThrough::Earlier;
+        }
         let files = std::mem::take(&mut sync.pending.dirty);
         let mut dirs = SmallVec::new();
         let dir_is_dirty = std::mem::take(&mut sync.dir_is_dirty);

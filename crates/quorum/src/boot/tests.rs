@@ -1,3 +1,6 @@
+//! Starts from a metadata log with a snapshot: what is read, what Raft learns, and what damage on either side of the
+//! snapshot costs.
+
 use std::io::{ErrorKind, IoSlice};
 use std::path::PathBuf;
 use std::time::Duration;

@@ -263,11 +263,17 @@ fn a_record_is_committed_when_all_in_sync_have_it_on_disk() {
 
 #[test]
 fn with_other_flush_messages_the_page_cache_is_enough() {
-    let leader = partition(&MemoryDisk::new(1), settings(1, u64::MAX));
-    lead(&leader, 0, 0, &[1, 2]);
-    append(&leader, &["a"], true).unwrap();
-    fetch(&leader, 2, 0, 1, 0).unwrap();
-    assert_eq!(mark(&leader), 1);
+    // A log that was `durable_first` until a moment ago has the record in a write buffer.
+    for (durable_first, before_the_sync) in [(false, 1), (true, 0)] {
+        let options = LogOptions { durable_first, ..LogOptions::default() };
+        let leader = partition_with(&MemoryDisk::new(1), settings(1, u64::MAX), options);
+        lead(&leader, 0, 0, &[1, 2]);
+        append(&leader, &["a"], true).unwrap();
+        fetch(&leader, 2, 0, 1, 0).unwrap();
+        assert_eq!(mark(&leader), before_the_sync);
+        leader.sync(&at_once());
+        assert_eq!(mark(&leader), 1);
+    }
 }
 
 #[test]
