@@ -64,11 +64,12 @@ def test_lag_has_an_age_and_partitions_without_a_commit_are_marked(broker):
         # Partition 2 has only markers and an aborted record left.
         assert values == {("committed_offset", 0): 1, ("lag", 0): 3, ("records_without_commit", 1): 4,
                           ("committed_offset", 2): 1, ("lag", 2): 3, ("lag_seconds", 2): 0}
+        # The command, too, leaves out an age that takes long to find.
+        rows = json.loads(command(broker, "group", "lag", "shop", "-o", "json"))
+        assert [(row["committed"], row["lag"]) for row in rows] == [(1, 3), (None, None), (1, 3)]
+        assert (rows[0]["oldestAgeMs"] or 0) >= 3_600_000 and rows[2]["oldestAgeMs"] is None
 
     proc.eventually(check)
-    rows = json.loads(command(broker, "group", "lag", "shop", "-o", "json"))
-    assert [(row["committed"], row["lag"]) for row in rows] == [(1, 3), (None, None), (1, 3)]
-    assert rows[0]["oldestAgeMs"] >= 3_600_000 and rows[2]["oldestAgeMs"] is None
     assert re.search(r"(?s)orders +1 +none .*shop +≥ 6 +1\n", command(broker, "group", "lag", "shop"))
     assert "≥ 6" in command(broker, "group", "list")
     page = urllib.request.urlopen(f"http://{broker.properties['chronik.http.listener']}/group?id=shop").read().decode()

@@ -7,7 +7,8 @@
 //!
 //! Tagged fields of our own have the state of tiered storage and, whichever topics were asked for, the replicas that
 //! the broker cannot serve, its other problems, and the partitions in which a transaction keeps consumers waiting.
-//! With the request's tagged field `tries_store`, the broker first tries each operation that it needs of its store.
+//! With the request's tagged field `tries_store`, the broker first tries each operation that it needs of its store, if
+//! the client may alter the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,8 +16,10 @@ use std::sync::Arc;
 use chronik_host::replicas::Replicas;
 use chronik_replica::dirs::Dir;
 use chronik_replica::partition::Partition;
+use chronik_state::acl::CLUSTER_NAME;
 use chronik_tier::METADATA_TOPIC;
 use chronik_types::ErrorCode;
+use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::describe_log_dirs_response::{
     BrokerProblem, DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic, TierState,
     UnservedReplica, UnstablePartition,
@@ -27,8 +30,9 @@ use crate::context::RequestContext;
 super::serve!(DescribeLogDirsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
+    let may_try = || context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
     let failure = match &context.shared.tiering {
-        Some(tiering) if request.tries_store => Box::pin(tiering.try_store()).await.err(),
+        Some(tiering) if request.tries_store && may_try() => Box::pin(tiering.try_store()).await.err(),
         _ => None,
     };
     let mut response = describe_all(&context, &request);

@@ -16,6 +16,12 @@
 {{- if and (or .Values.users .Values.acls) (not .Values.auth.enabled) }}
 {{- fail "users and acls need auth.enabled" }}
 {{- end }}
+{{- if and (or $v.tls.secretName $v.tls.issuerRef) (not $v.tls.enabled) }}
+{{- fail "tls.secretName and tls.issuerRef need tls.enabled" }}
+{{- end }}
+{{- if and (or $v.auth.adminPassword $v.auth.nodePassword) (not $v.auth.enabled) }}
+{{- fail "auth.adminPassword and auth.nodePassword need auth.enabled" }}
+{{- end }}
 {{- if and (or (ne $v.external.type "None") $v.ingress.enabled) (not $v.auth.enabled) (not $v.insecure.allowOutsideWithoutAuth) }}
 {{- fail "everybody outside could do everything: set auth.enabled and tls.enabled, or insecure.allowOutsideWithoutAuth if that is meant" }}
 {{- end }}

@@ -1,5 +1,5 @@
 {{- $name := include "chronik.name" . }}
-{{- $labels := merge (include "chronik.labels" . | fromYaml) .Values.metrics.labels }}
+{{- $labels := merge dict .Values.metrics.labels (include "chronik.labels" . | fromYaml) }}
 {{- $job := print "chronik-" $name }}
 {{- if .Values.metrics.serviceMonitor }}
 ---

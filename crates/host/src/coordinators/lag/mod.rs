@@ -108,6 +108,7 @@ impl Row {
 struct Listing {
     rows: Vec<Row>,
     left_out: usize,
+    without_commit: usize,
 }
 
 impl Listing {
@@ -136,7 +137,10 @@ impl Listing {
     }
 
     fn add(&mut self, group: &Name, topic: &Name, key: Key, position: Position) {
-        if self.rows.len() == NAMED_MAX {
+        // One commit in a wide topic must not push the other groups off the page.
+        let lacks_commit = matches!(position, Position::NoCommit);
+        self.without_commit += usize::from(lacks_commit);
+        if self.rows.len() == NAMED_MAX || lacks_commit && self.without_commit > NAMED_MAX / 4 {
             self.left_out += 1;
             return;
         }
