@@ -15,6 +15,8 @@ mod examples;
 mod first_users;
 mod format;
 mod log;
+#[cfg(all(target_arch = "x86_64", target_os = "linux", any(target_env = "musl", test)))]
+mod memmove;
 #[cfg(test)]
 mod pages;
 mod replay;

@@ -9,6 +9,7 @@ use crate::repo::Repo;
 
 /// Each file that may use `unsafe`, and why it needs to.
 const ALLOWED: &[(&str, &str)] = &[
+    ("crates/chronik/src/memmove.rs", "a `memcpy` that is faster than musl's"),
     ("crates/log/src/disk/page_cache.rs", "a system call that no crate wraps"),
     ("crates/security/src/tls/short_pss.rs", "RSA-PSS with short keys, which `aws-lc-rs` does not wrap"),
     ("crates/server/src/listener/low_water.rs", "a socket option that no crate wraps"),
