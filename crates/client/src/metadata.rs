@@ -29,6 +29,8 @@ pub struct Bootstrap {
     pub servers: Vec<Address>,
     /// A broker that is reached at the first server's address instead of the one that it advertises.
     pub local: Option<NodeId>,
+    /// Whether the brokers of the last response are tried when no server responds.
+    pub uses_known_brokers: bool,
     /// How long a response may take.
     pub timeout: Duration,
     /// The component that uses the route; see [`Purpose::TopicRequests`].
@@ -96,6 +98,11 @@ impl MetadataRoute {
         if let Some(channel) = self.state.lock().server.clone().filter(|channel| channel.is_open()) {
             return Ok(channel);
         }
+        let known = if self.bootstrap.uses_known_brokers { self.brokers() } else { Vec::new() };
+        let known =
+            known.into_iter().map(|broker| Address { host: broker.host.to_string(), port: broker.port });
+        let servers: Vec<_> =
+            servers.iter().cloned().chain(known.filter(|one| !servers.contains(one))).collect();
         let mut last = Error::NoLeader;
         for (at, server) in servers.iter().enumerate() {
             // A server that hangs must not use up the time of the healthy ones.
@@ -115,6 +122,23 @@ impl MetadataRoute {
     /// # Errors
     /// No server responds, or it refuses the whole request.
     pub async fn fetch(&self, topics: Option<&[TopicRef]>, creates: bool) -> Result<MetadataResponse, Error> {
+        let response = self.ask(topics, creates).await?;
+        if topics.is_none() {
+            // The caller may now know of topics and partitions that the route remembers as missing.
+            self.state.lock().topics.clear();
+        }
+        Ok(response)
+    }
+
+    /// Like [`MetadataRoute::fetch`], but creates nothing, and a list of all topics leaves the known leaders in place.
+    ///
+    /// # Errors
+    /// As [`MetadataRoute::fetch`].
+    pub async fn fetch_keeping(&self, topics: Option<&[TopicRef]>) -> Result<MetadataResponse, Error> {
+        self.ask(topics, false).await
+    }
+
+    async fn ask(&self, topics: Option<&[TopicRef]>, creates: bool) -> Result<MetadataResponse, Error> {
         let named = |topic: &TopicRef| match topic {
             TopicRef::Id(id) => MetadataRequestTopic { topic_id: *id, name: None },
             TopicRef::Name(name) => MetadataRequestTopic { name: Some(name.clone()), ..Default::default() },
@@ -132,10 +156,6 @@ impl MetadataRoute {
         });
         let mut state = self.state.lock();
         state.brokers = brokers.collect();
-        if topics.is_none() {
-            // The caller may now know of topics and partitions that the route remembers as missing.
-            state.topics.clear();
-        }
         for topic in response.topics.iter().filter(|_| topics.is_some()) {
             let topic = Arc::new(Topic::new(topic));
             state.topics.insert(TopicRef::Id(topic.id), Arc::clone(&topic));

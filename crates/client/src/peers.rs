@@ -39,6 +39,12 @@ pub trait Connector: Send + Sync + 'static {
     fn connect(&self, address: &Address, timeout: Duration) -> Connecting;
 }
 
+impl Connector for chronik_runtime::env::Dial {
+    fn connect(&self, address: &Address, timeout: Duration) -> Connecting {
+        self(&address.host, address.port, timeout)
+    }
+}
+
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
@@ -60,6 +66,10 @@ pub enum Purpose {
     Liveness,
     /// A follower's fetches from a leader, by fetcher number.
     Replication(u32),
+    /// A mirror's fetches from its source, by fetcher number.
+    Mirroring(u32),
+    /// The batches that a mirror forwards to its source, by connection number.
+    Relay(u32),
     /// Appends and offset lookups of a topic client. The string names the component that uses the client.
     TopicRequests(&'static str),
     /// Fetches of a topic client. The string names the component that uses the client.
@@ -78,6 +88,8 @@ impl Purpose {
             | Purpose::ShareState
             | Purpose::Liveness
             | Purpose::Replication(_)
+            | Purpose::Mirroring(_)
+            | Purpose::Relay(_)
             | Purpose::TopicRequests(_)
             | Purpose::TopicFetches(_) => Destination::Broker,
         }
@@ -237,7 +249,24 @@ impl Channel {
         F: FnOnce(i16) -> R + Send + 'static,
         R: RequestMessage,
     {
-        decoded::<R>(self.queue(self.encoder(i16::MAX, make), timeout, true))
+        self.ask_up_to(i16::MAX, timeout, make)
+    }
+
+    /// Like [`Channel::ask`], in a version up to `version_max`.
+    ///
+    /// # Errors
+    /// As [`Channel::ask`].
+    pub fn ask_up_to<R, F>(
+        self: &Arc<Self>,
+        version_max: i16,
+        timeout: Duration,
+        make: F,
+    ) -> impl Future<Output = Result<R::Response, CallError>> + Send + use<R, F>
+    where
+        F: FnOnce(i16) -> R + Send + 'static,
+        R: RequestMessage,
+    {
+        decoded::<R>(self.queue(self.encoder(version_max, make), timeout, true))
     }
 
     /// Like [`Channel::ask`], for a request that fits all versions up to `version_max`. Its error names the peer.

@@ -246,7 +246,13 @@ fn check_broker(resource: Resource, overrides: &Overrides<'_>) -> Result<(), Con
     if resource == Resource::Broker && overrides.contains_key(RULES) {
         return Err(ConfigError::Conflict(format!("{RULES} holds for the whole cluster: name no broker")));
     }
-    check_each(resource, overrides)
+    if resource == Resource::Broker
+        && let Some(names) = names(&|name, _| crate::MirrorConfig::owns(name))
+    {
+        return Err(ConfigError::Conflict(format!("{names} holds for the whole cluster: name no broker")));
+    }
+    check_each(resource, overrides)?;
+    overrides.iter().try_for_each(|(key, value)| crate::MirrorConfig::check(key, value))
 }
 
 fn check_compaction_lags(overrides: &dyn Lookup, layers: &Layers<'_>) -> Result<(), ConfigError> {

@@ -23,6 +23,7 @@ mod key;
 mod layers;
 mod listener;
 mod log_dirs;
+mod mirror;
 mod node;
 mod policy;
 mod quorum;
@@ -62,6 +63,7 @@ pub use key::{Importance, Key, Kind, Resource, Scope, Support, UpdateMode, Valid
 pub use layers::{Layers, Lookup, NoOverrides};
 pub use listener::{Endpoint, ListenerConfig, SecurityProtocol, parse_address, parse_endpoint};
 pub use log_dirs::LogDirsConfig;
+pub use mirror::{MirrorConfig, MirrorState, MirroredTopic, matches_pattern};
 pub use node::NodeConfig;
 pub use policy::{TopicChange, TopicPolicy};
 pub use quorum::{MetadataLogConfig, QuorumConfig, Voter};

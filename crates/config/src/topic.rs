@@ -7,6 +7,7 @@
 use super::setting::{Known, Reader, key, settings};
 use super::tier::topic_rules::FOLLOWS_TOTAL;
 use super::{Layers, Lookup, NoOverrides, Validation};
+use crate::MirroredTopic;
 
 /// The codec in which batches are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +37,8 @@ pub enum Writer {
     Clients,
     /// `chronik tier restore`, which fills the topic from a bucket. For clients it is read-only.
     Restore,
+    /// A mirror, which copies the batches of another cluster. For clients it is read-only.
+    Mirror,
 }
 
 impl Writer {
@@ -70,8 +73,10 @@ settings! { Reader, Topic;
         pub leader_throttled_replicas: String = "leader.replication.throttled.replicas",
         pub index_interval_bytes: u32 = "index.interval.bytes",
         pub segment_index_bytes: u32 = "segment.index.bytes",
-        /// The largest batch.
-        pub max_message_bytes: u32 = "max.message.bytes",
+        /// The largest batch. For a mirrored topic this is the limit that applies once it is writable.
+        pub max_message_bytes: u32 = read
+            .get::<Option<u32>>(key!(Topic, "chronik.mirror.max.message.bytes"))
+            .unwrap_or_else(|| read.get(key!(Topic, "max.message.bytes"))),
         /// The largest record of a compressed batch.
         pub max_decompressed_message_bytes: u32 = "max.decompressed.message.bytes",
         pub max_compaction_lag_ms: u64 = "max.compaction.lag.ms",
@@ -111,8 +116,12 @@ settings! { Reader, Topic;
         pub unclean_leader_election: bool = "unclean.leader.election.enable",
         /// `chronik.key.validation`, `chronik.value.validation` and their aliases; `None` if both are off.
         pub validation: Option<Validation> = Validation::resolve(read.overrides),
-        pub writer: Writer =
-            Writer::of(read.get(key!(Topic, "remote.storage.enable")), read.get(key!(Topic, "max.message.bytes"))),
+        /// `None` if the topic was never mirrored.
+        pub mirrored: Option<MirroredTopic> = MirroredTopic::of(read.overrides),
+        pub writer: Writer = match MirroredTopic::of(read.overrides) {
+            Some(mirrored) if mirrored.state.is_read_only() => Writer::Mirror,
+            _ => Writer::of(read.get(key!(Topic, "remote.storage.enable")), read.get(key!(Topic, "max.message.bytes"))),
+        },
     }
 }
 

@@ -142,7 +142,7 @@ fn alter_subscription(client: &mut Client, words: &[&str]) -> Result<(), Error> 
         resource_name: "all".into(),
         configs: configs.collect(),
     };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+    let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let response = client.call_any(NEWEST, |_| request)?;
     response
         .responses

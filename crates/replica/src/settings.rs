@@ -87,7 +87,7 @@ fn log_options(topic: &TopicConfig, producer_id_expiration_ms: u64) -> LogOption
 }
 
 fn validate_options(topic: &TopicConfig) -> ValidateOptions {
-    ValidateOptions {
+    let options = ValidateOptions {
         batch_bytes_max: topic.max_message_bytes as usize,
         compression: compression(topic),
         timestamp_type: match topic.timestamp_type {
@@ -100,6 +100,17 @@ fn validate_options(topic: &TopicConfig) -> ValidateOptions {
         record_bytes_max: topic.max_decompressed_message_bytes as usize,
         decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
         ..ValidateOptions::new(Origin::Client, Millis(0))
+    };
+    if topic.writer != chronik_config::Writer::Mirror {
+        return options;
+    }
+    // A forwarded batch stays as it is. The source compresses it, and checks or sets its times.
+    ValidateOptions {
+        compression: TopicCompression::Producer,
+        timestamp_type: TimestampType::CreateTime,
+        timestamp_before_max_ms: i64::MAX,
+        timestamp_after_max_ms: i64::MAX,
+        ..options
     }
 }
 

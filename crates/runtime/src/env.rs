@@ -36,6 +36,9 @@ pub type Blocking = Box<dyn FnOnce() + Send>;
 /// A connection to another node, or the reason why there is none.
 pub type Connecting = Pin<Box<dyn Future<Output = Result<Box<dyn Link>, ConnectionError>> + Send>>;
 
+/// Connects to a host and a port of another cluster, and logs in. No wait for the peer takes longer than the duration.
+pub type Dial = Arc<dyn Fn(&str, u16, Duration) -> Connecting + Send + Sync>;
+
 /// A future that yields the content of a URL, or an error message.
 pub type Reading = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
 
@@ -168,6 +171,13 @@ pub trait Env: Send + Sync + 'static {
 
     /// Connects to another node. It may take as long as the system's own time-out.
     fn connect(&self, host: &str, port: u16, destination: Destination) -> Connecting;
+
+    /// Returns what connects to the source of a mirror. `client` is the text of a Kafka client's properties file. If it
+    /// is invalid, each connection fails with the reason.
+    fn dial(&self, _client: &str) -> Dial {
+        let error = ConnectionError::new(Stage::Connect, "this process reaches no other cluster");
+        Arc::new(move |_, _, _| Box::pin(std::future::ready(Err(error.clone()))))
+    }
 
     /// Reads a small document or file from outside the cluster. Fails if it does not exist. `jaas` is a JAAS entry
     /// whose `ssl.*` options apply to the connection.

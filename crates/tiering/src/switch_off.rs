@@ -141,7 +141,7 @@ impl Survey<'_> {
         let topics = Some(vec![DescribableLogDirTopic { topic: self.name.clone(), partitions: vec![index] }]);
         let channel = self.cluster.channel_to(broker, PURPOSE).ok_or_else(|| silent(broker))?;
         let response =
-            channel.ask(TIMEOUT, move |_| DescribeLogDirsRequest { topics, tries_store: false }).await;
+            channel.ask(TIMEOUT, move |_| DescribeLogDirsRequest { topics, ..Default::default() }).await;
         let response = response.map_err(|_| silent(broker))?;
         let mut found =
             response.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);

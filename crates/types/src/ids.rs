@@ -155,6 +155,14 @@ impl fmt::Display for TopicId {
     }
 }
 
+impl std::str::FromStr for TopicId {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<TopicId, &'static str> {
+        uuid_from_text(text).map(TopicId).ok_or("a topic id has 22 characters of base64")
+    }
+}
+
 impl fmt::Debug for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

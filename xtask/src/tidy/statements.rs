@@ -16,7 +16,7 @@ const BANNED: &[(&str, &str)] = &[
 ];
 
 /// The crates that make up a node's shell.
-const SIMULATED: [&str; 5] = ["broker", "host", "registry-service", "shares", "tiering"];
+const SIMULATED: [&str; 6] = ["broker", "host", "mirror", "registry-service", "shares", "tiering"];
 
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();

@@ -80,8 +80,10 @@ impl LogDir {
 impl Client {
     /// Returns a broker's log directories. The list is empty if the user is not authorized to describe the cluster.
     pub fn log_dirs(&mut self, node: NodeId) -> Result<Vec<LogDir>, Error> {
-        let answer = self
-            .call_node(node, VERSION_MAX, |_| DescribeLogDirsRequest { topics: None, tries_store: false })?;
+        let answer = self.call_node(node, VERSION_MAX, |_| DescribeLogDirsRequest {
+            topics: None,
+            ..Default::default()
+        })?;
         log_dirs(answer)
     }
 
@@ -99,13 +101,14 @@ impl Client {
             topic: name.as_str().into(),
             partitions: partitions.iter().copied().map(PartitionIndex).collect(),
         });
-        let request = DescribeLogDirsRequest { topics: Some(topics.collect()), tries_store: false };
+        let request = DescribeLogDirsRequest { topics: Some(topics.collect()), ..Default::default() };
         self.call_node(node, VERSION_MAX, |_| request)
     }
 
     /// Has a broker try its object store. Returns `None` if it has none, or else why the trial failed, if it did.
     pub(crate) fn try_store(&mut self, node: NodeId) -> Result<Option<Result<(), String>>, Error> {
-        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()), tries_store: true };
+        let request =
+            |_| DescribeLogDirsRequest { topics: Some(Vec::new()), tries_store: true, ..Default::default() };
         let state = self.call_node(node, VERSION_MAX, request)?.tier.pop().filter(|state| state.has_store);
         Ok(state.map(|state| if state.failure.is_empty() { Ok(()) } else { Err(state.failure.to_string()) }))
     }
@@ -133,7 +136,7 @@ impl Client {
     /// authorized to describe the cluster.
     pub fn storage(&mut self, node: Option<NodeId>) -> Result<Storage, Error> {
         // An empty topic list returns the directories without their replicas.
-        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()), tries_store: false };
+        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
         let mut answer = match node {
             Some(node) => self.call_node(node, VERSION_MAX, request)?,
             None => self.call_any(VERSION_MAX, request)?,

@@ -112,7 +112,13 @@ impl Client {
         local: Option<NodeId>,
         timeout: Duration,
     ) -> Client {
-        let bootstrap = Bootstrap { servers, local, timeout: timeout + GRACE, user: CLIENT_ID };
+        let bootstrap = Bootstrap {
+            servers,
+            local,
+            uses_known_brokers: false,
+            timeout: timeout + GRACE,
+            user: CLIENT_ID,
+        };
         let tasks = Tasks::new(executor.env());
         let peers = Peers::foreign(executor.env(), Arc::clone(&tasks), CLIENT_ID, Arc::clone(&connector));
         let route = MetadataRoute::new(Arc::clone(&peers), bootstrap.clone());

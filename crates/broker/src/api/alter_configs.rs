@@ -22,6 +22,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         let (kind, name) = names[at];
         let configs = resources[at].configs.iter();
         let set = configs.clone().map(|config| (&*config.name, config.value.as_deref()));
+        super::configs::authorize_mirrors(&context, kind, set.clone().map(|(key, _)| key))?;
         authorize_dead_letters(&context, kind, name, set)?;
         Ok(configs.map(|config| (config.name.clone(), config.value.clone())).collect())
     };

@@ -87,6 +87,23 @@ pub(super) fn authorize_dead_letters<'a>(
     })
 }
 
+/// Authorizes a change of these keys. Whoever defines a mirror has the brokers connect to a host of his choice with the
+/// mirror's secrets, and write topics, offsets and ACLs. So that needs Alter on the cluster.
+///
+/// Errors: `CLUSTER_AUTHORIZATION_FAILED`.
+pub(super) fn authorize_mirrors<'a>(
+    context: &RequestContext,
+    kind: i8,
+    mut keys: impl Iterator<Item = &'a str>,
+) -> Result<(), CommandError> {
+    if ResourceKind::from_code(kind) != ResourceKind::Broker || !keys.any(chronik_config::MirrorConfig::owns)
+    {
+        return Ok(());
+    }
+    let refused = |code| CommandError::new(code, "Changing a mirror needs Alter on the cluster.");
+    context.authorize_cluster(Operation::Alter).map_err(refused)
+}
+
 /// Rejects any broker id but this node's, because only a broker itself knows its static configuration. The empty name,
 /// which means all brokers, is accepted.
 pub(super) fn check_broker(cluster: &Cluster, name: &str) -> Result<(), CommandError> {

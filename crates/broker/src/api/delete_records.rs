@@ -1,8 +1,8 @@
 //! DeleteRecords (21), versions 0-2.
 //!
 //! v2 is flexible. Advances the log start offset to the given offset (-1 means the high watermark). An offset above the
-//! high watermark gets `OFFSET_OUT_OF_RANGE`; a topic whose `cleanup.policy` is only `compact` gets `POLICY_VIOLATION`.
-//! The response waits until the new start offset is on disk and every live replica has adopted it (else
+//! high watermark gets `OFFSET_OUT_OF_RANGE`; a topic whose `cleanup.policy` is only `compact` gets `POLICY_VIOLATION`,
+//! as does a mirrored one. The response waits until the new start offset is on disk and every live replica has adopted it (else
 //! `REQUEST_TIMED_OUT`). Segments are deleted by the next retention check.
 
 use std::sync::Arc;
@@ -123,7 +123,8 @@ fn delete(
     // Deleting records is allowed if `cleanup.policy` is empty (`Partition.deleteRecordsOnLeader`).
     let settings = partition.settings();
     let is_compacted = settings.topic.cleanup_compact && !settings.topic.cleanup_delete;
-    if is_compacted || replicas.cluster.internal_topic(topic).is_some() {
+    let is_mirrored = settings.topic.writer == chronik_config::Writer::Mirror;
+    if is_compacted || is_mirrored || replicas.cluster.internal_topic(topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     let offsets = partition.offsets()?;

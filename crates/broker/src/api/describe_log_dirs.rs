@@ -8,7 +8,8 @@
 //! Tagged fields of our own have the state of tiered storage and, whichever topics were asked for, the replicas that
 //! the broker cannot serve, its other problems, and the partitions in which a transaction keeps consumers waiting.
 //! With the request's tagged field `tries_store`, the broker first tries each operation that it needs of its store, if
-//! the client may alter the cluster.
+//! the client may alter the cluster. A request with the tagged field `mirror_query` gets only the answer to that; a query
+//! that reaches the source needs Alter on the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,6 +32,11 @@ super::serve!(DescribeLogDirsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
     let may_try = || context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
+    if !request.mirror_query.is_empty() {
+        let may_dial = context.may_act_as_broker() || may_try();
+        let mirror_reply = context.shared.mirrors.answer(&request.mirror_query, may_dial).await;
+        return Response { mirror_reply, ..Default::default() };
+    }
     let failure = match &context.shared.tiering {
         Some(tiering) if request.tries_store && may_try() => Box::pin(tiering.try_store()).await.err(),
         _ => None,

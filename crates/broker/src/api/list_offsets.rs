@@ -182,7 +182,7 @@ async fn locate(
     let query = match wanted.timestamp {
         LATEST if lags => return Err(not_available),
         LATEST => {
-            let leader_epoch = Some(partition.leader_epoch());
+            let leader_epoch = partition.epoch_before(upper);
             return Ok(Some(Located { timestamp: Millis::NONE, offset: upper, leader_epoch }));
         }
         EARLIEST => TimestampQuery::Earliest,

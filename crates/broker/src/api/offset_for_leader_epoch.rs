@@ -44,7 +44,5 @@ fn end_of(
     wanted: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEnd>, ErrorCode> {
     let partition = replicas.led_partition(&replicas.cluster.image(), topic, wanted.partition)?;
-    partition.check_leads(wanted.current_leader_epoch)?;
-    let end = partition.with_log(|log, _| log.end_offset_for_epoch(wanted.leader_epoch));
-    end.ok_or(ErrorCode::NotLeaderOrFollower)
+    partition.epoch_end(wanted.current_leader_epoch, wanted.leader_epoch)
 }

@@ -10,6 +10,9 @@
 //! request waits for that. A request with thousands of partitions lets other tasks run between its appends.
 //! The records of a topic with `chronik.value.validation` are checked against the schema registry in the same way.
 //! Batches that are left when the request's budget for such work is spent get REQUEST_TIMED_OUT, and are not appended.
+//!
+//! A mirrored topic refuses producers, unless it forwards their batches to its source. Such a batch is answered when it
+//! has come back and is committed. During the last step of a cut-over, the request waits before it is validated.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -53,6 +56,8 @@ const INLINE_COMPRESSED_MAX: usize = 256;
 const APPENDS_IN_A_ROW_MAX: usize = 2000;
 const READ_ONLY: &str = "The topic is read-only (max.message.bytes=0): it follows a bucket, or is being restored. \
                          `chronik tier restore` without --follow makes it writable.";
+const MIRRORED: &str = "The topic is read-only: it mirrors another cluster. `chronik mirror forward`, `cutover` and `stop` \
+                        let producers write.";
 const NO_REGISTRY: &str = "The topic validates records against their schemas, but this broker has no registry: set \
                            chronik.registry.listener on every broker.";
 
@@ -89,8 +94,23 @@ impl Produce {
 super::route!(ProduceRequest => start);
 
 fn start(context: &RequestContext, request: ProduceRequest) -> Started {
-    let header = &context.header;
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let topics = request
+        .topics
+        .iter()
+        .filter_map(|topic| Some(find(&context.image().state, &topic.topic).ok()?.name.clone()));
+    let Some(released) = context.shared.mirrors.hold(topics, timeout) else {
+        return check_all(context, request, timeout);
+    };
+    let context = context.clone();
+    Started::Preparing(Box::pin(async move {
+        released.await;
+        check_all(&context, request, timeout)
+    }))
+}
+
+fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duration) -> Started {
+    let header = &context.header;
 
     let transaction = request.transactional_id.as_deref().filter(|id| {
         // An unauthorized transactional id is treated as absent, so transactional batches are rejected later.
@@ -257,6 +277,8 @@ struct Checked {
 struct CheckedPartition {
     index: PartitionIndex,
     sequence: Option<Sequence>,
+    /// Whether the batch goes to the source of a mirror.
+    is_forwarded: bool,
     stage: Stage,
 }
 
@@ -298,6 +320,8 @@ enum Failure {
     /// The topic's configuration forbids it, for this reason.
     Policy(&'static str),
     Batch(BatchError),
+    /// It could not be forwarded to the source of a mirror.
+    Source(chronik_mirror::Refused),
     Refused(Refusal),
 }
 
@@ -327,10 +351,16 @@ impl Check<'_> {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.index;
                 let sequence = partition.records.as_deref().and_then(Sequence::of);
+                let mut is_forwarded = false;
                 let checked = found
                     .map_err(Failure::Code)
-                    .and_then(|found| self.check_partition(&image, found, partition));
-                CheckedPartition { index, sequence, stage: checked.unwrap_or_else(Stage::Refused) }
+                    .and_then(|found| self.check_partition(&image, found, partition, &mut is_forwarded));
+                CheckedPartition {
+                    index,
+                    sequence,
+                    is_forwarded,
+                    stage: checked.unwrap_or_else(Stage::Refused),
+                }
             });
             Checked { partitions: partitions.collect(), topic: topic.topic }
         };
@@ -342,6 +372,7 @@ impl Check<'_> {
         image: &MetadataImage,
         topic: &Topic,
         wanted: ProducePartition,
+        is_forwarded: &mut bool,
     ) -> Result<Stage, Failure> {
         let partition =
             self.context.replicas().led_by_id(image, topic.id, wanted.index).map_err(Failure::Code)?;
@@ -351,8 +382,16 @@ impl Check<'_> {
             return Err(Failure::Code(ErrorCode::UnsupportedCompressionType));
         }
         let settings = partition.settings();
-        if settings.topic.writer != Writer::Clients {
-            return Err(Failure::Policy(READ_ONLY));
+        match (settings.topic.writer, settings.topic.mirrored.as_ref().map(|mirrored| mirrored.state)) {
+            (Writer::Clients, _) => {}
+            (Writer::Restore, _) => return Err(Failure::Policy(READ_ONLY)),
+            (_, Some(state)) if state.forwards() || state.holds() => {
+                if Header::parse(&records).is_ok_and(Header::is_transactional) {
+                    return Err(Failure::Source(chronik_mirror::Refused::transactional()));
+                }
+                *is_forwarded = true;
+            }
+            (Writer::Mirror, _) => return Err(Failure::Policy(MIRRORED)),
         }
         self.has_schemas.set(self.has_schemas.get() || settings.topic.validation.is_some());
         let options = settings.validate_options(self.now);
@@ -377,6 +416,7 @@ fn append_all(context: &RequestContext, produce: Produce) -> Started {
         in_transaction: produce.transactional_id.is_some(),
         responses: Vec::with_capacity(produce.topics.len()),
         awaited: AllAwaited::new(),
+        forwarded: Vec::new(),
         topics: produce.topics.into_iter(),
         current: None,
     };
@@ -401,6 +441,8 @@ struct Appends {
     in_transaction: bool,
     responses: Vec<TopicProduceResponse>,
     awaited: AllAwaited,
+    /// The batches for the sources of mirrors, each with the positions of its topic and its partition in the response.
+    forwarded: Vec<((usize, usize), chronik_mirror::Batch)>,
     topics: std::vec::IntoIter<Checked>,
     /// The topic of the last response, and its partitions that are still to be appended to.
     current: Option<(TopicKey, smallvec::IntoIter<[CheckedPartition; 1]>)>,
@@ -421,10 +463,17 @@ impl Appends {
             if let Some((key, partitions)) = &mut self.current {
                 let topic = self.responses.len() - 1;
                 let answers = &mut self.responses[topic].partition_responses;
-                for CheckedPartition { index, sequence, stage } in partitions.by_ref().take(left) {
-                    let (answer, wait) = match sequence {
-                        Some(sequence) => append.in_order((key, index), sequence, stage),
-                        None => append.one(index, stage),
+                for CheckedPartition { index, sequence, is_forwarded, stage } in
+                    partitions.by_ref().take(left)
+                {
+                    let (answer, wait) = match (sequence, stage) {
+                        (_, Stage::Valid(partition, batch, _)) if is_forwarded => {
+                            self.forwarded
+                                .push(((topic, answers.len()), chronik_mirror::Batch { partition, batch }));
+                            (PartitionProduceResponse { index, ..Default::default() }, None)
+                        }
+                        (Some(sequence), stage) => append.in_order((key, index), sequence, stage),
+                        (None, stage) => append.one(index, stage),
                     };
                     self.awaited.extend(wait.map(|wait| Awaited { topic, partition: answers.len(), wait }));
                     answers.push(answer);
@@ -445,15 +494,31 @@ impl Appends {
     fn finish(&mut self, context: &RequestContext) -> Started {
         let response =
             ProduceResponse { responses: std::mem::take(&mut self.responses), ..Default::default() };
+        let (places, batches): (Vec<_>, Vec<_>) = std::mem::take(&mut self.forwarded).into_iter().unzip();
+        let mirrors = &context.shared.mirrors;
+        let forwarded =
+            (!batches.is_empty()).then(|| mirrors.forward(batches, context.client.number(), self.timeout));
         if self.acks == 0 {
             return Started::Done(silent(&response));
         }
-        if self.awaited.is_empty() {
+        if self.awaited.is_empty() && forwarded.is_none() {
             return Started::Done(with_leaders(context, response));
         }
         let deadline = context.cluster().env.sleep(self.timeout);
         let awaited = std::mem::take(&mut self.awaited);
-        Started::Parked(Box::pin(commit(context.clone(), response, awaited, deadline)))
+        let context = context.clone();
+        let Some(forwarded) = forwarded else {
+            return Started::Parked(Box::pin(commit(context, response, awaited, deadline)));
+        };
+        Started::Parked(Box::pin(async move {
+            let mut response = response;
+            for ((topic, partition), outcome) in places.into_iter().zip(forwarded.await) {
+                let answer = &mut response.responses[topic].partition_responses[partition];
+                *answer = outcome
+                    .unwrap_or_else(|refused| Append::refused(answer.clone(), Failure::Source(refused)));
+            }
+            commit(context, response, awaited, deadline).await
+        }))
     }
 }
 
@@ -525,6 +590,7 @@ impl Append<'_> {
     fn refused(mut answer: PartitionProduceResponse, failure: Failure) -> PartitionProduceResponse {
         (answer.error_code, answer.error_message) = match failure {
             Failure::Code(code) => (code, None),
+            Failure::Source(refused) => (refused.code, refused.message),
             Failure::Policy(reason) => (ErrorCode::PolicyViolation, Some(reason.into())),
             Failure::Batch(error) => {
                 let records = error.record_errors().iter().map(|record| BatchIndexAndErrorMessage {

@@ -33,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) refusals: LineLimit,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) mirrors: Arc<chronik_mirror::Mirrors>,
     pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) tiering: Option<Arc<Tiering>>,
 }

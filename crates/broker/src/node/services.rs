@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use chronik_host::{Host, Service};
+use chronik_mirror::Mirrors;
 use chronik_registry_service::Registry;
 use chronik_shares::Shares;
 use chronik_tiering::Tiering;
@@ -15,6 +16,7 @@ pub(super) struct Services {
     pub(super) shares: Arc<Shares>,
     pub(super) registry: Option<Arc<Registry>>,
     pub(super) tiering: Option<Arc<Tiering>>,
+    pub(super) mirrors: Arc<Mirrors>,
 }
 
 impl Services {
@@ -22,14 +24,16 @@ impl Services {
         let tiering = Tiering::new(&host.coordinators);
         let registry = Registry::new(&host.coordinators);
         let shares = Shares::new(&host.coordinators, registry.clone().map(|registry| registry as _));
+        let mirrors = Mirrors::new(&host.coordinators);
         let rows = [
             row(Some(&host.replicas)),
             row(Some(&host.coordinators)),
             row(Some(&shares)),
             row(tiering.as_ref()),
             row(registry.as_ref()),
+            row(Some(&mirrors)),
         ];
-        Services { all: rows.into_iter().flatten().collect(), shares, registry, tiering }
+        Services { all: rows.into_iter().flatten().collect(), shares, registry, tiering, mirrors }
     }
 }
 

@@ -109,7 +109,7 @@ impl World {
                 self.ask(api, |_| chronik_wire::messages::AlterReplicaLogDirsRequest::default());
             }
             ApiKey::DescribeLogDirs => {
-                self.ask(api, |_| DescribeLogDirsRequest { topics: None, tries_store: false });
+                self.ask(api, |_| DescribeLogDirsRequest { topics: None, ..Default::default() });
             }
             other => self.ask_groups(other),
         }

@@ -127,7 +127,7 @@ fn the_limit_for_decompressed_bytes_has_a_dynamic_default() {
     let raise =
         AlterableConfig { name: DECOMPRESSED_MAX.into(), config_operation: 0, value: Some("1001".into()) };
     let brokers = AlterConfigsResource { resource_type: 4, resource_name: "".into(), configs: vec![raise] };
-    client.call(1, &IncrementalAlterConfigsRequest { resources: vec![brokers], validate_only: false });
+    client.call(1, &IncrementalAlterConfigsRequest { resources: vec![brokers], ..Default::default() });
     assert_eq!(produce(&mut client, "orders", large), Ok(0));
 }
 

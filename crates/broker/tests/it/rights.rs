@@ -179,7 +179,7 @@ fn log_levels_need_the_right_to_alter_the_cluster() {
     };
     for count in [1, 2] {
         let request =
-            IncrementalAlterConfigsRequest { resources: vec![resource.clone(); count], validate_only: false };
+            IncrementalAlterConfigsRequest { resources: vec![resource.clone(); count], ..Default::default() };
         let codes: Vec<_> = other.call(1, &request).responses.iter().map(|each| each.error_code).collect();
         assert_eq!(codes, vec![ErrorCode::ClusterAuthorizationFailed; count]);
     }

@@ -108,7 +108,7 @@ fn another_reset_policy_leaves_the_start_to_the_leader() {
         resource_name: GROUP.into(),
         configs: vec![config],
     };
-    world.call(1, &IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false });
+    world.call(1, &IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() });
     world.join_and_leave();
     assert_eq!(world.offsets(), (-1, -1));
 }

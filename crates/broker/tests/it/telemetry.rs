@@ -38,7 +38,7 @@ impl World {
             });
         let resource =
             AlterConfigsResource { resource_type: 16, resource_name: "s".into(), configs: configs.into() };
-        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
         self.client.call(1, &request).responses[0].error_code
     }
 

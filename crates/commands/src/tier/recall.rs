@@ -143,7 +143,7 @@ fn survey(client: &mut Client, known: &Topic) -> Result<Survey> {
     }
     for (broker, partitions) in brokers {
         let asked = DescribableLogDirTopic { topic: topic.name.as_str().into(), partitions };
-        let request = DescribeLogDirsRequest { topics: Some(vec![asked]), tries_store: false };
+        let request = DescribeLogDirsRequest { topics: Some(vec![asked]), ..Default::default() };
         match client.call_node(NodeId(broker), DESCRIBE_VERSION_MAX, |_| request) {
             Ok(response) => survey.add(broker, &response),
             Err(error) => drop(survey.obstacles.insert(format!("broker {broker} does not answer: {error}"))),

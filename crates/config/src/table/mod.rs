@@ -3,6 +3,7 @@
 mod former;
 mod groups;
 mod log;
+mod mirror;
 mod network;
 mod node;
 mod own;
@@ -40,6 +41,8 @@ pub(super) const AREAS: &[&[Key]] = &[
     own::OWN,
     registry::REGISTRY,
     registry::VALIDATION,
+    mirror::MIRROR,
+    mirror::MIRRORED,
 ];
 
 static INDEX: LazyLock<BTreeMap<(Scope, &'static str), &'static Key>> = LazyLock::new(|| {
@@ -52,8 +55,11 @@ pub fn keys(scope: Scope) -> impl Iterator<Item = &'static Key> {
 }
 
 /// Looks up a key's definition. A broker key may carry a listener prefix, as in
-/// `listener.name.client.ssl.keystore.location`.
+/// `listener.name.client.ssl.keystore.location`, or the name of a mirror.
 pub fn find(scope: Scope, name: &str) -> Option<&'static Key> {
+    let template = crate::MirrorConfig::split(name).filter(|_| scope == Scope::Broker);
+    let template = template.map(|(_, rest)| crate::MirrorConfig::key("NAME", rest));
+    let name = template.as_deref().unwrap_or(name);
     let name = if scope == Scope::Broker { without_listener(name) } else { name };
     let index: &BTreeMap<(Scope, &str), &'static Key> = &INDEX;
     index.get(&(scope, name)).copied()

@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_records::batch::{BatchBuilder, Codec, Compression, EndTxnMarker, NewRecord, Origin, Validated};
+use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin, Validated};
 use chronik_replica::partition::{AppendOptions, Fence, Partition, Refusal, Verified};
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 
 use crate::ledger::{Append, BatchKind};
-use crate::machine::Producer;
 
 /// A batch that is appended but not yet committed.
 pub(super) struct InFlight {
@@ -77,7 +76,10 @@ fn build(appends: &[Append], codec: Codec, now: Millis) -> Validated {
         BatchKind::Transactional(producer) => {
             BatchBuilder::new(Compression::of(codec)).producer(producer.id, producer.epoch, 0).transactional()
         }
-        BatchKind::Marker(ending) => of_marker(ending.producer),
+        BatchKind::Marker(ending) => BatchBuilder::new(Compression::None)
+            .producer(ending.producer.id, ending.producer.epoch, -1)
+            .transactional()
+            .control(),
     };
     for record in appends.iter().flat_map(|append| &append.records) {
         builder.push(NewRecord {
@@ -87,19 +89,6 @@ fn build(appends: &[Append], codec: Codec, now: Millis) -> Validated {
             headers: &[],
         });
     }
-    builder.build_validated()
-}
-
-fn of_marker(producer: Producer) -> BatchBuilder {
-    BatchBuilder::new(Compression::None).producer(producer.id, producer.epoch, -1).transactional().control()
-}
-
-/// A transaction marker as a batch.
-pub fn marker_batch(producer: Producer, marker: EndTxnMarker, now: Millis) -> Validated {
-    let mut builder = of_marker(producer);
-    let key = marker.control_type().key();
-    let value = marker.value();
-    builder.push(NewRecord { timestamp: now, key: Some(&key), value: Some(&value), headers: &[] });
     builder.build_validated()
 }
 

@@ -30,7 +30,6 @@ use crate::ledger::{Ledger, Log};
 use crate::machine::{Machine, State};
 use crate::view::EventContext;
 
-pub use append::marker_batch;
 pub use shard::{Shard, Submission};
 pub use shards::{Engine, Shards, start};
 

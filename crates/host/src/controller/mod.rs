@@ -2,6 +2,7 @@
 //! came over the network or from this node ([`crate::cluster::ControllerRequest`]).
 
 mod allocate_producer_ids;
+pub mod alter_mirror;
 mod alter_partition;
 mod assign_replicas_to_dirs;
 mod broker_heartbeat;

@@ -13,7 +13,7 @@ use chronik_client::route::{Routed, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Retry};
 use chronik_config::Writer;
 use chronik_coordinator::TransactionResult;
-use chronik_coordinator::engine::{Shard, marker_batch};
+use chronik_coordinator::engine::Shard;
 use chronik_coordinator::group::{GroupCall, Groups};
 use chronik_coordinator::transaction::{Markers, TransactionRequest, TransactionShard};
 use chronik_log::ProducerSummary;
@@ -170,6 +170,10 @@ fn append(
         };
         partition.with_log(|log, _| log.producers().any(of_producer)).unwrap_or(true)
     };
+    if partition.settings().topic.writer == Writer::Mirror {
+        // The source ends the transactions that are open here.
+        return if ending.marker.coordinator_epoch >= 0 { Ok(None) } else { Err(ErrorCode::PolicyViolation) };
+    }
     if ending.marker.coordinator_epoch >= 0
         && partition.settings().topic.writer != Writer::Clients
         && !is_open()
@@ -177,7 +181,7 @@ fn append(
         return Ok(None);
     }
     let now = coordinators.cluster.clocks.now(&*coordinators.cluster.env);
-    let mut batch = marker_batch(ending.producer, ending.marker, now);
+    let mut batch = ending.marker.batch(ending.producer.id, ending.producer.epoch, now);
     let options = AppendOptions {
         origin: Origin::Coordinator,
         is_of_former_epoch: ending.raises_epoch,

@@ -300,6 +300,7 @@ impl Reconcile {
             };
             if partition.lead(assignment, self.env.elapsed()) {
                 self.replication.release(topic.id, index);
+                partition.end_mirrored_transactions(self.env.now());
                 // Sync what was fetched as a follower, since it counts toward the high watermark from now on.
                 partition.sync(&self.env);
             }

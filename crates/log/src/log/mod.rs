@@ -246,6 +246,11 @@ impl Log {
         self.epochs_unwritten |= self.epochs.assign(epoch, self.end);
     }
 
+    /// Forgets the last epoch if it has no records, so that batches of any later epoch than theirs can follow.
+    pub fn forget_empty_epoch(&mut self) {
+        self.epochs_unwritten |= self.epochs.truncate_from_end(self.end);
+    }
+
     /// The first offset that a reader of committed records may not see yet: the start of the earliest transaction that
     /// is open, or whose marker is not below the high watermark; else the high watermark. Never below the log start
     /// offset.

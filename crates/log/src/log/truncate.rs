@@ -54,8 +54,7 @@ impl Log {
     ) -> Result<Option<(Truncation, Flush)>, LogError> {
         self.refuse_if_poisoned()?;
         if end >= self.end {
-            // A leader that appended nothing leaves an epoch entry that starts at the log end offset.
-            self.epochs_unwritten |= self.epochs.truncate_from_end(self.end);
+            self.forget_empty_epoch();
             return Ok(None);
         }
         if self.segments.first().is_none_or(|first| end < first.base()) {

@@ -3,6 +3,9 @@
 //! The values of the quorum's control records (leader change, snapshot header and footer, `kraft.version`, voters) are
 //! generated Kafka messages. They are encoded elsewhere and opaque here.
 
+use chronik_types::{Millis, ProducerEpoch, ProducerId};
+
+use super::{BatchBuilder, Compression, NewRecord, Validated};
 use super::{BatchError, Record};
 
 /// The type of a control record (`ControlRecordType`).
@@ -78,6 +81,16 @@ impl EndTxnMarker {
     pub fn value(self) -> [u8; 6] {
         let [a, b, c, d] = self.coordinator_epoch.to_be_bytes();
         [0, 0, a, b, c, d]
+    }
+
+    /// Returns the batch that ends a transaction of this producer.
+    pub fn batch(self, id: ProducerId, epoch: ProducerEpoch, now: Millis) -> Validated {
+        let mut builder =
+            BatchBuilder::new(Compression::None).producer(id, epoch, -1).transactional().control();
+        let key = self.control_type().key();
+        let value = self.value();
+        builder.push(NewRecord { timestamp: now, key: Some(&key), value: Some(&value), headers: &[] });
+        builder.build_validated()
     }
 
     /// Reads a marker; `None` if the record is another control record.

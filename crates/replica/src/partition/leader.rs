@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_log::{AppendError, Appended, Log};
-use chronik_records::batch::{Origin, Validated};
+use chronik_records::batch::{Header, Origin, Validated};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::wait::Wait;
 use chronik_state::cluster::Nodes;
@@ -16,6 +16,7 @@ use chronik_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, ProducerEpoch,
 };
 
+use super::mirror::Appender;
 use super::{AppendOptions, Fence, Partition, Refusal, Role, State};
 use crate::watch::{LastFetch, PartitionEvent};
 
@@ -32,6 +33,7 @@ pub struct LeaderAssignment {
 
 pub(super) struct Leading {
     pub(super) epoch_start: Offset,
+    pub(super) appender: Appender,
     /// The ISR as committed by the controller.
     pub(super) isr: Nodes,
     /// The complete ISR of the pending proposal, if there is one.
@@ -154,10 +156,16 @@ impl Partition {
         if let Role::Leader(leading) = &state.role {
             self.metrics.isr_changed(&leading.isr, &assignment.isr);
         }
-        log.assign_epoch(assignment.leader_epoch);
+        let appender = Appender::of(&state.settings);
+        if appender == Appender::Mirror {
+            log.forget_empty_epoch();
+        } else {
+            log.assign_epoch(assignment.leader_epoch);
+        }
         let in_sync = |id: &NodeId| assignment.isr.contains(id).then_some(now);
         let others = assignment.others.iter().map(|id| Replica::new(*id, in_sync(id))).collect();
-        let leading = Leading { epoch_start: log.end_offset(), isr: assignment.isr, proposed: None, others };
+        let leading =
+            Leading { epoch_start: log.end_offset(), appender, isr: assignment.isr, proposed: None, others };
         state.role = Role::Leader(Box::new(leading));
         state.raise_leader_epoch(assignment.leader_epoch);
         state.partition_epoch = assignment.partition_epoch;
@@ -206,9 +214,16 @@ impl Partition {
         if all && leading.isr.len() < state.settings.min_in_sync(leading.replicas()) {
             return Err(Refusal::Code(ErrorCode::NotEnoughReplicas));
         }
+        // The settings change before the role does.
+        if leading.appender == Appender::Mirror
+            || state.settings.topic.writer == chronik_config::Writer::Mirror
+        {
+            return Err(Refusal::Code(ErrorCode::NotLeaderOrFollower));
+        }
         if !self.dir().takes_appends() {
             return Err(Refusal::Code(ErrorCode::KafkaStorageError));
         }
+        self.abort_mirrored(state, now)?;
         let header = batch.header();
         let is_transactional = header.is_transactional();
         let producer = header.producer_id();
@@ -246,13 +261,7 @@ impl Partition {
         self.dir().note_room();
         if !appended.duplicate {
             state.dirty_bytes += batch.size() as u64;
-            let records = u64::try_from(batch.header().record_count()).unwrap_or(0);
-            let bytes = batch.size() as u64;
-            self.metrics.batches_in.inc();
-            self.metrics.records_in.inc_by(records);
-            self.metrics.bytes_in.inc_by(bytes);
-            self.traffic.records_in.inc_by(records);
-            self.traffic.bytes_in.inc_by(bytes);
+            self.count_appended(batch.header());
             if is_transactional {
                 // Keep a verification that the next transaction may already have started in the marker's own epoch.
                 let next = ProducerEpoch(producer_epoch.0.saturating_add(1));
@@ -268,6 +277,16 @@ impl Partition {
             state.waits.durable.push((until, Arc::clone(committed.insert(Wait::new()))));
         }
         Ok(AppendOutcome { appended, committed, wants_sync: awaits_sync || state.wants_sync(until) })
+    }
+
+    pub(super) fn count_appended(&self, batch: Header<'_>) {
+        let records = u64::try_from(batch.record_count()).unwrap_or(0);
+        let bytes = batch.size() as u64;
+        self.metrics.batches_in.inc();
+        self.metrics.records_in.inc_by(records);
+        self.metrics.bytes_in.inc_by(bytes);
+        self.traffic.records_in.inc_by(records);
+        self.traffic.bytes_in.inc_by(bytes);
     }
 
     /// Checks that this replica leads in `epoch` and that the ISR is large enough for an append with acks=all.
@@ -310,7 +329,7 @@ impl Partition {
 impl State {
     /// Updates the caught-up time of the followers that were at `end` before an append. They were caught up at their
     /// session's last fetch, which did not read this partition while it had no new data.
-    fn update_caught_up(&mut self, end: Offset) {
+    pub(super) fn update_caught_up(&mut self, end: Offset) {
         let Role::Leader(leading) = &mut self.role else { return };
         for replica in leading.others.iter_mut().filter(|replica| replica.end >= end) {
             let heard = replica.heard.as_ref().map(LastFetch::get);

@@ -14,6 +14,7 @@ mod gauges;
 mod initial_copy;
 mod isr;
 mod leader;
+mod mirror;
 mod nearest;
 #[cfg(debug_assertions)]
 mod planted;

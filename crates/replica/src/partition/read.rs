@@ -8,6 +8,7 @@ use chronik_log::{AbortedTxn, EpochEnd, Log, LogError, ReadError, ReadSlice};
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
 
 use super::leader::Replica;
+use super::mirror::is_last_or_later;
 use super::{Offsets, Partition, Role, State};
 use crate::watch::{LastFetch, PartitionFetch, Watch};
 
@@ -91,7 +92,19 @@ impl Partition {
             is_held_back: false,
             is_remote: false,
         };
-        readable.diverging = diverging(log, wanted)?;
+        let is_mirror = state.leads_mirror();
+        // A consumer that comes from a mirror's source may be ahead of the copy, and waits for it.
+        let is_ahead = is_mirror
+            && matches!(reader.who, ReaderKind::Consumer(_))
+            && wanted.fetch_offset >= offsets.log_end
+            && (wanted.last_fetched_epoch.0 < 0 || is_last_or_later(log, wanted.last_fetched_epoch));
+        let waiting = PartitionFetch {
+            fetch_offset: offsets.log_end,
+            last_fetched_epoch: LeaderEpoch::NONE,
+            ..*wanted
+        };
+        let wanted = if is_ahead { &waiting } else { wanted };
+        readable.diverging = diverging(log, wanted, is_mirror)?;
         #[cfg(debug_assertions)]
         if state.settings.planted == Some(chronik_runtime::PlantedFault::IgnoreDivergence) {
             readable.diverging = None;
@@ -223,11 +236,15 @@ impl Partition {
 
 /// Returns the diverging epoch if the request's last fetched epoch shows that the reader's log differs from ours
 /// (KIP-320, KIP-595).
-fn diverging(log: &Log, wanted: &PartitionFetch) -> Result<Option<EpochEnd>, ErrorCode> {
+fn diverging(log: &Log, wanted: &PartitionFetch, is_mirror: bool) -> Result<Option<EpochEnd>, ErrorCode> {
     if wanted.last_fetched_epoch.0 < 0 {
         return Ok(None);
     }
-    let end = log.end_offset_for_epoch(wanted.last_fetched_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
+    // A mirror's log lacks the leader's own epoch, at whose start all others would end.
+    let epoch = log.latest_epoch().unwrap_or(wanted.last_fetched_epoch);
+    let last = is_mirror.then(|| EpochEnd { epoch, end_offset: log.end_offset() });
+    let end =
+        log.end_offset_for_epoch(wanted.last_fetched_epoch).or(last).ok_or(ErrorCode::OffsetOutOfRange)?;
     if wanted.fetch_offset < log.start_offset() {
         return Err(ErrorCode::OffsetOutOfRange);
     }

@@ -1,4 +1,4 @@
-//! Truncates a follower's log where it diverges from its leader's: first the truncated batches are written to
+//! Truncates a follower's log where it diverges from its leader's, or a mirror's from its source's: first the truncated batches are written to
 //! a separate file with a report, if there is room for it, then the recovery points are lowered on disk, then
 //! the log is truncated.
 //!
@@ -68,7 +68,7 @@ impl Partition {
         let range = {
             let mut state = self.state.lock();
             let state = &mut *state;
-            if state.following(pending.epoch).is_none() {
+            if !state.copies_in(pending.epoch) {
                 return Ok(Saved::Nothing);
             }
             let high_watermark = state.high_watermark;
@@ -135,11 +135,12 @@ impl Partition {
             let mut state = self.state.lock();
             let state = &mut *state;
             state.end_truncation(pending.epoch);
-            let follows = state.following(pending.epoch).is_some();
+            let follows = state.copies_in(pending.epoch);
             let Some(log) = state.log.as_mut().filter(|_| follows) else { return Ok(None) };
             let cut = log.begin_truncation(pending.to, now);
             let high_watermark = state.high_watermark;
             state.high_watermark = high_watermark.min(log.end_offset());
+            state.forget_progress();
             (cut?, high_watermark)
         };
         let Some((cut, flush)) = cut else { return Ok(None) };

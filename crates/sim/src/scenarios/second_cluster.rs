@@ -116,8 +116,13 @@ impl Oracle {
             let outside = Outside { jaas: Some(jaas.into()), ..Outside::of(source, self.life) };
             let peers =
                 Peers::foreign(Arc::clone(&outside.env), Arc::clone(node.tasks()), user, Arc::new(outside));
-            let bootstrap =
-                Bootstrap { servers: servers(source, LOGIN_PORT), local: None, timeout: TIMEOUT, user };
+            let bootstrap = Bootstrap {
+                servers: servers(source, LOGIN_PORT),
+                local: None,
+                uses_known_brokers: false,
+                timeout: TIMEOUT,
+                user,
+            };
             let route = MetadataRoute::new(Arc::clone(&peers), bootstrap);
             (route.clone(), TopicClient { peers, route, user, request_timeout: TIMEOUT })
         };

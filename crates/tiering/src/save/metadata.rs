@@ -71,7 +71,7 @@ fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {
         partitions: topic.partitions.len() as i32,
         replication_factor: settled.map(|partition| partition.replicas.len() as i16),
         is_tiered: overrides.is_some_and(is_tiered),
-        settings: overrides.map(texts).unwrap_or_default(),
+        settings: chronik_config::MirroredTopic::without_mirror(overrides.map(texts).unwrap_or_default()),
     }
 }
 

@@ -170,5 +170,5 @@ pub fn set_config(
     use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let configs = vec![AlterableConfig { name: key.into(), config_operation: 0, value: Some(value.into()) }];
     let resources = vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs }];
-    IncrementalAlterConfigsRequest { resources, validate_only: false }
+    IncrementalAlterConfigsRequest { resources, ..Default::default() }
 }

@@ -38,7 +38,7 @@ impl Fetcher {
         let error = response.error_code;
         if let Err(code) = self.session.answered(epoch, error, response.session_id) {
             tracing::debug!(leader = %self.leader(), %code, "the leader refuses the fetch session");
-            if !is_session_error(code) {
+            if !super::session::is_session_error(code) {
                 self.back_off_all(code);
             }
             return;
@@ -189,14 +189,4 @@ impl Fetcher {
             }
         }
     }
-}
-
-/// Whether an error only concerns the fetch session, so that a new one can start at once.
-fn is_session_error(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::FetchSessionIdNotFound
-            | ErrorCode::InvalidFetchSessionEpoch
-            | ErrorCode::FetchSessionTopicIdError
-    )
 }

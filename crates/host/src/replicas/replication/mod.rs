@@ -13,7 +13,7 @@ mod directories;
 mod fetcher;
 mod isr;
 mod queue;
-mod session;
+pub mod session;
 mod skip;
 pub mod stalls;
 mod throttled;

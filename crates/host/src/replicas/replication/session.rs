@@ -11,14 +11,14 @@ use super::{Key, Keys};
 
 /// The fetch state last sent for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SentState {
-    pub(super) epoch: LeaderEpoch,
-    pub(super) position: Position,
+pub struct SentState {
+    pub epoch: LeaderEpoch,
+    pub position: Position,
 }
 
 /// One session with one leader.
 #[derive(Default)]
-pub(super) struct Session {
+pub struct Session {
     id: i32,
     /// The session epoch of the next request; 0 means a full fetch.
     epoch: i32,
@@ -33,41 +33,41 @@ pub(super) struct Session {
 }
 
 /// The session's part of a request.
-pub(super) struct SessionRequest {
-    pub(super) id: i32,
-    pub(super) epoch: i32,
-    pub(super) topics: Vec<FetchTopic>,
-    pub(super) forgotten: Vec<ForgottenTopic>,
+pub struct SessionRequest {
+    pub id: i32,
+    pub epoch: i32,
+    pub topics: Vec<FetchTopic>,
+    pub forgotten: Vec<ForgottenTopic>,
 }
 
 impl Session {
     /// Whether the session is incremental, so that requests may be pipelined.
-    pub(super) fn is_established(&self) -> bool {
+    pub fn is_established(&self) -> bool {
         self.epoch > 0
     }
 
     /// Whether the next request is expected to establish the session.
-    pub(super) fn is_opening(&self) -> bool {
+    pub fn is_opening(&self) -> bool {
         !self.is_established() && !self.was_refused
     }
 
     /// The partitions of the session.
-    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
         self.sent.keys()
     }
 
     /// Whether a partition is in the session.
-    pub(super) fn contains(&self, key: Key) -> bool {
+    pub fn contains(&self, key: Key) -> bool {
         self.sent.contains_key(&key)
     }
 
     /// Whether the session has no partitions.
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.sent.is_empty()
     }
 
     /// Adds a partition or updates its fetch state.
-    pub(super) fn want(&mut self, key: Key, sent: SentState) {
+    pub fn want(&mut self, key: Key, sent: SentState) {
         let last = self.sent.get(&key);
         if last.is_some_and(|(last, _)| *last == sent) && !self.forgotten.contains(&key) {
             return;
@@ -78,7 +78,7 @@ impl Session {
     }
 
     /// Removes a partition from the session.
-    pub(super) fn forget(&mut self, key: Key) {
+    pub fn forget(&mut self, key: Key) {
         if self.sent.remove(&key).is_some() {
             self.changed.swap_remove(&key);
             self.forgotten.insert(key);
@@ -86,7 +86,7 @@ impl Session {
     }
 
     /// Builds the session's part of the next request.
-    pub(super) fn ask(&mut self, bytes_max: u32) -> SessionRequest {
+    pub fn ask(&mut self, bytes_max: u32) -> SessionRequest {
         let is_full = !self.is_established();
         let changed = std::mem::take(&mut self.changed);
         let forgotten = std::mem::take(&mut self.forgotten);
@@ -133,14 +133,15 @@ impl Session {
 
     /// Returns the state that was in effect for this partition in the request at `epoch`. `None` if it has changed
     /// since, which makes that response stale.
-    pub(super) fn sent(&self, key: &Key, epoch: i32) -> Option<&SentState> {
+    pub fn sent(&self, key: &Key, epoch: i32) -> Option<&SentState> {
         self.sent.get(key).filter(|(_, since)| *since <= epoch).map(|(sent, _)| sent)
     }
 
     /// Processes the session fields of the response to the request at `epoch`.
     ///
-    /// Errors: the response's top-level error. The next request starts a new session, with the same partitions.
-    pub(super) fn answered(&mut self, epoch: i32, error: ErrorCode, id: i32) -> Result<(), ErrorCode> {
+    /// # Errors
+    /// The response's top-level error. The next request starts a new session, with the same partitions.
+    pub fn answered(&mut self, epoch: i32, error: ErrorCode, id: i32) -> Result<(), ErrorCode> {
         match error {
             ErrorCode::None => {
                 if epoch == 0 {
@@ -162,9 +163,19 @@ impl Session {
     }
 
     /// Empties the session after a lost connection, since the leader's state is unknown.
-    pub(super) fn lost(&mut self) {
+    pub fn lost(&mut self) {
         *self = Session { id: self.id, ..Session::default() };
     }
+}
+
+/// Whether an error only concerns the fetch session, so that a new one can start at once.
+pub fn is_session_error(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::FetchSessionIdNotFound
+            | ErrorCode::InvalidFetchSessionEpoch
+            | ErrorCode::FetchSessionTopicIdError
+    )
 }
 
 fn by_topic(keys: &Keys) -> Vec<ForgottenTopic> {

@@ -1,7 +1,6 @@
 //! Which offsets get a dead letter, and what is in it.
 
 use chronik_coordinator::Producer;
-use chronik_coordinator::engine::marker_batch;
 use chronik_records::batch::{Batch, Codec, EndTxnMarker, HeaderMut, Record, RecordHeaders};
 use chronik_types::{ProducerEpoch, ProducerId};
 
@@ -55,7 +54,7 @@ fn transactional(records: &[(i64, &str)]) -> Vec<u8> {
 }
 
 fn marker(offset: i64, commit: bool) -> Vec<u8> {
-    let marker = marker_batch(PRODUCER, EndTxnMarker { commit, coordinator_epoch: 0 }, Millis(1));
+    let marker = EndTxnMarker { commit, coordinator_epoch: 0 }.batch(PRODUCER.id, PRODUCER.epoch, Millis(1));
     let mut bytes = marker.parts().concat();
     HeaderMut::parse(&mut bytes).unwrap().set_base_offset(Offset(offset));
     bytes

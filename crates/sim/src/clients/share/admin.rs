@@ -129,7 +129,7 @@ impl Clients {
         };
         let configs = configs.iter().map(set).collect();
         let resources = vec![AlterConfigsResource { resource_type, resource_name: name.clone(), configs }];
-        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
         loop {
             match self.open_any().await.call(1, &request).await.as_ref().map(|it| &it.responses[0]) {
                 Ok(answer) if answer.error_code == ErrorCode::None => return,

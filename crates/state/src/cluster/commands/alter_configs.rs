@@ -76,6 +76,7 @@ fn alter_one(
             Altered::Remove => altered.push((key.clone(), None)),
         }
     }
+    super::guard_mirrors::check_settings(context, resource, &altered)?;
     accept(context, policy, resource, kind, altered)
 }
 

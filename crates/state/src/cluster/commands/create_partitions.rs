@@ -60,6 +60,7 @@ fn extend(
     changes: &mut Vec<Change>,
 ) -> Result<(), CommandError> {
     guard_internal_topics::check_extension(context, &more.name)?;
+    super::guard_mirrors::check_extension(context, &more.name)?;
     let topic = context
         .state
         .topic_named(&more.name)
@@ -101,7 +102,7 @@ fn extend(
 }
 
 /// Returns the replication factor for new partitions: that of the first partition, not counting replicas being added.
-fn replication_factor(topic: &Topic) -> usize {
+pub(super) fn replication_factor(topic: &Topic) -> usize {
     topic.partitions.values().next().map_or(1, |first| {
         first.replicas.len() - first.rare.adding_replicas.len().min(first.replicas.len() - 1)
     })

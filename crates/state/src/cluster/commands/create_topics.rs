@@ -105,7 +105,12 @@ fn create(
     changes: &mut Vec<Change>,
 ) -> Result<CreatedTopic, CommandError> {
     check_name(context, &topic.name)?;
-    let overrides = check_configs(context, topic)?;
+    super::guard_mirrors::check_settings(
+        context,
+        &ConfigResource::topic(topic.name.clone()),
+        &topic.configs,
+    )?;
+    let overrides = check_configs(context, &topic.name, &topic.configs)?;
     let assigned = if topic.assignments.is_empty() {
         let partitions = or_default(topic.partitions, context.options.num_partitions);
         let factor = or_default(topic.replication_factor, context.options.default_replication_factor);
@@ -119,30 +124,40 @@ fn create(
         &topic.name,
         TopicChange::Create { partitions: assigned.len(), replicas, overrides: &overrides },
     )?;
-    let configs: Vec<(Name, Name)> =
-        overrides.into_iter().map(|(key, value)| (Name::from(key), Name::from(value))).collect();
     let mut id = TopicId(random.id());
     while context.state.topic(id).is_some() {
         id = TopicId(random.id());
     }
-    changes.push(Change::new(TopicRecord { name: topic.name.clone(), topic_id: id, ..Default::default() }));
-    let resource = ConfigResource::topic(topic.name.clone());
-    changes.extend(configs.iter().map(|(key, value)| record(&resource, key, Some(value.clone()))));
-    let created =
-        CreatedTopic { id, partitions: assigned.len() as i32, replication_factor: replicas as i16, configs };
+    let partitions = assigned.len() as i32;
+    let new = assigned.into_iter().map(|replicas| assigner.partition(replicas));
+    changes.extend(records(context, &topic.name, id, &overrides, new));
+    let configs = overrides.into_iter().map(|(key, value)| (Name::from(key), Name::from(value))).collect();
+    Ok(CreatedTopic { id, partitions, replication_factor: replicas as i16, configs })
+}
+
+/// Returns the records of a new topic.
+pub(super) fn records(
+    context: &Context<'_>,
+    name: &Name,
+    id: TopicId,
+    overrides: &BTreeMap<String, String>,
+    partitions: impl Iterator<Item = crate::cluster::Partition>,
+) -> Vec<Change> {
+    let mut changes =
+        vec![Change::new(TopicRecord { name: name.clone(), topic_id: id, ..Default::default() })];
+    let resource = ConfigResource::topic(name.clone());
+    changes.extend(overrides.iter().map(|(key, value)| record(&resource, key, Some(Name::from(&**value)))));
     let version = context.state.metadata_version();
-    for (index, replicas) in assigned.into_iter().enumerate() {
-        let partition = assigner.partition(replicas);
-        changes.push(partition.to_change(id, PartitionIndex(index as i32), version));
-    }
-    Ok(created)
+    changes
+        .extend((0..).zip(partitions).map(|(index, one)| one.to_change(id, PartitionIndex(index), version)));
+    changes
 }
 
 fn or_default<N: Copy + PartialEq + From<i8>>(asked: N, default: N) -> N {
     if asked == N::from(-1) { default } else { asked }
 }
 
-fn check_name(context: &Context<'_>, name: &Name) -> Result<(), CommandError> {
+pub(super) fn check_name(context: &Context<'_>, name: &Name) -> Result<(), CommandError> {
     guard_internal_topics::check_creation(context, name)?;
     check_topic_name(name).map_err(|why| CommandError::new(ErrorCode::InvalidTopicException, why))?;
     if context.state.topic_id(name).is_some() {
@@ -162,20 +177,23 @@ fn check_name(context: &Context<'_>, name: &Name) -> Result<(), CommandError> {
     }
 }
 
-fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<BTreeMap<String, String>, CommandError> {
+pub(super) fn check_configs(
+    context: &Context<'_>,
+    name: &str,
+    configs: &[(Name, Option<Name>)],
+) -> Result<BTreeMap<String, String>, CommandError> {
     let without_value: Vec<&str> =
-        topic.configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
+        configs.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| &**key).collect();
     if !without_value.is_empty() {
         let message = format!("These settings have no value: {}", without_value.join(","));
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
-    let mut overrides: BTreeMap<String, String> = topic
-        .configs
+    let mut overrides: BTreeMap<String, String> = configs
         .iter()
         .filter_map(|(key, value)| Some((key.to_string(), value.as_ref()?.to_string())))
         .collect();
-    if let Some(internal) = guard_internal_topics::find(context, &topic.name) {
-        guard_internal_topics::check_new_settings(&topic.name, internal, &topic.configs)?;
+    if let Some(internal) = guard_internal_topics::find(context, name) {
+        guard_internal_topics::check_new_settings(name, internal, configs)?;
         let missing = internal.missing_settings(&overrides).into_iter();
         overrides.extend(missing.map(|(key, value)| (key.to_owned(), value.to_owned())));
     }
@@ -183,7 +201,7 @@ fn check_configs(context: &Context<'_>, topic: &NewTopic) -> Result<BTreeMap<Str
     check_overrides(Resource::Topic, pairs(), &configuration::layers(context))
         .and_then(|()| check_supported(Resource::Topic, pairs()))
         .map_err(|error| CommandError::new(ErrorCode::InvalidConfig, error.to_string()))?;
-    super::compacted_tiering::check_topic(context, &topic.name, None, &overrides)?;
+    super::compacted_tiering::check_topic(context, name, None, &overrides)?;
     Ok(overrides)
 }
 

@@ -68,5 +68,8 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
     for deleted in results.iter().filter(|deleted| deleted.result.is_ok()) {
         changes.push(Change::new(RemoveTopicRecord { topic_id: deleted.id, ..Default::default() }));
     }
+    let names =
+        results.iter().filter(|deleted| deleted.result.is_ok()).filter_map(|deleted| deleted.name.as_ref());
+    changes.extend(super::guard_mirrors::note_deletions(context, names));
     Decision { changes, reply: results }
 }

@@ -4,6 +4,7 @@ mod activate;
 mod allocate_producer_ids;
 mod alter_client_quotas;
 mod alter_configs;
+mod alter_mirror;
 mod alter_partition;
 mod alter_partition_reassignments;
 mod alter_scram_credentials;
@@ -24,6 +25,7 @@ mod elect_leaders;
 mod elect_unclean_leaders;
 mod fence_brokers;
 mod guard_internal_topics;
+mod guard_mirrors;
 mod heartbeat;
 mod maintain_internal_topics;
 mod next_step;
@@ -50,6 +52,7 @@ pub use activate::{Activate, Activated, InitialLevels};
 pub use allocate_producer_ids::{AllocateProducerIds, PRODUCER_ID_BLOCK, ProducerIdBlock};
 pub use alter_client_quotas::{AlterClientQuotas, QuotaValues};
 pub use alter_configs::{AlterConfigs, ConfigChange, ConfigResults};
+pub use alter_mirror::AlterMirror;
 pub use alter_partition::{AlterPartition, PartitionState, ProposedIsr};
 pub use alter_partition_reassignments::{AlterPartitionReassignments, Reassignment, ReassignmentResults};
 pub use alter_scram_credentials::{AlterScramCredentials, ScramResults};
@@ -96,6 +99,7 @@ pub(super) fn decide(context: &Context<'_>, command: Command) -> Decision<Change
         command,
         Command::AlterClientQuotas(_)
             | Command::AlterConfigs(_)
+            | Command::AlterMirror(_)
             | Command::AlterScramCredentials(_)
             | Command::CreateAcls(_)
             | Command::CreateToken(_)
@@ -351,6 +355,8 @@ commands! {
     AlterConfigs in alter_configs -> ConfigResults;
     /// Replace whole configurations.
     ReplaceConfigs in replace_configs -> ConfigResults;
+    /// Start, follow and stop mirrored topics.
+    AlterMirror in alter_mirror -> Vec<crate::mirror::Refusal>;
     /// A partition's leader proposes its in-sync replicas.
     AlterPartition in alter_partition -> Result<Vec<PartitionState>, CommandError>;
     /// Start or cancel partition reassignments.

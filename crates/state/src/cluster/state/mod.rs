@@ -37,6 +37,7 @@ pub use features::{
 };
 pub use index::{BrokerLoad, Located};
 pub use node_list::Nodes;
+pub(crate) use nodes::is_chronik_incarnation;
 pub use nodes::{Broker, Controller, chronik_incarnation};
 pub use partition::{
     LOST_DIRECTORY, MIGRATING_DIRECTORY, Partition, RESERVED_DIRECTORIES, RareLists, UNASSIGNED_DIRECTORY,

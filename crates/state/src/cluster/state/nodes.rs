@@ -42,10 +42,15 @@ pub fn chronik_incarnation(random: u128) -> Uuid {
     uuid::Builder::from_custom_bytes(random.to_be_bytes()).into_uuid()
 }
 
+/// Whether this is a [`chronik_incarnation`].
+pub(crate) fn is_chronik_incarnation(incarnation: Uuid) -> bool {
+    incarnation.get_version() == Some(uuid::Version::Custom)
+}
+
 impl Broker {
     /// Whether the broker has registered with a [`chronik_incarnation`].
     pub fn is_chronik(&self) -> bool {
-        self.incarnation.get_version() == Some(uuid::Version::Custom)
+        is_chronik_incarnation(self.incarnation)
     }
 
     /// Whether the broker is neither fenced nor in controlled shutdown, and so may lead and be in an ISR.

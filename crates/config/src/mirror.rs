@@ -1,0 +1,325 @@
+//! The settings of mirrors, and of the topics that they fill (docs/design/mirroring.md).
+//!
+//! A mirror is a set of cluster-wide broker settings, `chronik.mirror.NAME.*`. Its progress with a topic is in that
+//! topic's `chronik.mirror*` keys, which only the controller writes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use chronik_types::{LeaderEpoch, Millis, TopicId};
+
+use crate::setting::{Reader, key, settings};
+use crate::{ConfigError, Layers, Lookup, Scope, find};
+
+const PREFIX: &str = "chronik.mirror.";
+const TEMPLATE: &str = "chronik.mirror.NAME.";
+const NAME_LEN_MAX: usize = 64;
+
+settings! { Reader, Broker;
+    /// A named connection to a source cluster.
+    #[derive(Clone, PartialEq, Eq)]
+    pub struct MirrorConfig(read, name: &str) {
+        pub name: Arc<str> = name.into(),
+        pub servers: Vec<String> = "chronik.mirror.NAME.bootstrap.servers",
+        /// A secret: the text of a client's properties file.
+        pub client: String = "chronik.mirror.NAME.client",
+        pub cluster_id: Option<Arc<str>> = "chronik.mirror.NAME.cluster.id",
+        /// Patterns, for [`matches_pattern`].
+        pub topics: Vec<String> = "chronik.mirror.NAME.topics",
+        pub topic_settings: BTreeMap<String, String> = read
+            .get::<Vec<String>>(key!("chronik.mirror.NAME.topic.settings"))
+            .iter()
+            .filter_map(|pair| pair.split_once('='))
+            .map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
+            .collect(),
+        pub replication_factor: Option<u32> = "chronik.mirror.NAME.replication.factor",
+        /// Patterns, for [`matches_pattern`].
+        pub groups: Vec<String> = "chronik.mirror.NAME.groups",
+        pub follows_acls: bool = "chronik.mirror.NAME.acls.enable",
+        pub bytes_per_second: Option<u64> = "chronik.mirror.NAME.bytes.per.second",
+        pub fences: bool = "chronik.mirror.NAME.fence.enable",
+    }
+}
+
+/// The settings of one mirror, under the names that the table has for them.
+struct OfMirror<'a> {
+    name: &'a str,
+    cluster: &'a dyn Lookup,
+}
+
+impl Lookup for OfMirror<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        self.cluster.get(&MirrorConfig::key(self.name, key.strip_prefix(TEMPLATE)?))
+    }
+}
+
+impl MirrorConfig {
+    /// The key that lists the mirrored topics that were deleted here.
+    pub const DELETED: &str = "chronik.mirrors.deleted.topics";
+    /// The topic settings whose effective values follow the source.
+    pub const FOLLOWED: [&str; 14] = [
+        "cleanup.policy",
+        "compression.type",
+        "delete.retention.ms",
+        "max.compaction.lag.ms",
+        "max.message.bytes",
+        "message.timestamp.after.max.ms",
+        "message.timestamp.before.max.ms",
+        "message.timestamp.type",
+        "min.cleanable.dirty.ratio",
+        "min.compaction.lag.ms",
+        "retention.bytes",
+        "retention.ms",
+        "segment.bytes",
+        "segment.ms",
+    ];
+
+    /// Reads a mirror from the cluster-wide settings. Returns `None` if there is no such mirror.
+    pub fn named(name: &str, cluster: &dyn Lookup) -> Option<MirrorConfig> {
+        let layers = Layers { cluster: &OfMirror { name, cluster }, ..Layers::none() };
+        Some(MirrorConfig::read(&Reader::of_broker(&layers), name))
+            .filter(|mirror| !mirror.servers.is_empty())
+    }
+
+    /// Reads all mirrors from the cluster-wide settings, sorted by name.
+    pub fn all(cluster: &dyn Lookup) -> Vec<MirrorConfig> {
+        let names: BTreeSet<_> =
+            cluster.set_names().into_iter().filter_map(MirrorConfig::split).map(|(name, _)| name).collect();
+        names.into_iter().filter_map(|name| MirrorConfig::named(name, cluster)).collect()
+    }
+
+    /// Returns the key of a mirror's setting, such as `bootstrap.servers`.
+    pub fn key(name: &str, setting: &str) -> String {
+        format!("{PREFIX}{name}.{setting}")
+    }
+
+    /// Splits a broker's key into the name of a mirror and its setting.
+    pub fn split(key: &str) -> Option<(&str, &str)> {
+        key.strip_prefix(PREFIX)?.split_once('.')
+    }
+
+    /// Whether a key, of a topic or of the brokers, belongs to mirroring.
+    pub fn owns(key: &str) -> bool {
+        key.starts_with(MirroredTopic::MIRROR)
+    }
+
+    /// Whether the start of a mirrored log follows the source's. It does unless the mirror has a retention of its own.
+    pub fn follows_log_start(&self) -> bool {
+        !self.topic_settings.keys().any(|key| key.starts_with("retention."))
+    }
+
+    /// Checks a value for a broker's key beyond its type, if the key is a mirror's.
+    pub(crate) fn check(key: &str, value: &str) -> Result<(), ConfigError> {
+        let Some((name, setting)) = MirrorConfig::split(key) else { return Ok(()) };
+        let refuse = |why: String| Err(ConfigError::Conflict(format!("{key}: {why}")));
+        let is_allowed = |letter: u8| letter.is_ascii_alphanumeric() || matches!(letter, b'-' | b'_');
+        if !(1..=NAME_LEN_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            return refuse(format!("a mirror's name has 1 to {NAME_LEN_MAX} letters, digits, - and _"));
+        }
+        let mut elements = value.split(',').map(str::trim).filter(|element| !element.is_empty());
+        match setting {
+            "bootstrap.servers" => elements.try_for_each(|server| match server.rsplit_once(':') {
+                Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(()),
+                _ => refuse(format!("{server} is not host:port")),
+            }),
+            "topic.settings" => elements.try_for_each(|pair| {
+                let found = pair
+                    .split_once('=')
+                    .and_then(|(key, value)| Some((find(Scope::Topic, key.trim())?, value)));
+                match found.filter(|(key, _)| !MirrorConfig::owns(key.name)) {
+                    Some((key, value)) => key.parse(value).map(drop),
+                    None => refuse(format!("{pair} is not key=value with the key of a topic")),
+                }
+            }),
+            "replication.factor" if value.trim().parse::<i16>().is_ok_and(|factor| factor < 1) => {
+                refuse("a topic needs at least one replica".to_owned())
+            }
+            "bytes.per.second" if value.trim() == "0" => {
+                refuse("to copy nothing, pause the mirror".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Whether `pattern` matches the whole name: `*` matches any text, `?` one byte.
+pub fn matches_pattern(pattern: &str, name: &str) -> bool {
+    let mut pattern = pattern.as_bytes();
+    let mut name = name.as_bytes();
+    // What follows the last `*`, and the name from where that was last tried.
+    let mut retry: Option<(&[u8], &[u8])> = None;
+    loop {
+        (pattern, name) = match (pattern, name, retry) {
+            ([b'*', rest @ ..], ..) => *retry.insert((rest, name)),
+            ([], [], _) => return true,
+            ([wanted, rest @ ..], [letter, others @ ..], _) if wanted == letter || *wanted == b'?' => {
+                (rest, others)
+            }
+            (.., Some((rest, [_, others @ ..]))) => *retry.insert((rest, others)),
+            _ => return false,
+        };
+    }
+}
+
+/// What a mirror does with a topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MirrorState {
+    /// Leaders copy from the source.
+    Mirroring,
+    Paused,
+    /// Leaders compare their logs with the source's, and truncate what differs.
+    Recovering,
+    /// Leaders copy, and send their producers' batches to the source.
+    Forwarding,
+    /// As `Forwarding`, while a cut-over waits for the source's open transactions.
+    Stopping,
+    /// Leaders hold their producers, while the source is made to refuse its own and the rest is copied.
+    Fencing,
+    /// A cut-over has failed, and the source is made to accept producers again.
+    Unfencing,
+    /// An ordinary topic, after a cut-over. Groups that are still at the source are followed.
+    Moved,
+    /// An ordinary topic.
+    Stopped,
+}
+
+impl MirrorState {
+    /// Every state, with its name.
+    pub const ALL: [(MirrorState, &str); 9] = [
+        (MirrorState::Mirroring, "mirroring"),
+        (MirrorState::Paused, "paused"),
+        (MirrorState::Recovering, "recovering"),
+        (MirrorState::Forwarding, "forwarding"),
+        (MirrorState::Stopping, "stopping"),
+        (MirrorState::Fencing, "fencing"),
+        (MirrorState::Unfencing, "unfencing"),
+        (MirrorState::Moved, "moved"),
+        (MirrorState::Stopped, "stopped"),
+    ];
+
+    /// Whether only the mirror appends to the topic.
+    pub fn is_read_only(self) -> bool {
+        !matches!(self, MirrorState::Moved | MirrorState::Stopped)
+    }
+
+    /// Whether leaders append what they fetch from the source.
+    pub fn copies(self) -> bool {
+        self == MirrorState::Mirroring || self.forwards() || self.holds()
+    }
+
+    /// Whether leaders send produced batches to the source.
+    pub fn forwards(self) -> bool {
+        matches!(self, MirrorState::Forwarding | MirrorState::Stopping)
+    }
+
+    /// Whether produce requests wait for the next state.
+    pub fn holds(self) -> bool {
+        matches!(self, MirrorState::Fencing | MirrorState::Unfencing)
+    }
+}
+
+impl fmt::Display for MirrorState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(MirrorState::ALL[*self as usize].1)
+    }
+}
+
+impl FromStr for MirrorState {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<MirrorState, &'static str> {
+        let found = MirrorState::ALL.into_iter().find(|(_, name)| *name == text);
+        found.map(|(state, _)| state).ok_or("a mirrored topic has no such state")
+    }
+}
+
+/// What a topic's keys say of the mirror that fills it, or has filled it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirroredTopic {
+    pub mirror: Arc<str>,
+    pub state: MirrorState,
+    /// [`TopicId::ZERO`] if the source has no ids.
+    pub source_id: TopicId,
+    /// The time of the first record to copy; `None` copies all.
+    pub from: Option<Millis>,
+    /// When the copy began. In a topic that is writable again: when it ended.
+    pub since: Millis,
+    /// In a topic that is writable again: batches of lower leader epochs are the source's.
+    pub first_own_epoch: LeaderEpoch,
+}
+
+impl MirroredTopic {
+    pub const MIRROR: &str = key!(Topic, "chronik.mirror").name;
+    pub const STATE: &str = key!(Topic, "chronik.mirror.state").name;
+    pub const SOURCE_ID: &str = key!(Topic, "chronik.mirror.source.id").name;
+    pub const FROM: &str = key!(Topic, "chronik.mirror.from.ms").name;
+    pub const SINCE: &str = key!(Topic, "chronik.mirror.since.ms").name;
+    pub const EPOCH: &str = key!(Topic, "chronik.mirror.epoch").name;
+    /// The key in which `max.message.bytes` waits while the topic is read-only.
+    pub const LIMIT: &str = key!(Topic, "chronik.mirror.max.message.bytes").name;
+
+    /// Reads a topic's overrides. Returns `None` if it was never mirrored. An unknown state counts as paused.
+    pub fn of(overrides: &dyn Lookup) -> Option<MirroredTopic> {
+        fn parsed<T: FromStr>(overrides: &dyn Lookup, key: &str) -> Option<T> {
+            overrides.get(key)?.parse().ok()
+        }
+        Some(MirroredTopic {
+            mirror: overrides.get(Self::MIRROR)?.into(),
+            state: parsed(overrides, Self::STATE).unwrap_or(MirrorState::Paused),
+            source_id: parsed(overrides, Self::SOURCE_ID).unwrap_or(TopicId::ZERO),
+            from: parsed(overrides, Self::FROM).map(Millis),
+            since: Millis(parsed(overrides, Self::SINCE).unwrap_or(0)),
+            first_own_epoch: parsed(overrides, Self::EPOCH).map_or(LeaderEpoch::NONE, LeaderEpoch),
+        })
+    }
+
+    /// Returns a topic's overrides as they would be without its mirror, for a copy of the topic.
+    pub fn without_mirror(mut overrides: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        if MirroredTopic::of(&overrides).is_some_and(|mirrored| mirrored.state.is_read_only()) {
+            overrides.remove("max.message.bytes");
+            let limit = overrides.remove(Self::LIMIT);
+            overrides.extend(limit.map(|limit| ("max.message.bytes".to_owned(), limit)));
+        }
+        overrides.retain(|key, _| !MirrorConfig::owns(key));
+        overrides
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_is_read_from_its_own_keys() {
+        let cluster = BTreeMap::from([
+            ("chronik.mirror.old.bootstrap.servers", "a:1,b:2"),
+            ("chronik.mirror.old.topic.settings", "retention.ms=-1"),
+            ("chronik.mirror.gone.topics", "*"),
+        ]);
+        let [old] = &MirrorConfig::all(&cluster)[..] else { panic!("one mirror has servers") };
+        assert_eq!(old.servers, ["a:1", "b:2"]);
+        assert_eq!(old.groups, ["*"]);
+        assert!(old.fences && !old.follows_log_start() && old.bytes_per_second.is_none());
+        assert!(find(Scope::Broker, "chronik.mirror.old.client").unwrap().is_sensitive());
+        assert!(find(Scope::Broker, "chronik.mirror.old.clients").is_none());
+    }
+
+    #[test]
+    fn states_have_their_own_names() {
+        for (state, name) in MirrorState::ALL {
+            assert_eq!(state.to_string(), name);
+        }
+    }
+
+    #[test]
+    fn patterns() {
+        for (pattern, name) in [("*", ""), ("a*c", "abcbc"), ("a?c*", "abc"), ("**b", "ab"), ("ab", "ab")] {
+            assert!(matches_pattern(pattern, name), "{pattern} {name}");
+        }
+        for (pattern, name) in [("", "a"), ("a*c", "abcb"), ("a?", "a"), ("b*", "ab")] {
+            assert!(!matches_pattern(pattern, name), "{pattern} {name}");
+        }
+    }
+}

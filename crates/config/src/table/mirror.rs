@@ -1,0 +1,49 @@
+//! Keys of mirrors, and of mirrored topics. `NAME` stands for the name of a mirror.
+
+use super::rows::*;
+
+keys! { MIRROR, Broker;
+    "chronik.mirror.NAME.bootstrap.servers", List = "", Texts, Medium, ClusterWide, public, Acts,
+        "host:port of some brokers of the mirror's source. The mirror exists while this is set.";
+    "chronik.mirror.NAME.client", Password = null, Any, Medium, ClusterWide, public, Acts,
+        "The text of a client's properties file, with the TLS and SASL settings for the source.";
+    "chronik.mirror.NAME.cluster.id", String = null, Any, Low, ClusterWide, public, Acts,
+        "The source's cluster id, noted with the first topic. Another cluster at the same address is not followed.";
+    "chronik.mirror.NAME.topics", List = "", Texts, Medium, ClusterWide, public, Acts,
+        "Patterns with * and ?. A topic of the source that matches, and does not exist here, is mirrored.";
+    "chronik.mirror.NAME.topic.settings", List = "", Texts, Medium, ClusterWide, public, Acts,
+        "key=value for the topics that the mirror creates. These keys do not follow the source.";
+    "chronik.mirror.NAME.replication.factor", Short = null, Any, Medium, ClusterWide, public, Acts,
+        "Replicas of a new mirrored topic; unset takes the source's, as far as there are brokers.";
+    "chronik.mirror.NAME.groups", List = "*", Texts, Medium, ClusterWide, public, Acts,
+        "Patterns with * and ?, for the groups whose offsets in mirrored topics follow the source.";
+    "chronik.mirror.NAME.acls.enable", Boolean = "false", Any, Medium, ClusterWide, public, Acts,
+        "Whether the source's ACLs for mirrored topics, followed groups and transactional ids follow.";
+    "chronik.mirror.NAME.acls.copied", List = "", Texts, Low, ClusterWide, internal, Acts,
+        "What the brokers know of the ACLs that the mirror has made.";
+    "chronik.mirror.NAME.bytes.per.second", Long = "-1", Min(-1), Medium, ClusterWide, public, Acts,
+        "The most that each broker copies from the source; -1 is no limit.";
+    "chronik.mirror.NAME.fence.enable", Boolean = "true", Any, Low, ClusterWide, public, Acts,
+        "Whether a cut-over makes the source's topics refuse producers, which needs AlterConfigs there.";
+    "chronik.mirrors.secrets.dir", String = null, Any, Medium, ReadOnly, public, Acts,
+        "The only folder whose files a mirror's client settings may name; unset allows none.";
+    "chronik.mirrors.deleted.topics", List = "", Texts, Low, ClusterWide, internal, Acts,
+        "The sources' ids, or names, of mirrored topics that were deleted here. Such an id is not used again.";
+}
+
+keys! { MIRRORED, Topic;
+    "chronik.mirror", String = null, Any, Low, ClusterWide, internal, Acts,
+        "The mirror that fills the topic, or has filled it. Only `chronik mirror` changes this and the following keys.";
+    "chronik.mirror.state", String = null, Any, Low, ClusterWide, internal, Acts,
+        "What the mirror does with the topic.";
+    "chronik.mirror.source.id", String = null, Any, Low, ClusterWide, internal, Acts,
+        "The topic's id at the source, if it has one.";
+    "chronik.mirror.from.ms", Long = null, Any, Low, ClusterWide, internal, Acts,
+        "The time of the first record to copy; unset copies all.";
+    "chronik.mirror.since.ms", Long = "0", Any, Low, ClusterWide, internal, Acts,
+        "When the copy began, or when it ended.";
+    "chronik.mirror.epoch", Int = "-1", Any, Low, ClusterWide, internal, Acts,
+        "The first leader epoch in which the topic took writes after its mirror had stopped.";
+    "chronik.mirror.max.message.bytes", Int = null, Any, Low, ClusterWide, internal, Acts,
+        "The topic's max.message.bytes, while that is 0 to keep it read-only for Kafka too.";
+}

@@ -1,0 +1,61 @@
+//! How old a copy is: the last time at which the source had no committed record that is not committed here now.
+//!
+//! Times are those at which fetches were sent, so the lag is never reported as less than it is.
+
+use chronik_types::{Millis, Offset};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lag {
+    /// The latest time that is known to be reached.
+    reached: Option<Millis>,
+    /// The oldest high watermark of the source that is not reached, and the newest, each with its time.
+    pending: Option<[(Offset, Millis); 2]>,
+}
+
+impl Lag {
+    /// The source's high watermark, when it was last seen.
+    pub(super) fn source_end(&self) -> Option<Offset> {
+        self.pending.map(|[_, (end, _)]| end)
+    }
+
+    /// Returns the time as of which a copy that is `committed` this far is complete. At `unchanged`, the source's high
+    /// watermark was still the one last seen.
+    pub(super) fn as_of(&self, committed: Offset, unchanged: Option<Millis>) -> Option<Millis> {
+        match self.pending {
+            Some([_, (end, at)]) if end <= committed => Some(at).max(unchanged),
+            Some([(end, at), _]) if end <= committed => Some(at),
+            _ => None,
+        }
+        .max(self.reached)
+    }
+
+    /// Remembers what [`Lag::as_of`] returns.
+    pub(super) fn settle(&mut self, committed: Offset, unchanged: Option<Millis>) {
+        self.reached = self.as_of(committed, unchanged);
+    }
+
+    /// Notes the high watermark in the response to a fetch that was `sent` then.
+    pub(super) fn note(&mut self, source_end: Offset, sent: Millis, committed: Offset) {
+        let newest = (source_end, sent);
+        let oldest = self.pending.into_iter().flatten().find(|(end, _)| *end > committed);
+        self.pending = Some([oldest.unwrap_or(newest), newest]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_that_never_catches_up_is_as_old_as_what_it_has_passed() {
+        let mut lag = Lag::default();
+        for round in 1..=5 {
+            let committed = Offset(10 * (round - 1));
+            lag.settle(committed, None);
+            lag.note(Offset(10 * round + 5), Millis(round), committed);
+        }
+        assert_eq!(lag.as_of(Offset(40), None), Some(Millis(3)));
+        assert_eq!(lag.as_of(Offset(45), Some(Millis(9))), Some(Millis(4)));
+        assert_eq!(lag.as_of(Offset(55), Some(Millis(9))), Some(Millis(9)));
+    }
+}

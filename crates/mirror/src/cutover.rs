@@ -1,0 +1,419 @@
+//! The cut-over: the source is closed, the rest is copied, and the topics take their own writes.
+//!
+//! Each step follows from the topics' stored state, and can be repeated by the next steward:
+//!
+//! - `stopping`: wait until the transactions that were open at the source have ended. Producers go on.
+//! - `fencing`: producers here wait. The source's `max.message.bytes` is lowered so that only markers fit, and to 0 when
+//!   no transaction is open. Then the copy reaches the source's ends, offsets and transactional ids follow, and the topics
+//!   are `moved`.
+//! - `unfencing`: that has failed, and the source gets its limit back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_client::Error;
+use chronik_client::offsets::{DEBUGGING_REPLICA, LATEST, Lookup};
+use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::topic_client::Retry;
+use chronik_config::{AlterOp, MirrorState, Source as ConfigSource};
+use chronik_runtime::wait::unless;
+use chronik_state::cluster::ResourceKind;
+use chronik_state::mirror::Query;
+use chronik_types::{ErrorCode, Name, Offset, PartitionIndex};
+use chronik_wire::messages::{
+    AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
+    incremental_alter_configs_request,
+};
+use futures_util::future::{join, join_all};
+
+use crate::mirror::{Mirror, View};
+use crate::source::{TIMEOUT, explain};
+use crate::survey::{self, LIMIT};
+
+/// The size of a batch with a transaction marker. Kafka applies a topic's limit to markers too.
+pub(crate) const MARKER_BYTES: u32 = 78;
+/// The time between two looks at what is waited for.
+const POLL: Duration = Duration::from_millis(20);
+/// How long open transactions are waited for: Kafka's default `transaction.max.timeout.ms`.
+const STOPPING_MAX: Duration = Duration::from_secs(900);
+/// How long producers may be held.
+const FENCING_MAX: Duration = Duration::from_secs(10);
+/// How long a transaction that meets the fence has to end.
+const TRANSACTION_GRACE: Duration = Duration::from_secs(1);
+/// How long the source's ends must stand still. Its leaders may apply a setting just after they have reported it.
+const SETTLE: Duration = Duration::from_millis(150);
+const ATTEMPTS_MAX: u32 = 3;
+/// For how long, in ms, and how often the source of a moved topic is watched for writes.
+const WATCHED_MS: i64 = 24 * 3_600_000;
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// An offset for each partition at the source.
+type Ends = BTreeMap<PartitionRef, Offset>;
+
+pub(crate) async fn run(mirror: &Mirror) {
+    // The source's ends at the cut-over, or when this broker first looked.
+    let closed = parking_lot::Mutex::new(Ends::new());
+    join(drive(mirror, &closed), watch(mirror, &closed)).await;
+}
+
+async fn drive(mirror: &Mirror, closed: &parking_lot::Mutex<Ends>) {
+    use MirrorState::{Fencing, Forwarding, Moved, Stopping, Unfencing};
+    let mut attempts = 0;
+    loop {
+        let due = |view: &View| {
+            let mut states = [Unfencing, Fencing, Stopping].into_iter();
+            states.find_map(|state| {
+                Some((state, view.topics_in(|its| its == state))).filter(|(_, topics)| !topics.is_empty())
+            })
+        };
+        let (state, topics) = mirror.until(due).await;
+        let cutover = Cutover { mirror, topics: &topics };
+        let failed = |next: MirrorState, why: String| {
+            mirror.note("cutover", Some(format!("the cut-over has failed: {why}")));
+            Some(next)
+        };
+        let step = async {
+            match state {
+                Stopping => match cutover
+                    .within(
+                        STOPPING_MAX,
+                        "transactions stay open at the source",
+                        cutover.await_transactions(),
+                    )
+                    .await
+                {
+                    Ok(()) => Some(Fencing),
+                    Err(why) => failed(Forwarding, why),
+                },
+                Fencing => match cutover.fence().await {
+                    Ok(ends) => {
+                        closed.lock().extend(ends);
+                        mirror.note("cutover", None);
+                        Some(Moved)
+                    }
+                    Err(why) => {
+                        attempts += 1;
+                        failed(Unfencing, why)
+                    }
+                },
+                _ => match cutover.unfence().await {
+                    Ok(()) => Some(if attempts < ATTEMPTS_MAX { Stopping } else { Forwarding }),
+                    Err(why) => {
+                        failed(Unfencing, format!("the source's {LIMIT} cannot be set back: {why}")).and(None)
+                    }
+                },
+            }
+        };
+        // An operator may stop the topics, or call the cut-over off.
+        let overtaken = mirror.until(|view| (due(view) != Some((state, topics.clone()))).then_some(()));
+        let Some(next) = unless(step, overtaken).await else { continue };
+        match next {
+            Some(next) if mirror.step(&topics, next).await.is_ok() => {
+                tracing::info!(mirror = %mirror.name, topics = topics.len(), "cut-over: the topics are {next}");
+                attempts = if matches!(next, Moved | Forwarding) { 0 } else { attempts };
+            }
+            _ => mirror.env().sleep(10 * POLL).await,
+        }
+    }
+}
+
+/// Reports records that reach the source after a cut-over. They are not copied.
+async fn watch(mirror: &Mirror, closed: &parking_lot::Mutex<Ends>) {
+    loop {
+        let now = mirror.env().now();
+        let is_watched = |of: &chronik_config::MirroredTopic| {
+            of.state == MirrorState::Moved && now.0 - of.since.0 < WATCHED_MS
+        };
+        let watched = |view: &View| -> Vec<Name> {
+            view.topics.iter().filter(|(_, of)| is_watched(of)).map(|(name, _)| name.clone()).collect()
+        };
+        if watched(&mirror.view()).is_empty() {
+            mirror.note("writes", None);
+        }
+        let topics = mirror.until(|view| Some(watched(view)).filter(|topics| !topics.is_empty())).await;
+        // The source may have been shut down.
+        if let Ok(ends) = (Cutover { mirror, topics: &topics }).ends(Lookup::at(LATEST)).await {
+            let closed = &mut *closed.lock();
+            let grown: Vec<_> = ends
+                .into_iter()
+                .filter(|(partition, end)| *closed.entry(partition.clone()).or_insert(*end) < *end)
+                .collect();
+            let problem = grown.first().map(|(partition, end)| {
+                format!(
+                    "{} has grown at the source since the cut-over, from offset {} to {end}. Those records are not here: \
+                     move the producer",
+                    name_of(partition),
+                    closed[partition]
+                )
+            });
+            mirror.note("writes", problem);
+        }
+        mirror.env().sleep(WATCH_INTERVAL).await;
+    }
+}
+
+fn name_of(partition: &PartitionRef) -> String {
+    match &partition.topic {
+        TopicRef::Name(name) => format!("{name}-{}", partition.index),
+        TopicRef::Id(id) => format!("{id}-{}", partition.index),
+    }
+}
+
+struct Cutover<'a> {
+    mirror: &'a Mirror,
+    topics: &'a [Name],
+}
+
+impl Cutover<'_> {
+    /// Runs `work` for at most `limit`. `late` says what is wrong then.
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        late: &str,
+        work: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        unless(work, self.mirror.env().sleep(limit)).await.unwrap_or_else(|| Err(late.to_owned()))
+    }
+
+    async fn pause(&self) {
+        self.mirror.env().sleep(POLL).await;
+    }
+
+    /// Looks up an offset in every partition that the source has.
+    async fn ends(&self, lookup: Lookup) -> Result<Ends, String> {
+        let source = &self.mirror.source;
+        let metadata = source.metadata(Some(self.topics)).await.map_err(|error| explain(&error))?;
+        let mut partitions = Vec::new();
+        for topic in metadata.topics {
+            let name = topic.name.unwrap_or_default();
+            Error::check(topic.error_code, None).map_err(|error| format!("{name}: {}", explain(&error)))?;
+            partitions.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|one| TopicRef::Name(name.clone()).partition(one.partition_index)),
+            );
+        }
+        let offsets = source.client.offsets(&partitions, lookup, Retry::within(FENCING_MAX / 2)).await;
+        let end = |(partition, end): (PartitionRef, Result<Offset, Error>)| match end {
+            Ok(end) => Ok((partition, end)),
+            Err(error) => Err(format!("{}: {}", name_of(&partition), explain(&error))),
+        };
+        partitions.into_iter().zip(offsets).map(end).collect()
+    }
+
+    /// Returns the ends of the source's logs, with the records that only their leaders have.
+    async fn log_ends(&self) -> Result<Ends, String> {
+        let mut ends = self.ends(Lookup::at(LATEST)).await?;
+        // Not every server answers this.
+        let of_leaders = self.ends(Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(LATEST) }).await;
+        for (partition, end) in of_leaders.into_iter().flatten() {
+            ends.entry(partition).and_modify(|known| *known = end.max(*known)).or_insert(end);
+        }
+        Ok(ends)
+    }
+
+    /// Waits until no transaction is open below `ends`.
+    async fn await_stable(&self, ends: &Ends) -> Result<(), String> {
+        loop {
+            let stable = self.ends(Lookup { is_committed: true, ..Lookup::at(LATEST) }).await?;
+            if ends.iter().all(|(partition, end)| stable.get(partition) >= Some(end)) {
+                return Ok(());
+            }
+            self.pause().await;
+        }
+    }
+
+    /// Waits for the transactions that are open now. Those that are begun meanwhile have producers that are alive.
+    async fn await_transactions(&self) -> Result<(), String> {
+        if self.mirror.view().config.fences {
+            self.set_limit(|_| 0, true).await?;
+        }
+        self.await_stable(&self.ends(Lookup::at(LATEST)).await?).await
+    }
+
+    /// Closes the source, and copies the rest. Returns the source's ends.
+    async fn fence(&self) -> Result<Ends, String> {
+        let fences = self.mirror.view().config.fences;
+        let open = "a transaction has stayed open at the source";
+        let work = async {
+            self.await_partitions(|_, status| status.is_drained).await?;
+            if fences {
+                self.close(MARKER_BYTES).await?;
+                self.within(TRANSACTION_GRACE, open, self.await_stable(&self.log_ends().await?)).await?;
+                self.close(0).await?;
+            }
+            let mut ends = self.log_ends().await?;
+            loop {
+                let settled = self.mirror.env().sleep(SETTLE);
+                self.within(TRANSACTION_GRACE, open, self.await_stable(&ends)).await?;
+                self.await_copied(&ends).await?;
+                self.finish().await?;
+                settled.await;
+                let before = std::mem::replace(&mut ends, self.log_ends().await?);
+                if before == ends {
+                    return Ok(ends);
+                }
+            }
+        };
+        self.within(
+            FENCING_MAX,
+            "the copy has not reached the source's end in time, or producers still write there",
+            work,
+        )
+        .await
+    }
+
+    async fn await_copied(&self, ends: &Ends) -> Result<(), String> {
+        let image = self.mirror.view().image;
+        let count: usize = self
+            .topics
+            .iter()
+            .filter_map(|name| image.state.topic_named(name))
+            .map(|topic| topic.partitions.len())
+            .sum();
+        if count != ends.len() {
+            return Err("the source has partitions that are not mirrored yet".to_owned());
+        }
+        let has_all = |partition: &PartitionRef, status: &chronik_state::mirror::PartitionStatus| {
+            status.is_verified && ends.get(partition).is_some_and(|end| status.end >= end.0)
+        };
+        self.await_partitions(has_all).await
+    }
+
+    /// Waits until the leader of every partition reports what `is_wanted`.
+    async fn await_partitions(
+        &self,
+        is_wanted: impl Fn(&PartitionRef, &chronik_state::mirror::PartitionStatus) -> bool,
+    ) -> Result<(), String> {
+        loop {
+            // A leader that has just died gets a successor.
+            if let Ok(topics) = self.mirror.partitions(self.topics).await {
+                let mut is_done = true;
+                for (name, all) in topics {
+                    for (index, status) in (0..).zip(all) {
+                        let partition = TopicRef::Name(name.clone()).partition(PartitionIndex(index));
+                        if let Some(failure) = status.as_ref().and_then(|status| status.failure.as_ref()) {
+                            return Err(format!("{}: {}", name_of(&partition), failure.reason));
+                        }
+                        is_done &= status.is_some_and(|status| is_wanted(&partition, &status));
+                    }
+                }
+                if is_done {
+                    return Ok(());
+                }
+            }
+            self.pause().await;
+        }
+    }
+
+    /// Has every broker copy the offsets and the transactional ids that it coordinates.
+    async fn finish(&self) -> Result<(), String> {
+        let image = self.mirror.view().image;
+        let topics = self.topics.iter().map(ToString::to_string).collect();
+        let query = Query::Finish { mirror: self.mirror.name.to_string(), topics };
+        let brokers = image.state.brokers().filter(|broker| !broker.fenced);
+        join_all(brokers.map(|broker| self.mirror.ask::<()>(broker.id, &query))).await.into_iter().collect()
+    }
+
+    /// Lowers the source's limit, and waits until every leader there reports that.
+    async fn close(&self, limit: u32) -> Result<(), String> {
+        let source = &self.mirror.source;
+        self.set_limit(|_| limit, false).await?;
+        let partitions = self.ends(Lookup::at(LATEST)).await?.into_keys();
+        let mut leaders: Vec<_> =
+            partitions.filter_map(|partition| Some(source.leader(&partition).ok()?.broker.id)).collect();
+        leaders.sort_unstable();
+        leaders.dedup();
+        let wanted = limit.to_string();
+        for channel in leaders.into_iter().filter_map(|leader| source.brokers().channel_to(leader)) {
+            loop {
+                let request = survey::describe_request(self.topics, Some(&[LIMIT.into()]));
+                let response =
+                    channel.request(i16::MAX, TIMEOUT, request).await.map_err(|error| explain(&error))?;
+                let mut entries = response
+                    .results
+                    .iter()
+                    .flat_map(|one| &one.configs)
+                    .filter(|entry| &*entry.name == LIMIT);
+                if entries.all(|entry| entry.value.as_deref() == Some(&wanted)) {
+                    break;
+                }
+                self.pause().await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn unfence(&self) -> Result<(), String> {
+        let view = self.mirror.view();
+        let cluster = self.mirror.cluster();
+        if !view.config.fences {
+            return Ok(());
+        }
+        self.set_limit(|topic| cluster.topic_config(&view.image, topic).max_message_bytes, false).await
+    }
+
+    /// Sets `max.message.bytes` at the source, or with `validate_only` checks that it could.
+    async fn set_limit(&self, limit: impl Fn(&Name) -> u32, validate_only: bool) -> Result<(), String> {
+        let source = &self.mirror.source;
+        let resource_type = ResourceKind::Topic.code();
+        let set = async {
+            source.metadata(Some(&[])).await?;
+            let channel = source.brokers().any().await?;
+            let resources =
+                self.topics.iter().map(|topic| incremental_alter_configs_request::AlterConfigsResource {
+                    resource_type,
+                    resource_name: topic.clone(),
+                    configs: vec![incremental_alter_configs_request::AlterableConfig {
+                        name: LIMIT.into(),
+                        config_operation: AlterOp::Set as i8,
+                        value: Some(limit(topic).to_string().into()),
+                    }],
+                });
+            let request = IncrementalAlterConfigsRequest {
+                resources: resources.collect(),
+                validate_only,
+                ..Default::default()
+            };
+            match channel.request(i16::MAX, TIMEOUT, request).await {
+                Err(error) if error.code() == ErrorCode::UnsupportedVersion => {}
+                response => {
+                    return response?
+                        .responses
+                        .iter()
+                        .try_for_each(|one| Error::check(one.error_code, one.error_message.as_ref()));
+                }
+            }
+            // Before Kafka 2.3, a topic's settings can only be replaced as a whole.
+            let mut resources = Vec::new();
+            for (topic, entries) in survey::describe(source, self.topics, None).await? {
+                let own = entries?
+                    .into_iter()
+                    .filter(|one| one.config_source == ConfigSource::Topic as i8 && &*one.name != LIMIT);
+                let own = own
+                    .map(|one| (one.name, one.value))
+                    .chain([(LIMIT.into(), Some(limit(&topic).to_string().into()))]);
+                let configs =
+                    own.map(|(name, value)| alter_configs_request::AlterableConfig { name, value }).collect();
+                resources.push(alter_configs_request::AlterConfigsResource {
+                    resource_type,
+                    resource_name: topic,
+                    configs,
+                });
+            }
+            let response =
+                channel.request(i16::MAX, TIMEOUT, AlterConfigsRequest { resources, validate_only }).await?;
+            response
+                .responses
+                .iter()
+                .try_for_each(|one| Error::check(one.error_code, one.error_message.as_ref()))
+        };
+        set.await.map_err(|error| match error.code() {
+            ErrorCode::TopicAuthorizationFailed => {
+                "the mirror's login lacks AlterConfigs on the source's topics. Grant it, or cut over with --no-fence".to_owned()
+            }
+            _ => explain(&error),
+        })
+    }
+}

@@ -1,0 +1,458 @@
+//! Starts, follows and stops mirrored topics (docs/design/mirroring.md). It writes only records that Kafka knows.
+//!
+//! A topic becomes read-only, or writable again, in the same batch as its leader epochs rise. So within one leader
+//! epoch either the mirror appends or clients do.
+
+use std::collections::BTreeMap;
+
+use chronik_config::MirrorState::{
+    self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
+};
+use chronik_config::{MirrorConfig, MirroredTopic, Resource, TopicChange, TransactionConfig};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
+
+use super::alter_configs::{self, record};
+use super::assignment::Assigner;
+use super::create_topics::{self, PARTITIONS_MAX, excessive};
+use super::policy::Policy;
+use super::{
+    Change, CommandError, Context, Decision, create_partitions, guard_internal_topics, guard_mirrors,
+};
+use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configuration};
+use crate::mirror::{self, Action, EPOCH_GAP, Refusal, SourceTopic, Survey};
+use crate::records::{Name, ProducerIdsRecord};
+
+const LIMIT: &str = "max.message.bytes";
+/// A cluster that mirrors counts its producer ids from a multiple of this, so that they differ from every source's.
+const PRODUCER_ID_STEP: i64 = 1 << 36;
+/// Producer ids stay below 2^53, which JavaScript's numbers hold exactly.
+const PRODUCER_ID_STEPS: u128 = (1 << 17) - 1;
+
+/// Changes the topics of a mirror.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlterMirror {
+    /// Who asks, such as `User:alice`; `None` is this node.
+    pub principal: Option<Name>,
+    pub change: mirror::Change,
+    /// Randomness for ids and replica placement.
+    pub seed: Seed,
+}
+
+/// New values of a topic's keys; `None` removes one.
+type Keys = BTreeMap<String, Option<String>>;
+
+struct Planner<'a> {
+    context: &'a Context<'a>,
+    mirror: MirrorConfig,
+    policy: Policy<'a>,
+    assigner: Assigner<'a>,
+    random: Random,
+    now: Millis,
+}
+
+pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Change, Vec<Refusal>> {
+    let AlterMirror { principal, change: mirror::Change { mirror, action }, seed } = command;
+    let now = context.at.now;
+    let whole = |message| Decision::reply(vec![Refusal { topic: String::new(), message }]);
+    let Some(mirror) = context.state.mirror(&mirror) else {
+        return whole(format!("There is no mirror {mirror}. See `chronik mirror list`."));
+    };
+    let policy = Policy::new(context, principal);
+    let assigner = Assigner::new(context);
+    let mut planner = Planner { context, mirror, policy, assigner, random: Random::new(seed), now };
+    match action {
+        Action::Start { survey, from_ms, is_failback } => match planner.prepare(&survey) {
+            Err(message) => whole(message),
+            Ok(first) => {
+                let topics = survey.topics.iter().map(|topic| (&*topic.name, topic));
+                let mut decision = each(topics, |topic| planner.start(topic, from_ms, is_failback));
+                if !decision.changes.is_empty() {
+                    decision.changes.splice(..0, first);
+                }
+                decision
+            }
+        },
+        Action::Follow(topics) => {
+            each(topics.iter().map(|topic| (&*topic.name, topic)), |topic| planner.follow(topic))
+        }
+        Action::AcceptGaps(topics) => each(topics.iter().map(|name| (&**name, name)), |name| {
+            let (topic, _) = planner.read_only(name)?;
+            Ok(records(topic, [(MirroredTopic::SINCE, Some(now.to_string()))]))
+        }),
+        Action::Set { steward: Some(id), .. }
+            if mirror::steward(context.state).is_none_or(|own| own.0 != id) =>
+        {
+            whole(format!("Broker {id} no longer drives the mirrors."))
+        }
+        Action::Set { topics, state, steward } => {
+            let topics = topics.iter().map(|name| (&**name, name));
+            let mut decision = each(topics, |name| planner.set(name, state, steward.is_some()));
+            if !decision.reply.is_empty() {
+                decision.changes.clear();
+            }
+            decision
+        }
+    }
+}
+
+/// Decides for each topic once, however often it is named.
+fn each<'a, T>(
+    topics: impl Iterator<Item = (&'a str, T)>,
+    mut decide_one: impl FnMut(T) -> Result<Vec<Change>, CommandError>,
+) -> Decision<Change, Vec<Refusal>> {
+    let mut decision = Decision::reply(Vec::new());
+    for (name, topic) in topics.collect::<BTreeMap<_, _>>() {
+        match decide_one(topic) {
+            Ok(changes) => decision.changes.extend(changes),
+            Err(CommandError { code, message }) => decision.reply.push(Refusal {
+                topic: name.to_owned(),
+                message: message.unwrap_or_else(|| code.to_string()),
+            }),
+        }
+    }
+    decision
+}
+
+/// Whether an operator, or else the steward, may change a topic's state like this.
+fn may_change(from: MirrorState, to: MirrorState, is_steward: bool) -> bool {
+    if is_steward {
+        return matches!(
+            (from, to),
+            (Recovering, Mirroring)
+                | (Stopping, Fencing | Forwarding)
+                | (Fencing, Moved | Unfencing)
+                | (Unfencing, Stopping | Forwarding)
+        );
+    }
+    from == to
+        || matches!(
+            (from, to),
+            (_, Stopped)
+                | (Mirroring | Recovering | Forwarding | Stopping, Paused)
+                | (Paused | Forwarding, Mirroring)
+                | (Mirroring | Paused, Recovering)
+                | (Mirroring | Paused | Stopping, Forwarding)
+                | (Mirroring | Forwarding, Stopping)
+        )
+}
+
+fn refused<T>(message: String) -> Result<T, CommandError> {
+    Err(CommandError::new(ErrorCode::PolicyViolation, message))
+}
+
+fn records<'a>(topic: &Topic, keys: impl IntoIterator<Item = (&'a str, Option<String>)>) -> Vec<Change> {
+    let resource = ConfigResource::topic(topic.name.clone());
+    keys.into_iter().map(|(key, value)| record(&resource, key, value.map(Name::from))).collect()
+}
+
+/// Returns the leader epoch for the partitions of a copy of `source`. It leaves room for a stop, and for elections.
+fn epoch_above(source: &SourceTopic) -> Result<LeaderEpoch, CommandError> {
+    if source.leader_epoch > i32::MAX - 16 * EPOCH_GAP {
+        return refused(format!(
+            "The source's leader epoch {} leaves no room above it.",
+            source.leader_epoch
+        ));
+    }
+    Ok(LeaderEpoch(source.leader_epoch.max(0) + EPOCH_GAP))
+}
+
+fn next_epoch(topic: &Topic) -> LeaderEpoch {
+    let highest = topic.partitions.values().map(|partition| partition.leader_epoch.0).max();
+    LeaderEpoch(highest.unwrap_or(0).saturating_add(1))
+}
+
+impl<'a> Planner<'a> {
+    /// Checks that the cluster may mirror from this source. Returns the records that precede its first topic.
+    fn prepare(&mut self, survey: &Survey) -> Result<Vec<Change>, String> {
+        let state = self.context.state;
+        if let Some(id) = guard_mirrors::kafka_node(self.context) {
+            return Err(format!("Node {id} runs Kafka, which cannot mirror. Replace it, or unregister it."));
+        }
+        if survey.topics.iter().map(|topic| i64::from(topic.partitions.max(0))).sum::<i64>() > PARTITIONS_MAX
+        {
+            return Err(excessive().message.unwrap_or_default());
+        }
+        let cluster = ConfigResource::all_brokers();
+        let mut changes = Vec::new();
+        match (survey.cluster_id.as_deref(), self.mirror.cluster_id.as_deref()) {
+            (Some(id), _) if id == self.context.options.cluster_id => {
+                return Err("The source has this cluster's id. A cluster cannot mirror itself.".to_owned());
+            }
+            (found, Some(known)) if found != Some(known) => {
+                return Err(format!("The source is no longer the cluster {known}. Create another mirror."));
+            }
+            (Some(id), None) => {
+                changes.push(record(
+                    &cluster,
+                    &MirrorConfig::key(&self.mirror.name, "cluster.id"),
+                    Some(id.into()),
+                ));
+            }
+            _ => {}
+        }
+        let next = state
+            .next_producer_id()
+            .max(TransactionConfig::producer_id_min(&configuration::layers(self.context)));
+        if let Some(broker) = state.brokers().next().filter(|_| next.0 < PRODUCER_ID_STEP) {
+            let first = (self.random.id().as_u128() % PRODUCER_ID_STEPS + 1) as i64 * PRODUCER_ID_STEP;
+            // The setting makes brokers drop the blocks that they hold, and the record is for Kafka.
+            changes.push(record(
+                &cluster,
+                TransactionConfig::PRODUCER_ID_MIN,
+                Some(first.to_string().into()),
+            ));
+            changes.push(Change::new(ProducerIdsRecord {
+                broker_id: broker.id,
+                broker_epoch: broker.epoch,
+                next_producer_id: ProducerId(first),
+                ..Default::default()
+            }));
+        }
+        Ok(changes)
+    }
+
+    fn start(
+        &mut self,
+        source: &SourceTopic,
+        from_ms: Option<i64>,
+        is_failback: bool,
+    ) -> Result<Vec<Change>, CommandError> {
+        let name = &source.name;
+        let state = self.context.state;
+        let before = state.mirrored(name);
+        if let Some(before) = before.as_ref().filter(|before| before.state.is_read_only()) {
+            let is_own = before.mirror == self.mirror.name;
+            return if is_own {
+                Ok(Vec::new())
+            } else {
+                refused(format!("The mirror {} fills it.", before.mirror))
+            };
+        }
+        if name.starts_with("__") || source.partitions < 1 {
+            return refused("It is internal to the source, or has no partitions.".to_owned());
+        }
+        let mut keys = self.followed(source);
+        if guard_internal_topics::find(self.context, name).is_none() {
+            keys.extend(
+                self.mirror.topic_settings.iter().map(|(key, value)| (key.clone(), Some(value.clone()))),
+            );
+            if !keys.contains_key("cleanup.policy") {
+                return refused(
+                    "Its settings cannot be read, so it may be compacted. Allow DescribeConfigs at the source, or \
+                     give the mirror a cleanup.policy of its own."
+                        .to_owned(),
+                );
+            }
+        }
+        if let Some(own) = keys.insert(LIMIT.to_owned(), Some("0".to_owned())) {
+            keys.insert(MirroredTopic::LIMIT.to_owned(), own);
+        }
+        let existing = state.topic_named(name);
+        let first = match existing {
+            None => Mirroring,
+            Some(topic) => self.check_adoption(topic, before.as_ref(), source, is_failback)?,
+        };
+        let own = [
+            (MirroredTopic::MIRROR, Some(self.mirror.name.to_string())),
+            (MirroredTopic::STATE, Some(first.to_string())),
+            (MirroredTopic::SOURCE_ID, (source.id != TopicId::ZERO).then(|| source.id.to_string())),
+            (MirroredTopic::FROM, from_ms.map(|from| from.to_string())),
+            (MirroredTopic::SINCE, Some(self.now.to_string())),
+            (MirroredTopic::EPOCH, None),
+        ];
+        keys.extend(own.map(|(key, value)| (key.to_owned(), value)));
+        let Some(topic) = existing else { return self.create(source, keys) };
+        let epoch = epoch_above(source)?.max(next_epoch(topic));
+        let mut changes = self.alter(topic, keys)?;
+        changes.extend(self.raise(topic, epoch, |_| true));
+        changes.extend(self.extend(topic, source, epoch)?);
+        Ok(changes)
+    }
+
+    /// Checks that an existing topic can go on as a copy of `source`. Returns the state in which it does.
+    fn check_adoption(
+        &self,
+        topic: &Topic,
+        before: Option<&MirroredTopic>,
+        source: &SourceTopic,
+        is_failback: bool,
+    ) -> Result<MirrorState, CommandError> {
+        if topic.partitions.len() > source.partitions as usize {
+            return refused(format!(
+                "It has {} partitions here, more than at the source.",
+                topic.partitions.len()
+            ));
+        }
+        let is_same = topic.id == source.id || before.is_some_and(|before| before.source_id == source.id);
+        let overrides = self.context.state.config(&ConfigResource::topic(topic.name.clone()));
+        // Kafka's snapshots lose our keys, and keep this one.
+        let is_read_only = overrides.and_then(|keys| keys.get(LIMIT)).is_some_and(|limit| &**limit == "0");
+        if source.is_read_only {
+            refused(
+                "It exists here, and is read-only at the source, which may be mirroring it from here."
+                    .to_owned(),
+            )
+        } else if is_same && is_failback {
+            Ok(Recovering)
+        } else if source.is_empty_here || is_read_only && (is_same || source.id == TopicId::ZERO) {
+            Ok(Mirroring)
+        } else if is_same {
+            refused(
+                "It takes writes here. With --failback it follows the source again, and the records that only this \
+                 cluster has are set aside."
+                    .to_owned(),
+            )
+        } else {
+            refused("Another topic has that name here. Delete it first.".to_owned())
+        }
+    }
+
+    fn create(&mut self, source: &SourceTopic, keys: Keys) -> Result<Vec<Change>, CommandError> {
+        let state = self.context.state;
+        let name = Name::from(&*source.name);
+        create_topics::check_name(self.context, &name)?;
+        let given: Vec<_> = keys
+            .into_iter()
+            .filter_map(|(key, value)| Some((Name::from(key), Some(Name::from(value?)))))
+            .collect();
+        let overrides = create_topics::check_configs(self.context, &name, &given)?;
+        let brokers = i16::try_from(state.brokers().len()).unwrap_or(i16::MAX);
+        let like_source = source.replicas.min(brokers).max(self.context.options.default_replication_factor);
+        let factor = self.mirror.replication_factor.map_or(like_source, |factor| factor as i16);
+        let assigned = self.assigner.place(source.partitions, factor, &mut self.random)?;
+        let plain = MirroredTopic::without_mirror(overrides.clone());
+        let created =
+            TopicChange::Create { partitions: assigned.len(), replicas: factor as usize, overrides: &plain };
+        self.policy.check(&name, created)?;
+        // An offline replica, or the catalog of remote segments, would bring back the records of a deleted id.
+        let mut id = if source.was_deleted(state) { TopicId::ZERO } else { source.id };
+        while id == TopicId::ZERO || id == TopicId::METADATA || state.topic(id).is_some() {
+            id = TopicId(self.random.id());
+        }
+        let leader_epoch = epoch_above(source)?;
+        let partitions = assigned
+            .into_iter()
+            .map(|replicas| Partition { leader_epoch, ..self.assigner.partition(replicas) });
+        Ok(create_topics::records(self.context, &name, id, &overrides, partitions))
+    }
+
+    fn follow(&mut self, source: &SourceTopic) -> Result<Vec<Change>, CommandError> {
+        let (topic, mirrored) = self.read_only(&source.name)?;
+        if mirrored.source_id != source.id && mirrored.source_id != TopicId::ZERO {
+            return refused("The source has another topic of that name now.".to_owned());
+        }
+        let epoch = epoch_above(source)?;
+        let mut changes = self.alter(topic, self.followed(source))?;
+        changes.extend(self.raise(topic, epoch, |own| own.0 < epoch.0 - EPOCH_GAP / 2));
+        changes.extend(self.extend(topic, source, epoch)?);
+        Ok(changes)
+    }
+
+    fn set(&self, name: &str, to: MirrorState, is_steward: bool) -> Result<Vec<Change>, CommandError> {
+        let (topic, MirroredTopic { state: from, .. }) = self.own(name)?;
+        if !may_change(from, to, is_steward) {
+            return refused(format!("It is {from}, so it cannot be {to} next."));
+        }
+        if from == to {
+            return Ok(Vec::new());
+        }
+        let epoch = next_epoch(topic);
+        let mut keys = vec![(MirroredTopic::STATE, Some(to.to_string()))];
+        let ends = from.is_read_only() && !to.is_read_only();
+        if ends {
+            let overrides = self.context.state.config(&ConfigResource::topic(name));
+            let limit = overrides.and_then(|keys| keys.get(MirroredTopic::LIMIT)).map(ToString::to_string);
+            keys.extend([
+                (LIMIT, limit),
+                (MirroredTopic::LIMIT, None),
+                (MirroredTopic::SINCE, Some(self.now.to_string())),
+                (MirroredTopic::EPOCH, Some(epoch.to_string())),
+            ]);
+        }
+        let mut changes = records(topic, keys);
+        // Consumers look for a truncation when the leader epoch changes.
+        changes.extend(self.raise(topic, epoch, |_| ends || from == Recovering));
+        Ok(changes)
+    }
+
+    /// Returns a topic that this mirror fills, or has filled.
+    fn own(&self, name: &str) -> Result<(&'a Topic, MirroredTopic), CommandError> {
+        let state = self.context.state;
+        match state.topic_named(name).zip(state.mirrored(name)) {
+            Some((topic, mirrored)) if mirrored.mirror == self.mirror.name => Ok((topic, mirrored)),
+            _ => refused(format!("It is no topic of the mirror {}.", self.mirror.name)),
+        }
+    }
+
+    fn read_only(&self, name: &str) -> Result<(&'a Topic, MirroredTopic), CommandError> {
+        let (topic, mirrored) = self.own(name)?;
+        if mirrored.state.is_read_only() {
+            Ok((topic, mirrored))
+        } else {
+            refused("Its mirror has stopped.".to_owned())
+        }
+    }
+
+    /// Returns the source's settings, under the keys that hold them here. An internal topic keeps its own.
+    fn followed(&self, source: &SourceTopic) -> Keys {
+        let is_internal = guard_internal_topics::find(self.context, &source.name).is_some();
+        let follows = |key: &str| {
+            MirrorConfig::FOLLOWED.contains(&key)
+                && !self.mirror.topic_settings.contains_key(key)
+                && !is_internal
+        };
+        let followed = source.settings.iter().filter(|(key, _)| follows(key));
+        let place = |key: &str| if key == LIMIT { MirroredTopic::LIMIT } else { key }.to_owned();
+        followed.map(|(key, value)| (place(key), Some(value.clone()))).collect()
+    }
+
+    /// Validates new values of a topic's keys, and returns the records of those that change.
+    fn alter(&self, topic: &Topic, keys: Keys) -> Result<Vec<Change>, CommandError> {
+        let resource = ConfigResource::topic(topic.name.clone());
+        let before = self.context.state.config(&resource);
+        let keys = keys.into_iter().map(|(key, value)| (Name::from(key), value.map(Name::from)));
+        let altered: Vec<_> =
+            keys.filter(|(key, value)| before.and_then(|before| before.get(key)) != value.as_ref()).collect();
+        if altered.is_empty() {
+            return Ok(Vec::new());
+        }
+        alter_configs::accept(self.context, &self.policy, &resource, Resource::Topic, altered)
+    }
+
+    /// Returns the records that give `epoch` to the partitions whose leader epoch is `due`.
+    fn raise(&self, topic: &Topic, epoch: LeaderEpoch, due: impl Fn(LeaderEpoch) -> bool) -> Vec<Change> {
+        let raised =
+            topic.partitions.iter().filter(|(_, one)| one.leader_epoch < epoch && due(one.leader_epoch));
+        let change = |(index, one): (&PartitionIndex, &Partition)| {
+            let partition_epoch = PartitionEpoch(one.partition_epoch.0.wrapping_add(1));
+            let one = Partition { leader_epoch: epoch, partition_epoch, ..one.clone() };
+            one.to_change(topic.id, *index, self.context.state.metadata_version())
+        };
+        raised.map(change).collect()
+    }
+
+    /// Returns the records of the partitions that only the source has.
+    fn extend(
+        &mut self,
+        topic: &Topic,
+        source: &SourceTopic,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Vec<Change>, CommandError> {
+        let existing = topic.partitions.len() as i32;
+        if source.partitions <= existing {
+            return Ok(Vec::new());
+        }
+        guard_internal_topics::check_extension(self.context, &topic.name)?;
+        self.policy.check(&topic.name, TopicChange::Partitions(source.partitions as usize))?;
+        if i64::from(source.partitions - existing) > PARTITIONS_MAX {
+            return Err(excessive());
+        }
+        let factor = create_partitions::replication_factor(topic) as i16;
+        let assigned = self.assigner.place(source.partitions - existing, factor, &mut self.random)?;
+        let change = |(index, replicas)| {
+            let partition = Partition { leader_epoch, ..self.assigner.partition(replicas) };
+            partition.to_change(topic.id, PartitionIndex(index), self.context.state.metadata_version())
+        };
+        Ok((existing..).zip(assigned).map(change).collect())
+    }
+}
