@@ -120,4 +120,36 @@ faults! {
     KeepSharePositionAfterDivergence,
     /// An ACL for all topics or for a prefix allows changing the internal topics, as in Kafka.
     TrustWildcardOnInternalTopics,
+    /// A copy goes on at its end without asking whether the source still has its last batch, or its last epoch.
+    SkipAnchor,
+    /// A mirror truncates its log wherever the source's differs, without being asked to.
+    TruncateMirrorUnasked,
+    /// A mirror goes on with a topic that was deleted and created again at the source.
+    FollowRecreatedTopic,
+    /// The leader of a mirrored partition starts its own epoch in the log.
+    StartEpochInMirror,
+    /// A mirrored partition's leader epoch is not raised above the source's.
+    KeepLowLeaderEpoch,
+    /// A cluster that mirrors goes on counting its producer ids from 0, as its source does.
+    KeepProducerIds,
+    /// The source's open transactions stay open after a mirror has stopped.
+    KeepMirroredTransactions,
+    /// A forwarded batch is acknowledged as soon as the source has it.
+    AcknowledgeForwardedEarly,
+    /// A group's offsets are copied before the records that they refer to.
+    CopyOffsetsAhead,
+    /// A copy that begins after offset 0 does not fill the gap before its first batch.
+    LeaveGapUnfilled,
+    /// A copy goes on across compacted records, however long it was behind.
+    IgnoreCompactedGaps,
+    /// A topic that is mirrored again gets the id of its deleted copy.
+    ReuseDeletedTopicId,
+    /// A transaction's markers are written to a mirrored partition.
+    WriteMarkersToMirror,
+    /// DeleteRecords trims a mirrored partition.
+    DeleteMirroredRecords,
+    /// A cut-over does not make the source refuse its producers.
+    CutOverUnfenced,
+    /// A mirror reports the time since its last response as its lag, however much it has not copied.
+    UnderstateLag,
 }
