@@ -124,6 +124,9 @@ fn delete(
     let settings = partition.settings();
     let is_compacted = settings.topic.cleanup_compact && !settings.topic.cleanup_delete;
     let is_mirrored = settings.topic.writer == chronik_config::Writer::Mirror;
+    #[cfg(debug_assertions)]
+    let is_mirrored =
+        is_mirrored && settings.planted != Some(chronik_runtime::PlantedFault::DeleteMirroredRecords);
     if is_compacted || is_mirrored || replicas.cluster.internal_topic(topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }

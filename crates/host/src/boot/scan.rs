@@ -219,6 +219,8 @@ pub(super) fn of_quorum(
                 #[cfg(debug_assertions)]
                 unguarded_topic: (env.planted_fault() == Some(chronik_runtime::PlantedFault::ExposeCatalog))
                     .then_some(chronik_tier::METADATA_TOPIC),
+                #[cfg(debug_assertions)]
+                mirror_fault: env.planted_fault().and_then(mirror_fault),
             },
             session_timeout_ms: config.session_timeout_ms,
             is_combined: config.is_broker,
@@ -262,6 +264,18 @@ fn raft_options(env: &dyn Env, config: &NodeConfig, directory_id: Uuid, cluster_
 /// Returns the listener that the quorum uses: the first of `controller.listener.names`.
 fn quorum_listener(config: &NodeConfig) -> Arc<str> {
     config.listeners.controller_names.first().cloned().unwrap_or_else(|| "CONTROLLER".into())
+}
+
+#[cfg(debug_assertions)]
+fn mirror_fault(planted: chronik_runtime::PlantedFault) -> Option<chronik_state::cluster::MirrorFault> {
+    use chronik_runtime::PlantedFault;
+    use chronik_state::cluster::MirrorFault;
+    match planted {
+        PlantedFault::KeepLowLeaderEpoch => Some(MirrorFault::KeepLowLeaderEpoch),
+        PlantedFault::KeepProducerIds => Some(MirrorFault::KeepProducerIds),
+        PlantedFault::ReuseDeletedTopicId => Some(MirrorFault::ReuseDeletedTopicId),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

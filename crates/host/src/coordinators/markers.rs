@@ -170,14 +170,17 @@ fn append(
         };
         partition.with_log(|log, _| log.producers().any(of_producer)).unwrap_or(true)
     };
-    if partition.settings().topic.writer == Writer::Mirror {
+    let writer = partition.settings().topic.writer;
+    #[cfg(debug_assertions)]
+    let writer = match coordinators.cluster.env.planted_fault() {
+        Some(chronik_runtime::PlantedFault::WriteMarkersToMirror) => Writer::Clients,
+        _ => writer,
+    };
+    if writer == Writer::Mirror {
         // The source ends the transactions that are open here.
         return if ending.marker.coordinator_epoch >= 0 { Ok(None) } else { Err(ErrorCode::PolicyViolation) };
     }
-    if ending.marker.coordinator_epoch >= 0
-        && partition.settings().topic.writer != Writer::Clients
-        && !is_open()
-    {
+    if ending.marker.coordinator_epoch >= 0 && writer != Writer::Clients && !is_open() {
         return Ok(None);
     }
     let now = coordinators.cluster.clocks.now(&*coordinators.cluster.env);

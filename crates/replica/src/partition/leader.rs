@@ -162,6 +162,10 @@ impl Partition {
         } else {
             log.assign_epoch(assignment.leader_epoch);
         }
+        #[cfg(debug_assertions)]
+        if state.settings.planted == Some(chronik_runtime::PlantedFault::StartEpochInMirror) {
+            log.assign_epoch(assignment.leader_epoch);
+        }
         let in_sync = |id: &NodeId| assignment.isr.contains(id).then_some(now);
         let others = assignment.others.iter().map(|id| Replica::new(*id, in_sync(id))).collect();
         let leading =
@@ -215,9 +219,12 @@ impl Partition {
             return Err(Refusal::Code(ErrorCode::NotEnoughReplicas));
         }
         // The settings change before the role does.
-        if leading.appender == Appender::Mirror
-            || state.settings.topic.writer == chronik_config::Writer::Mirror
-        {
+        let is_mirror = leading.appender == Appender::Mirror
+            || state.settings.topic.writer == chronik_config::Writer::Mirror;
+        #[cfg(debug_assertions)]
+        let is_mirror =
+            is_mirror && state.settings.planted != Some(chronik_runtime::PlantedFault::WriteMarkersToMirror);
+        if is_mirror {
             return Err(Refusal::Code(ErrorCode::NotLeaderOrFollower));
         }
         if !self.dir().takes_appends() {

@@ -97,6 +97,10 @@ impl Partition {
         let Some(mirrored) = mirrored.filter(|_| leading.appender == Appender::ClientsAfterMirror) else {
             return Ok(());
         };
+        #[cfg(debug_assertions)]
+        if state.settings.planted == Some(chronik_runtime::PlantedFault::KeepMirroredTransactions) {
+            return Ok(());
+        }
         let is_foreign = |start: Offset| {
             log.epoch_at(start.max(log.start_offset())).is_none_or(|epoch| epoch < mirrored.first_own_epoch)
         };

@@ -20,6 +20,18 @@ pub struct ClusterOptions {
     /// A planted fault: the internal topic that is neither guarded nor given its pinned settings.
     #[cfg(debug_assertions)]
     pub unguarded_topic: Option<&'static str>,
+    /// A planted fault in the start of a mirror.
+    #[cfg(debug_assertions)]
+    pub mirror_fault: Option<MirrorFault>,
+}
+
+/// The planted faults of `chronik_runtime` with these names.
+#[cfg(debug_assertions)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MirrorFault {
+    KeepLowLeaderEpoch,
+    KeepProducerIds,
+    ReuseDeletedTopicId,
 }
 
 impl Default for ClusterOptions {
@@ -32,6 +44,8 @@ impl Default for ClusterOptions {
             step_partitions: super::STEP_PARTITIONS,
             #[cfg(debug_assertions)]
             unguarded_topic: None,
+            #[cfg(debug_assertions)]
+            mirror_fault: None,
         }
     }
 }

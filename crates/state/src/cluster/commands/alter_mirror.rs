@@ -193,6 +193,10 @@ impl<'a> Planner<'a> {
         let next = state
             .next_producer_id()
             .max(TransactionConfig::producer_id_min(&configuration::layers(self.context)));
+        #[cfg(debug_assertions)]
+        if self.context.options.mirror_fault == Some(crate::cluster::MirrorFault::KeepProducerIds) {
+            return Ok(changes);
+        }
         if let Some(broker) = state.brokers().next().filter(|_| next.0 < PRODUCER_ID_STEP) {
             let first = (self.random.id().as_u128() % PRODUCER_ID_STEPS + 1) as i64 * PRODUCER_ID_STEP;
             // The setting makes brokers drop the blocks that they hold, and the record is for Kafka.
@@ -326,10 +330,19 @@ impl<'a> Planner<'a> {
         self.policy.check(&name, created)?;
         // An offline replica, or the catalog of remote segments, would bring back the records of a deleted id.
         let mut id = if source.was_deleted(state) { TopicId::ZERO } else { source.id };
+        #[cfg(debug_assertions)]
+        if self.context.options.mirror_fault == Some(crate::cluster::MirrorFault::ReuseDeletedTopicId) {
+            id = source.id;
+        }
         while id == TopicId::ZERO || id == TopicId::METADATA || state.topic(id).is_some() {
             id = TopicId(self.random.id());
         }
         let leader_epoch = epoch_above(source)?;
+        #[cfg(debug_assertions)]
+        let leader_epoch = match self.context.options.mirror_fault {
+            Some(crate::cluster::MirrorFault::KeepLowLeaderEpoch) => LeaderEpoch(0),
+            _ => leader_epoch,
+        };
         let partitions = assigned
             .into_iter()
             .map(|replicas| Partition { leader_epoch, ..self.assigner.partition(replicas) });
