@@ -64,6 +64,12 @@ settings! { FileReader, Broker;
         pub tier: Option<TierConfig> = if identity.is_broker { TierConfig::resolve(read.0)? } else { None },
         /// `None` disables authorization.
         pub authorizer: Option<AuthorizerConfig> = AuthorizerConfig::resolve(read.0)?,
+        /// The only folder whose files the client settings of a mirror may name.
+        pub mirror_secrets_dir: Option<PathBuf> = read.get::<Option<Arc<str>>>(key!("chronik.mirrors.secrets.dir"))?
+            .filter(|dir| !dir.is_empty())
+            .map(|dir| absolute(&dir)),
+        /// Patterns for the hosts, besides MSK's, at which a mirror may log in with this node's AWS credentials.
+        pub mirror_aws_hosts: Vec<Arc<str>> = "chronik.mirrors.aws.hosts",
         pub feeds_changes: bool = "chronik.change.feed.enable",
         pub journal_bytes: usize = "chronik.journal.bytes",
         /// `chronik.log.dirs.lost`: directory ids, as `meta.properties` has them.

@@ -85,6 +85,11 @@ pub trait Link: Send {
     ///
     /// Errors: the connection is of no further use.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>>;
+
+    /// Whether further requests should go over a new connection, once those in flight are answered.
+    fn is_retired(&self) -> bool {
+        false
+    }
 }
 
 /// Why a connection could not be established or was lost.

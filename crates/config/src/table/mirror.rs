@@ -27,6 +27,8 @@ keys! { MIRROR, Broker;
         "Whether a cut-over makes the source's topics refuse producers, which needs AlterConfigs there.";
     "chronik.mirrors.secrets.dir", String = null, Any, Medium, ReadOnly, public, Acts,
         "The only folder whose files a mirror's client settings may name; unset allows none.";
+    "chronik.mirrors.aws.hosts", List = "", Texts, Low, ReadOnly, public, Acts,
+        "Patterns with * and ?, for hosts besides MSK's at which a mirror may log in with the node's AWS credentials.";
     "chronik.mirrors.deleted.topics", List = "", Texts, Low, ClusterWide, internal, Acts,
         "The sources' ids, or names, of mirrored topics that were deleted here. Such an id is not used again.";
 }
