@@ -200,7 +200,7 @@ class Cluster:
                 # These releases refuse a controller listener among the advertised ones.
                 node.properties["advertised.listeners"] = node.urls(name for name in node.ports if name != "CONTROLLER")
             if node.kind == "chronik":
-                node.properties["cluster.id"] = CLUSTER_ID
+                node.properties["cluster.id"] = node.cluster_id
             if dynamic:
                 node.format_options = ["--standalone" if id_ == controllers[0] else "--no-initial-controllers"]
             elif node.kind == "kafka":
@@ -274,13 +274,25 @@ class Servers:
                            release=broker.release)
 
     def cluster(self, properties=None, *, kinds=None, listeners=None, controllers=NODES, brokers=NODES, dynamic=False,
-                release=None):
+                release=None, cluster_id=CLUSTER_ID):
         """Returns a cluster that is not started yet. `kinds` is one kind for all nodes, or a kind by node id."""
         properties = {**sized(SLOW_FAILURE_DETECTION, {}), **(properties or {})}
         nodes = {id_: self.broker(properties, kind=kinds[id_] if isinstance(kinds, dict) else kinds,
                                   listeners=listeners or {}, release=release)
                  for id_ in sorted({*controllers, *brokers})}
+        for node in nodes.values():
+            node.cluster_id = cluster_id
         return Cluster(self.directory, nodes, controllers, brokers, dynamic)
+
+    def zookeeper(self):
+        """Starts ZooKeeper. Returns the program, and the settings of a broker that uses it."""
+        [port] = proc.free_ports(1)
+        config = write_properties(self.directory / "zoo.cfg", {
+            "dataDir": self.directory / "zookeeper", "clientPort": port, "clientPortAddress": "127.0.0.1",
+            "admin.enableServer": "false", "forceSync": "no"})
+        program = self.program("zookeeper", install.java_of_release(
+            "3.9.1", "org.apache.zookeeper.server.ZooKeeperServerMain", config))
+        return program, {"zookeeper.connect": f"127.0.0.1:{port}", "zookeeper.connection.timeout.ms": 120_000}
 
     def has_kafka(self):
         return any(broker.kind == "kafka" for broker in self._brokers)

@@ -35,6 +35,8 @@ COMPOSE, ACTIONLINT = "docker-compose=5.5.1", "actionlint=1.7.12"
 # Debian's Docker, and what it needs to resolve the names of containers.
 DOCKER = ["docker.io", "containerd", "runc", "tini", "iptables", "libip4tc2", "libip6tc2", "libmnl0", "libnftnl11",
           "libnetfilter-conntrack3", "libnfnetlink0", "libxtables12"]
+# For Kafka 1.1, which does not run on a newer one.
+JAVA_8 = "openjdk=8.0.472"
 STREAMS_TESTS_VERSION = "4.2.0"
 RDKAFKA_SYS_VERSION = "4.10.0+2.12.1"
 RDKAFKA_HEADERS = {"openssl/ssl.h": "libssl-dev", "zlib.h": "zlib1g-dev", "zstd.h": "libzstd-dev",
@@ -176,7 +178,9 @@ def kafka_home():
 @functools.cache
 def kafka_release(version):
     """Returns the folder with the jars of another Kafka release's server. It has no tools but `StorageTool`."""
-    pom, arguments = PROGRAMS / "kafka/release-pom.xml", [f"-Dkafka.version={version}", f"-Pkafka{version[0]}"]
+    pom = PROGRAMS / "kafka/release-pom.xml"
+    arguments = [f"-Dkafka.version={version}", f"-Dscala.version={'2.12' if version < '2.4' else '2.13'}",
+                 f"-P{'reload4j' if version < '4' else 'log4j2'}"]
 
     def build(folder):
         shutil.copy(pom, folder / "pom.xml")
@@ -188,11 +192,12 @@ def kafka_release(version):
 
 def java_of_release(version, main, *args, jvm=()):
     """Returns the command for a class of `kafka_release(version)`."""
-    logging = (f"-Dlog4j.configuration=file:{PROGRAMS}/kafka/log4j.properties" if version.startswith("3.")
+    logging = (f"-Dlog4j.configuration=file:{PROGRAMS}/kafka/log4j.properties" if version < "4"
                else f"-Dlog4j2.configurationFile={kafka_home()}/config/log4j2.properties")
     # These jars have no class data archive, so verifying their classes would slow down every start.
     unverified = ["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
-    return ["java", "-Xmx1g", *LIGHT_JVM, *unverified, logging, *jvm, "-cp", f"{kafka_release(version)}/*", main, *args]
+    java = _conda("java-8", JAVA_8) / "java" if version < "2.1" else "java"
+    return [java, "-Xmx1g", *LIGHT_JVM, *unverified, logging, *jvm, "-cp", f"{kafka_release(version)}/*", main, *args]
 
 
 @functools.cache

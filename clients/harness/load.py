@@ -166,19 +166,19 @@ class Writer(Background):
         assert not self.errors
 
 
-class JavaWriter(Background):
-    """The same load from Kafka's Java producer (`Load.java`), which reports its acknowledgements in a file."""
+class _ProgramWriter(Background):
+    """The same load from the program `command(*arguments)`, which reports its acknowledgements in a file."""
 
     ACK = struct.Struct(">iqq")
 
     def __init__(self, servers, bootstrap, topic, number, *, rate, config=None, on_ack=None):
         self.topic, self.number, self.on_ack, self.acked = topic, number, on_ack, 0
         self.offsets = {key: array.array("q") for key in partitions(topic)}
-        self._acks = servers.directory / "java-writer.acks"
+        self._acks = servers.directory / f"{unique('writer')}.acks"
         self._acks.touch()
         settings = [f"{key}={value}" for key, value in (config or {}).items()]
-        command = install.java("Load", bootstrap, number, topic, PARTITIONS, rate, self._acks, *settings)
-        self.program = servers.program("java-writer", command, stdin=subprocess.PIPE)
+        command = self.command(bootstrap, number, topic, PARTITIONS, rate, self._acks, *settings)
+        self.program = servers.program(self._acks.stem, command, stdin=subprocess.PIPE)
         super().__init__(servers, self.offsets)
 
     def step(self):
@@ -205,6 +205,18 @@ class JavaWriter(Background):
             self.program.process.stdin.close()
             self.program.finish()
             self._read_acks()
+
+
+class JavaWriter(_ProgramWriter):
+    @staticmethod
+    def command(*arguments):
+        return install.java("Load", *arguments)
+
+
+class GoWriter(_ProgramWriter):
+    @staticmethod
+    def command(*arguments):
+        return [install.franz_go() / "load", "write", *arguments]
 
 
 def partitions(topic, count=PARTITIONS):

@@ -1,6 +1,7 @@
 """Transactional producers of both protocols and a reader of committed records, which record their history.
 
 A producer keeps each transaction open for `open_ms` after its records are acknowledged, and aborts every third one.
+Transactions are numbered from `first`, so that a producer can continue the history of another.
 """
 
 import collections
@@ -12,17 +13,18 @@ import confluent_kafka
 from confluent_kafka import KafkaException, TopicPartition
 
 from . import install, proc
-from .client import read_committed, wait_stable
+from .client import read_committed, unique, wait_stable
 from .history import PARTITIONS, Read, Transaction, anomalies
 from .load import SHORT_BACKOFFS, Background
 
 
-class JavaProducers(Background):
-    """`count` of Kafka's Java producers in one process. They use the newer protocol (KIP-890)."""
+class _ProgramProducers(Background):
+    """`count` producers in the program `command(bootstrap, *arguments)`. Their keys start with `KEY`."""
 
-    def __init__(self, servers, bootstrap, topic, count=1, open_ms=5):
-        command = install.java("Transactions", bootstrap, "load", topic, count, open_ms)
-        self.program = servers.program("java-transactions", command, split_stderr=True, stdin=subprocess.PIPE)
+    def __init__(self, servers, bootstrap, topic, count=1, open_ms=5, first=0):
+        command = self.command(bootstrap, topic, count, open_ms, first)
+        self.program = servers.program(unique(f"{self.KEY}-transactions"), command, split_stderr=True,
+                                       stdin=subprocess.PIPE)
         self.history, self.errors = {}, []
         super().__init__(servers, range(count))
 
@@ -36,7 +38,7 @@ class JavaProducers(Background):
             outcome, _, rest = line.partition(" ")
             if outcome in ("committed", "aborted", "unknown"):
                 producer, number, nanos = map(int, rest.split())
-                self.history[f"java-{producer}", number] = Transaction(outcome, nanos / 1e9)
+                self.history[f"{self.KEY}-{producer}", number] = Transaction(outcome, nanos / 1e9)
                 if outcome == "committed":
                     self.progressed(producer, nanos / 1e9)
             elif outcome == "error":
@@ -49,18 +51,36 @@ class JavaProducers(Background):
             self._read_lines()
 
 
+class JavaProducers(_ProgramProducers):
+    """Kafka's Java producers, which use the newer protocol (KIP-890)."""
+
+    KEY = "java"
+
+    @staticmethod
+    def command(bootstrap, *arguments):
+        return install.java("Transactions", bootstrap, "load", *arguments)
+
+
+class GoProducers(_ProgramProducers):
+    KEY = "go"
+
+    @staticmethod
+    def command(bootstrap, *arguments):
+        return [install.franz_go() / "load", "transact", bootstrap, *arguments]
+
+
 class Producer(Background):
     """A librdkafka producer, which uses the older protocol. It is replaced after an error."""
 
-    def __init__(self, servers, bootstrap, topic, config=None, key="librdkafka", open_ms=5):
+    def __init__(self, servers, bootstrap, topic, config=None, key="librdkafka", open_ms=5, first=0):
         self.config = {"bootstrap.servers": bootstrap, "transactional.id": f"{topic}-{key}", "log_level": 0,
                        **SHORT_BACKOFFS, **(config or {})}
-        self.topic, self.key, self.open_ms = topic, key, open_ms
+        self.topic, self.key, self.open_ms, self.first = topic, key, open_ms, first
         self.producer, self.history, self.errors = None, {}, []
         super().__init__(servers)
 
     def step(self):
-        number = len(self.history)
+        number = self.first + len(self.history)
         self.history[self.key, number] = Transaction("aborted", 0)
         try:
             if self.producer is None:

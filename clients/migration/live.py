@@ -7,17 +7,17 @@ mixed quorum on the way there, and Chronik on the way back. The short form goes 
 """
 
 import contextlib
-import json
 import re
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
 
-from harness import client, compacted, load, proc, protocol, tools, transactions
-from harness.brokers import AUTHORIZER, NODES, REPLICATED, SCRAM, SCRAM_LISTENER, write_properties
+from harness import client, compacted, load, proc, protocol, transactions
+from harness.brokers import AUTHORIZER, NODES, REPLICATED, SCRAM, SCRAM_LISTENER
 from harness.client import create_topic, sasl
 from harness.load import PARTITIONS, SHORT_BACKOFFS
 from harness.options import options, sized
+from harness.readers import JavaReader, LibrdkafkaReader
 
 PATIENT_QUORUM = {"controller.quorum.fetch.timeout.ms": 10_000, "controller.quorum.request.timeout.ms": 10_000}
 # Clients of the plain listener, and the nodes themselves, are super users.
@@ -60,55 +60,6 @@ class Users:
                 listed = proc.eventually(lambda: admin.list_topics(timeout=30), retry_on=KafkaException)
                 visible = {self.allowed, self.denied} & listed.topics.keys()
                 assert visible == (set() if name == "stranger" else {self.allowed}), f"{name} at {node.bootstrap}"
-
-
-class GroupReader(load.Background):
-    """A group member that commits as it reads. It may read a record twice, but must not skip one."""
-
-    def __init__(self, servers):
-        self.next = [0] * PARTITIONS
-        super().__init__(servers)
-
-    def received(self, partition, first, count):
-        assert first <= self.next[partition], f"partition {partition}: records were skipped"
-        self.next[partition] = max(self.next[partition], first + count)
-        self.progressed()
-
-
-class LibrdkafkaReader(GroupReader):
-    def __init__(self, servers, bootstrap, topic, group_protocol, login):
-        self.consumer = client.consumer(bootstrap, **SHORT_BACKOFFS, **login, **{
-            "group.id": client.unique(topic), "group.protocol": group_protocol, "auto.offset.reset": "earliest",
-            "enable.auto.commit": True, "auto.commit.interval.ms": sized(2000, 500)})
-        self.consumer.subscribe([topic])
-        super().__init__(servers)
-
-    def step(self):
-        for message in self.consumer.consume(1000, sized(0.25, 0.05)):
-            assert message.error() is None
-            self.received(message.partition(), message.offset(), 1)
-
-    def finish(self):
-        self.consumer.close()
-
-
-class JavaReader(GroupReader):
-    def __init__(self, servers, bootstrap, topic, group_protocol, login):
-        group = client.unique(topic)
-        config = write_properties(servers.directory / f"{group}.properties", {"max.poll.records": 10_000, **login})
-        self.program = servers.program(group, tools.command(
-            "verifiable-consumer", "--bootstrap-server", bootstrap, "--topic", topic, "--command-config", config,
-            "--group-id", group, "--group-protocol", group_protocol.upper()), split_stderr=True)
-        super().__init__(servers)
-
-    def step(self):
-        self.program.assert_alive()
-        for line in self.program.new_lines():
-            if line.startswith("{") and (event := json.loads(line))["name"] == "records_consumed":
-                for batch in event["partitions"]:
-                    assert batch["maxOffset"] - batch["minOffset"] + 1 == batch["count"]
-                    self.received(batch["partition"], batch["minOffset"], batch["count"])
-        self.stopping.wait(0.02)
 
 
 class Load:
@@ -173,8 +124,7 @@ class Load:
             assert [error for producer in self.transactional for error in producer.errors] == []
         self.last_values.verify(self.bootstrap, self.keyed)
         for reader in self.readers:
-            proc.wait_until(f"{type(reader).__name__} has read everything", timeout=180,
-                            condition=lambda: reader.check() or all(reader.next[at] >= end for at, end in ends.items()))
+            reader.wait_for(ends)
             reader.stop()
 
 

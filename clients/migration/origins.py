@@ -6,8 +6,8 @@ Each has one broker, which is node 1. It is also the controller, except after th
 import dataclasses
 import re
 
-from harness import client, install, proc, tools
-from harness.brokers import AUTHORIZER, SCRAM_LISTENER, write_properties
+from harness import client, install, tools
+from harness.brokers import AUTHORIZER, SCRAM_LISTENER
 from migration import contents
 
 PROPERTIES = {
@@ -77,13 +77,8 @@ def _migrate_from_zookeeper(servers, cluster):
     def assert_refused(node, reason):
         assert reason in tools.chronik("adopt", "--config", node.directory / "server.properties", expect="failure")
 
-    broker, controller, [port] = cluster.nodes[1], cluster.nodes[2], proc.free_ports(1)
-    config = write_properties(servers.directory / "zoo.cfg", {
-        "dataDir": servers.directory / "zookeeper", "clientPort": port, "clientPortAddress": "127.0.0.1",
-        "admin.enableServer": "false"})
-    zookeeper = servers.program("zookeeper", install.java_of_release(
-        broker.release, "org.apache.zookeeper.server.ZooKeeperServerMain", config))
-    connect = {"zookeeper.connect": f"127.0.0.1:{port}", "zookeeper.connection.timeout.ms": 120_000}
+    broker, controller = cluster.nodes[1], cluster.nodes[2]
+    zookeeper, connect = servers.zookeeper()
     migrating = {**connect, "zookeeper.metadata.migration.enable": "true"}
     as_broker, as_controller = broker.properties, controller.properties
     of_kraft = ("process.roles", "node.id", "authorizer.class.name")

@@ -42,7 +42,7 @@ public final class Transactions {
             case "fence" -> fence(name);
             case "timeout" -> timeout(name);
             case "rate" -> rate(name, count, Integer.parseInt(args[4]), Integer.parseInt(args[5]));
-            case "load" -> load(name, count, Integer.parseInt(args[4]));
+            case "load" -> load(name, count, Integer.parseInt(args[4]), Integer.parseInt(args[5]));
             default -> throw new IllegalArgumentException(args[1]);
         }
         System.exit(0);
@@ -182,10 +182,10 @@ public final class Transactions {
     }
 
     /** Several producers on a topic that is there, until the standard input ends. */
-    static void load(String topic, int producers, int openMs) throws Exception {
+    static void load(String topic, int producers, int openMs, int first) throws Exception {
         FutureTask<byte[]> input = new FutureTask<>(System.in::readAllBytes);
         new Thread(input).start();
-        together(producers, seat -> () -> loadOf(topic, seat, openMs, input));
+        together(producers, seat -> () -> loadOf(topic, seat, openMs, first, input));
     }
 
     /** Runs so many tasks at once, and returns their results. */
@@ -202,9 +202,9 @@ public final class Transactions {
      * Transactions over all partitions, every third of them aborted. Prints what became of each, and when its end was asked for: `unknown` if a
      * commit failed. After any failure a new producer continues.
      */
-    static Void loadOf(String topic, int seat, int openMs, Future<?> input) throws Exception {
+    static Void loadOf(String topic, int seat, int openMs, int first, Future<?> input) throws Exception {
         KafkaProducer<String, String> producer = null;
-        for (int number = 0; !input.isDone(); number++) {
+        for (int number = first; !input.isDone(); number++) {
             String outcome = "aborted";
             long ending = 0;
             try {

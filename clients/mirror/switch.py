@@ -1,0 +1,57 @@
+"""An address that leads to one broker and then to another, as a DNS name or a load balancer does."""
+
+import contextlib
+import socket
+import threading
+
+from harness import brokers, proc
+
+
+class Switch:
+    """A TCP proxy in front of the listener named `listener` of one broker."""
+
+    def __init__(self, servers, listener):
+        self.listener, [port] = listener, proc.free_ports(1)
+        self.address, self._target, self._open, self._lock = f"127.0.0.1:{port}", None, [], threading.Lock()
+        server = socket.create_server(("127.0.0.1", port))
+        servers.defer(server.close)
+        servers.defer(lambda: server.shutdown(socket.SHUT_RDWR))
+        threading.Thread(target=self._accept, args=[server], daemon=True).start()
+
+    def advertise(self, node):
+        """Has a node that is not started yet name this address as its listener's."""
+        advertised = node.properties["advertised.listeners"]
+        node.properties["advertised.listeners"] = advertised.replace(node.address(self.listener), self.address)
+
+    def lead_to(self, node):
+        """Sends new connections to the node, and closes the others."""
+        with self._lock:
+            self._target = node.address(self.listener)
+            _shut_down(self._open)
+            self._open = []
+
+    def _accept(self, server):
+        with contextlib.suppress(OSError):
+            while near := server.accept()[0]:
+                with self._lock, contextlib.suppress(OSError):
+                    far = brokers.connect(self._target, timeout=None)
+                    self._open += [near, far]
+                    for ends in ([near, far], [far, near]):
+                        threading.Thread(target=_forward, args=ends, daemon=True).start()
+                    continue
+                near.close()
+
+
+def _forward(source, sink):
+    with contextlib.suppress(OSError):
+        sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        while data := source.recv(1 << 16):
+            sink.sendall(data)
+    _shut_down([source, sink])
+    source.close()
+
+
+def _shut_down(sockets):
+    for one in sockets:
+        with contextlib.suppress(OSError):
+            one.shutdown(socket.SHUT_RDWR)
