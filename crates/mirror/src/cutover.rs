@@ -20,6 +20,7 @@ use chronik_runtime::wait::unless;
 use chronik_state::cluster::ResourceKind;
 use chronik_state::mirror::Query;
 use chronik_types::{ErrorCode, Name, Offset, PartitionIndex};
+use chronik_wire::messages::describe_configs_response::DescribeConfigsResult;
 use chronik_wire::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
     incremental_alter_configs_request,
@@ -35,7 +36,7 @@ pub(crate) const MARKER_BYTES: u32 = 78;
 /// The time between two looks at what is waited for.
 const POLL: Duration = Duration::from_millis(20);
 /// How long open transactions are waited for: Kafka's default `transaction.max.timeout.ms`.
-const STOPPING_MAX: Duration = Duration::from_secs(900);
+const STOPPING_MAX: Duration = Duration::from_mins(15);
 /// How long producers may be held.
 const FENCING_MAX: Duration = Duration::from_secs(10);
 /// How long a transaction that meets the fence has to end.
@@ -66,7 +67,17 @@ async fn drive(mirror: &Mirror, closed: &parking_lot::Mutex<Ends>) {
                 Some((state, view.topics_in(|its| its == state))).filter(|(_, topics)| !topics.is_empty())
             })
         };
-        let (state, topics) = mirror.until(due).await;
+        let next = |view: &View| {
+            // The reason for a failure stays for as long as its topics are forwarding.
+            if view.topics.values().all(|of| !of.state.forwards() && !of.state.holds()) {
+                mirror.note("cutover", None);
+            }
+            due(view)
+        };
+        let (state, topics) = mirror.until(next).await;
+        if state == Stopping && attempts == 0 {
+            mirror.note("cutover", None);
+        }
         let cutover = Cutover { mirror, topics: &topics };
         let failed = |next: MirrorState, why: String| {
             mirror.note("cutover", Some(format!("the cut-over has failed: {why}")));
@@ -239,9 +250,9 @@ impl Cutover<'_> {
         let work = async {
             self.await_partitions(|_, status| status.is_drained).await?;
             if fences {
-                self.close(MARKER_BYTES).await?;
+                self.impose(MirrorState::Fencing, |_| MARKER_BYTES).await?;
                 self.within(TRANSACTION_GRACE, open, self.await_stable(&self.log_ends().await?)).await?;
-                self.close(0).await?;
+                self.impose(MirrorState::Fencing, |_| 0).await?;
             }
             let mut ends = self.log_ends().await?;
             loop {
@@ -316,27 +327,30 @@ impl Cutover<'_> {
         join_all(brokers.map(|broker| self.mirror.ask::<()>(broker.id, &query))).await.into_iter().collect()
     }
 
-    /// Lowers the source's limit, and waits until every leader there reports that.
-    async fn close(&self, limit: u32) -> Result<(), String> {
+    /// Sets the source's limits, and waits until every leader there reports them. The controller first confirms that the
+    /// topics are still in `state` and this broker is their steward, or it might undo what its successor has done.
+    async fn impose(&self, state: MirrorState, limit: impl Fn(&Name) -> u32) -> Result<(), String> {
         let source = &self.mirror.source;
-        self.set_limit(|_| limit, false).await?;
+        self.mirror.set(self.topics, state).await?;
+        self.set_limit(&limit, false).await?;
         let partitions = self.ends(Lookup::at(LATEST)).await?.into_keys();
         let mut leaders: Vec<_> =
             partitions.filter_map(|partition| Some(source.leader(&partition).ok()?.broker.id)).collect();
         leaders.sort_unstable();
         leaders.dedup();
-        let wanted = limit.to_string();
         for channel in leaders.into_iter().filter_map(|leader| source.brokers().channel_to(leader)) {
             loop {
                 let request = survey::describe_request(self.topics, Some(&[LIMIT.into()]));
                 let response =
                     channel.request(i16::MAX, TIMEOUT, request).await.map_err(|error| explain(&error))?;
-                let mut entries = response
-                    .results
-                    .iter()
-                    .flat_map(|one| &one.configs)
-                    .filter(|entry| &*entry.name == LIMIT);
-                if entries.all(|entry| entry.value.as_deref() == Some(&wanted)) {
+                let is_set = |topic: &DescribeConfigsResult| {
+                    let wanted = limit(&topic.resource_name).to_string();
+                    topic
+                        .configs
+                        .iter()
+                        .all(|entry| &*entry.name != LIMIT || entry.value.as_deref() == Some(&wanted))
+                };
+                if response.results.iter().all(is_set) {
                     break;
                 }
                 self.pause().await;
@@ -351,7 +365,10 @@ impl Cutover<'_> {
         if !view.config.fences {
             return Ok(());
         }
-        self.set_limit(|topic| cluster.topic_config(&view.image, topic).max_message_bytes, false).await
+        let lifted = self.impose(MirrorState::Unfencing, |topic| {
+            cluster.topic_config(&view.image, topic).max_message_bytes
+        });
+        self.within(FENCING_MAX, "its leaders do not report the limit", lifted).await
     }
 
     /// Sets `max.message.bytes` at the source, or with `validate_only` checks that it could.

@@ -39,10 +39,11 @@ const PRODUCERS_MAX: usize = 10_000;
 /// The last version of Produce that names topics, and does not add partitions to transactions.
 const VERSION_MAX: i16 = 11;
 
-/// A valid batch for a partition that this broker leads.
+/// A batch that is admitted for forwarding.
 pub struct Batch {
-    pub partition: Arc<Partition>,
-    pub batch: Validated,
+    sent: Sent,
+    leader: Leader,
+    batch: Validated,
 }
 
 /// Why a batch was not forwarded, or has not come back.
@@ -76,6 +77,8 @@ impl Refused {
             // The batch may be at the source.
             _ if matches!(error, Error::Call { .. }) => ErrorCode::RequestTimedOut,
             code @ (ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend) => code,
+            // Clients would take this for a success.
+            ErrorCode::DuplicateSequenceNumber => ErrorCode::NotEnoughReplicasAfterAppend,
             code if code.is_retriable() || code == ErrorCode::InconsistentClusterId => {
                 ErrorCode::NotEnoughReplicas
             }
@@ -199,23 +202,17 @@ impl Mirrors {
         timeout: Duration,
     ) -> BoxFuture<'static, Vec<Outcome>> {
         let outcomes = Arc::new(Mutex::new(vec![Err(ErrorCode::RequestTimedOut.into()); batches.len()]));
-        let mut requests: BTreeMap<(Name, NodeId), (Leader, Vec<_>, Vec<_>)> = BTreeMap::new();
+        let mut requests: BTreeMap<(Name, NodeId), Vec<_>> = BTreeMap::new();
         for (at, batch) in batches.into_iter().enumerate() {
-            match self.admit(&batch) {
-                Err(refused) => outcomes.lock()[at] = Err(refused),
-                Ok((sent, leader)) => {
-                    let key = (Arc::clone(&sent.mirror.name), leader.broker.id);
-                    let (_, all, data) =
-                        requests.entry(key).or_insert_with(|| (leader, Vec::new(), Vec::new()));
-                    all.push((at, sent));
-                    data.push(batch);
-                }
-            }
+            let key = (Arc::clone(&batch.sent.mirror.name), batch.leader.broker.id);
+            requests.entry(key).or_default().push((at, batch));
         }
         let mut ended = Vec::new();
-        for (leader, sent, batches) in requests.into_values() {
-            let mirror = Arc::clone(&sent[0].1.mirror);
-            let answers = send(&mirror, &leader, &batches, connection);
+        for request in requests.into_values() {
+            let (places, batches): (Vec<usize>, Vec<Batch>) = request.into_iter().unzip();
+            let mirror = Arc::clone(&batches[0].sent.mirror);
+            let answers = send(&batches, connection);
+            let sent: Vec<_> = places.into_iter().zip(batches.into_iter().map(|batch| batch.sent)).collect();
             let outcomes = Arc::clone(&outcomes);
             let done = Wait::new();
             ended.push(Arc::clone(&done));
@@ -246,8 +243,11 @@ impl Mirrors {
         })
     }
 
-    /// Checks that a batch can be forwarded now, and counts it as on its way.
-    fn admit(&self, Batch { partition, batch }: &Batch) -> Result<(Sent, Leader), Refused> {
+    /// Checks that a valid batch for a partition can be forwarded now, and counts it as on its way.
+    ///
+    /// # Errors
+    /// This broker does not lead the partition or cannot commit, or the mirror is not ready. All are retriable.
+    pub fn admit(&self, partition: &Arc<Partition>, batch: Validated) -> Result<Batch, Refused> {
         let changing = || Refused::for_now("The topic's mirror is changing its state.");
         let key = (partition.topic_id, partition.name.partition);
         let mirrored = || partition.settings().topic.mirrored.clone();
@@ -282,32 +282,34 @@ impl Mirrors {
         let sent =
             Sent { mirror, partition: Arc::clone(partition), header: batch.header().into(), epoch, end };
         // Only now, so that a cut-over that finds nothing on its way knows that nothing more is sent.
-        if mirrored().is_some_and(|of| of.state.forwards()) { Ok((sent, leader)) } else { Err(changing()) }
+        if mirrored().is_some_and(|of| of.state.forwards()) {
+            Ok(Batch { sent, leader, batch })
+        } else {
+            Err(changing())
+        }
     }
 }
 
 type Answers = BTreeMap<(Name, i32), PartitionProduceResponse>;
 
 /// Queues the request at once.
-fn send(
-    mirror: &Mirror,
-    leader: &Leader,
-    batches: &[Batch],
-    connection: u64,
-) -> BoxFuture<'static, Result<Answers, Error>> {
+fn send(batches: &[Batch], connection: u64) -> BoxFuture<'static, Result<Answers, Error>> {
+    let Batch { sent: Sent { mirror, .. }, leader, .. } = &batches[0];
     let of_topic = |same: &[Batch]| {
         let data = same.iter().map(|one| PartitionProduceData {
-            index: one.partition.name.partition,
+            index: one.sent.partition.name.partition,
             records: Some(one.batch.to_bytes()),
         });
         TopicProduceData {
-            name: same[0].partition.name.topic.clone(),
+            name: same[0].sent.partition.name.topic.clone(),
             partition_data: data.collect(),
             ..Default::default()
         }
     };
-    let topic_data =
-        batches.chunk_by(|a, b| a.partition.topic_id == b.partition.topic_id).map(of_topic).collect();
+    let topic_data = batches
+        .chunk_by(|a, b| a.sent.partition.topic_id == b.sent.partition.topic_id)
+        .map(of_topic)
+        .collect();
     let request = ProduceRequest {
         transactional_id: None,
         acks: -1,
@@ -334,6 +336,12 @@ impl Sent {
     async fn await_return(self, answer: Result<PartitionProduceResponse, Error>) -> Outcome {
         let Sent { mirror, partition, header, epoch, end } = &self;
         let topic = &partition.name.topic;
+        if let Ok(unknown @ PartitionProduceResponse { error_code: ErrorCode::UnknownProducerId, .. }) =
+            answer
+        {
+            // The producer decides by the source's log start how to go on.
+            return Ok(unknown);
+        }
         let answer = answer.and_then(|answer| {
             Error::check(answer.error_code, answer.error_message.as_ref()).map(|()| answer)
         });
@@ -370,17 +378,20 @@ impl Sent {
         if !is_copied() {
             return Err(left());
         }
-        // The source names an offset that was copied before if the batch is a retry, or if it has lost records.
-        if base < *end {
+        // A source that loses records gives their offsets to others. Only a retry can be where the log already had a batch.
+        let read = {
             let partition = Arc::clone(partition);
             let epoch = *epoch;
-            let found = blocking::run(mirror.env(), move || batch_at(&partition, epoch, base)).await;
-            let identity = |batch: &OwnedHeader| (batch.view().producer_id(), batch.view().base_sequence());
-            if !header.view().has_producer()
-                || !found.is_ok_and(|found| found.is_none_or(|found| identity(&found) == identity(header)))
-            {
-                return Err(left());
-            }
+            move || batch_at(&partition, epoch, base)
+        };
+        let identity = |batch: &OwnedHeader| {
+            let batch = batch.view();
+            batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
+        };
+        let found = blocking::run(mirror.env(), read).await;
+        let is_own = found.is_ok_and(|found| found.is_none_or(|found| identity(&found) == identity(header)));
+        if !is_own || base < *end && identity(header).is_none() {
+            return Err(left());
         }
         let log_start_offset = partition.offsets().map_or(Offset::NONE, |offsets| offsets.log_start);
         let PartitionProduceResponse { index, base_offset, log_append_time_ms, .. } = answer;

@@ -114,6 +114,8 @@ impl Mirrors {
         }
         drop(running);
         self.is_holding.store(is_holding, Ordering::Release);
-        former.values().for_each(|mirror| mirror.end());
+        for mirror in former.values() {
+            mirror.end();
+        }
     }
 }

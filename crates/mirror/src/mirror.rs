@@ -114,7 +114,7 @@ impl Mirror {
         let mut problems = self.problems.lock();
         match problem {
             None if problems.remove(area).is_some() => {
-                tracing::info!(mirror = %self.name, area, "a problem has ended")
+                tracing::info!(mirror = %self.name, area, "a problem has ended");
             }
             Some(problem) if problems.insert(area, problem.clone()).is_none() => {
                 tracing::warn!(mirror = %self.name, area, "{problem}");

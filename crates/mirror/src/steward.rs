@@ -127,9 +127,7 @@ async fn end_recoveries(mirror: &Mirror) {
     loop {
         let topics = mirror.until_topics(MirrorState::Recovering).await;
         if let Ok(partitions) = mirror.partitions(&topics).await {
-            let is_done = |one: &Option<PartitionStatus>| {
-                one.as_ref().is_some_and(|one| one.is_verified || one.failure.is_some())
-            };
+            let is_done = |one: &Option<PartitionStatus>| one.as_ref().is_some_and(|one| one.is_compared);
             let done = partitions.into_iter().filter(|(_, all)| all.iter().all(is_done));
             for (topic, _) in done {
                 let _ = mirror.step(&[topic], MirrorState::Mirroring).await;
@@ -145,12 +143,17 @@ impl Mirror {
         self.until(|view| Some(view.topics_in(|its| its == state)).filter(|topics| !topics.is_empty())).await
     }
 
-    /// Changes the state of topics as the steward, and waits until this broker has seen the change.
+    /// Has the controller change the state of topics, if this broker is their steward.
+    pub(crate) async fn set(&self, topics: &[Name], state: MirrorState) -> Result<(), String> {
+        let topics = topics.iter().map(ToString::to_string).collect();
+        let steward = Some(self.cluster().node_id().0);
+        describe(&self.change(Action::Set { topics, state, steward }).await?)
+    }
+
+    /// Like [`Mirror::set`], but also waits until this broker has seen the change.
     pub(crate) async fn step(&self, topics: &[Name], state: MirrorState) -> Result<(), String> {
         let before = self.view().topics;
-        let names = topics.iter().map(ToString::to_string).collect();
-        let steward = Some(self.cluster().node_id().0);
-        describe(&self.change(Action::Set { topics: names, state, steward }).await?)?;
+        self.set(topics, state).await?;
         let seen = self
             .until(|view| topics.iter().all(|name| view.topics.get(name) != before.get(name)).then_some(()));
         unless(seen, self.env().sleep(SURVEY_INTERVAL)).await;

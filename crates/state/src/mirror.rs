@@ -44,7 +44,7 @@ pub enum Action {
         /// The broker that takes this step as the mirror's [`steward`]; `None` is an operator.
         steward: Option<i32>,
     },
-    /// Lets topics go on although compaction at the source may have removed tombstones that they have not copied.
+    /// Lets topics go on, for a day, although compaction at the source may have removed tombstones that they have not copied.
     AcceptGaps(Vec<String>),
 }
 
@@ -124,6 +124,8 @@ pub struct PartitionStatus {
     pub lag_ms: Option<i64>,
     /// Whether the log is known to continue in the source's, and is being fetched.
     pub is_verified: bool,
+    /// Whether the topic is recovering, and this partition has done its part.
+    pub is_compared: bool,
     /// Whether it is known that no forwarded batch is on its way, and no more are sent.
     pub is_drained: bool,
     /// Why the last attempt has failed, if it will be repeated at once.

@@ -434,6 +434,13 @@ fn append_all(context: &RequestContext, produce: Produce) -> Started {
     })))
 }
 
+/// The positions of a forwarded batch's topic and partition in the response, and its sequence if it has one.
+struct Place {
+    topic: usize,
+    partition: usize,
+    sequence: Option<(TopicKey, Sequence)>,
+}
+
 /// The progress of a request's appends.
 struct Appends {
     acks: i16,
@@ -441,8 +448,8 @@ struct Appends {
     in_transaction: bool,
     responses: Vec<TopicProduceResponse>,
     awaited: AllAwaited,
-    /// The batches for the sources of mirrors, each with the positions of its topic and its partition in the response.
-    forwarded: Vec<((usize, usize), chronik_mirror::Batch)>,
+    /// The batches for the sources of mirrors.
+    forwarded: Vec<(Place, chronik_mirror::Batch)>,
     topics: std::vec::IntoIter<Checked>,
     /// The topic of the last response, and its partitions that are still to be appended to.
     current: Option<(TopicKey, smallvec::IntoIter<[CheckedPartition; 1]>)>,
@@ -466,16 +473,19 @@ impl Appends {
                 for CheckedPartition { index, sequence, is_forwarded, stage } in
                     partitions.by_ref().take(left)
                 {
-                    let (answer, wait) = match (sequence, stage) {
-                        (_, Stage::Valid(partition, batch, _)) if is_forwarded => {
-                            self.forwarded
-                                .push(((topic, answers.len()), chronik_mirror::Batch { partition, batch }));
-                            (PartitionProduceResponse { index, ..Default::default() }, None)
-                        }
-                        (Some(sequence), stage) => append.in_order((key, index), sequence, stage),
-                        (None, stage) => append.one(index, stage),
+                    let (answer, pending) = match sequence {
+                        Some(sequence) => append.in_order((key, index), sequence, stage, is_forwarded),
+                        None => append.one(index, stage, is_forwarded),
                     };
-                    self.awaited.extend(wait.map(|wait| Awaited { topic, partition: answers.len(), wait }));
+                    let partition = answers.len();
+                    match pending {
+                        Some(Pending::Commit(wait)) => self.awaited.push(Awaited { topic, partition, wait }),
+                        Some(Pending::Return(batch)) => {
+                            let sequence = sequence.map(|sequence| (key.clone(), sequence));
+                            self.forwarded.push((Place { topic, partition, sequence }, *batch));
+                        }
+                        None => {}
+                    }
                     answers.push(answer);
                     left -= 1;
                 }
@@ -512,14 +522,28 @@ impl Appends {
         };
         Started::Parked(Box::pin(async move {
             let mut response = response;
-            for ((topic, partition), outcome) in places.into_iter().zip(forwarded.await) {
+            for (Place { topic, partition, sequence }, outcome) in places.into_iter().zip(forwarded.await) {
                 let answer = &mut response.responses[topic].partition_responses[partition];
                 *answer = outcome
                     .unwrap_or_else(|refused| Append::refused(answer.clone(), Failure::Source(refused)));
+                if let Some((key, sequence)) = sequence.filter(|_| !answer.error_code.is_none()) {
+                    context.client.refused_batches.lock().refused(
+                        (&key, answer.index),
+                        sequence,
+                        answer.error_code,
+                    );
+                }
             }
             commit(context, response, awaited, deadline).await
         }))
     }
+}
+
+/// What a batch's answer waits for.
+enum Pending {
+    Commit(Arc<Wait>),
+    /// Its return from the source of a mirror.
+    Return(Box<chronik_mirror::Batch>),
 }
 
 struct Append<'a> {
@@ -537,22 +561,37 @@ impl Append<'_> {
         partition: (&TopicKey, PartitionIndex),
         sequence: Sequence,
         stage: Stage,
-    ) -> (PartitionProduceResponse, Option<Arc<Wait>>) {
+        is_forwarded: bool,
+    ) -> (PartitionProduceResponse, Option<Pending>) {
         let batches = &self.context.client.refused_batches;
         let stage = match (batches.lock().arrived(partition, sequence), stage) {
             (Some(code), Stage::Valid(..)) => Stage::Refused(Failure::Code(code)),
             (_, stage) => stage,
         };
-        let (answer, wait) = self.one(partition.1, stage);
+        let (answer, wait) = self.one(partition.1, stage, is_forwarded);
         if answer.error_code != ErrorCode::None {
             batches.lock().refused(partition, sequence, answer.error_code);
         }
         (answer, wait)
     }
 
-    fn one(&self, index: PartitionIndex, stage: Stage) -> (PartitionProduceResponse, Option<Arc<Wait>>) {
+    fn one(
+        &self,
+        index: PartitionIndex,
+        stage: Stage,
+        is_forwarded: bool,
+    ) -> (PartitionProduceResponse, Option<Pending>) {
         let answer = PartitionProduceResponse { index, ..Default::default() };
-        match self.place(stage) {
+        let placed = match stage {
+            Stage::Valid(partition, batch, _) if is_forwarded => {
+                match self.context.shared.mirrors.admit(&partition, batch) {
+                    Ok(batch) => return (answer, Some(Pending::Return(Box::new(batch)))),
+                    Err(refused) => Err(Failure::Source(refused)),
+                }
+            }
+            stage => self.place(stage),
+        };
+        match placed {
             Ok(AppendOutcome { appended, committed, .. }) => {
                 let answer = PartitionProduceResponse {
                     base_offset: appended.first_offset,
@@ -560,7 +599,7 @@ impl Append<'_> {
                     log_start_offset: appended.log_start_offset,
                     ..answer
                 };
-                (answer, committed)
+                (answer, committed.map(Pending::Commit))
             }
             Err(failure) => {
                 self.context.shared.metrics.batches_refused.inc();

@@ -111,12 +111,24 @@ impl Fetcher {
     }
 
     pub(super) fn want(&mut self, key: Key, source_epoch: LeaderEpoch, position: &Position) {
+        // Without an anchor to fetch, only a partition that is new to the session is certain to get an answer.
+        if position.anchor.is_none() && self.session.is_forgetting(key) {
+            if !self.session.is_empty() {
+                return self.due.push(key);
+            }
+            self.session.lost();
+        }
         let position = partition::Position {
             end: position.fetch_offset(),
             last_epoch: position.last_epoch(),
             start: Offset::NONE,
         };
         self.session.want(key, SentState { epoch: source_epoch, position });
+    }
+
+    /// Whether the connection has broken since the last response. The next one may lead to another log.
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.answered.is_some() && !self.channel.is_open()
     }
 
     /// Sends the next request, for at most `bytes_max` if that is less than usual.

@@ -45,14 +45,14 @@ const TICK: Duration = Duration::from_millis(20);
 /// A partition that is more offsets than this behind is a backlog.
 const BACKLOG: i64 = 100_000;
 /// The longest that a source's wish for a pause is granted.
-const THROTTLE_MAX: Duration = Duration::from_secs(60);
+const THROTTLE_MAX: Duration = Duration::from_mins(1);
 
 /// The copies of one mirror on this broker.
 #[derive(Default)]
 pub(crate) struct Copies {
     copies: PartitionMap<Key, Copy>,
-    /// Each topic as it was when its partitions were assigned.
-    topics: BTreeMap<TopicId, (Arc<Topic>, MirroredTopic)>,
+    /// Each topic as it was when its partitions were assigned; `None` if that is to be repeated.
+    topics: BTreeMap<TopicId, (Arc<Topic>, Option<MirroredTopic>)>,
     fetchers: BTreeMap<FetcherId, Fetcher>,
     /// The copies that wait, by when they are due. An entry with an old ticket is skipped.
     waiting: BTreeSet<(Duration, Ticket)>,
@@ -76,8 +76,10 @@ struct Copy {
     error: Option<String>,
     failure: Option<Failure>,
     lag: Lag,
-    /// The time of the last record, or else at which the log was empty.
+    /// The time of the last record.
     last_record: Option<Millis>,
+    /// When the log was last seen empty.
+    was_empty: Option<Millis>,
     /// Where the log is to start.
     start: Offset,
 }
@@ -131,7 +133,7 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
             Some(Event::Prepared(tickets, results)) => copies.prepared(&mirror, tickets, results),
             Some(Event::Fetched(id, fetched)) => running.extend(copies.fetched(&mirror, &view, id, fetched)),
             Some(Event::Applied(id, sent, tickets, results)) => {
-                copies.applied(&mirror, &view, (id, sent), tickets, results)
+                copies.applied(&mirror, &view, (id, sent), tickets, results);
             }
             Some(Event::Nothing) | None => {}
         }
@@ -156,8 +158,10 @@ impl Copy {
         }
         // A tombstone that the copy lacks was written after each of these times.
         let complete = self.lag.as_of(self.committed(), self.unchanged(fetchers));
-        let since =
-            complete.max(self.last_record.filter(|time| *time <= now)).max(Some(self.assigned.of.since));
+        let since = complete
+            .max(self.was_empty)
+            .max(self.last_record.filter(|time| *time <= now))
+            .max(Some(self.assigned.of.since));
         let behind = now.0.saturating_sub(since.map_or(0, |since| since.0));
         if behind > settings.log.delete_retention_ms { Gaps::Refused } else { Gaps::Kept }
     }
@@ -179,7 +183,9 @@ impl Copies {
         PartitionStatus {
             source_end: copy.lag.source_end().map(|end| end.0),
             lag_ms: as_of.map(|as_of| now.0.saturating_sub(as_of.0).max(0)),
-            is_verified: matches!(copy.step, Step::Compared | Step::Fetching { is_answered: true, .. }),
+            is_verified: matches!(copy.step, Step::Fetching { is_answered: true, .. }),
+            is_compared: matches!(copy.step, Step::Compared)
+                || copy.assigned.of.state == MirrorState::Recovering && copy.failure.is_some(),
             error: copy.error.clone(),
             failure: copy.failure.clone(),
             ..status
@@ -198,11 +204,9 @@ impl Copies {
             let Some(topic) = view.image.state.topic_named(name) else { continue };
             let is_same = former
                 .remove(&topic.id)
-                .is_some_and(|(was, before)| Arc::ptr_eq(&was, topic) && before == *of);
-            if !is_same {
-                self.assign_topic(mirror, topic, of);
-            }
-            self.topics.insert(topic.id, (Arc::clone(topic), of.clone()));
+                .is_some_and(|(was, before)| Arc::ptr_eq(&was, topic) && before.as_ref() == Some(of));
+            let is_assigned = is_same || self.assign_topic(mirror, topic, of);
+            self.topics.insert(topic.id, (Arc::clone(topic), is_assigned.then(|| of.clone())));
         }
         for (id, (topic, _)) in former {
             topic.partitions.keys().for_each(|index| self.remove((id, *index)));
@@ -212,13 +216,16 @@ impl Copies {
         }
     }
 
-    fn assign_topic(&mut self, mirror: &Mirror, topic: &Topic, of: &MirroredTopic) {
+    /// Returns false if this broker is to lead a partition whose log is not open.
+    fn assign_topic(&mut self, mirror: &Mirror, topic: &Topic, of: &MirroredTopic) -> bool {
+        let mut is_complete = true;
         for (&index, registered) in &topic.partitions {
             let key = (topic.id, index);
             let leads = registered.leader == mirror.cluster().node_id();
             let Some(partition) =
                 mirror.coordinators.replicas.partitions.get(topic.id, index).filter(|_| leads)
             else {
+                is_complete &= !leads;
                 self.remove(key);
                 continue;
             };
@@ -235,7 +242,10 @@ impl Copies {
                 }
                 copy.history = history;
                 copy.failures = 0;
-                copy.failure.take_if(|_| of.state == MirrorState::Recovering);
+                if of.state == MirrorState::Recovering {
+                    copy.failure = None;
+                    copy.start = Offset::ZERO;
+                }
             } else {
                 let copy = Copy {
                     assigned,
@@ -247,12 +257,14 @@ impl Copies {
                     failure: None,
                     lag: Lag::default(),
                     last_record: None,
+                    was_empty: None,
                     start: Offset::ZERO,
                 };
                 self.copies.insert(&key, copy);
             }
             self.wait(key, (of.state != MirrorState::Paused).then_some(Duration::ZERO));
         }
+        is_complete
     }
 
     fn remove(&mut self, key: Key) {
@@ -291,7 +303,7 @@ impl Copies {
             }
             Setback::Doubt(doubt) => copy.history.doubt = Some(doubt),
             Setback::Failure(failure) if failure.remedy == Remedy::Truncate && may_truncate => {
-                copy.history.truncates = true
+                copy.history.truncates = true;
             }
             Setback::Failure(failure) => {
                 if copy.failure.is_none() {
@@ -315,6 +327,10 @@ impl Copies {
         running: &Running<'a>,
     ) -> Option<Duration> {
         let now = mirror.env().elapsed();
+        let is_cut_off = |_: &FetcherId, fetcher: &mut Fetcher| !fetcher.is_busy && fetcher.is_disconnected();
+        for (id, _) in self.fetchers.extract_if(.., is_cut_off).collect::<Vec<_>>() {
+            self.set_back_all(mirror, id, "the source has closed the connection");
+        }
         if now >= self.next_tick
             && (!self.raising.is_empty() || self.waiting.first().is_some_and(|(due, _)| *due <= now))
         {
@@ -355,6 +371,10 @@ impl Copies {
         while let Some(&(due, ticket)) = self.waiting.first().filter(|(due, _)| *due <= now) {
             self.waiting.remove(&(due, ticket));
             let Some(copy) = self.holder(ticket) else { continue };
+            // A log that was closed may have been opened again.
+            if let Some(open) = mirror.coordinators.replicas.partitions.get(ticket.0.0, ticket.0.1) {
+                copy.assigned.partition = open;
+            }
             let is_slow =
                 copy.history.doubt.is_some() || copy.history.truncates || copy.committed() <= Offset::ZERO;
             let (tickets, all) = &mut groups[usize::from(is_slow)];
@@ -404,7 +424,8 @@ impl Copies {
             let Some(copy) = self.holder(ticket) else { continue };
             let last =
                 position.anchor.as_ref().map(|last| last.view().max_timestamp()).filter(|time| time.0 >= 0);
-            copy.last_record = if is_empty { Some(mirror.env().now()) } else { copy.last_record.max(last) };
+            copy.last_record = last.or(copy.last_record);
+            copy.was_empty = is_empty.then(|| mirror.env().now()).or(copy.was_empty);
             if position.next > position.end {
                 copy.start = position.next;
             }
@@ -549,7 +570,7 @@ impl Copies {
         *position = applied.position;
         fetcher.due.push(key);
         fetcher.commits.extend(applied.commit);
-        copy.last_record = copy.last_record.max(applied.timestamp);
+        copy.last_record = applied.timestamp.filter(|time| time.0 >= 0).or(copy.last_record);
         if !position.is_confirmed {
             return;
         }
@@ -565,7 +586,7 @@ impl Copies {
             copy.step = Step::Compared;
             return;
         }
-        if view.config.follows_log_start() {
+        if view.config.follows_log_start() && applied.source_start <= position.end.min(applied.source_end) {
             copy.start = copy.start.max(applied.source_start);
         }
         if copy.assigned.partition.offsets().is_ok_and(|offsets| offsets.log_start < copy.start) {

@@ -13,8 +13,8 @@ use chronik_types::{LeaderEpoch, Offset};
 
 /// The most offsets that one batch, or one append, can span.
 const SPAN_MAX: i64 = i32::MAX as i64;
-/// The widest gap that is filled. Each [`SPAN_MAX`] of it takes a segment, until the log's start has passed it.
-const GAP_MAX: i64 = 1 << 42;
+/// The most offsets that one response may add. Each [`SPAN_MAX`] of it takes a segment, until the log's start has passed it.
+const GAP_MAX: i64 = 1 << 40;
 /// The most that the old messages of one response are decompressed to.
 const UPGRADED_BYTES_MAX: usize = 64 << 20;
 
@@ -159,13 +159,16 @@ impl Position {
                 unchanged = Some(stored.size()..stored.size());
                 continue;
             }
+            if self.end > before && batch.next_offset().0 - before.0 > GAP_MAX {
+                break;
+            }
             self.check_continues(batch, gaps)?;
             let needs_filler =
                 batch.base_offset() > self.end && (gaps == Gaps::Filled || self.next > self.end);
             let is_plain = upgraded.is_none() && batch.leader_epoch() >= self.epoch && !needs_filler;
             match &mut unchanged {
                 Some(range) if is_plain && batch.next_offset().0 - before.0 <= SPAN_MAX => {
-                    range.end += bytes.len()
+                    range.end += bytes.len();
                 }
                 // The rest comes with the next response, at whose start it is rewritten.
                 Some(range) if range.start < range.end => break,

@@ -102,7 +102,8 @@ async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<
                 && own_epoch(batch.base_offset()) != Some(batch.leader_epoch())
         }
         None if fetched.high_watermark < to => return Err(ErrorCode::OffsetNotAvailable.into()),
-        None => fetched.high_watermark == to,
+        // If the source went on in the same epoch, a follower that is away would never see the difference.
+        None => fetched.high_watermark == to && Some(leader.partition.leader_epoch) > own_epoch(to),
     };
     Ok(is_confirmed.then_some(to))
 }

@@ -125,8 +125,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Returns where an epoch ends, for a consumer. A mirror's last epoch goes on at the source, where the consumer may
-    /// have read further.
+    /// Returns where an epoch ends, for a consumer. While applications move here, a mirror's last epoch goes on at
+    /// the source, where the consumer may have read further. At other times a recovery may have truncated it.
     ///
     /// Errors: as [`Partition::check_leads`], for the request's `current` epoch.
     pub fn epoch_end(&self, current: LeaderEpoch, epoch: LeaderEpoch) -> Result<Option<EpochEnd>, ErrorCode> {
@@ -134,7 +134,16 @@ impl Partition {
         state.leading(current)?;
         let log = state.log.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
         if state.leads_mirror() && is_last_or_later(log, epoch) {
-            return Ok(Some(EpochEnd { epoch, end_offset: Offset(i64::MAX) }));
+            let is_moving = state
+                .settings
+                .topic
+                .mirrored
+                .as_ref()
+                .is_some_and(|of| of.state.forwards() || of.state.holds());
+            return Ok(Some(EpochEnd {
+                epoch,
+                end_offset: if is_moving { Offset(i64::MAX) } else { log.end_offset() },
+            }));
         }
         Ok(log.end_offset_for_epoch(epoch))
     }

@@ -61,6 +61,12 @@ impl Session {
         self.sent.contains_key(&key)
     }
 
+    /// Whether the next request removes a partition from the session. If it is wanted before that, the leader does not
+    /// take it for a new one, and says nothing about it until it changes.
+    pub fn is_forgetting(&self, key: Key) -> bool {
+        self.is_established() && self.forgotten.contains(&key)
+    }
+
     /// Whether the session has no partitions.
     pub fn is_empty(&self) -> bool {
         self.sent.is_empty()

@@ -23,6 +23,8 @@ use crate::mirror::{self, Action, EPOCH_GAP, Refusal, SourceTopic, Survey};
 use crate::records::{Name, ProducerIdsRecord};
 
 const LIMIT: &str = "max.message.bytes";
+/// How long an acceptance of gaps holds, beyond `delete.retention.ms`.
+const GAPS_ACCEPTED_MS: i64 = 24 * 3_600_000;
 /// A cluster that mirrors counts its producer ids from a multiple of this, so that they differ from every source's.
 const PRODUCER_ID_STEP: i64 = 1 << 36;
 /// Producer ids stay below 2^53, which JavaScript's numbers hold exactly.
@@ -77,7 +79,7 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
         }
         Action::AcceptGaps(topics) => each(topics.iter().map(|name| (&**name, name)), |name| {
             let (topic, _) = planner.read_only(name)?;
-            Ok(records(topic, [(MirroredTopic::SINCE, Some(now.to_string()))]))
+            Ok(records(topic, [(MirroredTopic::SINCE, Some((now.0 + GAPS_ACCEPTED_MS).to_string()))]))
         }),
         Action::Set { steward: Some(id), .. }
             if mirror::steward(context.state).is_none_or(|own| own.0 != id) =>
@@ -120,8 +122,8 @@ fn may_change(from: MirrorState, to: MirrorState, is_steward: bool) -> bool {
             (from, to),
             (Recovering, Mirroring)
                 | (Stopping, Fencing | Forwarding)
-                | (Fencing, Moved | Unfencing)
-                | (Unfencing, Stopping | Forwarding)
+                | (Fencing, Fencing | Moved | Unfencing)
+                | (Unfencing, Unfencing | Stopping | Forwarding)
         );
     }
     from == to
@@ -261,7 +263,11 @@ impl<'a> Planner<'a> {
             (MirroredTopic::STATE, Some(first.to_string())),
             (MirroredTopic::SOURCE_ID, (source.id != TopicId::ZERO).then(|| source.id.to_string())),
             (MirroredTopic::FROM, from_ms.map(|from| from.to_string())),
-            (MirroredTopic::SINCE, Some(self.now.to_string())),
+            // Nothing is known of when a log that has records was last complete.
+            (
+                MirroredTopic::SINCE,
+                (existing.is_none() || source.is_empty_here).then(|| self.now.to_string()),
+            ),
             (MirroredTopic::EPOCH, None),
         ];
         keys.extend(own.map(|(key, value)| (key.to_owned(), value)));
