@@ -10,6 +10,7 @@ pub mod facts;
 pub mod group;
 pub mod health;
 pub mod history;
+pub mod mirror;
 pub mod platform;
 pub mod queue;
 pub mod quorum;

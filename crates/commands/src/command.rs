@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::{
     Printer, acl, apply, cluster, completions, config, consume, debug, doctor, group, health, metadata,
-    produce, quota, recover, schema, strimzi, tier, top, topic, transaction, user,
+    mirror, produce, quota, recover, schema, strimzi, tier, top, topic, transaction, user,
 };
 
 /// A command with its arguments.
@@ -30,6 +30,8 @@ pub enum Command {
     Transaction(transaction::Arguments),
     /// Tiered storage: show its state, verify and read the bucket, restore a cluster from it, and recall topics
     Tier(tier::Arguments),
+    /// Copy topics from another cluster with the same offsets, then cut over or fail over to them
+    Mirror(mirror::Arguments),
     /// List, add and delete ACLs, and explain why an operation is allowed or denied
     Acl(acl::Arguments),
     /// Show live write and read rates and the lag of each topic; q quits
@@ -75,6 +77,7 @@ impl Command {
             Command::Cluster(arguments) => cluster::run(arguments, printer),
             Command::Transaction(arguments) => transaction::run(arguments, printer),
             Command::Tier(arguments) => tier::run(arguments, printer),
+            Command::Mirror(arguments) => mirror::run(arguments, printer),
             Command::Acl(arguments) => acl::run(arguments, printer),
             Command::Top(arguments) => top::run(arguments, printer),
             Command::Health(arguments) => health::run(arguments, printer),

@@ -21,6 +21,7 @@ pub mod health;
 pub mod log_dump;
 pub mod metadata;
 mod metadata_source;
+pub mod mirror;
 mod moves;
 pub mod options;
 pub mod output;

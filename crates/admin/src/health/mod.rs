@@ -6,11 +6,13 @@
 mod cluster;
 mod dead_letters;
 mod finding;
+mod mirrors;
 mod tier;
 mod transactions;
 
 pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
 pub use finding::{Finding, Severity};
+pub use mirrors::{colliding_producers, mirror};
 pub use tier::try_stores;
 
 use crate::Client;
@@ -24,6 +26,7 @@ pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     findings.extend(cluster::under_min_isr(client, facts));
     findings.extend(transactions::check(client, facts));
     findings.extend(tier::check(client, facts));
+    findings.extend(mirrors::check(client));
     findings.extend(dead_letters::check(client, is_in_trouble));
     findings
 }

@@ -1,6 +1,8 @@
 //! DescribeConfigs (32) and IncrementalAlterConfigs (44): the settings of topics, groups and brokers.
 
-use chronik_types::{Name, NodeId};
+use std::collections::BTreeMap;
+
+use chronik_types::{ErrorCode, Name, NodeId};
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use chronik_wire::messages::{
@@ -172,6 +174,38 @@ impl Client {
             });
             found.collect()
         })
+    }
+
+    /// Returns the values that each topic has for `keys`, or the error with which it was answered.
+    pub(crate) fn topic_values(
+        &mut self,
+        topics: &[&str],
+        keys: &[&str],
+    ) -> Result<Vec<Result<BTreeMap<String, String>, ErrorCode>>, Error> {
+        let resource = |name: &&str| DescribeConfigsResource {
+            resource_type: Owner::Topic(String::new()).code(),
+            resource_name: (*name).into(),
+            configuration_keys: Some(keys.iter().map(|key| (*key).into()).collect()),
+        };
+        let mut found = Vec::new();
+        for part in topics.chunks(OWNERS_MAX) {
+            let request = |_| DescribeConfigsRequest {
+                resources: part.iter().map(resource).collect(),
+                ..Default::default()
+            };
+            for result in self.retry(|client| client.call_any(DESCRIBE_VERSION_MAX, request))?.results {
+                let values = result
+                    .configs
+                    .iter()
+                    .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())));
+                found.push(if result.error_code.is_none() {
+                    Ok(values.collect())
+                } else {
+                    Err(result.error_code)
+                });
+            }
+        }
+        Ok(found)
     }
 
     /// Returns the value of one config; `None` if it is unset or empty, or the broker does not know it.

@@ -11,6 +11,7 @@ mod error;
 mod features;
 mod log_dirs;
 mod metadata;
+mod mirrors;
 mod offsets;
 mod partitions;
 mod quotas;
@@ -129,8 +130,19 @@ impl Client {
 
     /// Creates a client of the same cluster, with connections of its own.
     pub fn another(&self) -> Client {
+        self.impatient(self.timeout())
+    }
+
+    /// Like [`Client::another`], for calls that give up after `timeout` at the latest.
+    pub fn impatient(&self, timeout: Duration) -> Client {
         let Bootstrap { servers, local, .. } = self.bootstrap.clone();
-        Client::on(Arc::clone(&self.executor), Arc::clone(&self.connector), servers, local, self.timeout())
+        Client::on(
+            Arc::clone(&self.executor),
+            Arc::clone(&self.connector),
+            servers,
+            local,
+            timeout.min(self.timeout()),
+        )
     }
 
     /// Returns the client's clocks and source of randomness.

@@ -7,6 +7,7 @@
 pub mod access;
 pub mod cluster;
 pub mod groups;
+pub mod mirrors;
 pub mod topics;
 
 use std::ops::Deref;

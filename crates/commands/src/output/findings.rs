@@ -7,17 +7,20 @@ use chronik_admin::view::View;
 use super::print::printable;
 use crate::Printer;
 
-/// Prints findings.
-///
-/// # Errors
-/// One of them is wrong. Warnings alone are not an error.
-pub fn report(findings: &[Finding], printer: &mut Printer) -> Result<()> {
-    let view = View::of(findings)
+/// Returns the JSON form of findings.
+pub fn view(findings: &[Finding]) -> View<'_, Finding> {
+    View::of(findings)
         .json("about", |finding| finding.about)
         .json("state", |finding| finding.severity.word())
         .json("text", Finding::to_string)
-        .json("remedy", |finding| Some(&finding.remedy).filter(|remedy| !remedy.is_empty()));
-    printer.document(&view)?;
+        .json("remedy", |finding| Some(&finding.remedy).filter(|remedy| !remedy.is_empty()))
+}
+
+/// Prints findings to the text output.
+///
+/// # Errors
+/// The output is closed.
+pub fn print(findings: &[Finding], printer: &mut Printer) -> Result<()> {
     for finding in findings {
         printer.line(format!(
             "{:<9}{:<14}{}",
@@ -29,6 +32,16 @@ pub fn report(findings: &[Finding], printer: &mut Printer) -> Result<()> {
             printer.line(format!("{:<23}-> {}", "", finding.remedy))?;
         }
     }
+    Ok(())
+}
+
+/// Prints findings.
+///
+/// # Errors
+/// One of them is wrong. Warnings alone are not an error.
+pub fn report(findings: &[Finding], printer: &mut Printer) -> Result<()> {
+    printer.document(&view(findings))?;
+    print(findings, printer)?;
     printer.flush()?;
     match findings.iter().filter(|finding| finding.is_wrong()).count() {
         0 => Ok(()),

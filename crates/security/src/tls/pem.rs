@@ -3,7 +3,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rustls::pki_types::{CertificateDer, PrivatePkcs1KeyDer, PrivateSec1KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivateSec1KeyDer};
 
 use super::pbe;
 use super::store::{Entry, Store, StoreError, pkcs8, with_password};
@@ -42,6 +42,32 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
     }
     let entry = key.map(|key| Entry { alias: String::new(), key, chain: certificates.clone() });
     Ok(Store { entries: entry.into_iter().collect(), trusted: certificates })
+}
+
+impl Store {
+    /// Returns the first private key, unencrypted, and its certificate chain.
+    pub fn key_as_pem(&self) -> Option<(String, String)> {
+        let entry = self.entries.first()?;
+        let key = entry.key.as_ref().ok()?;
+        let label = match key {
+            PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
+            PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
+            _ => "PRIVATE KEY",
+        };
+        Some((
+            write(label, key.secret_der()),
+            entry.chain.iter().map(|one| write("CERTIFICATE", one)).collect(),
+        ))
+    }
+
+    /// Returns the certificates that it trusts as a trust store.
+    pub fn trusted_as_pem(&self) -> String {
+        self.trusted().map(|one| write("CERTIFICATE", one)).collect()
+    }
+}
+
+fn write(label: &str, der: &[u8]) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der))
 }
 
 /// The next section: its label, its body, and what follows.

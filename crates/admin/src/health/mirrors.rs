@@ -1,0 +1,132 @@
+//! Mirrors: whether they copy, and how much a failover would lose.
+
+use super::Finding;
+use crate::Client;
+use crate::mirror::{Mirror, MirrorState, Progress, Remedy, TopicProgress};
+use crate::text::{counted, joined, named};
+use crate::view::mirrors::{lag, remedy};
+
+const ABOUT: &str = "mirror";
+/// A lag above this is worth a warning.
+const LAG_MS_MAX: i64 = 60_000;
+
+/// Judges all mirrors. It is silent if there is none, or the user may not know.
+pub(super) fn check(client: &mut Client) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (one, progress) in Mirror::all_with_progress(client).unwrap_or_default() {
+        let found = mirror(&one, &progress);
+        if found.is_empty() {
+            let lag = progress.lag_ms().map(|ms| format!(", lag {}", lag(Some(ms)))).unwrap_or_default();
+            findings.push(Finding::fine(ABOUT, format!("{}: {}{lag}", one.name(), one.states())));
+        }
+        findings.extend(found);
+    }
+    findings
+}
+
+/// Returns what is wrong with a mirror, or worth a warning.
+pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
+    let name = mirror.name();
+    let mut findings: Vec<Finding> =
+        progress.topics.iter().filter_map(|topic| failure(name, topic)).collect();
+    findings.extend(progress.problems.keys().map(|(area, text)| problem(name, area).because(text)));
+    let mut warn = |names: Vec<String>, what: &str, remedy: String| {
+        if !names.is_empty() {
+            findings.push(Finding::warning(ABOUT, format!("{name}: {what}"), remedy).because(named(&names)));
+        }
+    };
+    let paused = progress.topics.iter().filter(|topic| topic.state == MirrorState::Paused);
+    warn(
+        paused.map(|topic| topic.name.clone()).collect(),
+        "paused, while the source's retention goes on",
+        format!("`chronik mirror resume {name}`"),
+    );
+    let copied =
+        || progress.topics.iter().filter(|topic| topic.state.copies() && topic.failed().next().is_none());
+    let behind = copied().filter(|topic| topic.lag_ms().is_some_and(|ms| ms > LAG_MS_MAX));
+    warn(
+        behind.map(|topic| format!("{} by {}", topic.name, lag(topic.lag_ms()))).collect(),
+        "behind the source",
+        format!(
+            "a first copy takes time; if the lag grows, see the throttle in `chronik mirror describe {name}`"
+        ),
+    );
+    let retried = copied().flat_map(|topic| topic.partitions.iter().flatten());
+    let retried =
+        retried.filter_map(|one| Some(format!("{}-{} ({})", one.topic, one.partition, one.error.as_ref()?)));
+    warn(
+        retried.filter(|_| progress.problem("source").is_none()).collect(),
+        "the last fetch has failed",
+        format!("it is repeated; if this lasts, run `chronik mirror check {name}`"),
+    );
+    let split = progress.groups.iter().filter(|one| one.has_moved && one.has_members_at_source);
+    warn(
+        split.map(|one| one.group.clone()).collect(),
+        "groups read on both sides, and so process records twice",
+        "stop their members at the source".to_owned(),
+    );
+    warn(
+        progress.silent.iter().map(|(id, why)| format!("broker {id} ({why})")).collect(),
+        "not all brokers report",
+        "see `chronik cluster status`".to_owned(),
+    );
+    findings
+}
+
+/// Warns of the ids that [`Mirror::colliding_producers`] has found.
+pub fn colliding_producers(mirror: &str, ids: &[i64]) -> Option<Finding> {
+    let text = format!("{mirror}: producers of this cluster have ids that also occur in mirrored partitions");
+    let remedy =
+        "restart them before they write to those topics, which could drop their batches as duplicates";
+    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+    (!ids.is_empty()).then(|| Finding::warning(ABOUT, text, remedy).because(named(&ids)))
+}
+
+fn failure(name: &str, topic: &TopicProgress) -> Option<Finding> {
+    let first = topic.failed().next()?;
+    let failure = first.failure.as_ref()?;
+    let text = match topic.failed().count() {
+        1 => format!("{name}: {}-{} is no longer copied", topic.name, first.partition),
+        count => {
+            let some = joined(topic.failed().take(3).map(|one| one.partition), ", ");
+            let more = if count > 3 { ", ..." } else { "" };
+            format!(
+                "{name}: {} of {} ({some}{more}) are no longer copied",
+                counted(count, "partition"),
+                topic.name
+            )
+        }
+    };
+    let keep = format!("`chronik mirror stop {name} --topic {}` keeps the copy as it is", topic.name);
+    let effect = match failure.remedy {
+        Remedy::Truncate => "sets aside what the source lacks",
+        Remedy::AcceptGaps => "goes on without what was missed, and --anew copies the topic again",
+        Remedy::CopyAnew | Remedy::Other => "deletes the topic and copies it again",
+    };
+    let remedy = remedy(name, first).map_or(keep.clone(), |command| format!("`{command}` {effect}; {keep}"));
+    Some(Finding::wrong(ABOUT, text, remedy).because(&failure.reason))
+}
+
+fn problem(name: &str, area: &str) -> Finding {
+    let check = format!("`chronik mirror check {name}` tries the source and the mirror's rights there");
+    match area {
+        "source" => Finding::wrong(
+            ABOUT,
+            format!("{name}: the source cannot be read"),
+            format!("{check}; if the source is lost, fail over with `chronik mirror stop {name}`"),
+        ),
+        "writes" => Finding::wrong(
+            ABOUT,
+            format!("{name}: the source has taken writes after the cut-over"),
+            format!(
+                "move their producers here, and send those records again; `chronik mirror stop {name}` ends the watch"
+            ),
+        ),
+        "cutover" => Finding::warning(
+            ABOUT,
+            format!("{name}: the topics have not moved"),
+            format!("remove the cause, and repeat `chronik mirror cutover {name}`"),
+        ),
+        _ => Finding::warning(ABOUT, format!("{name}: {area} do not follow the source"), check),
+    }
+}

@@ -1,0 +1,145 @@
+//! The operator's part of a cut-over: decide whether it is safe, ask for it, and wait. The brokers carry it out.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+
+use super::{Mirror, MirrorConfig, MirrorState, Mirrored, Progress, names};
+use crate::text::{joined, named};
+use crate::view::mirrors::{lag, producer};
+use crate::{Client, Owner, platform};
+
+/// A producer without transactions counts as moved when it has not written to the source for this long.
+pub const QUIET: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(50);
+/// How long the lag may be unknown, as it is after an election.
+const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+/// How long a cut-over that cannot be called off is awaited after its time is up.
+const OVERTIME: Duration = Duration::from_secs(30);
+
+/// How to cut over.
+#[derive(Clone, Copy, Debug)]
+pub struct Cutover {
+    /// Whether the source's topics are made to refuse producers.
+    pub fences: bool,
+    pub lag_max: Duration,
+    /// Whether lag and unmoved producers are no obstacle.
+    pub is_forced: bool,
+}
+
+impl Mirror {
+    /// Checks that the topics can be cut over. Brokers notice unmoved producers only in a topic that forwards, so one
+    /// that does not is made to for [`QUIET`].
+    ///
+    /// # Errors
+    /// They cannot, or should not; the message says why.
+    pub fn check_cutover(&self, client: &mut Client, cutover: Cutover) -> Result<Progress> {
+        let name = self.name();
+        self.ensure_visible()?;
+        let idle = names(&self.topics_in(&|state| state.is_read_only() && !state.copies()));
+        ensure!(
+            idle.is_empty(),
+            "{} is not being copied; see `chronik mirror describe {name}`",
+            named(&idle)
+        );
+        let deadline = platform::elapsed() + SETTLED_WITHIN;
+        let mut progress = self.progress(client)?;
+        while progress.lag_ms().is_none() && platform::elapsed() < deadline {
+            client.sleep(POLL);
+            progress = self.progress(client)?;
+        }
+        self.ensure_ready(&progress, cutover)?;
+        let unwatched = self.topics_in(&|state| state == MirrorState::Mirroring);
+        if cutover.is_forced || unwatched.is_empty() {
+            return Ok(progress);
+        }
+        self.set(client, &unwatched, MirrorState::Forwarding)?;
+        client.sleep(QUIET);
+        let watched = self.progress(client);
+        self.set(client, &unwatched, MirrorState::Mirroring)?;
+        let progress = watched?;
+        self.ensure_quiet(&progress).map(|()| progress)
+    }
+
+    fn ensure_ready(&self, progress: &Progress, cutover: Cutover) -> Result<()> {
+        let see = format!("see `chronik mirror describe {}`", self.name());
+        for topic in progress.topics.iter().filter(|topic| topic.state.is_read_only()) {
+            if let Some(failed) = topic.failed().next() {
+                bail!("{}-{} is no longer copied; {see}", topic.name, failed.partition);
+            }
+            let is_close = topic.lag_ms().is_some_and(|lag| lag as u128 <= cutover.lag_max.as_millis());
+            ensure!(
+                is_close || cutover.is_forced,
+                "the lag of {} is {}, and producers would wait that long; {see}, or raise --max-lag",
+                topic.name,
+                lag(topic.lag_ms())
+            );
+        }
+        if cutover.is_forced { Ok(()) } else { self.ensure_quiet(progress) }
+    }
+
+    fn ensure_quiet(&self, progress: &Progress) -> Result<()> {
+        let active = progress
+            .unmoved
+            .iter()
+            .filter(|one| !one.is_transactional && one.idle_ms < QUIET.as_millis() as i64);
+        let active: Vec<String> = active.map(|one| format!("{} in {}", producer(one), one.topic)).collect();
+        ensure!(
+            active.is_empty(),
+            "producers still write to the source: {}. Stop them, or move them here after `chronik mirror forward {}`. \
+             With --force the cut-over goes ahead, and what they write later does not arrive here",
+            named(&active),
+            self.name()
+        );
+        Ok(())
+    }
+
+    /// Asks for the cut-over of all topics that the mirror fills, as one change, and returns at once.
+    ///
+    /// # Errors
+    /// The controller refuses it.
+    pub fn begin_cutover(&self, client: &mut Client, cutover: Cutover) -> Result<()> {
+        if cutover.fences != self.config.fences {
+            let key = MirrorConfig::key(self.name(), "fence.enable");
+            let value = (!cutover.fences).then(|| "false".to_owned());
+            client.alter_settings(&[(Owner::AllBrokers, vec![(key, value)])])?;
+        }
+        let topics = self.topics_in(&|state| state.is_read_only() && !state.holds());
+        self.set_at_once(client, names(&topics), MirrorState::Stopping)
+    }
+
+    /// Waits until the topics have moved. After the client's timeout it calls the cut-over off.
+    ///
+    /// # Errors
+    /// The cut-over has failed, or was called off.
+    pub fn await_cutover(&self, client: &mut Client) -> Result<()> {
+        let topics: Vec<&Mirrored> = self.topics_in(&MirrorState::is_read_only);
+        let deadline = client.deadline();
+        loop {
+            let states = Mirror::states_of(client, &topics)?;
+            let is_under_way = |state: &MirrorState| *state == MirrorState::Stopping || state.holds();
+            if states.iter().all(|state| *state == MirrorState::Moved) {
+                return Ok(());
+            }
+            let now = platform::elapsed();
+            let outcome = if !states.iter().any(is_under_way) {
+                let states: std::collections::BTreeSet<_> = states.into_iter().collect();
+                format!("the topics have not moved, and are {}", joined(states, " or "))
+            } else if now >= deadline
+                && self.set_at_once(client, names(&topics), MirrorState::Forwarding).is_ok()
+            {
+                "the cut-over was called off after --timeout, and the topics are forwarding".to_owned()
+            } else if now >= deadline + OVERTIME {
+                "the cut-over has not ended, and the brokers go on with it".to_owned()
+            } else {
+                client.sleep(POLL);
+                continue;
+            };
+            let progress = self.progress(client).unwrap_or_default();
+            match progress.problem("cutover") {
+                Some(why) => bail!("{outcome}: {why}"),
+                None => bail!("{outcome}; a cut-over waits for the transactions that are open at the source"),
+            }
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Creates and alters a mirror, and asks beforehand what would follow.
+
+use anyhow::Result;
+use chronik_state::mirror::{Query, Report};
+
+use super::MirrorConfig;
+use crate::health::Finding;
+use crate::text::{counted, joined};
+use crate::{Changes, Client, Owner};
+
+/// Settings of a mirror. What is `None` stays as it is, and an empty list removes its key.
+#[derive(Clone, Default)]
+pub struct Definition {
+    /// `host:port` of some of the source's brokers.
+    pub source: Option<Vec<String>>,
+    /// The text of a client's properties file.
+    pub login: Option<String>,
+    /// Patterns. If there is none, no group follows.
+    pub groups: Option<Vec<String>>,
+    pub follows_acls: Option<bool>,
+    /// -1 is no limit.
+    pub bytes_per_second: Option<i64>,
+    pub replication_factor: Option<i16>,
+    pub topic_settings: Option<Vec<(String, String)>>,
+}
+
+impl Definition {
+    /// Returns the changes of the cluster's settings that give the mirror `name` this definition.
+    pub fn changes(&self, name: &str) -> Changes {
+        let pairs = |pairs: &Vec<(String, String)>| {
+            joined(pairs.iter().map(|(key, value)| format!("{key}={value}")), ",")
+        };
+        let settings = [
+            ("bootstrap.servers", self.source.as_ref().map(|servers| servers.join(","))),
+            ("client", self.login.clone()),
+            ("groups", self.groups.as_ref().map(|patterns| patterns.join(","))),
+            ("acls.enable", self.follows_acls.map(|follows| follows.to_string())),
+            ("bytes.per.second", self.bytes_per_second.map(|limit| limit.to_string())),
+            ("replication.factor", self.replication_factor.map(|factor| factor.to_string())),
+            ("topic.settings", self.topic_settings.as_ref().map(pairs)),
+        ];
+        let change = |(setting, value): (&str, Option<String>)| {
+            // Without its key, a mirror would follow all groups.
+            let value = Some(value?).filter(|value| !value.is_empty() || setting == "groups");
+            Some((MirrorConfig::key(name, setting), value))
+        };
+        settings.into_iter().filter_map(change).collect()
+    }
+
+    /// Creates the mirror, or alters it.
+    ///
+    /// # Errors
+    /// The cluster refuses a setting.
+    pub fn store(&self, client: &mut Client, name: &str) -> Result<()> {
+        Ok(client.alter_settings(&[(Owner::AllBrokers, self.changes(name))])?)
+    }
+}
+
+/// Has a broker try the source of the mirror `name`, as it would be with `definition`, and the source's `topics`.
+///
+/// # Errors
+/// The broker does not answer, or cannot reach the source.
+pub fn check(
+    client: &mut Client,
+    name: &str,
+    definition: &Definition,
+    topics: &[String],
+) -> Result<Vec<Finding>> {
+    let settings = definition.changes(name).into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
+    let query =
+        Query::Check { mirror: name.to_owned(), settings: settings.collect(), topics: topics.to_vec() };
+    let Report { brokers, survey, findings } = client.retry(|client| client.ask_mirror(None, &query))?;
+    let mut all = Vec::new();
+    if brokers > 0 {
+        let id = survey.cluster_id.as_deref().unwrap_or("without an id");
+        all.push(Finding::fine(
+            "source",
+            format!("cluster {id} answers, with {}", counted(brokers, "broker")),
+        ));
+    }
+    if !survey.topics.is_empty() {
+        let partitions = survey.topics.iter().map(|topic| topic.partitions.max(0) as usize).sum();
+        let found =
+            format!("{} with {}", counted(survey.topics.len(), "topic"), counted(partitions, "partition"));
+        all.push(Finding::fine("topics", found));
+    }
+    for one in findings {
+        let finding = if one.is_error { Finding::wrong } else { Finding::warning };
+        all.push(finding("mirror", one.text, one.remedy));
+    }
+    Ok(all)
+}

@@ -1,0 +1,133 @@
+//! The failover: topics take writes at once, whatever the source does.
+//!
+//! They are paused first, so that the open transactions that are read are those that the leaders then abort. Neither
+//! that list nor the lag is worth delaying the failover, so each broker is asked once, briefly.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::{Mirror, MirrorState, Verb, names};
+use crate::{Client, PartitionProducer, Topic};
+
+/// How long a broker has for its answer, beyond the client's grace.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+/// The outcome of a failover.
+#[derive(Debug, Default)]
+pub struct Stopped {
+    pub topics: Vec<String>,
+    /// What the source had committed in this time before the failover may be missing.
+    pub lag_ms: Option<i64>,
+    pub aborted: Vec<Aborted>,
+    /// Why the aborted transactions are not known.
+    pub unlisted: Option<String>,
+}
+
+/// A transaction that was open in a partition when its copy ended.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Aborted {
+    pub topic: String,
+    pub partition: i32,
+    pub producer_id: i64,
+    pub first_offset: i64,
+    /// A partition in which the producer has since ended a transaction, so that this one may be committed in part.
+    pub ended_in: Option<String>,
+}
+
+impl Mirror {
+    /// Makes the topics ordinary ones. With `is_whole`, topics that the source gets later are no longer mirrored.
+    ///
+    /// # Errors
+    /// The controller cannot be reached. Topics may be left paused, and the call can be repeated.
+    pub fn stop(&self, client: &mut Client, is_whole: bool) -> Result<Stopped> {
+        self.ensure_visible()?;
+        if is_whole && !self.config.topics.is_empty() {
+            self.keep_patterns(client, &[])?;
+            // A pattern may have brought another topic in the meantime.
+            let mut now = Mirror::named(client, self.name(), &[])?;
+            now.config.topics.clear();
+            return now.stop(client, is_whole);
+        }
+        let mut impatient = client.impatient(PATIENCE);
+        let lag_ms = self.progress(&mut impatient).ok().and_then(|progress| progress.lag_ms());
+        // A cut-over may have moved on, and then refuses the pause. The stop is accepted in every state.
+        let _ = self.set(
+            client,
+            &self.topics_in(&|state| Verb::Pause.applies(state, false)),
+            MirrorState::Paused,
+        );
+        let filled: Vec<Topic> =
+            self.topics_in(&MirrorState::is_read_only).into_iter().map(|one| one.topic.clone()).collect();
+        let producers = impatient.producers(&filled, |_| true);
+        let topics = self.topics_in(&|state| state != MirrorState::Stopped);
+        self.set(client, &topics, MirrorState::Stopped)?;
+        Ok(Stopped {
+            topics: names(&topics),
+            lag_ms,
+            aborted: producers.as_deref().map(aborted).unwrap_or_default(),
+            unlisted: producers.err().map(|error| error.to_string()),
+        })
+    }
+}
+
+fn aborted(producers: &[PartitionProducer]) -> Vec<Aborted> {
+    let is_open = |one: &PartitionProducer| one.producer.current_txn_start_offset.0 >= 0;
+    let mut by_id: BTreeMap<i64, Vec<&PartitionProducer>> = BTreeMap::new();
+    for one in producers {
+        by_id.entry(one.producer.producer_id.0).or_default().push(one);
+    }
+    let mut aborted = Vec::new();
+    for (producer_id, all) in by_id {
+        for open in all.iter().filter(|one| is_open(one)) {
+            // A marker sets the producer's last timestamp, and with `transaction.version` 2 raises its epoch.
+            let is_past = |other: &&&PartitionProducer| {
+                other.producer.producer_epoch > open.producer.producer_epoch
+                    || !is_open(other)
+                        && other.producer.producer_epoch == open.producer.producer_epoch
+                        && other.producer.last_timestamp >= open.producer.last_timestamp
+            };
+            aborted.push(Aborted {
+                topic: open.topic.clone(),
+                partition: open.partition,
+                producer_id,
+                first_offset: open.producer.current_txn_start_offset.0,
+                ended_in: all
+                    .iter()
+                    .find(is_past)
+                    .map(|other| format!("{}-{}", other.topic, other.partition)),
+            });
+        }
+    }
+    aborted
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::{NodeId, Offset, ProducerId};
+    use chronik_wire::messages::describe_producers_response::ProducerState;
+
+    use super::*;
+
+    #[test]
+    fn a_transaction_is_torn_if_its_producer_is_past_it_in_another_partition() {
+        let state = |partition, producer_epoch, last_timestamp, start| PartitionProducer {
+            topic: "t".to_owned(),
+            partition,
+            leader: NodeId(1),
+            producer: ProducerState {
+                producer_id: ProducerId(7),
+                producer_epoch,
+                last_timestamp,
+                current_txn_start_offset: Offset(start),
+                ..Default::default()
+            },
+        };
+        let is_torn = |other| aborted(&[state(0, 3, 100, 40), other])[0].ended_in.is_some();
+        assert!(is_torn(state(1, 3, 105, -1)), "a later marker");
+        assert!(is_torn(state(1, 4, 110, 9)), "the next transaction");
+        assert!(!is_torn(state(1, 3, 90, -1)), "an earlier marker");
+        assert!(!is_torn(state(1, 3, 105, 9)), "the same transaction");
+    }
+}

@@ -1,0 +1,173 @@
+//! `chronik mirror check`, `create` and `alter`.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail, ensure};
+use chronik_admin::health::Finding;
+use chronik_admin::mirror::{self, Definition, Mirror, read_login};
+use chronik_admin::text::{self, byte_count};
+use chronik_admin::{Client, note};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::output::findings::report;
+
+/// The name under which a source is checked before it has a mirror.
+const UNNAMED: &str = "NAME";
+const NO_SOURCE: &str = "name the source's brokers with --source HOST:PORT";
+
+#[derive(clap::Args)]
+struct Source {
+    /// Some brokers of the source, separated by commas [default: bootstrap.servers in --source-config]
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    source: Vec<String>,
+    /// File of client properties for the source: security.protocol, sasl.*, ssl.*. Key and trust stores on this
+    /// machine are sent along; any other file must be in the brokers' chronik.mirrors.secrets.dir
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<PathBuf>,
+}
+
+#[derive(clap::Args)]
+pub struct Check {
+    /// Name of a mirror; without it, --source is checked
+    name: Option<String>,
+    #[command(flatten)]
+    source: Source,
+    /// A topic of the source, or a pattern; may be repeated [default: the mirror's topics, or else all]
+    #[arg(long = "topic", value_name = "TOPIC")]
+    topics: Vec<String>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Name of the mirror: letters, digits, - and _
+    name: String,
+    #[command(flatten)]
+    source: Source,
+    /// Patterns for the groups whose offsets follow, separated by commas; '' for none [default: *]
+    #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
+    groups: Option<Vec<String>>,
+    /// Copy the ACLs of mirrored topics, of followed groups and of transactional ids
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    acls: Option<bool>,
+    /// The most that each broker copies in a second, such as 50MB, or `none`
+    #[arg(long, value_name = "BYTES", value_parser = throttle)]
+    throttle: Option<i64>,
+    /// Replicas of new topics [default: as at the source]
+    #[arg(long, value_name = "N")]
+    replication_factor: Option<i16>,
+    /// A setting for new topics that does not follow the source; may be repeated, and replaces all earlier ones
+    #[arg(long, value_name = "KEY=VALUE", value_parser = text::setting)]
+    topic_config: Vec<(String, String)>,
+    /// Do not try the source first
+    #[arg(long)]
+    no_check: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+fn throttle(text: &str) -> Result<i64, String> {
+    if text == "none" { Ok(-1) } else { byte_count(text).map(|bytes| bytes as i64) }
+}
+
+impl Source {
+    fn definition(&self) -> Result<Definition> {
+        let (login, servers) = self.source_config.as_deref().map(read_login).transpose()?.unzip();
+        let of_file =
+            servers.flatten().map(|servers| servers.split(',').map(|one| one.trim().to_owned()).collect());
+        let source = Some(self.source.clone()).filter(|servers| !servers.is_empty()).or(of_file);
+        Ok(Definition { source, login, ..Definition::default() })
+    }
+}
+
+impl Arguments {
+    fn definition(&self) -> Result<Definition> {
+        Ok(Definition {
+            groups: self.groups.clone(),
+            follows_acls: self.acls,
+            bytes_per_second: self.throttle,
+            replication_factor: self.replication_factor,
+            topic_settings: Some(self.topic_config.clone()).filter(|settings| !settings.is_empty()),
+            ..self.source.definition()?
+        })
+    }
+
+    fn exists(&self, client: &mut Client) -> Result<bool> {
+        Ok(mirror::configs(client)?.iter().any(|one| *one.name == *self.name))
+    }
+
+    /// Tries the source, and shows what would not follow.
+    fn try_source(&self, client: &mut Client, definition: &Definition) -> Result<()> {
+        const REFUSED: &str =
+            "nothing was changed, since the source cannot be used (--no-check skips this trial)";
+        if self.no_check {
+            return Ok(());
+        }
+        let findings = mirror::check(client, &self.name, definition, &[]).context(REFUSED)?;
+        let wrong: Vec<String> =
+            findings.iter().filter(|one| one.is_wrong()).map(Finding::with_remedy).collect();
+        ensure!(wrong.is_empty(), "{REFUSED}: {}", wrong.join("\n"));
+        for one in findings.iter().filter(|one| !one.remedy.is_empty()) {
+            note!("warning: {}", one.with_remedy());
+        }
+        Ok(())
+    }
+}
+
+pub fn check(arguments: &Check, printer: &mut Printer) -> Result<()> {
+    let mut client = arguments.connect.client();
+    let definition = arguments.source.definition()?;
+    let mut topics = arguments.topics.clone();
+    match (&arguments.name, &definition.source) {
+        (None, None) => bail!("{NO_SOURCE}, or name a mirror"),
+        (Some(name), None) => {
+            let mirror = Mirror::named(&mut client, name, &[])?;
+            if topics.is_empty() {
+                topics = mirror::names(&mirror.topics_in(&mirror::MirrorState::is_read_only));
+                topics.extend(mirror.config.topics);
+            }
+        }
+        (_, Some(_)) => {}
+    }
+    if topics.is_empty() {
+        topics.push("*".to_owned());
+    }
+    let name = arguments.name.as_deref().unwrap_or(UNNAMED);
+    report(&mirror::check(&mut client, name, &definition, &topics)?, printer)
+}
+
+pub fn create(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let name = &arguments.name;
+    let definition = arguments.definition()?;
+    let source = definition.source.as_ref().context(NO_SOURCE)?;
+    let mut client = arguments.connect.client();
+    ensure!(
+        !arguments.exists(&mut client)?,
+        "the mirror {name} exists; change it with `chronik mirror alter {name}`"
+    );
+    arguments.try_source(&mut client, &definition)?;
+    definition.store(&mut client, name)?;
+    printer.document(&json!({ "name": name, "source": source }))?;
+    printer.line(format!("created mirror {name} of {}", source.join(",")))?;
+    printer.line(format!(
+        "`chronik mirror start {name} --topic TOPIC` copies a topic, and --topic '*' all of them"
+    ))
+}
+
+pub fn alter(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let name = &arguments.name;
+    let definition = arguments.definition()?;
+    let changed: Vec<String> = definition.changes(name).into_iter().map(|(key, _)| key).collect();
+    ensure!(!changed.is_empty(), "name something to change; see `chronik mirror alter --help`");
+    let mut client = arguments.connect.client();
+    ensure!(arguments.exists(&mut client)?, "there is no mirror {name}; see `chronik mirror list`");
+    if definition.source.is_some() || definition.login.is_some() {
+        arguments.try_source(&mut client, &definition)?;
+    }
+    definition.store(&mut client, name)?;
+    printer.document(&json!({ "name": name, "changed": changed }))?;
+    printer.line(format!("changed {}", changed.join(", ")))
+}

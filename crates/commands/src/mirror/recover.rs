@@ -1,0 +1,65 @@
+//! `chronik mirror recover`: lets failed partitions follow the source again.
+
+use anyhow::{Result, bail};
+use chronik_admin::health::{self, Finding};
+use chronik_admin::mirror::{Mirror, Recovery, names};
+use chronik_admin::text::named;
+use serde_json::json;
+
+use super::selection::Selection;
+use crate::Printer;
+use crate::terminal::confirm::confirm;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    selection: Selection,
+    /// Delete the topics that have failed, and copy them again
+    #[arg(long, conflicts_with = "accept_gaps")]
+    anew: bool,
+    /// Go on although the source may have compacted away tombstones that were not copied
+    #[arg(long)]
+    accept_gaps: bool,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let (mut client, mirror) = arguments.selection.open()?;
+    let name = mirror.name();
+    let failed = mirror.failed(&mirror.progress(&mut client)?);
+    let topics = names(&failed);
+    if topics.is_empty() {
+        printer.document(&json!({ "name": name, "topics": topics }))?;
+        return printer.line(format!("no partition has failed: {}", mirror.states()));
+    }
+    let (recovery, effect) = match (arguments.anew, arguments.accept_gaps) {
+        (true, _) => (Recovery::Anew, "are deleted with their groups' offsets, and copied again"),
+        (_, true) => (Recovery::AcceptGaps, "go on, and may keep keys that the source has deleted"),
+        _ => (Recovery::Truncate, "are truncated where they differ from the source"),
+    };
+    if !arguments.yes {
+        confirm(&format!(
+            "These topics {effect}: {}. They may hold the only copy of some records.",
+            named(&topics)
+        ))?;
+    }
+    mirror.recover(&mut client, &failed, recovery)?;
+    let after = Mirror::named(&mut client, name, &topics)?;
+    let progress = after.progress(&mut client)?;
+    if !after.failed(&progress).is_empty() {
+        let left: Vec<String> = health::mirror(&after, &progress)
+            .iter()
+            .filter(|one| one.is_wrong())
+            .map(Finding::with_remedy)
+            .collect();
+        bail!("{}", left.join("\n"));
+    }
+    printer.document(&json!({ "name": name, "topics": topics }))?;
+    printer.line(format!("following the source again: {}", named(&topics)))?;
+    if recovery == Recovery::Truncate {
+        printer.line("`chronik recover`, on each broker's machine, lists the records that were set aside")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,83 @@
+//! `chronik mirror start`: begins to copy topics.
+
+use anyhow::{Result, ensure};
+use chronik_admin::mirror::{Mirror, Start, is_pattern};
+use chronik_admin::platform;
+use chronik_admin::text::{counted, time};
+use chronik_types::Millis;
+use serde_json::{Value, json};
+
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::output::print::printable;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// Name of the mirror
+    name: String,
+    /// A topic of the source, or a pattern such as 'orders-*', which also takes topics that the source gets later;
+    /// may be repeated. A pattern matches a name that begins with _ only if it does so itself
+    #[arg(long = "topic", value_name = "TOPIC", required = true)]
+    topics: Vec<String>,
+    /// Where the copy begins: earliest, latest, or a time such as 2026-03-01T12:00 (UTC) or -1h
+    #[arg(long, default_value = "earliest", allow_hyphen_values = true, value_parser = beginning)]
+    from: Beginning,
+    /// Let topics that exist here follow the source again; records that only this cluster has are set aside for
+    /// `chronik recover`
+    #[arg(long)]
+    failback: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+/// The time of the first record to copy, unless all are.
+#[derive(Clone, Copy)]
+struct Beginning(Option<Millis>);
+
+fn beginning(text: &str) -> Result<Beginning, String> {
+    match text {
+        "earliest" => Ok(Beginning(None)),
+        "latest" => Ok(Beginning(Some(platform::now()))),
+        _ => time::moment(text)
+            .map(|time| Beginning(Some(time)))
+            .map_err(|how| format!("{how}, or earliest or latest")),
+    }
+}
+
+pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
+    let name = &arguments.name;
+    let mut client = arguments.connect.client();
+    let start =
+        Start { topics: arguments.topics.clone(), from: arguments.from.0, is_failback: arguments.failback };
+    let started = Mirror::named(&mut client, name, &[])?.start(&mut client, &start)?;
+    let topics: Vec<&String> = started.topics.iter().map(|topic| &topic.name).collect();
+    let refused: Vec<Value> =
+        started.refusals.iter().map(|one| json!({ "topic": one.topic, "message": one.message })).collect();
+    printer.document(&json!({ "name": name, "topics": topics, "refused": refused }))?;
+    for topic in &started.topics {
+        let partitions = counted(topic.partitions as usize, "partition");
+        printer.line(format!("mirroring {} with {partitions}", printable(&topic.name)))?;
+    }
+    for one in &started.refusals {
+        printer.line(format!("refused {}: {}", printable(&one.topic), one.message))?;
+    }
+    for pattern in start.topics.iter().filter(|one| is_pattern(one)) {
+        printer.line(format!("new topics of the source that match {pattern} are mirrored too"))?;
+    }
+    if started.leaves_schemas {
+        printer.line(format!(
+            "the source has schemas: `chronik mirror start {name} --topic _schemas` copies them"
+        ))?;
+    }
+    if arguments.failback {
+        printer.line("`chronik recover`, on each broker's machine, lists the records that are set aside")?;
+    }
+    if !topics.is_empty() {
+        printer.line(format!("`chronik mirror describe {name}` shows the lag"))?;
+    }
+    printer.flush()?;
+    let first =
+        started.refusals.first().map(|one| format!("{}: {}", one.topic, one.message)).unwrap_or_default();
+    ensure!(refused.is_empty(), "{} cannot be mirrored; {first}", counted(refused.len(), "topic"));
+    Ok(())
+}

@@ -1,0 +1,19 @@
+//! Asks before a step that cannot be undone.
+
+use std::io::{IsTerminal, stdin};
+
+use anyhow::{Context, Result, ensure};
+use chronik_admin::{note, platform};
+
+/// Shows what is about to happen, and returns if the user agrees.
+///
+/// # Errors
+/// The user does not agree, or there is no terminal to ask in.
+pub fn confirm(what: &str) -> Result<()> {
+    ensure!(platform::current().has_terminal() && stdin().is_terminal(), "{what} Add --yes to go ahead");
+    note!("{what}\nGo ahead? [y/N]");
+    let mut answer = String::new();
+    stdin().read_line(&mut answer).context("read the answer")?;
+    ensure!(matches!(answer.trim(), "y" | "Y" | "yes"), "nothing was changed");
+    Ok(())
+}
