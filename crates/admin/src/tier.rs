@@ -8,7 +8,8 @@ use chronik_wire::messages::describe_log_dirs_response::TierState;
 
 pub use chronik_wire::messages::describe_log_dirs_response::{TieredPartition, TieredReplica};
 
-use crate::{Client, Error, Owner, Topic, Wanted, in_requests, led_partitions};
+use crate::mirror::{self, MirroredTopic};
+use crate::{Client, Error, Owner, Setting, Topic, Wanted, in_requests, led_partitions};
 
 pub const ENABLE_KEY: &str = "remote.storage.enable";
 /// A tiered topic is read-only while this is 0.
@@ -24,9 +25,12 @@ pub struct TieredTopic {
     pub is_compacted: bool,
 }
 
-/// Whether clients cannot write to a tiered topic that has this value for [`READ_ONLY_KEY`].
-pub fn is_read_only(value: Option<&str>) -> bool {
-    Writer::of(true, value.and_then(|value| value.parse().ok())) != Writer::Clients
+/// Whether a topic with these settings follows a bucket, or is being restored. A mirror marks its topics alike.
+pub fn is_restored(settings: &[Setting]) -> bool {
+    let value = |key: &str| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
+    let limit = value(READ_ONLY_KEY).and_then(|limit| limit.parse().ok());
+    Writer::of(value(ENABLE_KEY) == Some("true"), limit) == Writer::Restore
+        && mirror::of_settings(settings).is_none_or(|of| !of.state.is_read_only())
 }
 
 /// Returns the tiered ones among `topics`.
@@ -34,13 +38,14 @@ pub fn tiered(client: &mut Client, topics: &[Topic]) -> Result<Vec<TieredTopic>,
     let topics: Vec<&Topic> =
         topics.iter().filter(|topic| !topic.is_internal && topic.error.is_none()).collect();
     let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
-    let settings = client.settings_of(&owners, Some(&[ENABLE_KEY, READ_ONLY_KEY, POLICY_KEY]))?;
+    let keys = [ENABLE_KEY, READ_ONLY_KEY, POLICY_KEY, MirroredTopic::MIRROR, MirroredTopic::STATE];
+    let settings = client.settings_of(&owners, Some(&keys))?;
     let found = topics.into_iter().zip(settings).filter_map(|(topic, settings)| {
         let value =
             |key: &str| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
         (value(ENABLE_KEY) == Some("true")).then(|| TieredTopic {
             topic: topic.clone(),
-            is_read_only: is_read_only(value(READ_ONLY_KEY)),
+            is_read_only: is_restored(&settings),
             is_compacted: value(POLICY_KEY).is_some_and(|policy| policy.contains("compact")),
         })
     });

@@ -12,7 +12,7 @@ use crate::{
 pub enum Command {
     /// Create, list, describe, alter and delete topics
     Topic(topic::Arguments),
-    /// Make topics, schemas, queues, users, quotas and ACLs as a file declares them
+    /// Make mirrors, topics, schemas, queues, users, quotas and ACLs as a file declares them
     Apply(apply::Arguments),
     /// Write lines from stdin or a file to a topic
     Produce(produce::Arguments),
@@ -45,8 +45,8 @@ pub enum Command {
     Debug(debug::Arguments),
     /// Inspect the cluster's metadata log
     Metadata(metadata::Arguments),
-    /// Show records that were truncated because the leader did not have them; print them, write them to a
-    /// topic, or delete them
+    /// Show records that were truncated because the leader, or a mirror's source, did not have them; print them,
+    /// write them to a topic, or delete them
     Recover(recover::Arguments),
     /// Add, list and delete SCRAM users
     User(user::Arguments),

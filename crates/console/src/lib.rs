@@ -19,6 +19,7 @@ mod guard;
 mod history;
 mod json;
 mod login;
+mod mirrors;
 pub mod node;
 mod openid;
 mod page;
@@ -96,6 +97,9 @@ const PAGES: &[(&str, Page)] = &[
     ("/group/redrive", groups::redrive::ask),
     ("/group/delete", groups::delete::ask),
     ("/transactions", transactions::list),
+    ("/mirrors", mirrors::show::list),
+    ("/mirror", mirrors::show::show),
+    ("/mirror/change", mirrors::change::ask),
     ("/schemas", schemas::list::list),
     ("/schemas/new", schemas::register::ask),
     ("/schema", schemas::subject::show),
@@ -119,6 +123,7 @@ const ACTIONS: &[(&str, Page)] = &[
     ("/group/reset", groups::reset::reset),
     ("/group/redrive", groups::redrive::redrive),
     ("/group/delete", groups::delete::delete),
+    ("/mirror/change", mirrors::change::change),
     ("/schemas/new", schemas::register::submit),
     ("/users", access::users::add),
     ("/users/delete", access::users::delete),

@@ -16,6 +16,7 @@ const SECTIONS: &[(&str, &str, &[&str])] = &[
     ("/groups", "Groups", &["/group"]),
     ("/transactions", "Transactions", &["/transactions"]),
     ("/schemas", "Schemas", &["/schema"]),
+    ("/mirrors", "Mirrors", &["/mirror"]),
     ("/history", "History", &["/history"]),
     ("/users", "Access", &["/users", "/rules", "/quotas"]),
 ];

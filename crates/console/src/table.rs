@@ -175,6 +175,12 @@ impl<'a, T> Table<'a, T> {
         self
     }
 
+    /// Shows all rows at once, on a page that cannot be loaded again.
+    pub(crate) fn whole(mut self) -> Self {
+        self.page.rows_per_page = self.rows.len().max(1);
+        self
+    }
+
     /// Filters and sorts the rows, and keeps those of the requested page. `default_sort`, such as `-lag`, is the order
     /// for a URL that names none. Equal rows keep the order in which they are given.
     pub(crate) fn page(mut self, default_sort: &'static str) -> TablePage<'a> {

@@ -94,25 +94,27 @@ impl Mirror {
         Ok(())
     }
 
-    /// Asks for the cut-over of all topics that the mirror fills, as one change, and returns at once.
+    /// Cuts over all topics that the mirror fills, together, and waits for that. After the client's timeout it calls
+    /// the cut-over off. With `is_whole`, topics that the source gets afterwards are not mirrored.
     ///
     /// # Errors
-    /// The controller refuses it.
-    pub fn begin_cutover(&self, client: &mut Client, cutover: Cutover) -> Result<()> {
+    /// The cut-over is refused, has failed, or was called off.
+    pub fn cut_over(&self, client: &mut Client, cutover: Cutover, is_whole: bool) -> Result<()> {
         if cutover.fences != self.config.fences {
             let key = MirrorConfig::key(self.name(), "fence.enable");
             let value = (!cutover.fences).then(|| "false".to_owned());
             client.alter_settings(&[(Owner::AllBrokers, vec![(key, value)])])?;
         }
         let topics = self.topics_in(&|state| state.is_read_only() && !state.holds());
-        self.set_at_once(client, names(&topics), MirrorState::Stopping)
+        self.set_at_once(client, names(&topics), MirrorState::Stopping)?;
+        self.await_cutover(client)?;
+        if is_whole {
+            self.keep_patterns(client, &[])?;
+        }
+        Ok(())
     }
 
-    /// Waits until the topics have moved. After the client's timeout it calls the cut-over off.
-    ///
-    /// # Errors
-    /// The cut-over has failed, or was called off.
-    pub fn await_cutover(&self, client: &mut Client) -> Result<()> {
+    fn await_cutover(&self, client: &mut Client) -> Result<()> {
         let topics: Vec<&Mirrored> = self.topics_in(&MirrorState::is_read_only);
         let deadline = client.deadline();
         loop {

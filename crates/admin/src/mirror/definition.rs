@@ -1,11 +1,14 @@
 //! Creates and alters a mirror, and asks beforehand what would follow.
 
+use std::path::Path;
+
 use anyhow::Result;
 use chronik_state::mirror::{Query, Report};
 
 use super::MirrorConfig;
+use super::login::read_login;
 use crate::health::Finding;
-use crate::text::{counted, joined};
+use crate::text::{byte_count, counted, joined};
 use crate::{Changes, Client, Owner};
 
 /// Settings of a mirror. What is `None` stays as it is, and an empty list removes its key.
@@ -25,6 +28,26 @@ pub struct Definition {
 }
 
 impl Definition {
+    /// Parses a number of bytes per second, or `none`.
+    ///
+    /// # Errors
+    /// The text is neither.
+    pub fn throttle(text: &str) -> Result<i64, String> {
+        if text == "none" { Ok(-1) } else { byte_count(text).map(|bytes| bytes as i64) }
+    }
+
+    /// Returns the definition with these brokers, and with the login in a file. Without brokers, it has the file's.
+    ///
+    /// # Errors
+    /// The file, or a store that it names, cannot be read or is too large.
+    pub fn of_source(servers: &[String], file: Option<&Path>) -> Result<Definition> {
+        let (login, of_file) = file.map(read_login).transpose()?.unzip();
+        let of_file =
+            of_file.flatten().map(|list| list.split(',').map(|one| one.trim().to_owned()).collect());
+        let source = if servers.is_empty() { of_file } else { Some(servers.to_vec()) };
+        Ok(Definition { source, login, ..Definition::default() })
+    }
+
     /// Returns the changes of the cluster's settings that give the mirror `name` this definition.
     pub fn changes(&self, name: &str) -> Changes {
         let pairs = |pairs: &Vec<(String, String)>| {

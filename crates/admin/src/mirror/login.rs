@@ -18,10 +18,7 @@ const BYTES_MAX: usize = i16::MAX as usize;
 type Properties = BTreeMap<String, String>;
 
 /// Returns the login in a file, and its `bootstrap.servers`.
-///
-/// # Errors
-/// The file, or a store that it names and that exists, cannot be read; or they are too large for a setting.
-pub fn read_login(path: &Path) -> Result<(String, Option<String>)> {
+pub(super) fn read_login(path: &Path) -> Result<(String, Option<String>)> {
     let shown = path.display();
     let bytes = fs::read(path).with_context(|| format!("read {shown}"))?;
     let entries = properties::parse(&bytes).map_err(|error| anyhow!("{shown}: {error}"))?;

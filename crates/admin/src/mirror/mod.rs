@@ -21,11 +21,10 @@ pub use chronik_state::mirror::{GroupStatus, PartitionStatus, Remedy, UnmovedPro
 use chronik_types::ErrorCode;
 
 use crate::text::named;
-use crate::{Client, Error, Owner, Topic};
+use crate::{Client, Error, Owner, Setting, Topic};
 
 pub use cutover::{Cutover, QUIET};
 pub use definition::{Definition, check};
-pub use login::read_login;
 pub use recover::Recovery;
 pub use start::{Start, Started};
 pub use status::{Progress, TopicProgress};
@@ -120,6 +119,23 @@ pub fn mirrored(client: &mut Client, topics: &[Topic]) -> Result<(Vec<Mirrored>,
         }
     }
     Ok((found, hidden))
+}
+
+/// Returns those of `topics` that a mirror fills, as far as the user may know. Without a mirror, it looks at none.
+pub fn filled(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, MirroredTopic> {
+    if configs(client).unwrap_or_default().is_empty() {
+        return BTreeMap::new();
+    }
+    let found = mirrored(client, topics).unwrap_or_default().0.into_iter();
+    found.filter(|one| one.of.state.is_read_only()).map(|one| (one.topic.name, one.of)).collect()
+}
+
+/// Returns what a topic's settings say of its mirror, if it has or had one.
+pub fn of_settings(settings: &[Setting]) -> Option<MirroredTopic> {
+    let own = settings.iter().filter(|one| MirrorConfig::owns(&one.name));
+    let own: BTreeMap<String, String> =
+        own.filter_map(|one| Some((one.name.clone(), one.value.clone()?))).collect();
+    MirroredTopic::of(&own)
 }
 
 impl Mirror {

@@ -8,7 +8,7 @@ use chronik_state::mirror::{Action, Query, Refusal, SourceTopic, Survey};
 use chronik_types::Millis;
 
 use super::{Mirror, MirrorConfig, fitting, is_pattern};
-use crate::text::named;
+use crate::text::{named, time};
 use crate::{Client, Error, Owner, platform};
 
 const SCHEMAS: &str = RegistryConfig::DEFAULT_TOPIC;
@@ -24,6 +24,20 @@ pub struct Start {
     pub from: Option<Millis>,
     /// Whether topics that take writes here follow the source again.
     pub is_failback: bool,
+}
+
+impl Start {
+    /// Parses where a copy begins: `earliest`, `latest`, or a [`time::moment`].
+    ///
+    /// # Errors
+    /// The text is none of these. The message shows the forms.
+    pub fn beginning(text: &str) -> Result<Option<Millis>, String> {
+        match text {
+            "earliest" => Ok(None),
+            "latest" => Ok(Some(platform::now())),
+            _ => time::moment(text).map(Some).map_err(|how| format!("{how}, or earliest or latest")),
+        }
+    }
 }
 
 /// The outcome of a [`Start`].
@@ -60,10 +74,7 @@ impl Mirror {
     }
 
     /// Replaces the patterns by which new topics of the source are mirrored.
-    ///
-    /// # Errors
-    /// The cluster refuses the setting.
-    pub fn keep_patterns(&self, client: &mut Client, patterns: &[String]) -> Result<(), Error> {
+    pub(super) fn keep_patterns(&self, client: &mut Client, patterns: &[String]) -> Result<(), Error> {
         if patterns == self.config.topics {
             return Ok(());
         }

@@ -113,6 +113,8 @@ pub struct Setting {
 /// Config changes for one resource: each key with its new value, or `None` to delete the override.
 pub type Changes = Vec<(String, Option<String>)>;
 
+type Values = BTreeMap<String, String>;
+
 impl Client {
     /// Returns all effective configs of a resource.
     pub fn settings(&mut self, owner: &Owner) -> Result<Vec<Setting>, Error> {
@@ -181,7 +183,7 @@ impl Client {
         &mut self,
         topics: &[&str],
         keys: &[&str],
-    ) -> Result<Vec<Result<BTreeMap<String, String>, ErrorCode>>, Error> {
+    ) -> Result<Vec<Result<Values, ErrorCode>>, Error> {
         let resource = |name: &&str| DescribeConfigsResource {
             resource_type: Owner::Topic(String::new()).code(),
             resource_name: (*name).into(),

@@ -1,5 +1,6 @@
 //! Says what the lost cluster had and a restore does not bring back, and what follows from that.
 
+use chronik_config::MirrorConfig;
 use chronik_tier::restore::Unsaved;
 
 use super::Warnings;
@@ -24,8 +25,20 @@ pub(super) fn warn(unsaved: &Unsaved, warnings: &mut Warnings) {
     for (count, what, consequence) in counts.into_iter().filter(|(count, ..)| *count > 0) {
         warnings.add(format!("not restored: {}; {consequence}", counted(count, what)));
     }
-    if !unsaved.broker_settings.is_empty() {
-        let keys = named(&unsaved.broker_settings.iter().cloned().collect::<Vec<_>>());
+    let mut mirrors: Vec<String> = unsaved
+        .broker_settings
+        .iter()
+        .filter_map(|key| Some(MirrorConfig::split(key)?.0.to_owned()))
+        .collect();
+    mirrors.dedup();
+    if !mirrors.is_empty() {
+        warnings
+            .add(format!("not restored: mirrors ({}); their topics become ordinary ones", named(&mirrors)));
+    }
+    let keys: Vec<String> =
+        unsaved.broker_settings.iter().filter(|key| !MirrorConfig::owns(key)).cloned().collect();
+    if !keys.is_empty() {
+        let keys = named(&keys);
         warnings.add(format!(
             "not restored: the brokers' dynamic settings ({keys}); this cluster's own values apply"
         ));

@@ -1,17 +1,27 @@
 //! The steps of a plan.
 
 use anyhow::{Context, Result};
+use chronik_admin::mirror::Start;
 use chronik_admin::schemas::{Registry, escape};
 use chronik_admin::scram::{ITERATIONS, Salted};
-use chronik_admin::{Changes, Client, Entity, NewTopic, Owner, credentials, group, queue};
+use chronik_admin::{Changes, Client, Entity, Error, NewTopic, Owner, credentials, group, queue};
 use chronik_registry::model::Content;
 use chronik_security::sasl::scram::Hash;
 use chronik_state::acl::Acl;
+use chronik_types::ErrorCode;
 
+use super::mirrors;
 use crate::options::registry::{configure, register};
 
 pub enum Change {
-    CreateTopic(NewTopic),
+    StartMirror {
+        name: String,
+        start: Start,
+    },
+    CreateTopic {
+        topic: NewTopic,
+        may_exist: bool,
+    },
     AddPartitions {
         topic: String,
         count: i32,
@@ -73,7 +83,11 @@ impl Change {
     pub fn execute(&self, client: &mut Client, registry: Option<&mut Registry>) -> Result<()> {
         let registry = || registry.expect("a plan with schemas has a registry");
         match self {
-            Change::CreateTopic(topic) => client.create_topic(topic, false).map(drop)?,
+            Change::StartMirror { name, start } => mirrors::start(client, name, start)?,
+            Change::CreateTopic { topic, may_exist } => match client.create_topic(topic, false) {
+                Err(Error::Refused { code: ErrorCode::TopicAlreadyExists, .. }) if *may_exist => {}
+                created => created.map(|_| ())?,
+            },
             Change::AddPartitions { topic, count } => client.add_partitions(topic, *count)?,
             Change::Configure(owner, settings) => {
                 client.alter_settings(&[(owner.clone(), settings.clone())])?;

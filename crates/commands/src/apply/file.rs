@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use chronik_admin::Entity;
+use chronik_admin::mirror::Definition;
 use chronik_admin::text::acl::{Resource, User as Principal, operation};
 use chronik_admin::text::{quota, setting};
+use chronik_config::matches_pattern;
 use chronik_registry::model::{Content, name};
 use chronik_state::acl::Acl;
 use chronik_types::Network;
@@ -18,12 +20,33 @@ use crate::options::registry::SchemaFile;
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Declared {
+    pub mirrors: Vec<Mirror>,
     pub topics: Vec<Topic>,
     pub schemas: Vec<Schema>,
     pub queues: Vec<Queue>,
     pub users: Vec<User>,
     pub quotas: Vec<Quota>,
     pub acls: Vec<Rule>,
+}
+
+/// The arguments of `chronik mirror create` and `start`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub struct Mirror {
+    pub name: String,
+    /// Addresses, separated by commas.
+    #[serde(default)]
+    source: String,
+    /// Relative to the file that names it.
+    source_config: Option<PathBuf>,
+    #[serde(default)]
+    pub topics: Vec<String>,
+    pub from: Option<String>,
+    groups: Option<Vec<String>>,
+    acls: Option<bool>,
+    throttle: Option<Value>,
+    replication_factor: Option<i16>,
+    topic_config: Option<Settings>,
 }
 
 #[derive(Deserialize)]
@@ -106,6 +129,9 @@ impl Declared {
             );
         }
         let folder = path.with_file_name("");
+        for file in declared.mirrors.iter_mut().filter_map(|mirror| mirror.source_config.as_mut()) {
+            *file = folder.join(&*file);
+        }
         for user in &mut declared.users {
             user.password_file = folder.join(&user.password_file);
         }
@@ -124,9 +150,15 @@ impl Declared {
         Ok(declared)
     }
 
+    /// Whether a declared mirror would copy a topic of this name.
+    pub fn mirrors_topic(&self, name: &str) -> bool {
+        self.mirrors.iter().flat_map(|mirror| &mirror.topics).any(|pattern| matches_pattern(pattern, name))
+    }
+
     fn names(&self) -> impl Iterator<Item = String> {
         let topics = self.topics.iter().map(|one| format!("topic {}", one.name));
         topics
+            .chain(self.mirrors.iter().map(|one| format!("mirror {}", one.name)))
             .chain(self.schemas.iter().map(|one| format!("schema {}", one.subject)))
             .chain(self.queues.iter().map(|one| format!("queue {}", one.name)))
             .chain(self.users.iter().map(|one| format!("user {}", one.name)))
@@ -142,15 +174,40 @@ impl Settings {
 
     fn parse<T>(&self, owner: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>> {
         let one = |(key, value): (&String, &Value)| {
-            let value = match value {
-                Value::String(text) => text.clone(),
-                Value::Number(number) => number.to_string(),
-                Value::Bool(flag) => flag.to_string(),
-                _ => bail!("{owner}: {key} must be a text, a number, true or false"),
-            };
+            let value = text(value)
+                .with_context(|| format!("{owner}: {key} must be a text, a number, true or false"))?;
             parse(&format!("{key}={value}")).map_err(|error| anyhow!("{owner}: {error}"))
         };
         self.0.iter().map(one).collect()
+    }
+}
+
+fn text(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Bool(flag) => Some(flag.to_string()),
+        _ => None,
+    }
+}
+
+impl Mirror {
+    pub fn definition(&self) -> Result<Definition> {
+        let owner = format!("mirror {}", self.name);
+        let servers: Vec<String> =
+            self.source.split_terminator(',').map(|one| one.trim().to_owned()).collect();
+        let source = Definition::of_source(&servers, self.source_config.as_deref())?;
+        ensure!(source.source.is_some(), "{owner} needs a source: host:port of some of its brokers");
+        let throttle =
+            self.throttle.as_ref().map(|value| Definition::throttle(&text(value).unwrap_or_default()));
+        Ok(Definition {
+            groups: self.groups.clone(),
+            follows_acls: self.acls,
+            bytes_per_second: throttle.transpose().map_err(|how| anyhow!("{owner}: throttle: {how}"))?,
+            replication_factor: self.replication_factor,
+            topic_settings: self.topic_config.as_ref().map(|settings| settings.pairs(&owner)).transpose()?,
+            ..source
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! `chronik apply`: makes the cluster have the topics, schemas, queues, users, quotas and ACLs of a file.
+//! `chronik apply`: makes the cluster have the mirrors, topics, schemas, queues, users, quotas and ACLs of a file.
 //!
 //! What the file does not name stays as it is, unless `--prune` names its kind. The whole plan is made before the first
 //! change, so most mistakes in the file change nothing. Deletions come last.
@@ -6,6 +6,7 @@
 mod access;
 mod change;
 mod file;
+mod mirrors;
 mod planner;
 mod queues;
 mod schemas;
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use chronik_admin::text::time;
-use chronik_admin::{Error, platform};
+use chronik_admin::{Client, Error, platform};
 use chronik_types::ErrorCode;
 use serde_json::json;
 
@@ -31,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// YAML or JSON with the lists topics, schemas, queues, users, quotas and acls
+    /// YAML or JSON with the lists mirrors, topics, schemas, queues, users, quotas and acls
     file: PathBuf,
     /// Only show the differences
     #[arg(long)]
@@ -88,7 +89,9 @@ fn plan<'a>(arguments: &'a Arguments, declared: &'a Declared) -> Result<Planner<
     let Arguments { connect, pruning, location, .. } = arguments;
     let mut planner =
         Planner { client: connect.client(), registry: None, connect, declared, pruning, steps: Vec::new() };
-    let existing = topics::plan(&mut planner)?;
+    let existing = planner.client.retry(Client::all_topics)?;
+    mirrors::plan(&mut planner, &existing)?;
+    topics::plan(&mut planner, &existing)?;
     if !declared.schemas.is_empty() || pruning.has(Kind::Schemas) {
         let mut registry = location.open(connect)?;
         schemas::plan(&mut planner, &mut registry)?;

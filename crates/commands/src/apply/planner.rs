@@ -1,6 +1,7 @@
 //! The plan while it is made, and what it may delete.
 
 use anyhow::Result;
+use chronik_admin::mirror::{self, MirrorConfig};
 use chronik_admin::schemas::Registry;
 use chronik_admin::{Changes, Client, Owner, Source, note, tier};
 use clap::builder::NonEmptyStringValueParser;
@@ -72,12 +73,11 @@ impl Planner<'_> {
         &mut self,
         owner: &Owner,
         name: &str,
-        wanted: Vec<(String, String)>,
+        mut wanted: Vec<(String, String)>,
     ) -> Result<(Changes, Vec<String>)> {
         let mut own = self.client.settings(owner)?;
-        let effective = |key: &str| own.iter().find(|setting| setting.name == key)?.value.as_deref();
         // A restore marks its topics with a setting, and stops filling those that lack it.
-        if effective(tier::ENABLE_KEY) == Some("true") && tier::is_read_only(effective(tier::READ_ONLY_KEY)) {
+        if tier::is_restored(&own) {
             note!(
                 "warning: topic {name} follows a bucket or is being restored, so its settings stay as they are"
             );
@@ -85,9 +85,32 @@ impl Planner<'_> {
         }
         own.retain(|setting| matches!(setting.source, Source::Topic | Source::Group));
         let value_of = |key: &str| own.iter().find(|setting| setting.name == key)?.value.as_deref();
+        let filled = mirror::of_settings(&own).filter(|of| of.state.is_read_only());
+        if let Some(of) = &filled {
+            let config = mirror::configs(&mut self.client)
+                .unwrap_or_default()
+                .into_iter()
+                .find(|one| one.name == of.mirror);
+            let is_chosen = |key: &str| {
+                key != tier::READ_ONLY_KEY
+                    && config.as_ref().is_some_and(|one| one.topic_settings.contains_key(key))
+            };
+            let follows =
+                |(key, _): &mut (String, String)| MirrorConfig::FOLLOWED.contains(&&**key) && !is_chosen(key);
+            for (key, value) in wanted.extract_if(.., follows) {
+                if !value_of(&key).is_some_and(|before| is_same(before, &value)) {
+                    note!(
+                        "warning: {key} of topic {name} follows the source until mirror {} stops",
+                        of.mirror
+                    );
+                }
+            }
+        }
         // Moves of replicas set and remove their throttles themselves.
         let is_pruned = |key: &&String| {
             self.pruning.covers(Kind::Settings, name)
+                && filled.is_none()
+                && !MirrorConfig::owns(key)
                 && !key.ends_with(".throttled.replicas")
                 && wanted.iter().all(|(other, _)| other != *key)
         };

@@ -15,6 +15,7 @@ pub fn plan(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
         let is_known = |name: &String| {
             existing.iter().any(|topic| topic.name == *name)
                 || declared.topics.iter().any(|topic| topic.name == *name)
+                || declared.mirrors_topic(name)
         };
         if let Some(topic) = wanted.topics.iter().find(|topic| !is_known(topic)) {
             bail!("queue {} reads the topic {topic}, which does not exist: declare it", wanted.name);

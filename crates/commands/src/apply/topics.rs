@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 use chronik_admin::group::share;
 use chronik_admin::queue::{TOPIC_KEY, dead_letter_topic, missing};
-use chronik_admin::{Client, NewTopic, Owner, Topic, authorizer, note};
+use chronik_admin::{NewTopic, Owner, Topic, authorizer, mirror, note};
 
 use super::change::Change;
 use super::file;
 use super::planner::{Kind, Planner};
 
-/// Returns the topics that the cluster has.
-pub fn plan(planner: &mut Planner<'_>) -> Result<Vec<Topic>> {
-    let existing = planner.client.retry(Client::all_topics)?;
+/// `existing` are the topics that the cluster has.
+pub fn plan(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
     for wanted in &planner.declared.topics {
         match existing.iter().find(|topic| topic.name == wanted.name) {
             Some(topic) => alter(planner, wanted, topic)?,
@@ -21,9 +20,9 @@ pub fn plan(planner: &mut Planner<'_>) -> Result<Vec<Topic>> {
         }
     }
     if planner.pruning.has(Kind::Topics) {
-        prune(planner, &existing)?;
+        prune(planner, existing)?;
     }
-    Ok(existing)
+    Ok(())
 }
 
 fn create(planner: &mut Planner<'_>, wanted: &file::Topic) -> Result<()> {
@@ -39,7 +38,10 @@ fn create(planner: &mut Planner<'_>, wanted: &file::Topic) -> Result<()> {
         format!("replication factor {}", checked.replication_factor),
     ];
     phrases.extend(new.settings.iter().map(|(key, value)| format!("{key}={value}")));
-    planner.add(format!("+ topic {}: {}", new.name, phrases.join(", ")), Change::CreateTopic(new));
+    let may_exist = planner.declared.mirrors_topic(&new.name);
+    phrases.extend(may_exist.then(|| "unless a mirror has brought it".to_owned()));
+    let line = format!("+ topic {}: {}", new.name, phrases.join(", "));
+    planner.add(line, Change::CreateTopic { topic: new, may_exist });
     Ok(())
 }
 
@@ -47,6 +49,9 @@ fn alter(planner: &mut Planner<'_>, wanted: &file::Topic, topic: &Topic) -> Resu
     let name = &topic.name;
     let count = i32::try_from(topic.partitions.len())?;
     match wanted.partitions {
+        Some(other) if other != count && is_filled(planner, topic)? => {
+            note!("warning: topic {name} is mirrored, so it keeps the {count} partitions of its source");
+        }
         Some(fewer) if fewer < count => {
             bail!("topic {name} has {count} partitions, and cannot shrink to {fewer}")
         }
@@ -73,10 +78,20 @@ fn alter(planner: &mut Planner<'_>, wanted: &file::Topic, topic: &Topic) -> Resu
     Ok(())
 }
 
-/// Spares the registry's topic, those of declared queues, and names that begin with `_`, as internal ones do.
+fn is_filled(planner: &mut Planner<'_>, topic: &Topic) -> Result<bool> {
+    let (found, _) = mirror::mirrored(&mut planner.client, std::slice::from_ref(topic))?;
+    Ok(found.iter().any(|one| one.of.state.is_read_only()))
+}
+
+/// Spares the registry's topic, those of declared queues and mirrors, those that any mirror fills, and names that begin
+/// with `_`, as internal ones do.
 fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
     let mut kept: BTreeSet<String> = planner.declared.topics.iter().map(|topic| topic.name.clone()).collect();
     kept.extend(authorizer::rules(&mut planner.client).schemas_topic.map(|name| name.to_string()));
+    for one in mirror::mirrored(&mut planner.client, existing)?.0 {
+        let is_declared = planner.declared.mirrors.iter().any(|mirror| *mirror.name == *one.of.mirror);
+        kept.extend((is_declared || one.of.state.is_read_only()).then_some(one.topic.name));
+    }
     for queue in &planner.declared.queues {
         kept.extend(queue.topics.iter().cloned());
         let settings = queue.config.pairs(&format!("queue {}", queue.name))?;
@@ -89,7 +104,9 @@ fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
         }
     }
     for Topic { name, .. } in existing {
-        if planner.pruning.covers(Kind::Topics, name) && !name.starts_with('_') && !kept.contains(name) {
+        // A mirror adopts an empty topic, and deletions come last.
+        let is_kept = name.starts_with('_') || kept.contains(name) || planner.declared.mirrors_topic(name);
+        if planner.pruning.covers(Kind::Topics, name) && !is_kept {
             planner.add(format!("- topic {name}"), Change::DeleteTopic(name.clone()));
         }
     }

@@ -60,12 +60,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         printer.flush()?;
     }
     let began = platform::elapsed();
-    mirror.begin_cutover(&mut client, cutover)?;
-    mirror.await_cutover(&mut client)?;
+    mirror.cut_over(&mut client, cutover, arguments.selection.topics.is_empty())?;
     let took_ms = platform::elapsed().saturating_sub(began).as_millis() as i64;
-    if arguments.selection.topics.is_empty() {
-        mirror.keep_patterns(&mut client, &[])?;
-    }
     printer.document(&json!({
         "name": name,
         "state": "moved",

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_admin::health::Finding;
-use chronik_admin::mirror::{self, Definition, Mirror, read_login};
-use chronik_admin::text::{self, byte_count};
+use chronik_admin::mirror::{self, Definition, Mirror};
+use chronik_admin::text;
 use chronik_admin::{Client, note};
 use serde_json::json;
 
@@ -54,7 +54,7 @@ pub struct Arguments {
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     acls: Option<bool>,
     /// The most that each broker copies in a second, such as 50MB, or `none`
-    #[arg(long, value_name = "BYTES", value_parser = throttle)]
+    #[arg(long, value_name = "BYTES", value_parser = Definition::throttle)]
     throttle: Option<i64>,
     /// Replicas of new topics [default: as at the source]
     #[arg(long, value_name = "N")]
@@ -69,17 +69,9 @@ pub struct Arguments {
     connect: Connect,
 }
 
-fn throttle(text: &str) -> Result<i64, String> {
-    if text == "none" { Ok(-1) } else { byte_count(text).map(|bytes| bytes as i64) }
-}
-
 impl Source {
     fn definition(&self) -> Result<Definition> {
-        let (login, servers) = self.source_config.as_deref().map(read_login).transpose()?.unzip();
-        let of_file =
-            servers.flatten().map(|servers| servers.split(',').map(|one| one.trim().to_owned()).collect());
-        let source = Some(self.source.clone()).filter(|servers| !servers.is_empty()).or(of_file);
-        Ok(Definition { source, login, ..Definition::default() })
+        Definition::of_source(&self.source, self.source_config.as_deref())
     }
 }
 

@@ -2,8 +2,7 @@
 
 use anyhow::{Result, ensure};
 use chronik_admin::mirror::{Mirror, Start, is_pattern};
-use chronik_admin::platform;
-use chronik_admin::text::{counted, time};
+use chronik_admin::text::counted;
 use chronik_types::Millis;
 use serde_json::{Value, json};
 
@@ -35,13 +34,7 @@ pub struct Arguments {
 struct Beginning(Option<Millis>);
 
 fn beginning(text: &str) -> Result<Beginning, String> {
-    match text {
-        "earliest" => Ok(Beginning(None)),
-        "latest" => Ok(Beginning(Some(platform::now()))),
-        _ => time::moment(text)
-            .map(|time| Beginning(Some(time)))
-            .map_err(|how| format!("{how}, or earliest or latest")),
-    }
+    Start::beginning(text).map(Beginning)
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
@@ -70,7 +63,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         ))?;
     }
     if arguments.failback {
-        printer.line("`chronik recover`, on each broker's machine, lists the records that are set aside")?;
+        printer.line(
+            "`chronik recover DIRECTORY`, on each broker's machine, lists the records that are set aside",
+        )?;
     }
     if !topics.is_empty() {
         printer.line(format!("`chronik mirror describe {name}` shows the lag"))?;

@@ -1,4 +1,5 @@
-//! `chronik recover`: shows and restores records that were truncated because the leader did not have them.
+//! `chronik recover`: shows and restores records that were truncated because the leader, or the source of a mirror,
+//! did not have them.
 //!
 //! The command works on the files of a data directory, and is safe while the node runs: the node never touches a saved
 //! file again until its partition is deleted.

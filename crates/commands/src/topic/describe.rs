@@ -1,6 +1,7 @@
 //! `chronik topic describe`: partitions with their leaders and offsets, and the topic's config overrides.
 
 use anyhow::Result;
+use chronik_admin::mirror::{self, MirrorConfig, MirroredTopic};
 use chronik_admin::view;
 use chronik_admin::{
     At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions, note,
@@ -31,6 +32,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let mut documents = Vec::new();
     for (at, (topic, mut configs)) in topics.iter().zip(settings).enumerate() {
         configs.retain(|setting| setting.source == Source::Topic);
+        let mirrored = mirror::of_settings(&configs).filter(|of| of.state.is_read_only());
         let configs =
             configs.iter().map(|setting| (&setting.name, setting.value.as_deref().unwrap_or_default()));
         let start = |partition: &Partition| *starts.get(&(topic.name.clone(), partition.index))?;
@@ -48,7 +50,10 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         }
         printer.line(format!("{}topic    {}", if at > 0 { "\n" } else { "" }, topic.name))?;
         printer.line(format!("id       {}", topic.id))?;
-        for (at, (key, value)) in configs.enumerate() {
+        if let Some(MirroredTopic { mirror, state, .. }) = mirrored {
+            printer.line(format!("mirror   {mirror}, {state}; see `chronik mirror describe {mirror}`"))?;
+        }
+        for (at, (key, value)) in configs.filter(|(key, _)| !MirrorConfig::owns(key)).enumerate() {
             printer.line(format!("{}  {key}={value}", if at == 0 { "configs" } else { "       " }))?;
         }
         printer.rows(&partitions)?;

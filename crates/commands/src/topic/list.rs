@@ -3,7 +3,8 @@
 use anyhow::Result;
 use chronik_admin::facts::brokers;
 use chronik_admin::sizes::sizes;
-use chronik_admin::{Client, Topic, view};
+use chronik_admin::view::{self, Cell};
+use chronik_admin::{Client, Topic, mirror};
 
 use crate::Printer;
 use crate::options::connect::Connect;
@@ -26,5 +27,14 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     } else {
         "no topics; create one with `chronik topic create NAME`"
     };
-    printer.list(&view::topics::list(&topics, &size), if_empty)
+    let filled = mirror::filled(&mut client, &topics);
+    let mut list = view::topics::list(&topics, &size);
+    if !filled.is_empty() {
+        list = list
+            .field("mirror", "Mirror", Cell::Text, |topic| filled.get(&topic.name).map(|of| &*of.mirror))
+            .field("mirrorState", "State", Cell::Text, |topic| {
+                filled.get(&topic.name).map(|of| of.state.to_string())
+            });
+    }
+    printer.list(&list, if_empty)
 }

@@ -1,18 +1,20 @@
 //! `/topics`: the list of topics. Internal topics are listed only on request, and are counted apart.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 
 use anyhow::Result;
+use chronik_admin::mirror::{self, MirroredTopic};
 use chronik_admin::sizes::of_partitions;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Topic};
 use maud::html;
 
 use super::state;
-use crate::page;
 use crate::parts::{State, badge, command, counted};
 use crate::table::{Table, search};
 use crate::visit::{Answer, Visit, link};
+use crate::{mirrors, page};
 
 /// Renders the list of topics.
 pub(crate) fn list(visit: &Visit) -> Result<Answer> {
@@ -30,11 +32,13 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         OnceCell::new()
     };
     let size = |topic: &Topic| Some(sizes.get()?.get(&topic.name)?.values().sum::<u64>() as i64);
+    let mirrored: OnceCell<BTreeMap<String, MirroredTopic>> = OnceCell::new();
     let table = Table::new(visit, "", view::topics::list(&topics, &size))
         .draw("Topic", |topic| {
             html! {
                 a id={ "to-" (topic.name) } href=(link("/topic", &[("name", &topic.name)])) { (topic.name) }
                 @if topic.is_internal { " " (badge(State::Neutral, "internal")) }
+                @if let Some(of) = mirrored.get().and_then(|all| all.get(&topic.name)) { " " (mirrors::mark(of)) }
             }
         })
         .rename("Replicas", "Replication factor")
@@ -47,6 +51,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         .page("topic");
     let shown: Vec<Topic> = table.shown.iter().map(|at| topics[*at].clone()).collect();
     sizes.get_or_init(|| of_partitions(&mut client, &shown));
+    mirrored.get_or_init(|| mirror::filled(&mut client, &shown));
     let body = html! {
         div.title { h1 { "Topics" } a.button href="/topics/new" { "New topic" } }
         (search(visit, "Search by name", Some(("internal", "Show internal topics"))))

@@ -1,7 +1,7 @@
 //! The part of `/topic` about tiered storage: what is local, remote and waiting for its upload.
 
 use chronik_admin::text::time;
-use chronik_admin::tier::{ENABLE_KEY, READ_ONLY_KEY, Status, TieredPartition, is_read_only};
+use chronik_admin::tier::{ENABLE_KEY, Status, TieredPartition, is_restored};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, Setting, Topic};
 use chronik_types::Millis;
@@ -42,7 +42,7 @@ pub(super) fn section(
         })
         .page("");
     html! { section { h2 { "Tiered storage" }
-        @if is_read_only(value(READ_ONLY_KEY)) { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
+        @if is_restored(settings) { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
         @for (id, state) in states.filter(|(_, state)| !state.failure.is_empty()) {
             p { (badge(State::Bad, "store failing")) " Broker " (id) ": " (&*state.failure) }
         }

@@ -59,6 +59,8 @@ pub enum Cause {
     Snapshot,
     /// The partition was created.
     Created,
+    /// A mirror raised the leader epoch above its source's, or as it stopped or recovered.
+    EpochRaised,
     /// The partition's topic was deleted.
     TopicDeleted,
     /// Something happened to a broker, as the record at this offset says.
@@ -90,6 +92,7 @@ impl fmt::Display for Cause {
         let text = match self {
             Cause::Snapshot => "in the snapshot",
             Cause::Created => "created",
+            Cause::EpochRaised => "leader epoch raised by a mirror",
             Cause::TopicDeleted => "topic deleted",
             Cause::Broker(event, offset) => return write!(f, "{event} (offset {offset})"),
             Cause::LeaderProposed(leader) => return write!(f, "leader {leader} proposed a new ISR"),

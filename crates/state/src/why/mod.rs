@@ -137,7 +137,8 @@ impl Why {
                 self.note(place, Cause::TopicDeleted, None);
             }
             Record::Partition(record) if self.is_tracked(record.topic_id, record.partition_id) => {
-                self.note(place, Cause::Created, Some(Partition::from_record(record)));
+                let cause = if self.now.is_some() { Cause::EpochRaised } else { Cause::Created };
+                self.note(place, cause, Some(Partition::from_record(record)));
             }
             Record::PartitionChange(record) if self.is_tracked(record.topic_id, record.partition_id) => {
                 let mut after = self.now.clone();

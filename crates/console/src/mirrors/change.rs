@@ -1,0 +1,160 @@
+//! `/mirror/change`: says what a step does to all topics of a mirror, and takes it. One that cannot be undone needs
+//! the mirror's name to be typed.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chronik_admin::mirror::{Cutover, Mirror, MirrorState, Progress, Recovery, Stopped, Verb};
+use chronik_admin::view::mirrors as view;
+use maud::html;
+
+use crate::page;
+use crate::parts::{command, confirm, confirm_by_name, quoted};
+use crate::table::Table;
+use crate::visit::{Answer, Visit, link};
+
+/// How long a step may take. A cut-over is called off after that.
+const TIMEOUT: Duration = Duration::from_secs(30);
+const CUTOVER: Cutover = Cutover { fences: true, lag_max: Duration::from_secs(5), is_forced: false };
+
+/// What the page of a mirror offers.
+pub(super) struct Step {
+    /// The subcommand that does the same.
+    pub verb: &'static str,
+    pub label: &'static str,
+    action: Action,
+    effect: &'static str,
+}
+
+#[derive(Clone, Copy)]
+enum Action {
+    Apply(Verb),
+    Recover,
+    Cutover,
+    Stop,
+}
+
+impl Step {
+    pub(super) const ALL: [Step; 6] = [
+        Step {
+            verb: "pause",
+            label: "Pause",
+            action: Action::Apply(Verb::Pause),
+            effect: "Nothing is copied or forwarded until you resume. The source's retention goes on.",
+        },
+        Step {
+            verb: "resume",
+            label: "Resume",
+            action: Action::Apply(Verb::Resume),
+            effect: "The paused topics are copied again.",
+        },
+        Step {
+            verb: "forward",
+            label: "Forward",
+            action: Action::Apply(Verb::Forward),
+            effect: "The topics accept producers and pass their records to the source, so that applications can move \
+                     here one by one. Producers with transactions stay at the source until the cut-over.",
+        },
+        Step {
+            verb: "recover",
+            label: "Recover",
+            action: Action::Recover,
+            effect: "Failed partitions are truncated where they differ from the source. The removed records, which \
+                     may be the only copy, are set aside on the brokers' disks.",
+        },
+        Step {
+            verb: "cutover",
+            label: "Cut over",
+            action: Action::Cutover,
+            effect: "The source's topics are made to refuse producers, the rest is copied, and the topics take writes \
+                     here. It is refused while the lag is above 5 s, or producers without transactions write to the \
+                     source.",
+        },
+        Step {
+            verb: "stop",
+            label: "Fail over",
+            action: Action::Stop,
+            effect: "The topics take writes at once. What is not yet copied stays at the source, and open \
+                     transactions are aborted. If the source is alive, a cut-over loses nothing.",
+        },
+    ];
+
+    pub(super) fn is_offered(&self, mirror: &Mirror, progress: &Progress) -> bool {
+        let has = |wanted: &dyn Fn(MirrorState) -> bool| !mirror.topics_in(wanted).is_empty();
+        match self.action {
+            Action::Apply(verb) => has(&|state| verb.applies(state, false)),
+            Action::Recover => !mirror.failed(progress).is_empty(),
+            Action::Cutover => has(&MirrorState::copies),
+            Action::Stop => has(&MirrorState::is_read_only),
+        }
+    }
+
+    fn of(visit: &Visit) -> Result<Step> {
+        Step::ALL.into_iter().find(|step| step.verb == visit.field("step")).context("There is no such step.")
+    }
+}
+
+/// Shows what the step does, and asks for confirmation.
+pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
+    let name = visit.field("name");
+    let step = Step::of(visit)?;
+    let mut client = visit.client();
+    let mirror = Mirror::named(&mut client, name, &[])?;
+    let lag = view::lag(mirror.progress(&mut client)?.lag_ms());
+    let path = link("/mirror/change", &[("step", step.verb)]);
+    let title = format!("{}: {name}", step.label);
+    let body = html! {
+        section.narrow.card {
+            h1 { (title) }
+            p { (step.effect) }
+            p { "Topics: " (mirror.states()) ". Lag: " strong { (lag) } "." }
+            @if matches!(step.action, Action::Apply(_)) {
+                (confirm(visit, &path, &[("name", name)], step.label, false))
+            } @else { (confirm_by_name(visit, &path, name, step.label)) }
+            p { a href=(link("/mirror", &[("name", name)])) { "Cancel" } }
+            (command(visit, &format!("mirror {} {}", step.verb, quoted(name))))
+        }
+    };
+    Ok(Answer::Page(page::frame(visit, &title, &body)))
+}
+
+/// Takes the step.
+pub(crate) fn change(visit: &Visit) -> Result<Answer> {
+    let name = visit.field("name");
+    let action = Step::of(visit)?.action;
+    let is_sure = matches!(action, Action::Apply(_)) || visit.field("sure") == name;
+    ensure!(is_sure, "Nothing was changed: the name that you typed is not {name}.");
+    let mut client = visit.client_for(TIMEOUT);
+    let mirror = Mirror::named(&mut client, name, &[])?;
+    match action {
+        Action::Apply(verb) => drop(mirror.apply(&mut client, verb, false)?),
+        Action::Recover => {
+            let failed = mirror.failed(&mirror.progress(&mut client)?);
+            mirror.recover(&mut client, &failed, Recovery::Truncate)?;
+        }
+        Action::Cutover => {
+            mirror.check_cutover(&mut client, CUTOVER)?;
+            mirror.cut_over(&mut client, CUTOVER, true)?;
+        }
+        Action::Stop => return Ok(failed_over(visit, name, &mirror.stop(&mut client, true)?)),
+    }
+    Ok(Answer::Redirect(link("/mirror", &[("name", name)])))
+}
+
+/// Shows the aborted transactions, which cannot be listed later.
+fn failed_over(visit: &Visit, name: &str, stopped: &Stopped) -> Answer {
+    let aborted = view::aborted(&stopped.aborted);
+    let body = html! {
+        div.title { h1 { (name) " has stopped" } }
+        p { "Its topics take writes. The lag was " strong { (view::lag(stopped.lag_ms)) } ". Point the clients here, and keep them from writing to the source." }
+        @if let Some(why) = &stopped.unlisted { p.bad { "Open transactions are aborted, but they could not be listed: " (why) } }
+        @if aborted.len > 0 {
+            section { h2 { "Aborted transactions" }
+                p { "A torn one may be committed in other partitions. Save this list: it is shown only once." }
+                (Table::new(visit, "", aborted).whole().page("").render())
+            }
+        }
+        p { a href=(link("/mirror", &[("name", name)])) { "Back to the mirror" } }
+    };
+    Answer::Page(page::frame(visit, name, &body))
+}

@@ -1,0 +1,17 @@
+//! The console's Mirrors section: the list, a mirror's progress, and the steps of a move or a failover.
+
+pub(crate) mod change;
+pub(crate) mod show;
+
+use chronik_admin::mirror::MirroredTopic;
+use maud::{Markup, html};
+
+use super::parts::{State, badge};
+use super::visit::link;
+
+/// Renders the mark of a topic that a mirror fills, as a link to the mirror.
+pub(crate) fn mark(of: &MirroredTopic) -> Markup {
+    html! { @if of.state.is_read_only() {
+        a href=(link("/mirror", &[("name", &of.mirror)])) { (badge(State::Neutral, &format!("mirror: {}", of.state))) }
+    } }
+}
