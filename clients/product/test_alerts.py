@@ -98,7 +98,8 @@ def test_every_metric_in_the_rules_and_the_dashboard_is_served(broker):
     command(broker, "consume", "orders", "--group", "shop")
     command(broker, "group", "reset", "audit", "--topic", "orders:0", "--to-earliest", "--execute")
     command(broker, "topic", "create", "orders", expect="failure")
-    named = set(re.findall(r"(?:chronik|process)_\w+", RULES.read_text() + DASHBOARD.read_text()))
+    # The suite `mirror-tools` has a mirror, and checks its metrics.
+    named = set(re.findall(r"(?:chronik|process)_(?!mirror_)\w+", RULES.read_text() + DASHBOARD.read_text()))
     proc.eventually(check)
 
 
@@ -113,6 +114,8 @@ def test_every_rule_fires_for_the_cluster_that_has_its_cause(tmp_path):
     healthy = {"up": 1, "chronik_controller_active": 1, "chronik_log_dir_free_bytes": 50}
     wrong = {"up": 0, "chronik_controller_active": 0, "chronik_log_dir_free_bytes": 5}
     series = [{"series": 'up{job="chronik",namespace="lost",instance="a"}', "values": "0x70"}]
+    for labelled in 'chronik_mirror_problem{area="writes"', 'chronik_mirror_partitions_failed{state="paused"':
+        series.append({"series": labelled + ',job="chronik",namespace="prod",instance="a"}', "values": "1x70"})
     for name in named:
         both = "100x70" if name == "chronik_log_dir_total_bytes" else None
         for namespace, values in [("prod", f"{wrong[name]}x70" if name in wrong else "2000+1x70"),

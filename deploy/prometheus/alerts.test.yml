@@ -200,3 +200,57 @@ tests:
             exp_annotations:
               summary: "A record of jobs has waited 30m 0s for group workers"
               todo: "chronik group lag workers"
+  - name: a mirror loses its source, another is paused, and a third has a failed partition
+    interval: 1m
+    input_series:
+      - { series: 'chronik_mirror_problem{mirror="east",area="source",instance="a"}', values: "1x70" }
+      - { series: 'chronik_mirror_lag_seconds{mirror="east",topic="orders",state="mirroring"}', values: "0+60x70" }
+      - { series: 'chronik_mirror_lag_seconds{mirror="west",topic="logs",state="paused"}', values: "0+60x70" }
+      - { series: 'chronik_mirror_partitions_failed{mirror="west",topic="logs",state="paused"}', values: "0x70" }
+      - { series: 'chronik_mirror_partitions_failed{mirror="old",topic="mail",state="mirroring"}', values: "0 2x69" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: ChronikMirrorProblem }
+      - { eval_time: 15m, alertname: ChronikMirrorBehind }
+      - { eval_time: 59m, alertname: ChronikMirrorPaused }
+      - { eval_time: 60m, alertname: ChronikMirrorSourceWritten }
+      - eval_time: 10m
+        alertname: ChronikMirrorProblem
+        exp_alerts:
+          - exp_labels: { severity: ticket, mirror: east, area: source }
+            exp_annotations:
+              summary: "Mirror east keeps failing in the area source"
+              todo: "chronik mirror describe east"
+      - eval_time: 10m
+        alertname: ChronikMirrorFailed
+        exp_alerts:
+          - exp_labels: { severity: ticket, mirror: old, topic: mail }
+            exp_annotations:
+              summary: "Mirror old no longer copies 2 partitions of mail"
+              todo: "chronik mirror describe old"
+      - eval_time: 20m
+        alertname: ChronikMirrorBehind
+        exp_alerts:
+          - exp_labels: { severity: ticket, mirror: east }
+            exp_annotations:
+              summary: "A failover of mirror east would lose 20m 0s"
+              todo: "chronik mirror describe east"
+      - eval_time: 60m
+        alertname: ChronikMirrorPaused
+        exp_alerts:
+          - exp_labels: { severity: ticket, mirror: west }
+            exp_annotations:
+              summary: "Mirror west is paused, while its source's retention goes on"
+              todo: "chronik mirror resume west"
+  - name: a producer writes to the source after a cut-over
+    interval: 1m
+    input_series:
+      - { series: 'chronik_mirror_problem{mirror="old",area="writes",instance="a"}', values: "1x20" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: ChronikMirrorProblem }
+      - eval_time: 1m
+        alertname: ChronikMirrorSourceWritten
+        exp_alerts:
+          - exp_labels: { severity: page, mirror: old }
+            exp_annotations:
+              summary: "The source of mirror old has taken writes after the cut-over: they are not here"
+              todo: "chronik mirror describe old; move their producers"

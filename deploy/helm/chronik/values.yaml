@@ -133,6 +133,10 @@ topics: []
 users: []
 # ACLs, as in the file of `chronik apply`.
 acls: []
+# Mirrors, as in the file of `chronik apply`. A `sourceConfig` is a key of the Secret `mirrorSecretName`.
+mirrors: []
+# A Secret with the mirrors' logins and the files that they name. It becomes the brokers' `chronik.mirrors.secrets.dir`.
+mirrorSecretName: ""
 
 console:
   # Host names under which browsers reach port 9404, or clients without a login the registry. `kubectl port-forward` needs none.

@@ -239,3 +239,40 @@ groups:
         annotations:
           summary: "The catalog has lost segments of {{ $labels.topic }}: {{ $value }} offsets cannot be read"
           todo: "Delete nothing in the bucket; chronik tier rebuild"
+  - name: chronik-mirrors
+    rules:
+      - alert: ChronikMirrorFailed
+        expr: sum by (cluster, namespace, job, mirror, topic) (chronik_mirror_partitions_failed) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} no longer copies {{ $value }} partitions of {{ $labels.topic }}"
+          todo: "chronik mirror describe {{ $labels.mirror }}"
+      - alert: ChronikMirrorBehind
+        expr: max by (cluster, namespace, job, mirror) (chronik_mirror_lag_seconds{state!="paused"}) > 300
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A failover of mirror {{ $labels.mirror }} would lose {{ $value | humanizeDuration }}"
+          todo: "chronik mirror describe {{ $labels.mirror }}"
+      - alert: ChronikMirrorPaused
+        expr: group by (cluster, namespace, job, mirror) (chronik_mirror_partitions_failed{state="paused"})
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is paused, while its source's retention goes on"
+          todo: "chronik mirror resume {{ $labels.mirror }}"
+      - alert: ChronikMirrorProblem
+        expr: max by (cluster, namespace, job, mirror, area) (chronik_mirror_problem{area!~"writes|cutover"}) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} keeps failing in the area {{ $labels.area }}"
+          todo: "chronik mirror describe {{ $labels.mirror }}"
+      - alert: ChronikMirrorSourceWritten
+        expr: max by (cluster, namespace, job, mirror) (chronik_mirror_problem{area="writes"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "The source of mirror {{ $labels.mirror }} has taken writes after the cut-over: they are not here"
+          todo: "chronik mirror describe {{ $labels.mirror }}; move their producers"

@@ -111,6 +111,9 @@
 {{- $_ := set $own "chronik.registry.security.listener" "CLIENTS" }}
 {{- end }}
 {{- end }}
+{{- if and $isBroker $v.mirrorSecretName }}
+{{- $_ := set $own "chronik.mirrors.secrets.dir" "/etc/chronik/mirrors" }}
+{{- end }}
 {{- if $v.tier.url }}
 {{- $_ := set $own "chronik.tier.url" $v.tier.url }}
 {{- end }}

@@ -20,14 +20,19 @@ data:
   {{- $users = append $users (dict "name" $user.name "passwordFile" (printf "password-%d" $at)) }}
   {{- end }}
   {{- $topics := deepCopy .Values.topics }}
-  {{- range $topic := $topics }}
-  {{- range $key, $value := $topic.config }}
+  {{- $mirrors := deepCopy .Values.mirrors }}
+  {{- range $at, $mirror := $mirrors }}
+  {{- if $mirror.sourceConfig }}{{ $_ := set $mirror "sourceConfig" (printf "mirror-%d" $at) }}{{ end }}
+  {{- end }}
+  {{- range concat $topics $mirrors }}
+  {{- $config := .config | default .topicConfig }}
+  {{- range $key, $value := $config }}
   {{- if not (kindIs "invalid" $value) }}
-  {{- $_ := set $topic.config $key (include "chronik.setting" (dict "key" $key "value" $value)) }}
+  {{- $_ := set $config $key (include "chronik.setting" (dict "key" $key "value" $value)) }}
   {{- end }}
   {{- end }}
   {{- end }}
-  declared.json: {{ dict "topics" $topics "users" $users "acls" .Values.acls | toJson | quote }}
+  declared.json: {{ dict "mirrors" $mirrors "topics" $topics "users" $users "acls" .Values.acls | toJson | quote }}
 ---
 {{- $kept := dig "data" dict (lookup "v1" "Secret" .Release.Namespace (print $name "-admin")) }}
 {{- $admin := .Values.auth.adminPassword | default (get $kept "password" | b64dec) | default (randAlphaNum 32) }}

@@ -14,11 +14,17 @@
 {{- /* This is no hook, because moving data may take longer than Helm waits. */}}
 {{ include "chronik.job" (dict "root" . "name" (print "resize-" .Release.Revision) "retries" 6 "args" (append $resize "--wait=15m")) }}
 {{- end }}
-{{- if or $v.topics $v.users $v.acls }}
+{{- if or $v.topics $v.users $v.acls $v.mirrors }}
 {{- $sources := list (dict "configMap" (dict "name" $name "items" (list (dict "key" "declared.json" "path" "declared.json")))) }}
 {{- range $at, $user := $v.users }}
 {{- $items := list (dict "key" "password" "path" (printf "password-%d" $at)) }}
 {{- $sources = append $sources (dict "secret" (dict "name" (required "each user needs a secretName" $user.secretName) "items" $items)) }}
+{{- end }}
+{{- range $at, $mirror := $v.mirrors }}
+{{- with $mirror.sourceConfig }}
+{{- $items := list (dict "key" . "path" (printf "mirror-%d" $at)) }}
+{{- $sources = append $sources (dict "secret" (dict "name" (required "a mirror's sourceConfig needs mirrorSecretName" $v.mirrorSecretName) "items" $items)) }}
+{{- end }}
 {{- end }}
 {{- $apply := list "apply" "/etc/chronik/job/declared.json" "--wait=4m" }}
 ---

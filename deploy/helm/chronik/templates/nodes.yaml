@@ -94,10 +94,16 @@ spec:
             {{- range until (int $pool.volumes) }}
             - {name: data-{{ . }}, mountPath: /var/lib/chronik/data-{{ . }}}
             {{- end }}
+            {{- if and $isBroker $v.mirrorSecretName }}
+            - {name: mirrors, mountPath: /etc/chronik/mirrors, readOnly: true}
+            {{- end }}
             {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: config, configMap: {name: {{ $name }}}}
         {{- include "chronik.adminVolumes" $ | nindent 8 }}
+        {{- if and $isBroker $v.mirrorSecretName }}
+        - {name: mirrors, secret: {secretName: {{ quote $v.mirrorSecretName }}}}
+        {{- end }}
         {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     {{- range until (int $pool.volumes) }}
