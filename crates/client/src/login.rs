@@ -1,5 +1,6 @@
 //! The client's side of SASL (KIP-43, KIP-152): a link that logs in, and again before its session expires (KIP-368).
 //!
+//! It begins with ApiVersions 0, because a broker closes the connection on a SaslAuthenticate that is too new for it.
 //! Frames that are sent during a login are held until it is complete. A failure is reported like a lost connection.
 
 use std::task::{Context, Poll, ready};
@@ -9,16 +10,21 @@ use bytes::Bytes;
 use chronik_runtime::env::{ConnectionError, Link, Stage};
 use chronik_security::sasl::{Client, Mechanism};
 use chronik_types::ErrorCode;
-use chronik_wire::client::{correlation_id, decode_response, encode_request};
-use chronik_wire::messages::{RequestMessage, SaslAuthenticateRequest, SaslHandshakeRequest};
+use chronik_wire::ApiKey;
+use chronik_wire::client::{PeerVersions, correlation_id, decode_response, encode_request};
+use chronik_wire::messages::{
+    ApiVersionsRequest, RequestMessage, SaslAuthenticateRequest, SaslHandshakeRequest,
+};
 
 /// The correlation id of login frames, which no other request uses.
 const CORRELATION_ID: i32 = -1;
 const CLIENT_ID: &str = "chronik";
 /// The share of a session's lifetime after which it is renewed; Kafka's clients use 85 to 95 %.
 const LIFETIME_USED: f64 = 0.85;
-/// The version of SaslHandshake and SaslAuthenticate. Brokers serve it since Kafka 2.2.
-const VERSION: i16 = 1;
+/// The version of SaslHandshake that is followed by SaslAuthenticate. Brokers serve both since Kafka 1.0.
+const HANDSHAKE_VERSION: i16 = 1;
+/// The versions of SaslAuthenticate. Version 1 (Kafka 2.2) adds the session's lifetime.
+const AUTHENTICATE_VERSIONS: (i16, i16) = (0, 1);
 
 /// What one link logs in with.
 pub trait Credentials: Send + 'static {
@@ -30,6 +36,11 @@ pub trait Credentials: Send + 'static {
 
     /// Notes that the peer has refused the login.
     fn refused(&self) {}
+
+    /// Whether a session is renewed by another login on the same link. If not, the link is retired instead.
+    fn reauthenticates(&self) -> bool {
+        true
+    }
 
     /// The time since some fixed moment, as `Env::elapsed`.
     fn elapsed(&self) -> Duration;
@@ -43,7 +54,8 @@ pub fn log_in(
     link: Box<dyn Link>,
     credentials: Box<dyn Credentials>,
 ) -> Result<Box<dyn Link>, ConnectionError> {
-    let mut session = Session { link, credentials, login: None, renew_at: None, held: Vec::new() };
+    let mut session =
+        Session { link, credentials, version: None, login: None, renew_at: None, held: Vec::new() };
     session.begin()?;
     Ok(Box::new(session))
 }
@@ -51,6 +63,8 @@ pub fn log_in(
 struct Session {
     link: Box<dyn Link>,
     credentials: Box<dyn Credentials>,
+    /// The version of SaslAuthenticate, once the peer has listed its own.
+    version: Option<i16>,
     /// The login in progress.
     login: Option<Login>,
     renew_at: Option<Duration>,
@@ -65,24 +79,45 @@ struct Login {
 
 impl Session {
     fn begin(&mut self) -> Result<(), ConnectionError> {
+        self.renew_at = None;
         let (mechanism, client) = self.credentials.begin().map_err(failed)?;
         self.login = Some(Login { mechanism, client, is_mechanism_agreed: false });
-        self.send_own(&SaslHandshakeRequest { mechanism: mechanism.name().into() })
+        if self.version.is_some() {
+            self.propose(mechanism)
+        } else {
+            self.send_own(0, &ApiVersionsRequest::default())
+        }
     }
 
-    fn send_own(&mut self, request: &impl RequestMessage) -> Result<(), ConnectionError> {
-        self.link.send(encode_request(VERSION, CORRELATION_ID, CLIENT_ID, request).map_err(failed)?);
+    fn propose(&mut self, mechanism: Mechanism) -> Result<(), ConnectionError> {
+        self.send_own(HANDSHAKE_VERSION, &SaslHandshakeRequest { mechanism: mechanism.name().into() })
+    }
+
+    fn is_due(&self) -> bool {
+        self.renew_at.is_some_and(|at| at <= self.credentials.elapsed())
+    }
+
+    fn send_own(&mut self, version: i16, request: &impl RequestMessage) -> Result<(), ConnectionError> {
+        self.link.send(encode_request(version, CORRELATION_ID, CLIENT_ID, request).map_err(failed)?);
         Ok(())
     }
 
     /// Handles a response to the login in progress.
     fn step(&mut self, frame: Bytes) -> Result<(), ConnectionError> {
         let Some(login) = &mut self.login else { return Ok(()) };
+        let Some(version) = self.version else {
+            let (_, offered) = PeerVersions::decode(0, frame).map_err(failed)?;
+            let chosen = offered.choose(ApiKey::SaslAuthenticate.key(), AUTHENTICATE_VERSIONS);
+            self.version = Some(chosen.ok_or_else(|| failed("a login needs Kafka 1.0 or later there"))?);
+            let mechanism = login.mechanism;
+            return self.propose(mechanism);
+        };
         if !std::mem::replace(&mut login.is_mechanism_agreed, true) {
-            let (_, answer) = decode_response::<SaslHandshakeRequest>(VERSION, frame).map_err(failed)?;
+            let (_, answer) =
+                decode_response::<SaslHandshakeRequest>(HANDSHAKE_VERSION, frame).map_err(failed)?;
             let auth_bytes = login.client.first().to_vec().into();
             return match answer.error_code {
-                ErrorCode::None => self.send_own(&SaslAuthenticateRequest { auth_bytes }),
+                ErrorCode::None => self.send_own(version, &SaslAuthenticateRequest { auth_bytes }),
                 ErrorCode::UnsupportedSaslMechanism => {
                     let reason = format!(
                         "{} is not enabled there; {} is",
@@ -94,13 +129,13 @@ impl Session {
                 code => Err(failed(format!("the SASL handshake was refused: {code}"))),
             };
         }
-        let (_, answer) = decode_response::<SaslAuthenticateRequest>(VERSION, frame).map_err(failed)?;
+        let (_, answer) = decode_response::<SaslAuthenticateRequest>(version, frame).map_err(failed)?;
         if !answer.error_code.is_none() {
             let message = answer.error_message.unwrap_or_else(|| answer.error_code.to_string().into());
             return Err(failed(format!("the login was refused: {message}")));
         }
         if let Some(message) = login.client.step(&answer.auth_bytes).map_err(failed)? {
-            return self.send_own(&SaslAuthenticateRequest { auth_bytes: message.into() });
+            return self.send_own(version, &SaslAuthenticateRequest { auth_bytes: message.into() });
         }
         self.login = None;
         let lifetime =
@@ -113,7 +148,8 @@ impl Session {
 
 impl Link for Session {
     fn send(&mut self, frame: Bytes) {
-        if self.renew_at.take_if(|at| *at <= self.credentials.elapsed()).is_some()
+        if self.is_due()
+            && self.credentials.reauthenticates()
             && let Err(error) = self.begin()
         {
             // The peer will close the connection, and the next connection attempt reports the cause.
@@ -136,6 +172,10 @@ impl Link for Session {
             }
             self.step(frame).inspect_err(|_| self.credentials.refused())?;
         }
+    }
+
+    fn is_retired(&self) -> bool {
+        !self.credentials.reauthenticates() && self.is_due()
     }
 }
 

@@ -3,7 +3,8 @@
 //! Calls on a channel are pipelined and answered in order. So calls that may wait long at the peer (a forwarded
 //! request) use a different channel from those that must be quick (a heartbeat). A connection starts with ApiVersions,
 //! and every call is encoded at the newest version that both sides support. A call that times out closes its connection
-//! and fails all calls on it, since the peer may be frozen and later calls would queue behind it.
+//! and fails all calls on it, since the peer may be frozen and later calls would queue behind it. A link that is retired
+//! is replaced between two calls, and none fails for it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
@@ -20,7 +21,7 @@ use chronik_types::ErrorCode;
 use chronik_wire::client::{
     NEGOTIATION_VERSION, PeerVersions, api_versions_request, correlation_id, decode_response, encode_request,
 };
-use chronik_wire::messages::RequestMessage;
+use chronik_wire::messages::{ApiVersionsRequest, RequestMessage};
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -396,24 +397,26 @@ impl Channel {
     /// Connects, and serves calls until the connection fails or a call times out; then all waiting calls fail.
     async fn run(self: Arc<Self>) {
         let Shared { env, suspects, .. } = &*self.shared;
-        let timeout = self.state.lock().calls.front().map_or(Duration::ZERO, |call| call.timeout);
-        let (error, in_flight) = match self.open(timeout).await {
-            Err(error) => {
-                if self.leads_to_broker() && error.is_gone() {
-                    suspects.missed(self.suspect(), env.elapsed());
+        let (error, in_flight) = loop {
+            let timeout = self.state.lock().calls.front().map_or(Duration::ZERO, |call| call.timeout);
+            let (link, versions) = match self.open(timeout).await {
+                Ok(opened) => opened,
+                Err(error) => {
+                    if self.leads_to_broker() && error.is_gone() {
+                        suspects.missed(self.suspect(), env.elapsed());
+                    }
+                    break (error, VecDeque::new());
                 }
-                (error, VecDeque::new())
-            }
-            Ok((link, versions)) => {
-                suspects.heard(&self.suspect());
-                let versions = Arc::new(versions);
-                self.state.lock().versions = Some(Arc::clone(&versions));
-                let mut open = Open { channel: &self, link, versions, next: 1, in_flight: VecDeque::new() };
-                let error = open.serve().await;
+            };
+            suspects.heard(&self.suspect());
+            let versions = Arc::new(versions);
+            self.state.lock().versions = Some(Arc::clone(&versions));
+            let mut open = Open { channel: &self, link, versions, next: 1, in_flight: VecDeque::new() };
+            if let Err(error) = open.serve().await {
                 if self.is_replication() && error.is_gone() {
                     suspects.lost(self.suspect(), env.elapsed());
                 }
-                (error, open.in_flight)
+                break (error, open.in_flight);
             }
         };
         let mut state = self.state.lock();
@@ -441,9 +444,15 @@ impl Channel {
         let negotiate = async {
             let mut link = connecting.await?;
             link.send(encode_request(NEGOTIATION_VERSION, 0, client_id, &api_versions_request())?);
-            match PeerVersions::decode(poll_fn(|cx| link.poll_receive(cx)).await?)? {
-                // A broker that is too old for this version lists its own all the same (KIP-511).
-                (ErrorCode::None | ErrorCode::UnsupportedVersion, versions) => Ok((link, versions)),
+            let frame = poll_fn(|cx| link.poll_receive(cx)).await?;
+            let mut answer = PeerVersions::decode(NEGOTIATION_VERSION, frame)?;
+            // Kafka before 2.4 refuses that version, and lists nothing.
+            if answer.0 == ErrorCode::UnsupportedVersion {
+                link.send(encode_request(0, 0, client_id, &ApiVersionsRequest::default())?);
+                answer = PeerVersions::decode(0, poll_fn(|cx| link.poll_receive(cx)).await?)?;
+            }
+            match answer {
+                (ErrorCode::None, versions) => Ok((link, versions)),
                 (code, _) => {
                     Err(ConnectionError::new(Stage::Parse, format!("ApiVersions fails with {code}")).into())
                 }
@@ -476,24 +485,29 @@ struct Open<'a> {
 }
 
 impl Open<'_> {
-    /// Sends and receives until the connection fails, and returns the error.
-    async fn serve(&mut self) -> CallError {
+    /// Sends and receives until the connection fails, or until it is retired, has nothing in flight, and a call waits.
+    async fn serve(&mut self) -> Result<(), CallError> {
         let mut timer: Option<(Duration, Task)> = None;
         poll_fn(|cx| {
             loop {
                 self.channel.woken.register(cx.waker());
-                self.send_waiting();
+                // Every connection carries some calls, however early it is retired.
+                if self.next == 1 || !self.link.is_retired() {
+                    self.send_waiting();
+                } else if self.in_flight.is_empty() && !self.channel.state.lock().calls.is_empty() {
+                    return Poll::Ready(Ok(()));
+                }
                 match self.link.poll_receive(cx) {
                     Poll::Pending => {}
-                    Poll::Ready(Err(broken)) => return Poll::Ready(CallError::Broken(broken)),
+                    Poll::Ready(Err(broken)) => return Poll::Ready(Err(CallError::Broken(broken))),
                     Poll::Ready(Ok(frame)) => match self.received(frame) {
                         Ok(()) => continue,
-                        Err(error) => return Poll::Ready(error),
+                        Err(error) => return Poll::Ready(Err(error)),
                     },
                 }
                 match self.poll_overdue(&mut timer, cx) {
                     Poll::Pending => return Poll::Pending,
-                    Poll::Ready(Some(error)) => return Poll::Ready(error),
+                    Poll::Ready(Some(error)) => return Poll::Ready(Err(error)),
                     Poll::Ready(None) => {}
                 }
             }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use anyhow::{Result, bail};
-use chronik_config::{Concern, Scope, concern, find};
+use chronik_config::{Concern, Key, MirrorConfig, Scope, concern, find};
 
 use super::settings::{Origin, Settings};
 
@@ -54,6 +54,12 @@ pub(crate) fn review(settings: &Settings) -> Vec<Remark> {
     for (key, (value, origin)) in settings {
         let (verdict, why) = match concern(Scope::Broker, key, value) {
             Err(error) => (Verdict::Refused, error.to_string()),
+            Ok(_) if MirrorConfig::owns(key) && find(Scope::Broker, key).is_some_and(Key::is_dynamic) => (
+                Verdict::Refused,
+                format!(
+                    "{key} acts only as a setting of the whole cluster: remove it, and use `chronik mirror`"
+                ),
+            ),
             Ok(Some(Concern::Ignored(why))) => (Verdict::Ignored, why.to_owned()),
             Ok(Some(Concern::NotYet(what))) if *origin != Origin::BuiltIn => {
                 (Verdict::NotYet, what.to_owned())

@@ -198,3 +198,15 @@ fn a_controller_advertises_the_host_that_the_voters_know_it_by() {
     let listeners = load_text(file, &[], &[]).unwrap().node.listeners;
     assert_eq!(addresses(&listeners.advertised_controller), ["CONTROLLER://kafka-2.svc:9093"]);
 }
+
+#[test]
+fn a_mirror_is_no_setting_of_one_node() {
+    let in_file = load_text("chronik.mirror.old.client=sasl.jaas.config=hush", &[], &[]);
+    let in_environment = without_file(&[("KAFKA_CHRONIK_MIRROR_OLD_CLIENT", "hush")], &[]);
+    for loaded in [in_file, in_environment] {
+        let error = format!("{:#}", loaded.err().unwrap());
+        assert!(error.contains("chronik.mirror.old.client acts only") && !error.contains("hush"), "{error}");
+    }
+    let loaded = without_file(&[], &["chronik.mirrors.secrets.dir=/etc/mirrors"]).unwrap();
+    assert_eq!(loaded.node.mirror_secrets_dir, Some("/etc/mirrors".into()));
+}

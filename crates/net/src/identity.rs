@@ -3,8 +3,8 @@
 //! Only the first connection waits for the identity provider, and only the first to each node for the KDC. From then on
 //! threads replace the token and the tickets in time. No network thread is blocked for either.
 
-use std::sync::{Arc, LazyLock, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_client::login::{self, Credentials};
@@ -22,15 +22,30 @@ use crate::own_token::OwnToken;
 use crate::transport::Tls;
 use crate::{clock, link};
 
+/// The longest connect timeout. A host that is up accepts or refuses a connection immediately.
+pub const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+/// The largest response of a mirror's source. Fetches ask for 8 MiB, but a larger batch arrives whole.
+const SOURCE_FRAME_BYTES_MAX: usize = 64 << 20;
+
 /// The credentials for one listener.
 pub struct Identity {
     /// Returns the settings that are in force, or `None` for plaintext without a login.
     pub settings: Settings,
     pub tickets: Arc<OwnTickets>,
+    peer: Peer,
     tls: Material<ClientConfig>,
     token: OnceLock<Option<Arc<OwnToken>>>,
     /// Held while credentials are fetched, so that a silent KDC occupies one thread, however many connections wait.
     fetching: Arc<Mutex<()>>,
+}
+
+/// Whose listener it is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Peer {
+    /// That of the node's own cluster, or of the cluster that a command works on.
+    Own,
+    /// That of a mirror's source. It gets less memory, and a new connection instead of a second login.
+    Source,
 }
 
 /// How the ticket for a node is obtained.
@@ -45,10 +60,25 @@ pub enum Renewal {
 impl Identity {
     /// Creates an identity that has read and fetched nothing yet. `listener` names it in the log.
     pub fn new(listener: &str, settings: Settings) -> Arc<Identity> {
+        Identity::at(Peer::Own, listener, settings)
+    }
+
+    /// Creates the identity of a client, whose settings never change, and reads its stores.
+    ///
+    /// # Errors
+    /// They cannot be read.
+    pub fn of_client(peer: Peer, settings: Arc<ListenerSecurity>) -> Result<Arc<Identity>> {
+        let listener = if peer == Peer::Own { "the client's" } else { "a mirror's source" };
+        let identity = Identity::at(peer, listener, Arc::new(move || Some(Arc::clone(&settings))));
+        identity.check_stores().map(|()| identity)
+    }
+
+    fn at(peer: Peer, listener: &str, settings: Settings) -> Arc<Identity> {
         Arc::new(Identity {
             settings,
+            peer,
             tickets: Arc::default(),
-            tls: Material::new(&listener.into(), true),
+            tls: Material::new(&listener.into(), peer == Peer::Own),
             token: OnceLock::new(),
             fetching: Arc::default(),
         })
@@ -77,18 +107,35 @@ impl Identity {
         assert!(self.token.set(Some(token)).is_ok(), "a token is given before the first login");
     }
 
+    /// Connects as a client does, with TLS if the protocol has it. No wait for the peer takes longer than `timeout`.
+    ///
+    /// # Errors
+    /// The host cannot be reached, or as [`Identity::encrypt`].
+    pub async fn open(
+        &self,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+    ) -> Result<Box<dyn Link>, ConnectionError> {
+        let stream = link::open_within(host, port, timeout.min(CONNECT_TIMEOUT_MAX)).await;
+        let stream = stream.map_err(|error| link::broken(Stage::Connect, &error))?;
+        let link = tokio::time::timeout(timeout, self.encrypt(stream, host)).await;
+        link.map_err(|_| ConnectionError::new(Stage::Tls, "the handshake timed out"))?
+    }
+
     /// Makes a link of a new connection to `host`, with TLS if the protocol has it.
     ///
     /// # Errors
     /// The stores cannot be read, or the handshake fails.
     pub async fn encrypt(&self, stream: TcpStream, host: &str) -> Result<Box<dyn Link>, ConnectionError> {
+        let limit = if self.peer == Peer::Own { link::FRAME_BYTES_MAX } else { SOURCE_FRAME_BYTES_MAX };
         let Some(settings) = (self.settings)().filter(|settings| settings.protocol.has_tls()) else {
-            return Ok(link::over(stream));
+            return Ok(link::limited(stream, limit));
         };
         let config = self.tls.current(&settings.tls);
         let config = config.map_err(|error| ConnectionError::new(Stage::Tls, format!("{error:#}")))?;
         let tls = Tls::connect(stream, config, host).await;
-        Ok(link::over(tls.map_err(|error| link::broken(Stage::Tls, &error))?))
+        Ok(link::limited(tls.map_err(|error| link::broken(Stage::Tls, &error))?, limit))
     }
 
     /// Makes a new link log in, if the protocol has SASL. `target` selects the ticket: a host name, or a principal.
@@ -182,8 +229,11 @@ impl Credentials for Login {
         self.identity.tickets.refused(&self.target);
     }
 
+    fn reauthenticates(&self) -> bool {
+        self.identity.peer == Peer::Own
+    }
+
     fn elapsed(&self) -> Duration {
-        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-        START.elapsed()
+        clock::elapsed()
     }
 }

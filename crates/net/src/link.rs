@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_runtime::env::{ConnectionError, Link, Stage};
@@ -16,7 +17,7 @@ use crate::transport::Transport;
 
 /// The largest accepted response. An honest peer's response is bounded by the request; this limits the memory that a
 /// faulty one can claim. The first bytes of an HTTP response read as a length of about a gigabyte.
-const FRAME_BYTES_MAX: usize = 256 << 20;
+pub(crate) const FRAME_BYTES_MAX: usize = 256 << 20;
 /// The start of a TLS alert record (version 3.x), which a TLS listener sends to a plaintext client.
 const TLS_ALERT: &[u8] = &[0x15, 3];
 
@@ -35,11 +36,29 @@ pub async fn open(host: &str, port: u16) -> Result<TcpStream, ConnectionError> {
     connect.await.map_err(|error| broken(Stage::Connect, &error))
 }
 
+/// Like [`open`], but tries each address for `timeout` at most, so that one that drops packets does not hide the others.
+pub(crate) async fn open_within(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
+    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    for address in names::look_up_async(host, port).await? {
+        match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
+            Ok(Err(error)) => last = error,
+            Err(_) => last = io::Error::new(ErrorKind::TimedOut, "connection timed out"),
+        }
+    }
+    Err(last)
+}
+
 /// Returns a link over an open transport.
 pub fn over(transport: impl Transport + Send + 'static) -> Box<dyn Link> {
+    limited(transport, FRAME_BYTES_MAX)
+}
+
+/// Like [`over`], with another limit for the size of a response.
+pub(crate) fn limited(transport: impl Transport + Send + 'static, frame_bytes_max: usize) -> Box<dyn Link> {
     Box::new(Socket {
         transport,
-        splitter: Splitter::new(FRAME_BYTES_MAX),
+        splitter: Splitter::new(frame_bytes_max),
         incoming: Incoming::new(Arc::clone(&SPARES)),
         outgoing: Outbox::default(),
     })

@@ -3,6 +3,7 @@
 //! After the first fetch, a login never waits for the identity provider; it uses the newest token. While the provider
 //! is unreachable, the last token stays in use, and the server decides when it has expired.
 
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -24,7 +25,11 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// The newest token, or the error if none has been fetched yet.
 #[derive(Debug)]
-pub struct OwnToken(Mutex<Result<Token, String>>);
+pub struct OwnToken {
+    newest: Mutex<Result<Token, String>>,
+    /// Dropping it wakes the thread, which then ends.
+    _alive: Option<Sender<()>>,
+}
 
 impl OwnToken {
     /// Returns whether this process uses OAUTHBEARER to log in at the listener.
@@ -38,25 +43,26 @@ impl OwnToken {
         listener: impl Fn() -> Option<Arc<ListenerSecurity>> + Send + 'static,
     ) -> Option<Arc<OwnToken>> {
         let first = listener().filter(|first| OwnToken::is_needed(first))?;
-        let own =
-            Arc::new(OwnToken(Mutex::new(fetch_with_retries(&first).map_err(|error| format!("{error:#}")))));
+        let newest = Mutex::new(fetch_with_retries(&first).map_err(|error| format!("{error:#}")));
+        let (alive, dropped) = mpsc::channel();
+        let own = Arc::new(OwnToken { newest, _alive: Some(alive) });
         let weak = Arc::downgrade(&own);
         let span = tracing::Span::current();
         let thread = thread::Builder::new().name("chronik-token".to_owned());
-        if let Err(error) = thread.spawn(move || span.in_scope(|| refresh(&weak, listener))) {
-            *own.0.lock() = Err(format!("start the thread that refreshes tokens: {error}"));
+        if let Err(error) = thread.spawn(move || span.in_scope(|| refresh(&weak, &dropped, listener))) {
+            *own.newest.lock() = Err(format!("start the thread that refreshes tokens: {error}"));
         }
         Some(own)
     }
 
     /// Holds a token that the caller has obtained, and keeps fresh with [`OwnToken::replace`].
     pub fn given(token: Token) -> Arc<OwnToken> {
-        Arc::new(OwnToken(Mutex::new(Ok(token))))
+        Arc::new(OwnToken { newest: Mutex::new(Ok(token)), _alive: None })
     }
 
     /// Makes later logins use `token`.
     pub fn replace(&self, token: Token) {
-        *self.0.lock() = Ok(token);
+        *self.newest.lock() = Ok(token);
     }
 
     /// Returns the newest token.
@@ -64,7 +70,7 @@ impl OwnToken {
     /// # Errors
     /// No token could be fetched so far.
     pub fn current(&self) -> Result<Token> {
-        self.0.lock().clone().map_err(|reason| anyhow!("get a token: {reason}"))
+        self.newest.lock().clone().map_err(|reason| anyhow!("get a token: {reason}"))
     }
 }
 
@@ -89,7 +95,11 @@ fn fetch_with_retries(listener: &ListenerSecurity) -> Result<Token> {
     }
 }
 
-fn refresh(own: &Weak<OwnToken>, listener: impl Fn() -> Option<Arc<ListenerSecurity>>) -> Option<()> {
+fn refresh(
+    own: &Weak<OwnToken>,
+    dropped: &Receiver<()>,
+    listener: impl Fn() -> Option<Arc<ListenerSecurity>>,
+) -> Option<()> {
     let mut failures = 0;
     let mut has_failed = false;
     loop {
@@ -100,7 +110,9 @@ fn refresh(own: &Weak<OwnToken>, listener: impl Fn() -> Option<Arc<ListenerSecur
         if due > back_off(config, 0) {
             failures = 0;
         }
-        thread::sleep(due.max(back_off(config, failures)));
+        if dropped.recv_timeout(due.max(back_off(config, failures))) != Err(RecvTimeoutError::Timeout) {
+            return None;
+        }
         failures = failures.saturating_add(1);
         let own = own.upgrade()?;
         let fetched = fetch(&*listener()?).map_err(|error| format!("{error:#}"));
@@ -111,7 +123,7 @@ fn refresh(own: &Weak<OwnToken>, listener: impl Fn() -> Option<Arc<ListenerSecur
             (Ok(_), true) => tracing::info!("refreshed the OAUTHBEARER token after earlier failures"),
             _ => {}
         }
-        let mut newest = own.0.lock();
+        let mut newest = own.newest.lock();
         if fetched.is_ok() || newest.is_err() {
             *newest = fetched;
         }

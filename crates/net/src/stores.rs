@@ -137,7 +137,8 @@ pub fn files(config: &TlsConfig) -> impl Iterator<Item = Arc<str>> {
     })
 }
 
-fn files_at(path: &Arc<str>) -> Vec<Arc<str>> {
+/// Returns the files of the store at `path`, which may be a directory.
+pub(crate) fn files_at(path: &Arc<str>) -> Vec<Arc<str>> {
     let within = IN_A_DIRECTORY.map(|name| Arc::<str>::from(format!("{path}/{name}")));
     if Path::new(&*within[0]).exists() { within.into() } else { vec![Arc::clone(path)] }
 }

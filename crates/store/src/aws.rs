@@ -4,14 +4,22 @@
 //! keys and region are read here. Profiles that need single sign-on or another role are not supported.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use chronik_config::{AwsCredentials, AwsSource, S3Config, Secret, TierConfig};
+use chronik_net::jvm;
+use chronik_net::source::AwsKeys;
 use chronik_types::properties;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use reqwest::Url;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 
-use super::clients::{Built, Connector, Variables, lacking, read_credentials, retry};
+use super::clients::{Built, Connector, CredentialsFile, Variables, lacking, read_credentials, retry};
+use super::failure::harmless;
+
+const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The access key id, the secret access key and the session token.
 type Keys = (String, String, Option<String>);
@@ -36,11 +44,37 @@ pub fn region(config: &S3Config, variables: &Variables) -> String {
     named.map(str::to_owned).or_else(of_profile).unwrap_or_else(|| "us-east-1".to_owned())
 }
 
-pub(super) fn build(tier: &TierConfig, config: &S3Config, variables: &Variables) -> Result<Built> {
+/// Fetches the credentials of the default chain, for another service than S3. `region` is where a pod's role is assumed.
+/// Blocks, on a blocking thread of a tokio runtime.
+///
+/// # Errors
+/// The chain has none, or their service does not answer.
+pub fn node_keys(region: &str) -> Result<AwsKeys> {
+    let variables = Variables(jvm::environment());
+    let (builder, _) = with_credentials(&AwsCredentials::Provided(None), &variables)?;
+    let connector = Connector::trusting(variables.get("AWS_CA_BUNDLE"), None, &variables, None)?;
+    // The client only provides the credentials, so its bucket need not exist.
+    let builder = builder.with_http_connector(connector).with_bucket_name("none").with_region(region);
+    let client = builder.with_retry(retry()).build().map_err(|error| anyhow!(harmless(&error)))?;
+    let fetched = Handle::current().block_on(timeout(KEYS_TIMEOUT, client.credentials().get_credential()));
+    let keys =
+        fetched.context("their service does not answer")?.map_err(|error| anyhow!(harmless(&error)))?;
+    Ok(AwsKeys {
+        id: keys.key_id.clone(),
+        secret: Secret::new(&*keys.secret_key),
+        session_token: keys.token.as_deref().map(Secret::new),
+    })
+}
+
+/// Returns a builder that has these credentials, and the file that they came from.
+fn with_credentials(
+    credentials: &AwsCredentials,
+    variables: &Variables,
+) -> Result<(AmazonS3Builder, Option<CredentialsFile>)> {
     let mut builder = AmazonS3Builder::new();
     let mut file = None;
     let mut source = None;
-    let keys = match &config.credentials {
+    let keys = match credentials {
         AwsCredentials::Static { key_id, secret_key, token } => {
             let text = |secret: &Secret| secret.reveal().to_owned();
             Some((text(key_id), text(secret_key), token.as_ref().map(text)))
@@ -83,6 +117,11 @@ pub(super) fn build(tier: &TierConfig, config: &S3Config, variables: &Variables)
         builder = builder.with_access_key_id(key_id).with_secret_access_key(secret_key);
         builder = token.into_iter().fold(builder, AmazonS3Builder::with_token);
     }
+    Ok((builder, file))
+}
+
+pub(super) fn build(tier: &TierConfig, config: &S3Config, variables: &Variables) -> Result<Built> {
+    let (mut builder, file) = with_credentials(&config.credentials, variables)?;
     if config.sends_checksums {
         builder = builder.with_checksum_algorithm(Checksum::SHA256);
     }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use chronik_config::{
-    AzureConfig, GcsConfig, GcsCredentials, ListenerSecurity, Secret, SecurityProtocol, StoreConfig,
-    TierConfig,
+    AzureConfig, GcsConfig, GcsCredentials, ListenerSecurity, S3Config, Secret, SecurityProtocol,
+    StoreConfig, TierConfig,
 };
 use chronik_net::{stores, url};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -33,10 +33,13 @@ pub(super) trait Client: ObjectStore + MultipartStore + PaginatedListStore {}
 
 impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
 
-/// A client, and the path and content of the file that its credentials came from.
+/// The path and the content of a file with credentials.
+pub(super) type CredentialsFile = (PathBuf, Vec<u8>);
+
+/// A client, and the file that its credentials came from.
 pub(super) struct Built {
     pub(super) client: Arc<dyn Client>,
-    pub(super) credentials: Option<(PathBuf, Vec<u8>)>,
+    pub(super) credentials: Option<CredentialsFile>,
 }
 
 /// The environment variables of a process.
@@ -67,10 +70,20 @@ impl HttpConnector for Connector {
 impl Connector {
     /// Creates the HTTP client for a store at `endpoint`, or at its cloud's own address.
     pub(super) fn new(tier: &TierConfig, variables: &Variables, endpoint: Option<&str>) -> Result<Connector> {
-        let endpoint = endpoint.map(Url::parse).transpose().context("the endpoint is not a URL")?;
         let s3 = if let StoreConfig::S3(s3) = &tier.store { Some(s3) } else { None };
         let of_aws = s3.and_then(|_| variables.get("AWS_CA_BUNDLE"));
-        let truststore = tier.truststore.as_deref().or(of_aws).or(variables.get("SSL_CERT_FILE"));
+        Connector::trusting(tier.truststore.as_deref().or(of_aws), s3, variables, endpoint)
+    }
+
+    /// Like [`Connector::new`], with the certificates in `truststore` or else the machine's.
+    pub(super) fn trusting(
+        truststore: Option<&str>,
+        s3: Option<&S3Config>,
+        variables: &Variables,
+        endpoint: Option<&str>,
+    ) -> Result<Connector> {
+        let endpoint = endpoint.map(Url::parse).transpose().context("the endpoint is not a URL")?;
+        let truststore = truststore.or(variables.get("SSL_CERT_FILE"));
         let settings = BTreeMap::from_iter(truststore.map(|path| ("ssl.truststore.location", path)));
         let tls =
             stores::tls_of_client(&ListenerSecurity::of_client(&settings, SecurityProtocol::Ssl, "").tls);
@@ -117,14 +130,14 @@ pub(super) fn lacking(text: impl Into<String>) -> anyhow::Error {
     io::Error::new(io::ErrorKind::NotFound, text.into()).into()
 }
 
-pub(super) fn read_credentials(path: &Path) -> Result<(PathBuf, Vec<u8>)> {
+pub(super) fn read_credentials(path: &Path) -> Result<CredentialsFile> {
     Ok((path.to_owned(), std::fs::read(path).with_context(|| format!("read {}", path.display()))?))
 }
 
 impl Built {
     pub(super) fn new(
         client: object_store::Result<impl Client>,
-        credentials: Option<(PathBuf, Vec<u8>)>,
+        credentials: Option<CredentialsFile>,
     ) -> Result<Built> {
         Ok(Built { client: Arc::new(client.map_err(|error| anyhow!(harmless(&error)))?), credentials })
     }

@@ -22,7 +22,7 @@ use chronik_net::jvm;
 use chronik_runtime::store::Store;
 use chronik_tier::bucket;
 
-pub use aws::region as aws_region;
+pub use aws::{node_keys as aws_keys, region as aws_region};
 pub use clients::Variables;
 
 /// Opens the store, with the credentials of this process's environment. Reads local files, but sends no request.

@@ -19,14 +19,14 @@ pub const NEGOTIATION_VERSION: i16 = 3;
 pub struct PeerVersions(BTreeMap<i16, (i16, i16)>);
 
 impl PeerVersions {
-    /// Decodes the response to [`api_versions_request`] at [`NEGOTIATION_VERSION`]. Returns its error code too.
+    /// Decodes the response to an ApiVersions request at `version`. Returns its error code too.
     ///
     /// # Errors
     /// The frame is not such a response.
-    pub fn decode(frame: Bytes) -> Result<(ErrorCode, PeerVersions), DecodeError> {
+    pub fn decode(version: i16, frame: Bytes) -> Result<(ErrorCode, PeerVersions), DecodeError> {
         // A peer that is too old for this version answers in version 0 (KIP-511).
         let is_too_old = frame.get(4..6) == Some(&ErrorCode::UnsupportedVersion.code().to_be_bytes()[..]);
-        let version = if is_too_old { 0 } else { NEGOTIATION_VERSION };
+        let version = if is_too_old { 0 } else { version };
         let (_, response) = decode_response::<ApiVersionsRequest>(version, frame)?;
         Ok((response.error_code, response.api_keys.into_iter().collect()))
     }

@@ -9,19 +9,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
 use chronik_client::Address;
 use chronik_config::{ListenerSecurity, Secret, SecurityProtocol};
-use chronik_net::identity::{Identity, begin_login};
+use chronik_net::identity::{Identity, Peer};
 use chronik_net::jvm::JvmOptions;
-use chronik_net::kerberos::OwnTickets;
 use chronik_net::own_token::OwnToken;
+use chronik_net::properties;
 use chronik_security::sasl::JaasEntry;
 use chronik_security::sasl::kerberos::Name;
-use chronik_types::properties;
-
-/// The default `sasl.mechanism` of Kafka's clients.
-const MECHANISM: &str = "GSSAPI";
 
 /// A client's SASL and TLS settings.
 #[derive(Clone)]
@@ -69,9 +65,7 @@ impl Security {
     pub fn of_file(path: &str) -> Result<Security> {
         const JAAS: &str = "sasl.jaas.config";
         let bytes = fs::read(path).with_context(|| format!("read {path}"))?;
-        let entries = properties::parse(&bytes).map_err(|error| anyhow::anyhow!("{path}: {error}"))?;
-        let entries = entries.into_iter().map(|entry| (entry.key, entry.value.trim().to_owned()));
-        let mut properties: BTreeMap<String, String> = entries.collect();
+        let mut properties = properties::parse(&bytes).with_context(|| path.to_owned())?;
         let protocol = properties.get("security.protocol").and_then(|name| SecurityProtocol::from_name(name));
         if protocol.is_some_and(SecurityProtocol::has_sasl) && !properties.contains_key(JAAS) {
             let section = JvmOptions::of_process().jaas_sections()?.remove("KafkaClient");
@@ -102,29 +96,15 @@ impl Security {
     /// # Errors
     /// A store cannot be read, or a required setting is missing.
     pub fn of(properties: &BTreeMap<String, String>) -> Result<Security> {
-        let get = |name: &str, default: &'static str| properties.get(name).map_or(default, String::as_str);
-        let servers = get("bootstrap.servers", "").split(',').filter(|server| !server.trim().is_empty());
+        let servers = properties.get("bootstrap.servers").map_or("", String::as_str);
+        let servers = servers.split(',').filter(|server| !server.trim().is_empty());
         let bootstrap =
             servers.map(|server| server.parse().map_err(|error| anyhow!("bootstrap.servers: {error}")));
-        let name = get("security.protocol", "PLAINTEXT");
-        let Some(protocol) = SecurityProtocol::from_name(name) else {
-            bail!("security.protocol={name} must be one of PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL");
-        };
-        let listener = ListenerSecurity::of_client(properties, protocol, get("sasl.mechanism", MECHANISM));
-        let security = Security {
+        Ok(Security {
             bootstrap: bootstrap.collect::<Result<_>>()?,
             registry: of_registry(properties),
-            ..Security::of_listener(listener)?
-        };
-        // Report configuration errors now, before connecting to a broker, a KDC or an identity provider.
-        if OwnTickets::is_needed(&security.listener) {
-            let is_default = !properties.contains_key("sasl.mechanism");
-            let what = if is_default { "sasl.mechanism is GSSAPI by default" } else { "GSSAPI" };
-            OwnTickets::check(&security.listener.sasl).context(what)?;
-        } else if protocol.has_sasl() && !OwnToken::is_needed(&security.listener) {
-            begin_login(&security.listener.sasl, None, None)?;
-        }
-        Ok(security)
+            ..Security::of_listener(properties::security(properties)?)?
+        })
     }
 
     /// Creates client settings from `listener`, and loads its key and trust stores.
@@ -133,9 +113,7 @@ impl Security {
     /// The stores cannot be read.
     pub fn of_listener(listener: ListenerSecurity) -> Result<Security> {
         let listener = Arc::new(listener);
-        let settings = Arc::clone(&listener);
-        let identity = Identity::new("the client's", Arc::new(move || Some(Arc::clone(&settings))));
-        identity.check_stores()?;
+        let identity = Identity::of_client(Peer::Own, Arc::clone(&listener))?;
         let protocol = listener.protocol;
         Ok(Security {
             bootstrap: Vec::new(),

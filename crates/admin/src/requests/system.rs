@@ -6,14 +6,14 @@ use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Wake, Waker};
 use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::peers::Connector;
 use chronik_config::Lookup;
-use chronik_net::identity::{Identity, Renewal};
+use chronik_net::identity::{CONNECT_TIMEOUT_MAX, Identity, Renewal};
 use chronik_net::url::{self, Body};
-use chronik_net::{clock, link, names};
+use chronik_net::{clock, link};
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, Link, OwnedTask, Stage, Task, Urgency,
 };
@@ -25,8 +25,6 @@ use tokio::runtime::{Builder, Runtime};
 use super::{Address, Client, ClientOptions, Executor, Security};
 use crate::platform::Platform;
 
-/// The longest connect timeout. A host that is up accepts or refuses a connection immediately.
-const CONNECT_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 /// The port that stands for the node in this process.
 const IN_PROCESS: u16 = 0;
 
@@ -96,25 +94,9 @@ impl Sockets {
                 .log_in(link::over(stream), self.local_service.unwrap_or(host), renewal)
                 .await;
         }
-        let stream = connect(&host, port, timeout.min(CONNECT_TIMEOUT_MAX)).await;
-        let stream = stream.map_err(|error| link::broken(Stage::Connect, &error))?;
-        let link = tokio::time::timeout(timeout, self.identity.encrypt(stream, &host)).await;
-        let link = link.map_err(|_| ConnectionError::new(Stage::Tls, "the handshake timed out"))??;
+        let link = self.identity.open(&host, port, timeout).await?;
         self.identity.log_in(link, host, renewal).await
     }
-}
-
-/// Tries each address of `host` for `timeout`, so that one that drops packets does not hide the others.
-async fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for address in names::look_up_async(host, port).await? {
-        match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
-            Ok(Err(error)) => last = error,
-            Err(_) => last = io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
-        }
-    }
-    Err(last)
 }
 
 impl Connector for Sockets {
@@ -182,8 +164,7 @@ impl Env for System {
     }
 
     fn elapsed(&self) -> Duration {
-        static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-        START.elapsed()
+        clock::elapsed()
     }
 
     fn random(&self) -> u128 {

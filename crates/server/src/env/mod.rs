@@ -21,10 +21,11 @@ use bytes::Bytes;
 use chronik_config::{BrokerConfig, NodeConfig};
 use chronik_net::clock;
 use chronik_net::kerberos;
+use chronik_net::source;
 use chronik_net::url::{self, Body, Query};
 use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::env::{
-    Blocking, Connecting, Destination, Env, OwnedTask, Post, PostError, Posting, Reading, Task, Urgency,
+    Blocking, Connecting, Destination, Dial, Env, OwnedTask, Post, PostError, Posting, Reading, Task, Urgency,
 };
 use chronik_runtime::owner::Owner;
 use chronik_runtime::store::Store;
@@ -64,6 +65,7 @@ pub(crate) struct TokioEnv {
     maintenance: Lane,
     heavy: Lane,
     connector: Arc<Connector>,
+    for_mirrors: Arc<source::Allowed>,
     audit: Option<AuditLog>,
     store: Option<Arc<dyn Store>>,
     span: Span,
@@ -106,6 +108,11 @@ impl TokioEnv {
             maintenance,
             heavy,
             connector,
+            for_mirrors: Arc::new(source::Allowed {
+                secrets_dir: node.mirror_secrets_dir.clone(),
+                aws_hosts: node.mirror_aws_hosts.clone(),
+                aws_keys: chronik_store::aws_keys,
+            }),
             audit,
             store: node
                 .tier
@@ -166,6 +173,10 @@ impl Env for TokioEnv {
         let connector = Arc::clone(&self.connector);
         let host = host.to_owned();
         Box::pin(async move { connector.connect(&host, port, to).await })
+    }
+
+    fn dial(&self, client: &str) -> Dial {
+        source::dial(Arc::clone(&self.for_mirrors), client)
     }
 
     fn store(&self) -> Option<Arc<dyn Store>> {

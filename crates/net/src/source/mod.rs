@@ -1,0 +1,128 @@
+//! Connects a broker to the source of a mirror, with the client settings that the mirror has.
+//!
+//! Whoever may create a mirror writes those settings and chooses the server that gets their credentials. So they reach
+//! nothing of the node but its secrets folder and, at MSK, its AWS credentials. They are read again for every
+//! connection, on a thread that may block; tokens and tickets are kept for as long as the result is the same.
+
+mod folder;
+mod msk;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use bytes::Bytes;
+use chronik_client::login;
+use chronik_config::hide_url_passwords;
+use chronik_runtime::env::{ConnectionError, Dial, Link, Stage};
+pub use chronik_security::sasl::bearer::AwsKeys;
+use tokio::sync::Mutex;
+
+use crate::identity::{Identity, Peer, Renewal};
+use folder::Folder;
+use settings::Settings;
+
+/// A connection that was idle for this long is replaced before its next request. Load balancers forget idle connections
+/// without telling either side, Azure's after four minutes.
+const IDLE_MAX: Duration = Duration::from_mins(3);
+
+/// What a node's static configuration lets its mirrors use.
+pub struct Allowed {
+    /// `chronik.mirrors.secrets.dir`.
+    pub secrets_dir: Option<PathBuf>,
+    /// `chronik.mirrors.aws.hosts`.
+    pub aws_hosts: Vec<Arc<str>>,
+    /// Fetches the node's AWS credentials for a region. It may block.
+    pub aws_keys: fn(&str) -> Result<AwsKeys>,
+}
+
+/// The client settings of one mirror, and what was last made of them.
+struct Source {
+    allowed: Arc<Allowed>,
+    client: String,
+    identity: Option<Arc<Identity>>,
+    node_keys: msk::NodeKeys,
+}
+
+/// Returns what connects with `client`, the text of a properties file. Reads nothing until it is used.
+pub fn dial(allowed: Arc<Allowed>, client: &str) -> Dial {
+    let source =
+        Source { allowed, client: client.to_owned(), identity: None, node_keys: msk::NodeKeys::default() };
+    let source = Arc::new(Mutex::new(source));
+    Arc::new(move |host, port, timeout| {
+        Box::pin(connect(Arc::clone(&source), host.to_owned(), port, timeout))
+    })
+}
+
+async fn connect(
+    source: Arc<Mutex<Source>>,
+    host: String,
+    port: u16,
+    timeout: Duration,
+) -> Result<Box<dyn Link>, ConnectionError> {
+    let failed = |reason: &str| ConnectionError::new(Stage::Login, hide_url_passwords(reason));
+    // The lock lets a folder that hangs occupy one thread, however many connections wait.
+    let mut source = source.lock_owned().await;
+    let target = host.clone();
+    let prepared = tokio::task::spawn_blocking(move || source.prepare(&target)).await;
+    let prepared = prepared.unwrap_or_else(|error| Err(error.into()));
+    let (identity, signed) =
+        prepared.map_err(|error| failed(&format!("the mirror's client settings: {error:#}")))?;
+    let link = identity.open(&host, port, timeout).await?;
+    let link = match signed {
+        Some(signed) => login::log_in(link, Box::new(signed)),
+        None => identity.log_in(link, host, Renewal::Background).await,
+    };
+    let link = link.map_err(|error| failed(&error.reason))?;
+    Ok(Box::new(SourceLink { link, used_at: Instant::now(), is_logged_in: false }))
+}
+
+impl Source {
+    /// Reads the settings, and returns the identity for a connection to `host`, with its login if that is IAM. Blocks.
+    fn prepare(&mut self, host: &str) -> Result<(Arc<Identity>, Option<msk::Login>)> {
+        let Settings { security, iam } =
+            Settings::read(&self.client, Folder(self.allowed.secrets_dir.as_deref()))?;
+        let signed = iam.map(|iam| iam.login(host, &self.allowed, &mut self.node_keys)).transpose()?;
+        let is_current = |known: &&Arc<Identity>| (known.settings)().is_some_and(|known| *known == security);
+        let identity = match self.identity.as_ref().filter(is_current) {
+            // Stores that have changed are read here, and not by the handshake on a network thread.
+            Some(known) => known.check_stores().map(|()| Arc::clone(known))?,
+            None => Identity::of_client(Peer::Source, Arc::new(security))?,
+        };
+        self.identity = Some(Arc::clone(&identity));
+        Ok((identity, signed))
+    }
+}
+
+struct SourceLink {
+    link: Box<dyn Link>,
+    used_at: Instant,
+    /// Whether a response has arrived that is not the login's.
+    is_logged_in: bool,
+}
+
+impl Link for SourceLink {
+    fn send(&mut self, frame: Bytes) {
+        self.used_at = Instant::now();
+        self.link.send(frame);
+    }
+
+    fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
+        if self.is_logged_in {
+            return self.link.poll_receive(cx);
+        }
+        // The source chooses SCRAM's iterations, so the thread's other tasks must not wait for them.
+        let received = tokio::task::block_in_place(|| self.link.poll_receive(cx));
+        self.is_logged_in = received.is_ready();
+        received
+    }
+
+    fn is_retired(&self) -> bool {
+        self.link.is_retired() || self.used_at.elapsed() >= IDLE_MAX
+    }
+}

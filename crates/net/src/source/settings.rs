@@ -1,0 +1,119 @@
+//! Checks the client settings of a mirror, resolves their references, and confines their files to the secrets folder.
+//!
+//! Only the keys of TLS and SASL are read, and those must be known. Others are meant for producers and consumers, or are
+//! the lines of a value that lacks a backslash, so no error names them.
+
+use anyhow::{Context, Result, bail, ensure};
+use chronik_config::{Concern, Key, ListenerSecurity, Scope, concern, find};
+use chronik_security::sasl::JaasEntry;
+
+use super::folder::{Folder, Reference};
+use super::msk::Iam;
+use crate::properties::{self, Properties};
+
+const JAAS: &str = "sasl.jaas.config";
+const PREFIXES: [&str; 4] = ["security.", "ssl.", "sasl.", "chronik.ssl."];
+/// The keys that only clients have, so the table of keys does not.
+const OF_CLIENTS: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.oauthbearer.header.urlencode"];
+const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
+const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+/// Kerberos options that switch a file on, each with the option without which the node's own file would be taken.
+const KERBEROS_FILES: [(&str, &str); 2] = [("useKeyTab", "keyTab"), ("useTicketCache", "ticketCache")];
+
+/// How a mirror logs in.
+pub(super) struct Settings {
+    pub(super) security: ListenerSecurity,
+    /// If set, it provides the tokens of OAUTHBEARER.
+    pub(super) iam: Option<Iam>,
+}
+
+impl Settings {
+    /// Reads the text of a properties file, and the secrets that it refers to. Blocks.
+    pub(super) fn read(text: &str, folder: Folder<'_>) -> Result<Settings> {
+        let mut given = properties::parse(text.as_bytes())?;
+        given.retain(|key, _| PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
+        ensure!(
+            given.is_empty() || given.contains_key("security.protocol"),
+            "there are settings of TLS or SASL, but no security.protocol"
+        );
+        let uses_iam = Iam::take_from(&mut given);
+        let mut confined = Properties::new();
+        for (key, value) in given {
+            check(&key, &value)?;
+            let value = confine(&key, &value, folder).with_context(|| key.clone())?;
+            confined.extend(value.map(|value| (key, value)));
+        }
+        let mut security = properties::security(&confined)?;
+        // The source decides which certificates it takes.
+        security.tls.allows_dn_changes = true;
+        security.tls.may_change_alternative_names = true;
+        let iam = uses_iam.then(|| Iam::of(&security)).transpose()?;
+        Ok(Settings { security, iam })
+    }
+}
+
+fn check(key: &str, value: &str) -> Result<()> {
+    let is_secret = key == CLIENT_ID || find(Scope::Broker, key).is_some_and(Key::is_sensitive);
+    // Errors show the values of the other keys.
+    ensure!(
+        is_secret || Reference::first_in(value).is_none(),
+        "{key} is no secret, so it takes no reference"
+    );
+    if OF_CLIENTS.contains(&key) {
+        return Ok(());
+    }
+    ensure!(find(Scope::Broker, key).is_some(), "{key} is not a setting of Kafka's Java client");
+    if let Some(Concern::Refused(what) | Concern::NotYet(what)) = concern(Scope::Broker, key, value)? {
+        bail!("{key} asks for {what}, which Chronik does not have");
+    }
+    Ok(())
+}
+
+/// Returns the value to use for a key, or `None` for an empty location.
+fn confine(key: &str, value: &str, folder: Folder<'_>) -> Result<Option<String>> {
+    Ok(Some(match key {
+        _ if value.is_empty() && (is_location(key) || key == TOKEN_URL || key == JAAS) => return Ok(None),
+        _ if is_location(key) => folder.path(value)?,
+        TOKEN_URL if value.starts_with("file:") => format!("file://{}", folder.path(without_scheme(value))?),
+        JAAS => confine_entry(value, folder)?,
+        _ => folder.resolve(value)?,
+    }))
+}
+
+/// Does the same for the options of a JAAS entry. A reference is the whole entry, or within the value of an option,
+/// where the file's content needs no quoting.
+fn confine_entry(text: &str, folder: Folder<'_>) -> Result<String> {
+    let is_reference = Reference::first_in(text).is_some_and(|first| first.before.is_empty());
+    let entry = JaasEntry::parse(&if is_reference { folder.resolve(text)? } else { text.to_owned() })?;
+    for (switch, file) in KERBEROS_FILES {
+        let is_on = entry.option(switch).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        ensure!(
+            !is_on || entry.option(file).is_some(),
+            "{switch}=true needs {file}: the node's own is not used"
+        );
+    }
+    let mut options = Vec::new();
+    for (name, value) in entry.with_prefix("") {
+        let value = if is_location(name) || KERBEROS_FILES.iter().any(|(_, file)| *file == name) {
+            folder.path(without_scheme(value))
+        } else if is_reference {
+            Ok(value.to_owned())
+        } else {
+            folder.resolve(value)
+        };
+        options.push((name, value.with_context(|| name.to_owned())?));
+    }
+    let options: Vec<_> = options.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    Ok(JaasEntry::of(&options).to_text())
+}
+
+fn is_location(key: &str) -> bool {
+    matches!(key.rsplit_once('.'), Some((_, "location" | "file")))
+}
+
+fn without_scheme(place: &str) -> &str {
+    ["file://", "file:", "FILE:", "WRFILE:"]
+        .iter()
+        .find_map(|scheme| place.strip_prefix(scheme))
+        .unwrap_or(place)
+}
