@@ -1,6 +1,7 @@
 //! The inputs of a coordinator's decision: the time, and a view of the cluster's topics, partitions, racks and group
 //! configurations.
 
+use chronik_config::MirroredTopic;
 use chronik_state::cluster::{ClusterState, ConfigResource, ResourceKind, TRANSACTION_VERSION};
 use chronik_state::image::MetadataImage;
 use chronik_types::Name;
@@ -64,6 +65,16 @@ pub trait View {
     fn topic_names(&self) -> Vec<Name>;
     /// A configuration key of the group itself (`consumer.session.timeout.ms`, ...), if it is set.
     fn group_config(&self, group: &str, key: &str) -> Option<Name>;
+
+    /// What a topic's keys say of its mirror, if it ever had one.
+    fn mirrored(&self, _topic: &str) -> Option<MirroredTopic> {
+        None
+    }
+
+    /// The same of every topic that has or had a mirror.
+    fn all_mirrored(&self) -> Vec<MirroredTopic> {
+        Vec::new()
+    }
 }
 
 impl View for MetadataImage {
@@ -104,6 +115,14 @@ impl View for MetadataImage {
 
     fn group_config(&self, group: &str, key: &str) -> Option<Name> {
         self.state.config(&ConfigResource::new(ResourceKind::Group, group))?.get(key).cloned()
+    }
+
+    fn mirrored(&self, topic: &str) -> Option<MirroredTopic> {
+        self.state.mirrored(topic)
+    }
+
+    fn all_mirrored(&self) -> Vec<MirroredTopic> {
+        self.state.mirrored_topics().map(|(_, of)| of).collect()
     }
 }
 

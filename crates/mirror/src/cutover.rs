@@ -25,7 +25,7 @@ use chronik_wire::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
     incremental_alter_configs_request,
 };
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 
 use crate::mirror::{Mirror, View};
 use crate::source::{TIMEOUT, explain};
@@ -240,6 +240,8 @@ impl Cutover<'_> {
         if self.mirror.view().config.fences {
             self.set_limit(|_| 0, true).await?;
         }
+        // The coordinators' topics are created now rather than while producers are held.
+        crate::follow::prepare(self.mirror).await;
         self.await_stable(&self.ends(Lookup::at(LATEST)).await?).await
     }
 
@@ -320,11 +322,8 @@ impl Cutover<'_> {
 
     /// Has every broker copy the offsets and the transactional ids that it coordinates.
     async fn finish(&self) -> Result<(), String> {
-        let image = self.mirror.view().image;
         let topics = self.topics.iter().map(ToString::to_string).collect();
-        let query = Query::Finish { mirror: self.mirror.name.to_string(), topics };
-        let brokers = image.state.brokers().filter(|broker| !broker.fenced);
-        join_all(brokers.map(|broker| self.mirror.ask::<()>(broker.id, &query))).await.into_iter().collect()
+        self.mirror.ask_all(&Query::Finish { mirror: self.mirror.name.to_string(), topics }).await
     }
 
     /// Sets the source's limits, and waits until every leader there reports them. The controller first confirms that the

@@ -5,12 +5,15 @@
 //!
 //! - [`copy`] fetches the partitions that this broker leads, and [`forward`] sends their producers' batches back.
 //! - [`steward`] runs on one broker. It follows the source's topics ([`survey`]), and drives a [`cutover`].
-//! - [`status`] answers commands, and fills the metrics page.
+//! - [`follow`] copies the offsets of groups, transactional ids and ACLs.
+//! - [`status`] and [`check`] answer commands, and fill the metrics page.
 //!
 //! Without a mirror, the only work is to look at each change of the settings.
 
+mod check;
 mod copy;
 mod cutover;
+mod follow;
 mod forward;
 mod mirror;
 mod source;
@@ -39,6 +42,8 @@ pub struct Mirrors {
     running: Mutex<BTreeMap<Name, Arc<Mirror>>>,
     /// Whether the producers of some topic are to wait. Every produce request reads this.
     is_holding: AtomicBool,
+    /// Whether a mirror has topics. The requests of groups and transactions read this.
+    has_topics: AtomicBool,
 }
 
 impl Service for Mirrors {
@@ -72,11 +77,26 @@ impl Service for Mirrors {
 impl Mirrors {
     pub fn new(coordinators: &Arc<Coordinators>) -> Arc<Mirrors> {
         let coordinators = Arc::clone(coordinators);
-        Arc::new(Mirrors { coordinators, running: Mutex::default(), is_holding: AtomicBool::new(false) })
+        Arc::new(Mirrors {
+            coordinators,
+            running: Mutex::default(),
+            is_holding: AtomicBool::new(false),
+            has_topics: AtomicBool::new(false),
+        })
     }
 
     fn all(&self) -> Vec<Arc<Mirror>> {
         self.running.lock().values().cloned().collect()
+    }
+
+    /// Returns no mirror unless one has topics, which costs one atomic load.
+    fn in_use(&self) -> Vec<Arc<Mirror>> {
+        if self.has_topics.load(Ordering::Acquire) { self.all() } else { Vec::new() }
+    }
+
+    /// Whether topics were mirrored from the cluster with this id, so that its clients may come here.
+    pub fn has_source(&self, cluster_id: &str) -> bool {
+        self.in_use().iter().any(|mirror| mirror.view().config.cluster_id.as_deref() == Some(cluster_id))
     }
 
     fn named(&self, name: &str) -> Result<Arc<Mirror>, String> {
@@ -95,6 +115,7 @@ impl Mirrors {
             }
         }
         let is_holding = topics.values().flat_map(Topics::values).any(|of| of.state.holds());
+        let has_topics = !topics.is_empty();
         let mut running = self.running.lock();
         let mut former = std::mem::take(&mut *running);
         for config in configs {
@@ -114,6 +135,7 @@ impl Mirrors {
         }
         drop(running);
         self.is_holding.store(is_holding, Ordering::Release);
+        self.has_topics.store(has_topics, Ordering::Release);
         for mirror in former.values() {
             mirror.end();
         }

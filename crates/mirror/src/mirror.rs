@@ -16,11 +16,12 @@ use chronik_state::image::MetadataImage;
 use chronik_state::mirror::{self, Action, Change, Query, Refusal};
 use chronik_types::{Name, NodeId};
 use chronik_wire::messages::{DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use crate::source::Source;
-use crate::{copy, forward, steward};
+use crate::{copy, follow, forward, steward};
 
 /// How long the controller, or another broker, may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -51,6 +52,7 @@ pub(crate) struct Mirror {
     pub(crate) tasks: Arc<Tasks>,
     pub(crate) copies: Mutex<copy::Copies>,
     pub(crate) forwarded: Mutex<forward::Forwarded>,
+    pub(crate) followed: Mutex<follow::Followed>,
     pub(crate) copied_bytes: Counter,
     pub(crate) forwarded_bytes: Counter,
     view: Mutex<View>,
@@ -69,6 +71,7 @@ impl Mirror {
             tasks,
             copies: Mutex::default(),
             forwarded: Mutex::default(),
+            followed: Mutex::default(),
             copied_bytes: Counter::default(),
             forwarded_bytes: Counter::default(),
             view: Mutex::new(view),
@@ -76,6 +79,7 @@ impl Mirror {
             problems: Mutex::default(),
         });
         mirror.tasks.spawn(copy::run(Arc::clone(&mirror)));
+        mirror.tasks.spawn(follow::run(Arc::clone(&mirror)));
         mirror.tasks.spawn(steward::run(Arc::clone(&mirror)));
         mirror
     }
@@ -136,6 +140,13 @@ impl Mirror {
             Ok((code, refusals)) if code.is_none() => mirror::decode(&refusals),
             Ok((code, _)) | Err(code) => Err(format!("the controller answers {code}")),
         }
+    }
+
+    /// Has every broker that is not fenced carry out a step.
+    pub(crate) async fn ask_all(&self, query: &Query) -> Result<(), String> {
+        let image = self.view().image;
+        let brokers = image.state.brokers().filter(|broker| !broker.fenced);
+        join_all(brokers.map(|broker| self.ask::<()>(broker.id, query))).await.into_iter().collect()
     }
 
     /// Asks a broker of this cluster.

@@ -8,10 +8,11 @@ use chronik_runtime::metrics::Family;
 use chronik_state::mirror::{self, PartitionStatus, Query, Status, Survey};
 use chronik_types::Name;
 
-use crate::Mirrors;
+use crate::check::check;
 use crate::mirror::Mirror;
 use crate::source::explain;
 use crate::survey::{is_named, note_empty, survey};
+use crate::{Mirrors, follow};
 
 impl Mirrors {
     /// Answers an encoded [`Query`]. `may_dial` says whether the client may have this broker use a mirror's login.
@@ -32,8 +33,17 @@ impl Mirrors {
             Ok(Query::Survey { mirror, topics }) => {
                 mirror::encode(&Box::pin(self.survey(&mirror, &topics)).await)
             }
-            Ok(Query::Check { .. }) => refusal("TODO(follow)".to_owned()),
-            Ok(Query::Finish { .. }) => mirror::encode(&Ok::<(), ()>(())),
+            Ok(Query::Check { mirror, settings, topics }) => {
+                mirror::encode(&Box::pin(check(&self.coordinators.cluster, &mirror, settings, &topics)).await)
+            }
+            Ok(Query::Finish { mirror, topics }) => {
+                let finish = async { follow::finish(&*self.named(&mirror)?, &names(&topics)).await };
+                mirror::encode(&Box::pin(finish).await)
+            }
+            Ok(Query::Rewind { mirror, topics }) => {
+                let rewind = async { follow::rewind(&*self.named(&mirror)?, &names(&topics)).await };
+                mirror::encode(&Box::pin(rewind).await)
+            }
         }
     }
 
@@ -51,10 +61,7 @@ impl Mirror {
     fn status(&self, topics: Option<&[String]>) -> Status {
         let view = self.view();
         let now = self.env().now();
-        let names: Vec<Name> = match topics {
-            Some(topics) => topics.iter().map(|name| Name::from(&**name)).collect(),
-            None => view.topics.keys().cloned().collect(),
-        };
+        let names = topics.map_or_else(|| view.topics.keys().cloned().collect(), names);
         let read_only =
             names.iter().filter(|name| view.topics.get(*name).is_some_and(|of| of.state.is_read_only()));
         let mut partitions = Vec::new();
@@ -79,9 +86,17 @@ impl Mirror {
             problems: self.problems(),
             partitions,
             unmoved,
-            groups: Vec::new(),
+            groups: if topics.is_none() {
+                self.followed.lock().groups(self.env().elapsed())
+            } else {
+                Vec::new()
+            },
         }
     }
+}
+
+fn names(topics: &[String]) -> Vec<Name> {
+    topics.iter().map(|name| Name::from(&**name)).collect()
 }
 
 /// Returns the mirrors' lines of the metrics page.

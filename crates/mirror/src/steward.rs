@@ -9,9 +9,10 @@ use chronik_config::MirrorState;
 use chronik_runtime::wait::unless;
 use chronik_state::mirror::{self, Action, PartitionStatus, Query, Refusal, SourceTopic, Status, Survey};
 use chronik_types::{Name, NodeId};
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 
 use crate::cutover;
+use crate::follow::acls;
 use crate::mirror::{Mirror, View};
 use crate::source::explain;
 use crate::survey::{is_named, survey};
@@ -28,9 +29,10 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
     let is_steward = |view: &View| mirror::steward(&view.image.state) == Some(mirror.cluster().node_id());
     loop {
         mirror.until(|view| is_steward(view).then_some(())).await;
-        let work = join3(follow_topics(&mirror), end_recoveries(&mirror), cutover::run(&mirror));
+        let work =
+            join4(follow_topics(&mirror), end_recoveries(&mirror), cutover::run(&mirror), acls::run(&mirror));
         unless(work, mirror.until(|view| (!is_steward(view)).then_some(()))).await;
-        for area in ["topics", "cutover", "writes"] {
+        for area in ["topics", "cutover", "writes", "acls"] {
             mirror.note(area, None);
         }
     }
@@ -129,8 +131,13 @@ async fn end_recoveries(mirror: &Mirror) {
         if let Ok(partitions) = mirror.partitions(&topics).await {
             let is_done = |one: &Option<PartitionStatus>| one.as_ref().is_some_and(|one| one.is_compared);
             let done = partitions.into_iter().filter(|(_, all)| all.iter().all(is_done));
-            for (topic, _) in done {
-                let _ = mirror.step(&[topic], MirrorState::Mirroring).await;
+            let done: Vec<Name> = done.map(|(topic, _)| topic).collect();
+            let topics = done.iter().map(ToString::to_string).collect();
+            let rewind = Query::Rewind { mirror: mirror.name.to_string(), topics };
+            if !done.is_empty() && mirror.ask_all(&rewind).await.is_ok() {
+                for topic in done {
+                    let _ = mirror.step(&[topic], MirrorState::Mirroring).await;
+                }
             }
         }
         mirror.env().sleep(RECOVERY_INTERVAL).await;

@@ -38,9 +38,10 @@ impl Registry {
     /// Follows the topic, whenever it exists.
     pub(super) async fn run(self: Arc<Self>) {
         loop {
-            let topic = self.topic_id();
-            unless(self.cluster.image_where(|_| self.topic_id() != topic), self.follow(topic)).await;
-            if topic.is_some() {
+            let log = self.log();
+            let topic = log.map(|(topic, _)| topic);
+            unless(self.cluster.image_where(|_| self.log() != log), self.follow(topic)).await;
+            if topic.is_some() && self.topic_id() != topic {
                 tracing::error!(topic = %self.config.topic, "the registry's topic was deleted: its schemas are gone");
             }
         }
@@ -48,6 +49,20 @@ impl Registry {
 
     pub(super) fn topic_id(&self) -> Option<TopicId> {
         self.cluster.image().state.topic_id(&self.config.topic)
+    }
+
+    /// Returns the topic, and its leader epoch while it is mirrored. A new one may follow a truncation.
+    fn log(&self) -> Option<(TopicId, Option<chronik_types::LeaderEpoch>)> {
+        let image = self.cluster.image();
+        let topic = image.state.topic_named(&self.config.topic)?;
+        let epoch = topic.partition(PARTITION).map(|partition| partition.leader_epoch);
+        Some((topic.id, epoch.filter(|_| self.mirror().is_some())))
+    }
+
+    /// Returns the mirror that fills the topic, if there is one.
+    pub(super) fn mirror(&self) -> Option<Arc<str>> {
+        let mirrored = self.cluster.image().state.mirrored(&self.config.topic)?;
+        mirrored.state.is_read_only().then_some(mirrored.mirror)
     }
 
     fn publish(&self, snapshot: &Snapshot) {

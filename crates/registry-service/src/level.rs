@@ -18,7 +18,8 @@ impl Registry {
     where
         F: Future<Output = Result<Response, Error>>,
     {
-        let Some(leader) = self.foreign_leader().await? else { return Ok(false) };
+        let leader = self.foreign_leader().await?.filter(|_| self.mirror().is_none());
+        let Some(leader) = leader else { return Ok(false) };
         self.check_named(&leader)?;
         let Some(target) = self.catch_up().await?.state.default_level_target() else { return Ok(true) };
         let level = level_in(&get(leader + target).await?)?;

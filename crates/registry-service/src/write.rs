@@ -47,6 +47,13 @@ impl Registry {
     ) -> Result<RegistryAnswer, Error> {
         let deadline = self.cluster.env.elapsed() + TIMEOUT;
         loop {
+            if let Some(mirror) = self.mirror() {
+                return Err(Code::NotPermitted.with(format!(
+                    "The registry is read-only while the mirror {mirror} fills {}. Make the change at the source, or \
+                     end that with `chronik mirror cutover` or `stop`.",
+                    self.config.topic
+                )));
+            }
             let error = match self.attempt(requester, request).await {
                 Ok(answer) => return Ok(answer),
                 // Repeated, a deletion of the latest version would delete two.

@@ -175,8 +175,13 @@ impl Queue {
         if stored.log_epoch.0 < 0 {
             return self.tie_to_log(stored).await;
         }
-        let end = self.source.with_log(|log, _| log.end_offset_for_epoch(stored.log_epoch)).flatten();
-        let Some(kept) = end.and_then(|end| stored.truncated(end.end_offset)) else { return Ok(stored) };
+        // A mirror's leader epochs are above all in its log, and a recovery may have truncated that.
+        let is_mirror = self.source.settings().topic.writer == chronik_config::Writer::Mirror;
+        let end = self.source.with_log(|log, _| {
+            let end = log.end_offset_for_epoch(stored.log_epoch).map(|end| end.end_offset);
+            end.or(is_mirror.then(|| log.end_offset()))
+        });
+        let Some(kept) = end.flatten().and_then(|end| stored.truncated(end)) else { return Ok(stored) };
         tracing::warn!(
             group = &*self.key.group, partition = %self.source.name, from = %stored.start_offset, to = %kept.start_offset,
             "the log has lost records that the share group had received: the records at their offsets are delivered"

@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
+use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 use chronik_types::{Name, NodeId, TopicId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{ClusterState, ConfigResource, ResourceKind};
+use crate::acl::Acl;
+use crate::cluster::{ClusterState, ConfigResource, ResourceKind, has_tier_feature};
 
 /// How far a mirrored partition's leader epoch is raised above the source's. It is raised again when half is used up.
 pub const EPOCH_GAP: i32 = 1 << 16;
@@ -46,6 +48,20 @@ pub enum Action {
     },
     /// Lets topics go on, for a day, although compaction at the source may have removed tombstones that they have not copied.
     AcceptGaps(Vec<String>),
+    /// Creates ACLs that count as the mirror's, and removes some of those. See [`ClusterState::copied_acls`].
+    Acls { created: Vec<SourceAcl>, removed: Vec<SourceAcl> },
+}
+
+/// An ACL, with the codes that the protocol has for its parts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceAcl {
+    pub resource: i8,
+    pub pattern: i8,
+    pub name: String,
+    pub principal: String,
+    pub host: String,
+    pub operation: i8,
+    pub permission: i8,
 }
 
 /// Why a [`Change`] was not made for a topic.
@@ -95,6 +111,9 @@ pub enum Query {
     /// `()`: the last step of a cut-over. Copies the groups' offsets in these topics, and the source's transactional
     /// ids, as far as this broker is their coordinator.
     Finish { mirror: String, topics: Vec<String> },
+    /// `()`: the last step of a recovery. Moves the offsets that this broker coordinates back to the ends of these
+    /// topics, and lets those from before the copy follow the source.
+    Rewind { mirror: String, topics: Vec<String> },
 }
 
 /// What one broker knows of a mirror.
@@ -107,7 +126,7 @@ pub struct Status {
     pub partitions: Vec<PartitionStatus>,
     /// Who has written to a forwarding topic at the source within the last minute.
     pub unmoved: Vec<UnmovedProducer>,
-    /// The followed groups that the broker coordinates.
+    /// The followed groups that the broker coordinates, unless the query names topics.
     pub groups: Vec<GroupStatus>,
 }
 
@@ -207,6 +226,42 @@ impl SourceTopic {
     }
 }
 
+impl SourceAcl {
+    /// Returns the ACL, unless it has a code that this release does not know.
+    pub fn parse(&self) -> Option<Acl> {
+        Some(Acl {
+            resource: ResourceType::from_code(self.resource)?,
+            pattern: PatternType::from_code(self.pattern)?,
+            name: self.name.as_str().into(),
+            principal: self.principal.as_str().into(),
+            host: self.host.as_str().into(),
+            operation: Operation::from_code(self.operation)?,
+            permission: Permission::from_code(self.permission)?,
+        })
+    }
+}
+
+impl From<&Acl> for SourceAcl {
+    fn from(acl: &Acl) -> SourceAcl {
+        SourceAcl {
+            resource: acl.resource.code(),
+            pattern: acl.pattern.code(),
+            name: acl.name.to_string(),
+            principal: acl.principal.to_string(),
+            host: acl.host.to_string(),
+            operation: acl.operation.code(),
+            permission: acl.permission.code(),
+        }
+    }
+}
+
+/// Returns the first half of the id of each ACL that a mirror creates: the FNV-1a hash of its name.
+pub(crate) fn acl_id_prefix(mirror: &str) -> u64 {
+    mirror
+        .bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+}
+
 /// Encodes one of this module's types.
 pub fn encode(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).expect("these types have strings as the keys of their maps").into()
@@ -232,6 +287,19 @@ impl ClusterState {
     /// Returns the settings of a mirror, if it exists.
     pub fn mirror(&self, name: &str) -> Option<MirrorConfig> {
         MirrorConfig::named(name, self.config(&ConfigResource::all_brokers())?)
+    }
+
+    /// Returns the ACLs that a mirror has created, with their ids.
+    pub fn copied_acls(&self, mirror: &str) -> BTreeMap<Acl, uuid::Uuid> {
+        let prefix = acl_id_prefix(mirror);
+        let copied = self.acls().filter(|record| record.id.as_u64_pair().0 == prefix);
+        copied.filter_map(|record| Some((Acl::from_record(record)?, record.id))).collect()
+    }
+
+    /// Returns a registered node that does not run Chronik, and so keeps topics from being mirrored.
+    pub fn kafka_node(&self) -> Option<NodeId> {
+        let broker = self.brokers().find(|broker| !broker.is_chronik()).map(|broker| broker.id);
+        broker.or_else(|| self.controllers().find(|one| !has_tier_feature(&one.features)).map(|one| one.id))
     }
 
     /// Returns what a topic's keys say of its mirror, if it ever had one.

@@ -6,7 +6,8 @@
 //! retry. During SASL authentication the response is `ILLEGAL_SASL_STATE` and the connection is closed.
 //!
 //! In v5 a client may name the cluster and the broker that it expects, both or neither. A broker that is another one
-//! answers `REBOOTSTRAP_REQUIRED`. A controller's listener does not compare them.
+//! answers `REBOOTSTRAP_REQUIRED`. A controller's listener does not compare them, and a broker stands in for every node
+//! of a mirror's source.
 //!
 //! A broker passes forwarded requests on unchanged, so it announces only the versions of them that the active
 //! controller has too.
@@ -53,7 +54,10 @@ fn handle(context: &RequestContext, request: Request) -> Response {
     if request.cluster_id.is_some() != (request.node_id != NodeId::NONE) {
         return refused(ErrorCode::InvalidRequest);
     }
-    let is_another = |expected| expected != cluster.cluster_id || request.node_id != cluster.node_id();
+    let is_another = |expected: chronik_types::Name| {
+        let is_own = expected == cluster.cluster_id && request.node_id == cluster.node_id();
+        !is_own && !context.shared.mirrors.has_source(&expected)
+    };
     if client.peer.listener == Listener::Broker && request.cluster_id.is_some_and(is_another) {
         return refused(ErrorCode::RebootstrapRequired);
     }

@@ -7,7 +7,7 @@ use chronik_coordinator::group::{FromMember, GroupError, Visible};
 use chronik_host::coordinators::groups;
 use chronik_types::acl::Operation;
 
-use super::groups::{ask, from_member};
+use super::groups::{ask_after_mirrors, from_member};
 use crate::context::RequestContext;
 
 super::serve!(ConsumerGroupHeartbeatRequest => async handle, else error_code, error_message);
@@ -21,5 +21,6 @@ async fn handle(context: &RequestContext, request: Request) -> Result<Response, 
     }
     let member = context.clone();
     let visible = Some(Visible::by(move |topic| member.may_describe(topic)));
-    ask(context, Operation::Read, FromMember { visible, ..from_member(context, request) }).await?
+    ask_after_mirrors(context, Operation::Read, FromMember { visible, ..from_member(context, request) })
+        .await?
 }

@@ -36,7 +36,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     let commit = request.committed;
     let asked = |fresh| EndTransaction { id: id.clone(), producer, commit, raises_epoch, fresh };
     let permitted = context.authorize(Operation::Write, ResourceType::TransactionalId, &id);
-    let ended = match permitted {
+    let ended = match permitted.and_then(|()| context.shared.mirrors.admit_producer(&id, producer, &[])) {
         Ok(()) => context.coordinators().ask_producer(&context.client.writes, &id, asked).await,
         Err(code) => Err(code),
     };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_coordinator::group::{FromMember, GroupCall, GroupError};
+use chronik_coordinator::group::{FromMember, GroupCall, GroupError, GroupReply};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name};
 use uuid::Uuid;
@@ -41,6 +41,34 @@ pub(super) fn ask<R: GroupCall>(
     let permitted = context.authorize_group(operation, group);
     let asked = permitted.map(|()| context.coordinators().ask_group(&context.client.writes, request));
     async move { R::reply(asked?.await?) }
+}
+
+/// Like [`ask`], for a request with which a group may move here from the source of a mirror. It first waits for the
+/// offsets that the group has there.
+pub(super) async fn ask_after_mirrors<R: GroupCall>(
+    context: &RequestContext,
+    operation: Operation,
+    request: R,
+) -> Result<R::Reply, ErrorCode> {
+    let request = request.into();
+    let group = request.group_id().expect("a request of one group");
+    context.authorize_group(operation, group)?;
+    let mirrors = &context.shared.mirrors;
+    if let Some(admitted) = mirrors.admit_group(&request) {
+        admitted.await?;
+    }
+    let may_come_from_source = mirrors.may_come_from_source(&request);
+    let mut reply = context.coordinators().ask_group(&context.client.writes, request).await?;
+    if let GroupReply::ConsumerHeartbeat(Err(error))
+    | GroupReply::ShareHeartbeat(Err(error))
+    | GroupReply::StreamsHeartbeat(Err(error)) = &mut reply
+        && error.code == ErrorCode::GroupIdNotFound
+        && may_come_from_source
+    {
+        // That error would be fatal to librdkafka. After this one a member joins again.
+        *error = ErrorCode::UnknownMemberId.into();
+    }
+    R::reply(reply)
 }
 
 /// Adds what the coordinator needs to know about the sender of a request.

@@ -6,7 +6,7 @@
 
 use chronik_types::acl::Operation;
 
-use super::groups::{ask, from_member};
+use super::groups::{ask_after_mirrors, from_member};
 use crate::context::RequestContext;
 
 super::serve!(JoinGroupRequest => async handle);
@@ -18,8 +18,9 @@ async fn handle(context: RequestContext, mut request: Request) -> Response {
     }
     let member_id = request.member_id.clone();
     let refused = |error_code| Response { error_code, member_id, protocol_name: None, ..Default::default() };
-    let mut response =
-        ask(&context, Operation::Read, from_member(&context, request)).await.unwrap_or_else(refused);
+    let mut response = ask_after_mirrors(&context, Operation::Read, from_member(&context, request))
+        .await
+        .unwrap_or_else(refused);
     if version < 7 {
         response.protocol_name.get_or_insert_default();
     }

@@ -87,6 +87,7 @@ mod streams_group_topology_description_update;
 mod sync_group;
 mod tokens;
 mod topics;
+mod transactions;
 mod txn_offset_commit;
 mod unregister_broker;
 mod unregister_controller;

@@ -15,7 +15,7 @@ use chronik_wire::messages::offset_fetch_response::{
 };
 use futures_util::future::join_all;
 
-use super::groups::ask;
+use super::groups::ask_after_mirrors;
 use super::repeats::limit_repeats;
 use crate::context::RequestContext;
 
@@ -79,7 +79,8 @@ async fn fetch(
             outcome.is_ok()
         });
     }
-    let mut fetched = ask(context, Operation::Describe, OffsetFetch { group, require_stable }).await??;
+    let mut fetched =
+        ask_after_mirrors(context, Operation::Describe, OffsetFetch { group, require_stable }).await??;
     let Some(topics) = &wanted.topics else {
         // From version 10 on the response identifies topics by id, so deleted topics are omitted.
         fetched.retain(|topic| {

@@ -58,6 +58,8 @@ const READ_ONLY: &str = "The topic is read-only (max.message.bytes=0): it follow
                          `chronik tier restore` without --follow makes it writable.";
 const MIRRORED: &str = "The topic is read-only: it mirrors another cluster. `chronik mirror forward`, `cutover` and `stop` \
                         let producers write.";
+const MIRRORED_SCHEMAS: &str =
+    "The registry's topic is read-only while it mirrors another cluster. Write at the source.";
 const NO_REGISTRY: &str = "The topic validates records against their schemas, but this broker has no registry: set \
                            chronik.registry.listener on every broker.";
 
@@ -211,7 +213,7 @@ fn join_transaction(context: &RequestContext, mut produce: Produce) -> Started {
     Started::Preparing(Box::pin(async move {
         let partitions = first_batches.iter().map(|first_batch| first_batch.at.clone()).collect();
         let asked = membership::of_producer(&id, producer, partitions, adds);
-        let codes = membership::ask(context.coordinators(), &asked).await;
+        let codes = super::transactions::include(&context, &asked).await;
         for (FirstBatch { topic, partition, .. }, code) in first_batches.into_iter().zip(codes) {
             let stage = &mut produce.topics[topic].partitions[partition].stage;
             if code.is_none() {
@@ -385,6 +387,10 @@ impl Check<'_> {
         match (settings.topic.writer, settings.topic.mirrored.as_ref().map(|mirrored| mirrored.state)) {
             (Writer::Clients, _) => {}
             (Writer::Restore, _) => return Err(Failure::Policy(READ_ONLY)),
+            // Only the source's registry may decide on schemas.
+            (Writer::Mirror, _) if self.context.cluster().internal_topic(&topic.name).is_some() => {
+                return Err(Failure::Policy(MIRRORED_SCHEMAS));
+            }
             (_, Some(state)) if state.forwards() || state.holds() => {
                 if Header::parse(&records).is_ok_and(Header::is_transactional) {
                     return Err(Failure::Source(chronik_mirror::Refused::transactional()));

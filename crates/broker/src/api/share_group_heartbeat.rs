@@ -8,7 +8,7 @@ use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 
-use super::groups::{ask, from_member};
+use super::groups::{ask_after_mirrors, from_member};
 use crate::context::RequestContext;
 
 /// The length of a UUID as text.
@@ -26,5 +26,5 @@ async fn handle(context: &RequestContext, request: Request) -> Result<Response, 
     for topic in request.subscribed_topic_names.iter().flatten() {
         context.authorize_topic(Operation::Describe, topic)?;
     }
-    ask(context, Operation::Read, from_member(context, request)).await?
+    ask_after_mirrors(context, Operation::Read, from_member(context, request)).await?
 }

@@ -19,7 +19,7 @@ use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::CreatableTopic;
 use chronik_wire::messages::streams_group_heartbeat_request::Topology;
 
-use super::groups::{ask, from_member};
+use super::groups::{ask_after_mirrors, from_member};
 use crate::context::RequestContext;
 use crate::forward;
 
@@ -34,7 +34,7 @@ async fn handle(context: &RequestContext, request: Request) -> Result<Response, 
     if let Some(topology) = &request.topology {
         check_topics(context, topology)?;
     }
-    let asked = ask(context, Operation::Read, from_member(context, request));
+    let asked = ask_after_mirrors(context, Operation::Read, from_member(context, request));
     let StreamsHeartbeatReply { mut response, missing_topics } = asked.await??;
     if let Err(why) = create(context, missing_topics).await {
         let mut statuses = response.status.iter_mut().flatten();

@@ -4,12 +4,10 @@
 //! v5 on the group coordinator adds its partition to the transaction; before, it only verifies that the producer has
 //! done so (KIP-890). v6 names topics by id, and adds `GROUP_ID_NOT_FOUND` and `STALE_MEMBER_EPOCH` (KIP-1319).
 
-use std::sync::Arc;
-
 use chronik_coordinator::Producer;
 use chronik_coordinator::group::{GroupCall, OffsetCommit};
+use chronik_host::coordinators::membership;
 use chronik_host::coordinators::topics::CoordinatorTopic;
-use chronik_host::coordinators::{Coordinators, membership};
 use chronik_replica::partition::Verification;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name};
@@ -80,7 +78,7 @@ async fn commit(
     body: OffsetCommitRequest,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let version = context.header.version;
-    let verification = verify(context.coordinators(), &body.group_id, id, producer, version).await?;
+    let verification = verify(context, &body.group_id, id, producer, version).await?;
     if version < 5 {
         *context.coordinators().last_txn_offset_commit.lock() = Some(context.cluster().env.elapsed());
     }
@@ -91,12 +89,13 @@ async fn commit(
 /// Has the transaction coordinator add or verify the group's offsets partition, unless the transaction has already
 /// written to it.
 async fn verify(
-    coordinators: &Arc<Coordinators>,
+    context: &RequestContext,
     group: &Name,
     id: &Name,
     producer: Producer,
     version: i16,
 ) -> Result<Option<Verification>, ErrorCode> {
+    let coordinators = context.coordinators();
     let image = coordinators.cluster.image();
     let at = CoordinatorTopic::GROUPS.partition(&image.state, group).ok_or(ErrorCode::NotCoordinator)?;
     let partition = coordinators
@@ -112,7 +111,7 @@ async fn verify(
         return Ok(Some(verification));
     }
     let asked = membership::of_producer(id, producer, vec![at], adds);
-    match membership::ask(coordinators, &asked).await.first() {
+    match super::transactions::include(context, &asked).await.first() {
         Some(ErrorCode::None) => Ok(Some(verification)),
         code => {
             partition.end_verification(producer.id, membership::after(producer));

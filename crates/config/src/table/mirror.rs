@@ -19,8 +19,6 @@ keys! { MIRROR, Broker;
         "Patterns with * and ?, for the groups whose offsets in mirrored topics follow the source.";
     "chronik.mirror.NAME.acls.enable", Boolean = "false", Any, Medium, ClusterWide, public, Acts,
         "Whether the source's ACLs for mirrored topics, followed groups and transactional ids follow.";
-    "chronik.mirror.NAME.acls.copied", List = "", Texts, Low, ClusterWide, internal, Acts,
-        "What the brokers know of the ACLs that the mirror has made.";
     "chronik.mirror.NAME.bytes.per.second", Long = "-1", Min(-1), Medium, ClusterWide, public, Acts,
         "The most that each broker copies from the source; -1 is no limit.";
     "chronik.mirror.NAME.fence.enable", Boolean = "true", Any, Low, ClusterWide, public, Acts,

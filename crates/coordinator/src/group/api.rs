@@ -3,12 +3,13 @@
 //! They are the protocol's own messages. A request concerns one group: the broker splits requests that name several,
 //! checks ACLs, and resolves topics, so that each topic of an offset commit exists and has both its name and its id.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use chronik_replica::partition::Verification;
-use chronik_types::{ErrorCode, Name, Offset, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_wire::messages::list_groups_response::ListedGroup;
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::offset_fetch_response::OffsetFetchResponseTopics;
@@ -99,6 +100,11 @@ calls! {
     StreamsHeartbeat(StreamsHeartbeat) -> Result<StreamsHeartbeatReply, GroupError>;
     DescribeStreamsGroup(DescribeStreamsGroup) -> Result<streams_group_describe_response::DescribedGroup, GroupError>;
     UpdateDescription(StreamsGroupTopologyDescriptionUpdateRequest) -> Result<(), GroupError>;
+    CopyOffsets(CopyOffsets) -> ();
+    /// The reply waits for the share coordinator. It is `NON_EMPTY_GROUP` if the group no longer follows a source.
+    CopyShareOffsets(CopyShareOffsets) -> ErrorCode;
+    /// Concerns every group of one shard.
+    RewindOffsets(RewindOffsets) -> ();
     /// A marker of WriteTxnMarkers. The reply is `INVALID_PRODUCER_EPOCH` if the producer's next transaction is open.
     EndTransaction(TransactionResult) -> ErrorCode;
 }
@@ -127,7 +133,13 @@ impl GroupRequest {
             GroupRequest::StreamsHeartbeat(request) => &request.group_id,
             GroupRequest::DescribeStreamsGroup(request) => &request.group_id,
             GroupRequest::UpdateDescription(request) => &request.group_id,
-            GroupRequest::ListGroups(_) | GroupRequest::EndTransaction(_) => return None,
+            GroupRequest::CopyOffsets(request) => &request.group_id,
+            GroupRequest::CopyShareOffsets(CopyShareOffsets(request)) => &request.group_id,
+            GroupRequest::ListGroups(_)
+            | GroupRequest::RewindOffsets(_)
+            | GroupRequest::EndTransaction(_) => {
+                return None;
+            }
         })
     }
 }
@@ -190,6 +202,32 @@ pub struct OffsetFetch {
     /// Whether a pending transactional commit makes its partition `UNSTABLE_OFFSET_COMMIT` (KIP-447).
     pub require_stable: bool,
 }
+
+/// A group's offsets at the source of a mirror. They are written for the topics in which it still follows that.
+#[derive(Clone, Debug)]
+pub struct CopyOffsets {
+    pub group_id: Name,
+    /// `None` deletes an offset.
+    pub offsets: BTreeMap<TopicPartition, Option<CopiedOffset>>,
+    /// Whether the group's first member has come. Its offsets then become its own.
+    pub is_last: bool,
+}
+
+/// An offset that was committed at the source of a mirror.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiedOffset {
+    pub offset: Offset,
+    pub leader_epoch: LeaderEpoch,
+    pub metadata: Name,
+}
+
+/// A share group's start offsets at the source of a mirror.
+#[derive(Clone, Debug)]
+pub struct CopyShareOffsets(pub AlterShareGroupOffsetsRequest);
+
+/// The ends of mirrored partitions, after a recovery may have truncated them.
+#[derive(Clone, Debug)]
+pub struct RewindOffsets(pub Arc<BTreeMap<TopicPartition, Offset>>);
 
 /// One group of DeleteGroups (42).
 #[derive(Clone, Debug)]

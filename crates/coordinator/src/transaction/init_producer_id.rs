@@ -4,11 +4,14 @@
 //! aborted first: the answer waits for that, and is CONCURRENT_TRANSACTIONS if it takes long. A producer that
 //! continues after an error sends its former id and epoch; if these are outdated, it is fenced itself,
 //! without harm to its successor (in Kafka it first aborts the successor's transaction).
+//!
+//! A producer id that was imported, or is below `chronik.producer.id.min`, is replaced by a new one.
 
 use std::collections::BTreeSet;
 
 use chronik_types::{ErrorCode, Millis, ProducerEpoch, ProducerId};
 
+use super::import::was_aborted;
 use super::requests::{InitProducerId, TransactionReply, TransactionRequest};
 use super::shard::{Transactions, idle};
 use super::state::{NO_ID, Status, Transaction, is_exhausted};
@@ -35,7 +38,9 @@ impl<T> Transactions<T> {
             return self.begin_id(at, &request, fresh, token);
         };
         let former = self.former_epochs.get(&request.id).copied().unwrap_or(ProducerEpoch::NONE);
-        if request.expected.is_some_and(|expected| !is_current_or_retry(&known, former, expected)) {
+        let is_fenced =
+            |expected| !is_current_or_retry(&known, former, expected) && !was_aborted(&known, expected);
+        if request.expected.is_some_and(is_fenced) {
             return self.refuse(token, ErrorCode::ProducerFenced);
         }
         match known.status {
@@ -54,7 +59,9 @@ impl<T> Transactions<T> {
                 }
             }
             Status::Empty | Status::CompleteCommit | Status::CompleteAbort => {
-                let Some(next) = next(&known, former, request.expected, request.fresh) else {
+                // Such a producer id may be in use at the source of a mirror too.
+                let is_foreign = known.is_imported() || known.producer.id < self.options.producer_id_min;
+                let Some(next) = next(&known, former, &request, is_foreign) else {
                     return self.reply(token, TransactionReply::Producer(None));
                 };
                 let producer = match next {
@@ -97,7 +104,7 @@ impl<T> Transactions<T> {
 /// Whether `expected` is the current id and epoch, or the previous ones in a retry whose response was lost.
 fn is_current_or_retry(known: &Transaction, former: ProducerEpoch, expected: Producer) -> bool {
     let is_same = expected.id == known.producer.id;
-    let got_another_id = expected.id == known.previous_id && is_exhausted(expected.epoch);
+    let got_another_id = expected.id == known.previous_id;
     let is_current = is_same && expected.epoch == known.producer.epoch || expected == known.successor();
     is_current || (is_same || got_another_id) && expected.epoch == former
 }
@@ -106,18 +113,18 @@ fn is_current_or_retry(known: &Transaction, former: ProducerEpoch, expected: Pro
 fn next(
     known: &Transaction,
     former: ProducerEpoch,
-    expected: Option<Producer>,
-    fresh: Option<ProducerId>,
+    request: &InitProducerId,
+    is_foreign: bool,
 ) -> Option<Next> {
     let epoch = known.producer.epoch;
-    if expected.is_some_and(|expected| expected.epoch != epoch && expected.epoch == former) {
+    if request.expected.is_some_and(|expected| expected != known.producer && expected.epoch == former) {
         return Some(Next::Same);
     }
     // Remember the previous epoch only if the producer sent it. After a takeover, the fenced producer must not pass as
     // a retry.
-    let former = expected.map_or(ProducerEpoch::NONE, |_| epoch);
-    let producer = if is_exhausted(epoch) {
-        Producer { id: fresh?, epoch: ProducerEpoch(0) }
+    let former = request.expected.map_or(ProducerEpoch::NONE, |expected| expected.epoch);
+    let producer = if is_exhausted(epoch) || is_foreign {
+        Producer { id: request.fresh?, epoch: ProducerEpoch(0) }
     } else {
         Producer { id: known.producer.id, epoch: ProducerEpoch(epoch.0 + 1) }
     };

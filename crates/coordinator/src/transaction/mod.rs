@@ -13,6 +13,7 @@
 mod add_partitions;
 mod coordinator;
 mod end;
+mod import;
 mod init_producer_id;
 mod inspect;
 mod requests;

@@ -71,6 +71,19 @@ pub struct List {
     pub older_than_ms: Option<i64>,
 }
 
+/// A transactional id at the source of a mirror. It is taken unless the id is in use here.
+#[derive(Clone, Debug)]
+pub struct Import {
+    pub id: Name,
+    pub producer: Producer,
+    pub status: Status,
+    pub timeout_ms: i32,
+    /// When its last transaction began at the source; -1 if it has had none.
+    pub started: Millis,
+    /// An id that was used here at this time or later is in use.
+    pub unused_since: Millis,
+}
+
 /// Any request to a transaction shard.
 #[derive(Clone, Debug)]
 pub enum TransactionRequest {
@@ -84,6 +97,7 @@ pub enum TransactionRequest {
     Describe(Describe),
     /// The transactions of this shard.
     List(List),
+    Import(Import),
 }
 
 /// The reply to a [`TransactionRequest`].
@@ -101,6 +115,8 @@ pub enum TransactionReply {
     Described(Option<Transaction>),
     /// The transactions that match the filters.
     Listed(Vec<Listed>),
+    /// Whether the id was imported.
+    Imported(bool),
 }
 
 /// A request, paired with the type of its reply.
@@ -139,6 +155,7 @@ calls! {
     Partitions -> Partitions(Vec<ErrorCode>);
     Describe -> Described(Option<Transaction>);
     List -> Listed(Vec<Listed>);
+    Import -> Imported(bool);
 }
 
 /// A transaction in a list.

@@ -91,7 +91,11 @@ impl<T> Transactions<T> {
     }
 
     pub(super) fn decide(&mut self, at: &EventContext<'_>, request: TransactionRequest, token: T) {
+        if let Some(reply) = self.answer_interrupted(at, &request) {
+            return self.reply_as_leader(token, reply);
+        }
         match request {
+            TransactionRequest::Import(request) => self.import(at, &request, token),
             TransactionRequest::InitProducerId(request) => self.init_producer_id(at, request, token),
             TransactionRequest::Partitions(request) => match request.inclusion {
                 Inclusion::Verify => self.verify(&request, token),

@@ -17,7 +17,7 @@ pub struct Transaction {
     /// Its producer. In a prepared transaction the epoch is that of the markers.
     pub producer: Producer,
     /// The producer id before the last state change. It differs from the current one only right after the id was
-    /// replaced.
+    /// replaced. It is -1 in an id that was imported, and has not been used here.
     pub previous_id: ProducerId,
     /// The producer id to use after this transaction, if the current id's epochs are exhausted; otherwise -1.
     pub next_id: ProducerId,
@@ -36,6 +36,11 @@ pub struct Transaction {
 }
 
 impl Transaction {
+    /// Whether a mirror has imported the id, and no producer has changed it since.
+    pub fn is_imported(&self) -> bool {
+        self.previous_id == NO_ID && self.started == Millis::NONE && self.client_version == IMPORTED_VERSION
+    }
+
     /// The producer's id and epoch after the prepared transaction.
     pub(super) fn successor(&self) -> Producer {
         if self.next_id == NO_ID {
@@ -59,6 +64,9 @@ impl Transaction {
         }
     }
 }
+
+/// The `client_version` of an imported id. Kafka writes a previous producer id with it, and an import has none.
+pub(super) const IMPORTED_VERSION: i16 = 2;
 
 /// No producer.
 pub(super) const NO_ID: ProducerId = ProducerId(-1);

@@ -448,3 +448,51 @@ fn a_coordinator_that_cannot_commit_gives_no_final_answer() {
         assert_eq!(world.status(), Status::CompleteCommit);
     }
 }
+
+impl World {
+    fn import(&mut self, producer: Producer, status: Status, started: i64) -> bool {
+        let started = Millis(1_000_000 + started);
+        let unused_since = Millis(1_000_000 + self.now);
+        let request = Import { id: ID.into(), producer, status, timeout_ms: 60_000, started, unused_since };
+        Import::reply(self.ask(request.into())).unwrap()
+    }
+}
+
+const FOREIGN: Producer = Producer { id: ProducerId(3), epoch: ProducerEpoch(5) };
+
+#[test]
+fn an_imported_producer_goes_on_and_is_then_in_use() {
+    let mut world = World::new(2);
+    assert!(world.import(FOREIGN, Status::CompleteCommit, 0));
+    world.fail_over();
+    assert_eq!(world.add(FOREIGN, 0, false), ErrorCode::None);
+    assert!(!world.import(FOREIGN, Status::CompleteCommit, 0));
+    world.end(FOREIGN, true, false).unwrap();
+    world.write_markers();
+    assert!(!world.import(FOREIGN, Status::CompleteCommit, 5), "it was used since the copy began");
+    world.pass(10);
+    assert!(!world.import(FOREIGN, Status::CompleteCommit, -5), "the source's state is older");
+    assert!(world.import(FOREIGN, Status::CompleteCommit, 5), "it has moved to the source");
+}
+
+#[test]
+fn a_transaction_that_was_open_at_the_source_can_only_abort() {
+    let timed_out = Producer { epoch: ProducerEpoch(6), ..FOREIGN };
+    for (at_source, status) in [(FOREIGN, Status::Ongoing), (timed_out, Status::CompleteAbort)] {
+        for (is_newer, code) in
+            [(false, ErrorCode::UnknownProducerId), (true, ErrorCode::TransactionAbortable)]
+        {
+            let mut world = World::new(2);
+            assert!(world.import(at_source, status, 0));
+            assert_eq!(world.add(FOREIGN, 0, is_newer), code);
+            assert_eq!(world.verify(FOREIGN, 0), ErrorCode::TransactionAbortable);
+            assert_eq!(world.end(FOREIGN, true, is_newer), Err(code));
+            assert_eq!(world.end(FOREIGN, false, is_newer), Ok(timed_out));
+            let expected = Some(if is_newer { timed_out } else { FOREIGN });
+            let next = world.init(expected).unwrap();
+            assert_ne!(next.id, FOREIGN.id);
+            assert_eq!(world.init(expected), Ok(next), "a retry");
+            assert_eq!(world.add(next, 0, is_newer), ErrorCode::None);
+        }
+    }
+}

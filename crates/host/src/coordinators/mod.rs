@@ -20,6 +20,8 @@ use std::time::Duration;
 
 use chronik_config::BrokerConfig;
 use chronik_coordinator::engine::{Broker, Coordinator, Engine, Host, Shard, Shards, Submission, Token};
+use chronik_coordinator::group::Groups;
+use chronik_coordinator::transaction::TransactionShard;
 use chronik_replica::partition::Partition;
 use chronik_runtime::env::Env;
 use chronik_state::image::MetadataImage;
@@ -114,6 +116,16 @@ impl Coordinators {
             }
             None => Err(ErrorCode::NotCoordinator),
         }
+    }
+
+    /// Returns the shard of a group. Errors: as for any request to it.
+    pub fn group_shard(&self, group: &str) -> Result<Arc<Shard<Groups>>, ErrorCode> {
+        self.shard_of(group)
+    }
+
+    /// Returns the shard of a transactional id. Errors: as for any request to it.
+    pub fn transaction_shard(&self, id: &str) -> Result<Arc<Shard<TransactionShard>>, ErrorCode> {
+        self.shard_of(id)
     }
 
     /// Submits a client's request to a shard at once. The returned token resolves when the result is committed, or

@@ -49,6 +49,9 @@ impl Destination {
             || Obstacle::Missing("errors.deadletterqueue.auto.create.topics.enable is false".to_owned());
         let topic = image.state.topic_named(name).ok_or_else(missing)?;
         let config = cluster.topic_config(&image, name);
+        if config.writer != chronik_config::Writer::Clients {
+            return Err(Obstacle::ReadOnly);
+        }
         if !config.dead_letter_enabled {
             return Err(Obstacle::NotEnabled);
         }

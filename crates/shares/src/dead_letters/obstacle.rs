@@ -20,6 +20,8 @@ pub(super) enum Obstacle {
     Missing(String),
     #[error("the topic is not a dead-letter queue: set errors.deadletterqueue.group.enable=true on it")]
     NotEnabled,
+    #[error("the topic is read-only: end its mirror or its restore, or name another topic")]
+    ReadOnly,
     #[error(
         "a dead letter is too large for the topic, even without a copy: raise its max.message.bytes to {bytes} or more"
     )]
@@ -58,6 +60,7 @@ impl Obstacle {
             Obstacle::InvalidName(_) => "invalid_name",
             Obstacle::Missing(_) => "missing",
             Obstacle::NotEnabled => "not_enabled",
+            Obstacle::ReadOnly => "read_only",
             Obstacle::TooLarge { .. } => "too_large",
             Obstacle::NotEnoughReplicas => "not_enough_replicas",
             Obstacle::Unavailable(_) => "unavailable",

@@ -3,7 +3,7 @@
 //! An offset expires `offsets.retention.minutes` after its classic group became empty, or otherwise after its commit if
 //! no member subscribes to its topic. Nothing expires in a classic group that is rebalancing or whose subscriptions are
 //! unknown, and neither does an offset that an open transaction is about to replace. An empty group is deleted with its
-//! last offset.
+//! last offset. An offset that a mirror has copied ages only from the time at which its topic became writable.
 
 use chronik_types::Millis;
 use chronik_types::Name;
@@ -37,6 +37,10 @@ impl<T> GroupShard<T> {
         let is_subscribed = self.subscriptions(name);
         for (topic, partition, value) in self.state().offsets(name).into_iter().flat_map(|of| of.iter()) {
             let base = self.expiry_base(name, Millis(value.commit_timestamp));
+            let base = match value.is_copied.then(|| at.view.mirrored(topic)).flatten() {
+                Some(of) => base.filter(|_| !of.state.is_read_only()).map(|base| base.max(of.since)),
+                None => base,
+            };
             let retention_ms = self.options.offsets_retention_ms;
             let is_pending = || pending.contains(&(topic.clone(), partition));
             #[cfg(debug_assertions)]

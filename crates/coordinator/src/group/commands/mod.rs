@@ -2,6 +2,7 @@
 
 mod classic_in_consumer;
 mod consumer_heartbeat;
+mod copy_offsets;
 mod delete_group;
 mod describe_consumer_group;
 mod describe_group;

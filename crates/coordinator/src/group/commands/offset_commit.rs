@@ -100,6 +100,7 @@ impl<T> GroupShard<T> {
                 commit_timestamp: at.now.0,
                 expire_timestamp: expiry,
                 topic_id: topic.topic_id,
+                is_copied: false,
             };
             changes.push(Change::Offset(key, Some(value)));
         }

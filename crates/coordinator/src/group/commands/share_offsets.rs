@@ -46,6 +46,26 @@ impl<T> GroupShard<T> {
         }
     }
 
+    /// Resets a group that follows a mirror's source, and leaves it marked as one.
+    pub(in crate::group) fn copy_share_offsets(
+        &mut self,
+        at: &EventContext<'_>,
+        request: &AlterShareGroupOffsetsRequest,
+        token: T,
+    ) {
+        let name = &request.group_id;
+        let follows = self.share_group_follows(name).then_some(()).ok_or(ErrorCode::NonEmptyGroup);
+        match follows.and_then(|()| self.plan_reset(at, request).map_err(|refused| refused.code)) {
+            Ok(mut plan) => {
+                if let JobKind::Reset { state_epoch } = plan.kind {
+                    plan.changes.push(self.mark_as_following(name, state_epoch));
+                }
+                self.run_plan(name, Plan { requester: ShareRequester::Mirror, ..plan }, token);
+            }
+            Err(code) => self.reply(token, GroupReply::CopyShareOffsets(code)),
+        }
+    }
+
     pub(in crate::group) fn delete_share_offsets(
         &mut self,
         at: &EventContext<'_>,
@@ -255,6 +275,9 @@ impl<T> GroupShard<T> {
                     topic.error_code = *failed.get(&topic.topic_id).unwrap_or(&topic.error_code);
                 }
                 GroupReply::DeleteShareOffsets(available.map(|()| response))
+            }
+            ShareRequester::Mirror => {
+                GroupReply::CopyShareOffsets(failed.into_values().next().unwrap_or_default())
             }
             ShareRequester::DeleteGroup => GroupReply::DeleteGroup(match available {
                 Err(unavailable) => unavailable.code,

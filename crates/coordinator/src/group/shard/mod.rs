@@ -166,6 +166,15 @@ impl<T> GroupShard<T> {
             GroupRequest::DeleteShareOffsets(request) => {
                 return self.delete_share_offsets(at, &request, token);
             }
+            GroupRequest::CopyShareOffsets(request) => return self.copy_share_offsets(at, &request.0, token),
+            GroupRequest::CopyOffsets(request) => {
+                self.copy_offsets(at, request);
+                GroupReply::CopyOffsets(())
+            }
+            GroupRequest::RewindOffsets(ends) => {
+                self.rewind_offsets(at, &ends.0);
+                GroupReply::RewindOffsets(())
+            }
             GroupRequest::Heartbeat(request) => GroupReply::Heartbeat(self.heartbeat(at, &request)),
             GroupRequest::LeaveGroup(request) => GroupReply::LeaveGroup(self.leave_group(at, request)),
             GroupRequest::OffsetCommit(request) => GroupReply::OffsetCommit(self.offset_commit(at, &request)),

@@ -26,6 +26,7 @@ pub(in crate::group) enum ShareRequester {
     AlterOffsets(AlterShareGroupOffsetsResponse),
     DeleteOffsets(DeleteShareGroupOffsetsResponse),
     DeleteGroup,
+    Mirror,
 }
 
 /// The in-memory state of a shard's share groups.

@@ -3,7 +3,7 @@
 //! A topic becomes read-only, or writable again, in the same batch as its leader epochs rise. So within one leader
 //! epoch either the mirror appends or clients do.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
@@ -15,12 +15,10 @@ use super::alter_configs::{self, record};
 use super::assignment::Assigner;
 use super::create_topics::{self, PARTITIONS_MAX, excessive};
 use super::policy::Policy;
-use super::{
-    Change, CommandError, Context, Decision, create_partitions, guard_internal_topics, guard_mirrors,
-};
+use super::{Change, CommandError, Context, Decision, create_acls, create_partitions, guard_internal_topics};
 use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configuration};
-use crate::mirror::{self, Action, EPOCH_GAP, Refusal, SourceTopic, Survey};
-use crate::records::{Name, ProducerIdsRecord};
+use crate::mirror::{self, Action, EPOCH_GAP, Refusal, SourceAcl, SourceTopic, Survey};
+use crate::records::{Name, ProducerIdsRecord, RemoveAccessControlEntryRecord};
 
 const LIMIT: &str = "max.message.bytes";
 /// How long an acceptance of gaps holds, beyond `delete.retention.ms`.
@@ -81,6 +79,7 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
             let (topic, _) = planner.read_only(name)?;
             Ok(records(topic, [(MirroredTopic::SINCE, Some((now.0 + GAPS_ACCEPTED_MS).to_string()))]))
         }),
+        Action::Acls { created, removed } => planner.acls(&created, &removed),
         Action::Set { steward: Some(id), .. }
             if mirror::steward(context.state).is_none_or(|own| own.0 != id) =>
         {
@@ -167,7 +166,7 @@ impl<'a> Planner<'a> {
     /// Checks that the cluster may mirror from this source. Returns the records that precede its first topic.
     fn prepare(&mut self, survey: &Survey) -> Result<Vec<Change>, String> {
         let state = self.context.state;
-        if let Some(id) = guard_mirrors::kafka_node(self.context) {
+        if let Some(id) = state.kafka_node() {
             return Err(format!("Node {id} runs Kafka, which cannot mirror. Replace it, or unregister it."));
         }
         if survey.topics.iter().map(|topic| i64::from(topic.partitions.max(0))).sum::<i64>() > PARTITIONS_MAX
@@ -392,6 +391,28 @@ impl<'a> Planner<'a> {
         // Consumers look for a truncation when the leader epoch changes.
         changes.extend(self.raise(topic, epoch, |_| ends || from == Recovering));
         Ok(changes)
+    }
+
+    /// An ACL that exists already is not created again, so it never becomes the mirror's.
+    fn acls(&mut self, created: &[SourceAcl], removed: &[SourceAcl]) -> Decision<Change, Vec<Refusal>> {
+        let state = self.context.state;
+        let mut copied = state.copied_acls(&self.mirror.name);
+        let mut decision = Decision::reply(Vec::new());
+        for id in removed.iter().filter_map(|acl| copied.remove(&acl.parse()?)) {
+            decision.changes.push(Change::new(RemoveAccessControlEntryRecord { id, ..Default::default() }));
+        }
+        let prefix = mirror::acl_id_prefix(&self.mirror.name);
+        for acl in created.iter().filter_map(SourceAcl::parse).collect::<BTreeSet<_>>() {
+            if let Err(error) = create_acls::check(&acl, state.metadata_version()) {
+                let message = format!("{acl}: {}", error.message.unwrap_or_default());
+                return Decision::reply(vec![Refusal { topic: String::new(), message }]);
+            }
+            if state.acls_of(acl.resource, &acl.name).all(|known| **known != acl) {
+                let id = uuid::Uuid::from_u64_pair(prefix, self.random.id().as_u64_pair().1);
+                decision.changes.push(Change::new(acl.to_record(id)));
+            }
+        }
+        decision
     }
 
     /// Returns a topic that this mirror fills, or has filled.

@@ -41,7 +41,7 @@ pub(super) fn decide(
     Decision { changes, reply }
 }
 
-fn check(acl: &Acl, version: MetadataVersion) -> Result<(), CommandError> {
+pub(super) fn check(acl: &Acl, version: MetadataVersion) -> Result<(), CommandError> {
     let invalid = |message: &str| Err(CommandError::new(ErrorCode::InvalidRequest, message));
     if acl.resource == ResourceType::Cluster && &*acl.name != CLUSTER_NAME {
         return invalid(&format!("In an ACL the cluster is called {CLUSTER_NAME}, not {}", acl.name));

@@ -5,7 +5,7 @@ use chronik_types::{ErrorCode, NodeId};
 
 use super::alter_configs::record;
 use super::{Change, CommandError, Context};
-use crate::cluster::{ConfigResource, ResourceKind, has_tier_feature, is_chronik_incarnation};
+use crate::cluster::{ConfigResource, ResourceKind, is_chronik_incarnation};
 use crate::mirror::SourceTopic;
 use crate::records::Name;
 
@@ -76,14 +76,6 @@ pub(super) fn check_extension(context: &Context<'_>, topic: &str) -> Result<(), 
         }
         None => Ok(()),
     }
-}
-
-/// Returns a registered node that does not run Chronik.
-pub(super) fn kafka_node(context: &Context<'_>) -> Option<NodeId> {
-    let broker = context.state.brokers().find(|broker| !broker.is_chronik()).map(|broker| broker.id);
-    broker.or_else(|| {
-        context.state.controllers().find(|one| !has_tier_feature(&one.features)).map(|one| one.id)
-    })
 }
 
 /// Refuses a Kafka broker while a topic is mirrored: as its leader it would start an epoch of its own in the log.

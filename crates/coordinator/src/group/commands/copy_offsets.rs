@@ -1,0 +1,138 @@
+//! The offsets that a mirror copies from its source (docs/design/mirror-following.md).
+//!
+//! A copied offset is marked as one. A group follows the source in a topic until it has an unmarked offset there, so the
+//! records alone tell every coordinator what may be replaced. A share group has one mark for all its topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_config::MirrorState;
+use chronik_types::{LeaderEpoch, Name, Offset, TopicPartition};
+
+use crate::group::GroupShard;
+use crate::group::api::{CopiedOffset, CopyOffsets};
+use crate::group::kind::Existing;
+use crate::group::modern::{Draft, Record};
+use crate::group::records::{Change, OffsetKey, OffsetValue, TargetEpochValue};
+use crate::group::share::Share;
+use crate::view::EventContext;
+
+/// The time of the target assignment of a share group that follows a source. A member or a reset writes another.
+const FOLLOWING: i64 = 1;
+
+impl<T> GroupShard<T> {
+    /// Whether the group exists, and has members.
+    pub fn has_members(&self, group: &str) -> bool {
+        self.existing(group).has_members()
+    }
+
+    /// Returns the topics in which the group has committed offsets of its own.
+    pub fn own_topics(&self, group: &str) -> BTreeSet<Name> {
+        let own = self.offsets_of(group).filter(|(_, value)| !value.is_copied).map(|(at, _)| at.topic);
+        own.chain(self.pending_partitions(group).into_iter().map(|(topic, _)| topic)).collect()
+    }
+
+    /// Returns the group's offsets that a mirror has written.
+    pub fn copied_offsets(&self, group: &str) -> BTreeMap<TopicPartition, CopiedOffset> {
+        let copy = |(at, value): (TopicPartition, &OffsetValue)| {
+            let metadata = value.metadata.clone();
+            (at, CopiedOffset { offset: value.offset, leader_epoch: value.leader_epoch, metadata })
+        };
+        self.offsets_of(group).filter(|(_, value)| value.is_copied).map(copy).collect()
+    }
+
+    /// Whether there is a share group of this name.
+    pub fn has_share_group(&self, name: &str) -> bool {
+        self.state().share.contains_key(name)
+    }
+
+    /// Whether a mirror may set the start offsets of a share group of this name.
+    pub fn share_group_follows(&self, name: &str) -> bool {
+        match self.state().share.get(name) {
+            Some(group) => group.members.is_empty() && group.target_timestamp == FOLLOWING,
+            None => matches!(self.existing(name), Existing::Missing),
+        }
+    }
+
+    pub(in crate::group) fn copy_offsets(&mut self, at: &EventContext<'_>, request: CopyOffsets) {
+        let CopyOffsets { group_id: name, offsets, is_last } = request;
+        if name.is_empty() || self.has_share_group(&name) {
+            return;
+        }
+        let own = self.own_topics(&name);
+        let is_subscribed = self.subscriptions(&name);
+        let mut changes = Vec::new();
+        for (partition, copied) in offsets {
+            let topic = &partition.topic;
+            let is_followed = at
+                .view
+                .mirrored(topic)
+                .is_some_and(|of| !matches!(of.state, MirrorState::Recovering | MirrorState::Stopped));
+            let may_write = is_followed && !own.contains(topic) && (is_last || !is_subscribed(topic));
+            let Some(topic) = at.view.topic(topic).filter(|_| may_write) else { continue };
+            let value = copied.map(|CopiedOffset { offset, leader_epoch, metadata }| OffsetValue {
+                offset,
+                leader_epoch,
+                metadata,
+                commit_timestamp: at.now.0,
+                expire_timestamp: -1,
+                topic_id: topic.id,
+                is_copied: !is_last,
+            });
+            changes.push(change(&name, partition, value));
+        }
+        drop(is_subscribed);
+        changes.retain(|change| self.admits(std::slice::from_ref(change)));
+        self.write_many(changes);
+    }
+
+    /// Moves offsets back to the ends of their partitions. Those from before a failback follow the source again.
+    pub(in crate::group) fn rewind_offsets(
+        &mut self,
+        at: &EventContext<'_>,
+        ends: &BTreeMap<TopicPartition, Offset>,
+    ) {
+        let mut changes = Vec::new();
+        for (name, _) in self.state().groups_with_offsets() {
+            for (partition, before) in self.offsets_of(name) {
+                let Some(&end) = ends.get(&partition) else { continue };
+                let is_older = |of: chronik_config::MirroredTopic| before.commit_timestamp < of.since.0;
+                let is_copied = before.is_copied || at.view.mirrored(&partition.topic).is_some_and(is_older);
+                let mut value = OffsetValue { is_copied, ..before.clone() };
+                if value.offset > end {
+                    (value.offset, value.leader_epoch) = (end, LeaderEpoch::NONE);
+                }
+                if value != *before {
+                    changes.push(change(
+                        name,
+                        partition,
+                        Some(OffsetValue { expire_timestamp: -1, ..value }),
+                    ));
+                }
+            }
+        }
+        let topics: BTreeSet<_> = ends.keys().filter_map(|one| Some(at.view.topic(&one.topic)?.id)).collect();
+        for (name, group) in &self.state().share {
+            if group.members.is_empty() && !group.own.partitions.topics().is_disjoint(&topics) {
+                changes.push(self.mark_as_following(name, group.epoch));
+            }
+        }
+        self.write_many(changes);
+    }
+
+    /// Returns the record that marks a share group without members, in its `epoch`.
+    pub(super) fn mark_as_following(&self, name: &Name, epoch: i32) -> Change {
+        let mut draft = Draft::<Share>::new(self.state(), name);
+        let value = TargetEpochValue { assignment_epoch: epoch, assignment_timestamp: FOLLOWING };
+        draft.set(Record::TargetEpoch(Some(value)));
+        draft.changes.pop().expect("a record was set")
+    }
+
+    fn offsets_of(&self, group: &str) -> impl Iterator<Item = (TopicPartition, &OffsetValue)> {
+        let all = self.state().offsets(group).into_iter().flat_map(|offsets| offsets.iter());
+        all.map(|(topic, partition, value)| (TopicPartition { topic: topic.clone(), partition }, value))
+    }
+}
+
+fn change(group: &Name, at: TopicPartition, value: Option<OffsetValue>) -> Change {
+    Change::Offset(OffsetKey { group: group.clone(), topic: at.topic, partition: at.partition }, value)
+}

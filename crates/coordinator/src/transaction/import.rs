@@ -1,0 +1,111 @@
+//! Transactional ids that come from the source of a mirror (docs/design/mirror-following.md).
+//!
+//! An import never has partitions. A transaction that was open at the source counts as aborted, as after a timeout. Its
+//! producer is *interrupted*: it can only abort, and then goes on. So no transaction has a part in each cluster.
+
+use std::collections::BTreeSet;
+
+use chronik_config::{MirrorState, MirroredTopic};
+use chronik_types::{ErrorCode, Millis, ProducerEpoch};
+
+use super::requests::{Import, Inclusion, TransactionReply, TransactionRequest};
+use super::shard::Transactions;
+use super::state::{Change, IMPORTED_VERSION, NO_ID, Status, Transaction, is_exhausted};
+use crate::machine::Producer;
+use crate::view::EventContext;
+
+/// A cut-over ends within this time of its import, by the controller's clock.
+const CUTOVER_MAX_MS: i64 = 30_000;
+
+impl<T> Transactions<T> {
+    pub(super) fn import(&mut self, at: &EventContext<'_>, request: &Import, token: T) {
+        let Import { id, producer, .. } = request;
+        let is_valid =
+            !id.is_empty() && i16::try_from(id.len()).is_ok() && producer.id.0 >= 0 && producer.epoch.0 >= 0;
+        if !is_valid || self.state().get(id).is_some_and(|known| is_in_use(known, request)) {
+            return self.reply(token, TransactionReply::Imported(false));
+        }
+        let (status, bump) = match request.status {
+            Status::Empty => (Status::Empty, 0),
+            Status::Ongoing => (Status::CompleteAbort, 1),
+            Status::PrepareAbort | Status::CompleteAbort => (Status::CompleteAbort, 0),
+            Status::PrepareCommit | Status::CompleteCommit => (Status::CompleteCommit, 0),
+        };
+        let transaction = Transaction {
+            producer: Producer {
+                id: producer.id,
+                epoch: ProducerEpoch(producer.epoch.0.saturating_add(bump)),
+            },
+            previous_id: NO_ID,
+            next_id: NO_ID,
+            timeout_ms: i64::from(request.timeout_ms).min(self.options.timeout_max_ms).max(1) as i32,
+            status,
+            partitions: BTreeSet::new(),
+            updated: at.now,
+            started: Millis::NONE,
+            client_version: IMPORTED_VERSION,
+        };
+        self.former_epochs.remove(id);
+        let change = Change { id: id.clone(), transaction: Some(transaction) };
+        self.ledger.write(&[change], Some((token, TransactionReply::Imported(true))));
+    }
+
+    /// Returns the reply to a request of an interrupted producer. `None` leaves it to the ordinary rules.
+    pub(super) fn answer_interrupted(
+        &self,
+        at: &EventContext<'_>,
+        request: &TransactionRequest,
+    ) -> Option<TransactionReply> {
+        let imported = |id: &str, producer: Producer| {
+            let known = self.state().get(id).filter(|known| known.is_imported())?;
+            // An epoch without a successor cannot be used for a transaction.
+            let is_unusable = || {
+                is_exhausted(ProducerEpoch(producer.epoch.0.saturating_sub(1)))
+                    || at.view.all_mirrored().iter().any(|of| is_outdated(known.updated, of))
+            };
+            (was_aborted(known, producer) || producer == known.producer && is_unusable()).then_some(known)
+        };
+        // Producers of the older protocol answer UNKNOWN_PRODUCER_ID with an abort and InitProducerId.
+        let abortable =
+            |is_newer| if is_newer { ErrorCode::TransactionAbortable } else { ErrorCode::UnknownProducerId };
+        match request {
+            TransactionRequest::Partitions(request) => imported(&request.id, request.producer).map(|_| {
+                let code = abortable(request.inclusion != Inclusion::Add);
+                TransactionReply::Partitions(vec![code; request.partitions.len()])
+            }),
+            TransactionRequest::EndTransaction(request) => {
+                let known = imported(&request.id, request.producer)?;
+                if request.commit {
+                    return Some(TransactionReply::Refused(abortable(request.raises_epoch)));
+                }
+                (!request.raises_epoch).then_some(TransactionReply::Producer(Some(known.producer)))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Whether the source has aborted this producer's transaction, and has raised its epoch.
+pub(super) fn was_aborted(known: &Transaction, producer: Producer) -> bool {
+    known.is_imported()
+        && known.status == Status::CompleteAbort
+        && producer.id == known.producer.id
+        && i32::from(producer.epoch.0) + 1 == i32::from(known.producer.epoch.0)
+}
+
+/// Whether a producer has used the id here since the copy began, or later than at the source.
+fn is_in_use(known: &Transaction, source: &Import) -> bool {
+    let is_open = known.status == Status::Ongoing || known.status.is_prepared();
+    let has_moved_on = source.started > known.updated
+        || source.producer.id == known.producer.id && source.producer.epoch > known.producer.epoch;
+    !known.is_imported() && (is_open || known.updated >= source.unused_since || !has_moved_on)
+}
+
+/// Whether a topic was still copied after an import, so that its producer may have written half a transaction to it.
+fn is_outdated(imported: Millis, of: &MirroredTopic) -> bool {
+    match of.state {
+        MirrorState::Stopped => of.since.0 > imported.0 - CUTOVER_MAX_MS,
+        MirrorState::Moved => of.since.0 > imported.0 + CUTOVER_MAX_MS,
+        _ => false,
+    }
+}

@@ -1,0 +1,179 @@
+//! A group that comes here from the source first gets the offsets that it has left there.
+//!
+//! Only a group with copied offsets waits, or a request that names a mirrored topic. It waits for as long as the copy
+//! is behind those offsets, but not for a source that is gone.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_client::Error;
+use chronik_coordinator::group::{GroupRequest, Groups};
+use chronik_runtime::wait::{Wait, unless};
+use chronik_types::{ErrorCode, Name};
+use futures_util::future::BoxFuture;
+
+use super::barrier::{Ends, Occasion};
+use super::groups::{self, Read, Reading};
+use super::remote::{self, KeyType, Position};
+use super::{LOOKUPS_MAX, RETRY_PAUSE, follows_group, is_followed};
+use crate::Mirrors;
+use crate::mirror::{Mirror, View};
+
+/// How long a request is parked. A member is then told to try again, and any other client gets the offsets as they are.
+const PARKED_MAX: Duration = Duration::from_secs(2);
+
+/// The copies that clients wait for, each with the time at which it began.
+pub(super) type Arrivals = BTreeMap<(Name, Client), (Arc<Wait>, Duration)>;
+
+/// Who needs a group's offsets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Client {
+    Member,
+    ShareMember,
+    /// A consumer that assigns its partitions itself, or a tool. The group goes on following until it commits.
+    Other,
+}
+
+impl Mirrors {
+    /// Returns a future to await first, if the request needs offsets that still follow a source.
+    pub fn admit_group(&self, request: &GroupRequest) -> Option<BoxFuture<'static, Result<(), ErrorCode>>> {
+        let mut waits = Vec::new();
+        for mirror in self.in_use() {
+            let view = mirror.view();
+            let Some(name) = request.group_id().filter(|name| follows_group(&view.config, name)) else {
+                continue;
+            };
+            let shard = self.coordinators.group_shard(name).ok()?;
+            let Some(client) = shard.inspect(|groups| waiting_client(&view, groups, name, request)) else {
+                // The shard may have loaded by the time that it gets the request.
+                return Some(Box::pin(std::future::ready(Err(ErrorCode::CoordinatorLoadInProgress))));
+            };
+            waits.extend(client.map(|client| mirror.await_offsets(name, client)));
+        }
+        (!waits.is_empty()).then(|| -> BoxFuture<'static, _> {
+            Box::pin(async { futures_util::future::try_join_all(waits).await.map(drop) })
+        })
+    }
+
+    /// Whether this is the heartbeat of a member that may have joined its group at a source.
+    pub fn may_come_from_source(&self, request: &GroupRequest) -> bool {
+        let (group, epoch) = match request {
+            GroupRequest::ConsumerHeartbeat(request) => (&request.group_id, request.member_epoch),
+            GroupRequest::ShareHeartbeat(request) => (&request.group_id, request.member_epoch),
+            GroupRequest::StreamsHeartbeat(request) => (&request.group_id, request.member_epoch),
+            _ => return false,
+        };
+        epoch > 0 && self.in_use().iter().any(|mirror| follows_group(&mirror.view().config, group))
+    }
+}
+
+/// Returns who sends the request, if it has to wait for the source.
+fn waiting_client(view: &View, groups: &Groups, name: &str, request: &GroupRequest) -> Option<Client> {
+    let is_mirrored = |topic: &Name| view.state_of(topic).is_some_and(is_followed);
+    let has_followed = |topics: Vec<Name>| {
+        let own = (!topics.is_empty()).then(|| groups.own_topics(name));
+        own.is_some_and(|own| topics.iter().any(|topic| !own.contains(topic)))
+    };
+    let joins = match request {
+        GroupRequest::JoinGroup(_) => true,
+        GroupRequest::ConsumerHeartbeat(request) => request.member_epoch == 0,
+        GroupRequest::StreamsHeartbeat(request) => request.member_epoch == 0,
+        GroupRequest::ShareHeartbeat(request) => {
+            let is_concerned = request.subscribed_topic_names.iter().flatten().any(is_mirrored);
+            let waits = request.member_epoch == 0 && is_concerned && groups.share_group_follows(name);
+            return waits.then_some(Client::ShareMember);
+        }
+        GroupRequest::OffsetFetch(request) => {
+            let named = request.group.topics.iter().flatten().map(|topic| topic.name.clone());
+            let client = if groups.has_members(name) { Client::Member } else { Client::Other };
+            return has_followed(named.filter(is_mirrored).collect()).then_some(client);
+        }
+        _ => false,
+    };
+    let copied = || groups.copied_offsets(name).into_keys().map(|at| at.topic).filter(is_mirrored).collect();
+    (joins && !groups.has_members(name) && has_followed(copied())).then_some(Client::Member)
+}
+
+impl Mirror {
+    /// Starts a copy of the group's offsets, unless one is under way. The future waits briefly for its end.
+    fn await_offsets(
+        self: Arc<Self>,
+        name: &Name,
+        client: Client,
+    ) -> BoxFuture<'static, Result<(), ErrorCode>> {
+        let key = (name.clone(), client);
+        let now = self.env().elapsed();
+        let mut followed = self.followed.lock();
+        let mut running = followed.arrivals.get(&key).cloned();
+        let starts = running.is_none() && followed.arrivals.len() < LOOKUPS_MAX;
+        if starts {
+            running = Some(followed.arrivals.entry(key.clone()).or_insert((Wait::new(), now)).clone());
+        }
+        drop(followed);
+        let (done, began) = running.unwrap_or_else(|| (Wait::new(), now));
+        if starts {
+            let mirror = Arc::clone(&self);
+            let done = Arc::clone(&done);
+            self.tasks.spawn(async move {
+                let is_stopped = |view: &View| (!view.has(is_followed)).then_some(());
+                let copied = unless(mirror.copy_for(&key.0, client), mirror.until(is_stopped)).await;
+                mirror.followed.lock().arrivals.remove(&key);
+                done.complete(copied.unwrap_or(ErrorCode::None));
+            });
+        }
+        let parked =
+            if client == Client::Other { (began + PARKED_MAX).saturating_sub(now) } else { PARKED_MAX };
+        Box::pin(async move {
+            match unless(done.over(), self.env().sleep(parked)).await {
+                Some(ErrorCode::None) => Ok(()),
+                _ if client == Client::Other => Ok(()),
+                _ => Err(ErrorCode::CoordinatorLoadInProgress),
+            }
+        })
+    }
+
+    async fn copy_for(&self, name: &Name, client: Client) -> ErrorCode {
+        let occasion = if client == Client::Other { Occasion::Fetch } else { Occasion::Arrival };
+        let is_share = client == Client::ShareMember;
+        let mut reading = Reading::begin(self);
+        let position = self.ask_for_client(|| self.position(name, client)).await;
+        let is_read = position.is_some();
+        reading.groups.push(Read { name: name.clone(), is_share, position: position.unwrap_or_default() });
+        let copy = unless(groups::copy(self, &reading, &occasion), self.source_gone());
+        let copied = match if is_read { copy.await } else { None } {
+            Some(Err(_)) if self.is_source_gone() => None,
+            copied => copied,
+        };
+        let outcome = match copied {
+            Some(outcome) => outcome,
+            None if client == Client::Other => Ok(()),
+            None => {
+                tracing::info!(mirror = %self.name, group = %name,
+                    "the source does not answer for a group, which goes on from the offsets that were copied last");
+                groups::write(self, &reading, &reading.groups[0], &Ends::new(), &occasion).await
+            }
+        };
+        if outcome.is_err() {
+            self.env().sleep(RETRY_PAUSE).await;
+            return ErrorCode::CoordinatorLoadInProgress;
+        }
+        ErrorCode::None
+    }
+
+    /// Reads a group's position. It fails while a transaction may still change that in a mirrored topic.
+    async fn position(&self, name: &Name, client: Client) -> Result<Position, Error> {
+        let broker = remote::coordinator(&self.source, KeyType::Group, name).await?;
+        let names = std::slice::from_ref(name);
+        let position = match client {
+            Client::ShareMember => remote::share_offsets(&broker, names).await,
+            _ => remote::offsets(&broker, names, client == Client::Member).await,
+        };
+        let position = position.into_iter().next().expect("each group has an answer")?;
+        let view = self.view();
+        if position.unknown.iter().any(|at| view.state_of(&at.topic).is_some_and(is_followed)) {
+            return Err(ErrorCode::UnstableOffsetCommit.into());
+        }
+        Ok(position)
+    }
+}
