@@ -355,6 +355,10 @@ impl Sent {
         if base < Offset::ZERO {
             return Err(left());
         }
+        #[cfg(debug_assertions)]
+        if mirror.has_fault(chronik_runtime::PlantedFault::AcknowledgeForwardedEarly) {
+            return Ok(answer);
+        }
         let is_copied = || {
             let own = partition
                 .settings()

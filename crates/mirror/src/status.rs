@@ -75,6 +75,14 @@ impl Mirror {
                     holds && self.forwarded.lock().is_drained((topic.id, partition.name.partition));
                 let Ok(offsets) = partition.offsets() else { continue };
                 let status = self.copies.lock().status(&partition, offsets.high_watermark, now);
+                #[cfg(debug_assertions)]
+                let status = match status
+                    .lag_ms
+                    .filter(|_| self.has_fault(chronik_runtime::PlantedFault::UnderstateLag))
+                {
+                    Some(_) if status.is_verified => PartitionStatus { lag_ms: Some(0), ..status },
+                    _ => status,
+                };
                 partitions.push(PartitionStatus { is_drained, ..status });
             }
         }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::site::User;
 
 /// The header in which a record carries its index in [`Ledger::records`].
-pub(crate) const SERIAL: &str = "serial";
+pub const SERIAL: &str = "serial";
 
 pub(crate) type Shared = Arc<Mutex<Ledger>>;
 
@@ -103,7 +103,7 @@ impl fmt::Display for Job {
 
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// No response came, so it may have taken effect.
     Lost(String),
     /// The step that failed, and its error.

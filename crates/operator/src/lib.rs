@@ -19,12 +19,17 @@ mod load;
 mod operator;
 mod requests;
 mod settings;
+mod shell;
 mod shrink;
 mod site;
 mod terminal;
 
 pub use coverage::Coverage;
 pub use layout::{Layout, Roles};
+pub use ledger::{Failure, SERIAL};
+pub use load::read::{self, Found};
+pub use load::wire::{self, Wire};
 pub use operator::{Length, Report, Script, run};
+pub use shell::Shell;
 pub use shrink::shrink;
 pub use site::{LOG_DIRS, PASSWORD, Program, Site, User};

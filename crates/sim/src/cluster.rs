@@ -8,12 +8,12 @@ use chronik_operator::Coverage;
 use chronik_types::NodeId;
 
 use crate::clients::share::Cases;
-use crate::invariants::{Invariants, tiered};
+use crate::invariants::{Invariants, mirror, tiered};
 use crate::journal;
 use crate::network::Network;
 use crate::node::{Death, SimNode};
 use crate::plan::Plan;
-use crate::world::{CLIENTS, Life, World};
+use crate::world::{CLIENTS, Life, Step, World};
 
 /// Steps after which a run that does not settle has failed.
 const STEPS_MAX: u64 = 5_000_000;
@@ -59,6 +59,8 @@ pub struct Tally {
     pub shares: Cases,
     /// What happened in tiered storage.
     pub tiering: tiered::Cases,
+    /// What happened to mirrors.
+    pub mirroring: mirror::Cases,
     /// What the operator at random has done.
     pub operator: Coverage,
 }
@@ -85,6 +87,7 @@ impl Tally {
         self.transactions += other.transactions;
         self.shares.add(&other.shares);
         self.tiering.add(&other.tiering);
+        self.mirroring.add(&other.mirroring);
         self.operator.add(&other.operator);
     }
 }
@@ -99,7 +102,7 @@ impl std::fmt::Display for Tally {
             "{} steps, {} elections, {} crashes, {} network partitions, {} disk faults, {} waits for disk space, \
              {} voter changes, {} moves, {} snapshots, {} topics created, {} metadata offsets committed, \
              {} records acknowledged, {} members, {} generations, {} offsets committed, {} late commits refused, \
-             {} transactions{}{}",
+             {} transactions{}{}{}",
             self.steps,
             self.elections,
             self.crashes,
@@ -118,7 +121,8 @@ impl std::fmt::Display for Tally {
             self.refused,
             self.transactions,
             self.shares,
-            self.tiering
+            self.tiering,
+            self.mirroring
         )
     }
 }
@@ -279,32 +283,43 @@ impl Cluster {
     /// # Errors
     /// An invariant is violated, or the run stalls or exceeds the step limit.
     pub fn step(&mut self) -> Result<()> {
+        self.repair_due()?;
+        let Some(step) = self.world.step() else {
+            bail!("the simulation has no further events at {:?}", self.world.now())
+        };
+        self.check_step(step).map(drop)
+    }
+
+    /// Carries out the repairs that are due.
+    pub(crate) fn repair_due(&mut self) -> Result<()> {
         let now = self.world.now();
         while let Some(due) = self.repairs.first().copied().filter(|(at, _)| *at <= now) {
             self.repairs.remove(&due);
             self.repair(due.1)?;
         }
-        let Some(step) = self.world.step() else {
-            bail!("the simulation has no further events at {:?}", self.world.now())
-        };
+        Ok(())
+    }
+
+    /// Checks the node that a step belongs to. Returns it, if it is in this cluster and still runs.
+    pub(crate) fn check_step(&mut self, step: Step) -> Result<Option<NodeId>> {
         self.tally.steps += 1;
         if self.tally.steps > STEPS_MAX {
             bail!("no end after {STEPS_MAX} steps, at {:?}", self.world.now());
         }
-        let Some(&id) = self.lives.get(&step.life) else { return Ok(()) };
+        let Some(&id) = self.lives.get(&step.life) else { return Ok(None) };
         if step.halted {
             self.ends.extend(journal::take_end().map(|reason| (id, reason)));
             // A halt only ends the process: the page cache survives, including data that a failed sync did not persist.
             self.crash(id, Death::Killed);
             let after = self.world.duration(Duration::from_millis(20), Duration::from_secs(2));
             self.repair_in(after, Repair::Start(id));
-            return Ok(());
+            return Ok(None);
         }
         if let Some(words) = journal::forbidden() {
             bail!("n{id} logs a forbidden line: {words}");
         }
-        let Some(node) = self.nodes.get(&id).and_then(SimNode::node) else { return Ok(()) };
+        let Some(node) = self.nodes.get(&id).and_then(SimNode::node) else { return Ok(None) };
         self.invariants.check_node(id, self.world.now(), &node)?;
-        Ok(())
+        Ok(Some(id))
     }
 }

@@ -4,14 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+use chronik_client::Address;
+use chronik_client::peers::Connector;
 use chronik_runtime::PlantedFault;
-use chronik_runtime::env::{Blocking, Connecting, Destination, Env, OwnedTask, Task, Urgency};
+use chronik_runtime::env::{Blocking, Connecting, Destination, Dial, Env, OwnedTask, Task, Urgency};
 use chronik_runtime::store::Store;
 use chronik_types::Millis;
 
 use crate::journal;
 use crate::network::{Host, Network};
 use crate::store::SimStore;
+use crate::tools::Outside;
 use crate::world::{EPOCH_MS, Halted, Life, World};
 
 /// A simulated host, which persists across restarts of its node.
@@ -96,6 +99,16 @@ impl Env for SimEnv {
 
     fn connect(&self, host: &str, port: u16, _: Destination) -> Connecting {
         self.network.connect(&self.machine.host, self.life, host, port)
+    }
+
+    /// Of the client's settings, only a JAAS entry for PLAIN has a meaning.
+    fn dial(&self, client: &str) -> Dial {
+        let jaas = client.lines().find_map(|line| line.strip_prefix("sasl.jaas.config=")).map(Arc::from);
+        let env = SimEnv::new(self.network.clone(), self.world.clone(), self.life, self.machine.clone());
+        let outside = Outside { env, jaas };
+        Arc::new(move |host, port, timeout| {
+            outside.connect(&Address { host: host.to_owned(), port }, timeout)
+        })
     }
 
     fn store(&self) -> Option<Arc<dyn Store>> {

@@ -33,7 +33,7 @@ const TWICE: u64 = 16;
 /// How many seeds `--cover` runs between two looks at the summary.
 const COVER_BATCH: u64 = 4;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 19] = [
+const SCENARIOS: [(&str, Scenario); 20] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
@@ -52,6 +52,7 @@ const SCENARIOS: [(&str, Scenario); 19] = [
     ("restore", scenarios::tiered::restore::run),
     ("topic-client", scenarios::topic_client::run),
     ("second-cluster", scenarios::second_cluster::run),
+    ("mirror", scenarios::mirror::run),
     ("operator", scenarios::operator::run),
 ];
 

@@ -106,15 +106,19 @@ impl Executor for Tools {
         Arc::clone(&self.outside.env)
     }
 
-    fn run(&self, mut future: Pin<&mut dyn Future<Output = ()>>) {
-        let woken = Arc::new(Woken::default());
-        let waker = Waker::from(Arc::clone(&woken));
-        while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-            while !woken.0.swap(false, Ordering::Relaxed) {
-                let stepped = self.cluster().step();
-                if let Err(violation) = stepped {
-                    resume_unwind(Box::new(format!("{violation:#}")));
-                }
+    fn run(&self, future: Pin<&mut dyn Future<Output = ()>>) {
+        drive(future, || self.cluster().step());
+    }
+}
+
+/// Runs `step` until `future` is complete. A failed step unwinds, with the violation as text.
+pub(crate) fn drive(mut future: Pin<&mut dyn Future<Output = ()>>, step: impl Fn() -> anyhow::Result<()>) {
+    let woken = Arc::new(Woken::default());
+    let waker = Waker::from(Arc::clone(&woken));
+    while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
+        while !woken.0.swap(false, Ordering::Relaxed) {
+            if let Err(violation) = step() {
+                resume_unwind(Box::new(format!("{violation:#}")));
             }
         }
     }

@@ -295,6 +295,9 @@ impl Copies {
         let mut pause = BACKOFF.after(copy.failures);
         copy.failures = copy.failures.saturating_add(1);
         let may_truncate = copy.assigned.of.state == MirrorState::Recovering;
+        #[cfg(debug_assertions)]
+        let may_truncate =
+            may_truncate || mirror.has_fault(chronik_runtime::PlantedFault::TruncateMirrorUnasked);
         let was_truncating = std::mem::take(&mut copy.history.truncates);
         match setback {
             Setback::Error(error) => {

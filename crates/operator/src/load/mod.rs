@@ -10,8 +10,8 @@ mod consumer;
 pub(crate) mod library;
 mod producer;
 mod queue;
-pub(crate) mod read;
-pub(crate) mod wire;
+pub mod read;
+pub mod wire;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,44 +13,43 @@ use super::wire::{Route, Wire, check, only};
 use crate::ledger::{Failure, SERIAL};
 
 /// The timestamps with which ListOffsets asks for an end of the log.
-pub(crate) const LATEST: i64 = -1;
-pub(crate) const EARLIEST: i64 = -2;
-pub(crate) const EARLIEST_LOCAL: i64 = -4;
-pub(crate) const LATEST_TIERED: i64 = -5;
+pub const LATEST: i64 = -1;
+pub const EARLIEST: i64 = -2;
+pub const EARLIEST_LOCAL: i64 = -4;
+pub const LATEST_TIERED: i64 = -5;
 /// The replica id with which a follower answers ListOffsets too.
 const DEBUGGING: NodeId = NodeId(-2);
 
 /// A record that was read.
-pub(crate) struct Found {
-    pub(crate) offset: i64,
-    pub(crate) key: Vec<u8>,
-    pub(crate) value: Option<Vec<u8>>,
-    pub(crate) headers: BTreeMap<String, String>,
+#[derive(PartialEq, Eq)]
+pub struct Found {
+    pub offset: i64,
+    pub key: Vec<u8>,
+    pub value: Option<Vec<u8>>,
+    pub headers: BTreeMap<String, String>,
 }
 
 impl Found {
     /// Returns the record's index in the ledger. A record that a command or a broker has written has none.
-    pub(crate) fn serial(&self) -> Option<usize> {
+    pub fn serial(&self) -> Option<usize> {
         self.headers.get(SERIAL)?.parse().ok()
     }
 }
 
 /// One replica of a partition.
 #[derive(Clone, Copy)]
-pub(crate) struct Replica<'a> {
-    pub(crate) route: &'a Route,
-    pub(crate) partition: i32,
-    pub(crate) address: &'a Address,
+pub struct Replica<'a> {
+    pub route: &'a Route,
+    pub partition: i32,
+    pub address: &'a Address,
 }
 
 impl Wire {
-    /// Returns an offset of a replica. With `is_leader`, it fails unless that replica leads.
-    pub(crate) async fn offset(
-        &mut self,
-        at: Replica<'_>,
-        timestamp: i64,
-        is_leader: bool,
-    ) -> Result<i64, Failure> {
+    /// Returns an offset of a replica.
+    ///
+    /// # Errors
+    /// The request fails. With `is_leader`, it does unless that replica leads.
+    pub async fn offset(&mut self, at: Replica<'_>, timestamp: i64, is_leader: bool) -> Result<i64, Failure> {
         let partition_index = PartitionIndex(at.partition);
         let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..Default::default() }];
         let request = ListOffsetsRequest {
@@ -63,7 +62,10 @@ impl Wire {
     }
 
     /// Fetches the committed records from `from` on. Returns them, and the offset of the next fetch.
-    pub(crate) async fn fetch(&mut self, at: Replica<'_>, from: i64) -> Result<(Vec<Found>, i64), Failure> {
+    ///
+    /// # Errors
+    /// The request fails.
+    pub async fn fetch(&mut self, at: Replica<'_>, from: i64) -> Result<(Vec<Found>, i64), Failure> {
         let partitions = vec![FetchPartition {
             partition: PartitionIndex(at.partition),
             fetch_offset: Offset(from),
@@ -98,7 +100,7 @@ impl Wire {
 }
 
 /// Returns the records of a batch that is no control batch.
-pub(super) fn records_of(batch: Batch<'_>) -> Vec<Found> {
+pub fn records_of(batch: Batch<'_>) -> Vec<Found> {
     batch.verify_crc().expect("damaged: a broker serves no damaged batch");
     let body = decompress(batch, usize::MAX).expect("damaged: a broker serves no damaged batch");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

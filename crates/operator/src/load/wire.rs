@@ -18,27 +18,28 @@ use crate::ledger::Failure;
 use crate::terminal::{TIMEOUT, Terminal};
 
 /// `key_type` of FindCoordinator.
-pub(crate) const GROUP: i8 = 0;
-pub(crate) const TRANSACTION: i8 = 1;
+pub const GROUP: i8 = 0;
+pub const TRANSACTION: i8 = 1;
 
 /// Where the partitions of a topic are.
 #[derive(Clone)]
-pub(crate) struct Route {
-    pub(crate) name: Name,
-    pub(crate) id: TopicId,
+pub struct Route {
+    pub name: Name,
+    pub id: TopicId,
     /// The in-sync replicas of each partition, the leader first.
-    pub(crate) partitions: Vec<Vec<Address>>,
+    pub partitions: Vec<Vec<Address>>,
 }
 
 impl Route {
     /// Returns each partition with its leader.
-    pub(crate) fn leaders(&self) -> impl Iterator<Item = (i32, &Address)> {
+    pub fn leaders(&self) -> impl Iterator<Item = (i32, &Address)> {
         (0..).zip(self.partitions.iter().map(|replicas| &replicas[0]))
     }
 }
 
-pub(crate) struct Wire {
-    pub(crate) env: Arc<dyn Env>,
+/// The connections of one client to one cluster.
+pub struct Wire {
+    pub env: Arc<dyn Env>,
     connector: Arc<dyn Connector>,
     servers: Vec<Address>,
     links: BTreeMap<String, Box<dyn Link>>,
@@ -47,12 +48,18 @@ pub(crate) struct Wire {
 }
 
 /// Turns an error code into a result.
-pub(crate) fn check(what: &'static str, code: ErrorCode) -> Result<(), Failure> {
+///
+/// # Errors
+/// The code is an error.
+pub fn check(what: &'static str, code: ErrorCode) -> Result<(), Failure> {
     if code.is_none() { Ok(()) } else { Err(Failure::Refused(what, code)) }
 }
 
 /// Returns the only entry of a response's list.
-pub(crate) fn only<T>(entries: impl IntoIterator<Item = T>) -> Result<T, Failure> {
+///
+/// # Errors
+/// The list is empty.
+pub fn only<T>(entries: impl IntoIterator<Item = T>) -> Result<T, Failure> {
     entries.into_iter().next().ok_or_else(|| Failure::Lost("a response is empty".to_owned()))
 }
 
@@ -68,13 +75,14 @@ impl Wire {
         }
     }
 
-    pub(crate) fn forget_routes(&mut self) {
+    /// Has leaders and coordinators looked up again.
+    pub fn forget_routes(&mut self) {
         self.route = None;
         self.coordinator = None;
     }
 
     /// Forgets the connections too, which a restart may have closed since their last use.
-    pub(crate) fn reset(&mut self) {
+    pub fn reset(&mut self) {
         self.forget_routes();
         self.links.clear();
     }
@@ -83,7 +91,11 @@ impl Wire {
         self.links.contains_key(&to.to_string())
     }
 
-    pub(crate) async fn call<R: RequestMessage>(
+    /// Sends a request, and waits for its response.
+    ///
+    /// # Errors
+    /// None arrives in time.
+    pub async fn call<R: RequestMessage>(
         &mut self,
         to: &Address,
         version: i16,
@@ -116,7 +128,10 @@ impl Wire {
     }
 
     /// Sends a request to the next bootstrap server, and to others while they cannot be reached.
-    pub(crate) async fn call_any<R: RequestMessage + Clone>(
+    ///
+    /// # Errors
+    /// None answers.
+    pub async fn call_any<R: RequestMessage + Clone>(
         &mut self,
         version: i16,
         request: R,
@@ -132,8 +147,11 @@ impl Wire {
         }
     }
 
-    /// Returns the route of a topic. Fails unless all its partitions have a leader.
-    pub(crate) async fn route(&mut self, topic: &str) -> Result<Route, Failure> {
+    /// Returns the route of a topic.
+    ///
+    /// # Errors
+    /// No broker answers, the topic does not exist, or a partition has no leader.
+    pub async fn route(&mut self, topic: &str) -> Result<Route, Failure> {
         if let Some(route) = self.route.as_ref().filter(|route| &*route.name == topic) {
             return Ok(route.clone());
         }
@@ -158,7 +176,10 @@ impl Wire {
     }
 
     /// Returns the coordinator of the client's group or transactional id.
-    pub(crate) async fn coordinator(&mut self, key_type: i8, key: Name) -> Result<Address, Failure> {
+    ///
+    /// # Errors
+    /// No broker names one.
+    pub async fn coordinator(&mut self, key_type: i8, key: Name) -> Result<Address, Failure> {
         if let Some(address) = &self.coordinator {
             return Ok(address.clone());
         }

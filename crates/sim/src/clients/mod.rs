@@ -8,6 +8,7 @@ pub mod admin;
 pub mod consume;
 pub mod groups;
 pub mod keyed;
+pub mod mirror;
 pub mod moves;
 pub mod produce;
 pub mod records;

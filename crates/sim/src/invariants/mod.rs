@@ -16,6 +16,7 @@ mod leaders_are_unfenced;
 mod log_matching;
 mod majority_has_it;
 mod marks_go_up;
+pub mod mirror;
 mod one_leader_per_epoch;
 pub mod one_owner;
 mod one_partition_leader;
@@ -84,6 +85,11 @@ impl Invariants {
         self.last.remove(&node);
         self.replicas.life_ends(node);
         self.tiered.iter().for_each(|history| history.life_ends(node));
+    }
+
+    /// Returns a node's image at its last check.
+    pub fn image_of(&self, node: NodeId) -> Option<&Arc<MetadataImage>> {
+        self.last.get(&node).map(|last| &last.image)
     }
 
     /// Checks a node after one of its steps.

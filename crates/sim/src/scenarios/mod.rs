@@ -14,6 +14,7 @@ pub mod gray_failure;
 pub mod groups;
 pub mod long_full_disk;
 pub mod lost_writes;
+pub mod mirror;
 pub mod operator;
 #[cfg(debug_assertions)]
 pub mod scale;

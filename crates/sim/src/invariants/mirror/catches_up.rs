@@ -1,0 +1,73 @@
+//! After the faults have ended, a copy reaches its source's end, or has failed for a reason that is true. The replicas of
+//! each partition end in the same batch.
+
+use anyhow::{Context, Result, ensure};
+use chronik_state::mirror::{PartitionStatus, Remedy};
+use chronik_types::{Offset, PartitionIndex};
+
+use super::{History, Side};
+
+impl History {
+    /// Returns the remedy of a partition that has failed, or `None` if all have caught up. `statuses` are the leaders'.
+    ///
+    /// # Errors
+    /// Neither is so yet.
+    pub fn caught_up(&self, side: Side, statuses: &[PartitionStatus]) -> Result<Option<Remedy>> {
+        let source = self.topic(1 - side).context("the source has no topic")?;
+        let is_another = self.mirrored(side).is_some_and(|of| of.source_id != source.id);
+        for status in statuses {
+            let Some(failure) = &status.failure else { continue };
+            let [own, theirs] = [side, 1 - side].map(|side| self.tip(side, PartitionIndex(status.partition)));
+            let differs =
+                own.end > theirs.end || own.batch.is_some_and(|last| !self.lineages.has(theirs.batch, last));
+            let is_true = match failure.remedy {
+                Remedy::Truncate => differs,
+                Remedy::CopyAnew => differs || is_another || theirs.start > own.end,
+                Remedy::AcceptGaps => self.was_compacted,
+                Remedy::Other => is_another,
+            };
+            ensure!(is_true, "partition {} has failed without a cause: {}", status.partition, failure.reason);
+            return Ok(Some(failure.remedy));
+        }
+        ensure!(!is_another, "the source has another topic, and no partition has failed");
+        for index in source.partitions.keys() {
+            let status = statuses.iter().find(|status| status.partition == index.0);
+            let [own, theirs] = [side, 1 - side].map(|side| self.tip(side, *index));
+            let is_same = own.end == theirs.end && (own.batch == theirs.batch || own.start == own.end);
+            ensure!(
+                is_same && status.is_some_and(|status| status.is_verified),
+                "partition {index} ends at {}, and at the source at {}: {status:?}",
+                own.end,
+                theirs.end
+            );
+        }
+        Ok(None)
+    }
+
+    /// Whether the epochs must show where a copy differs from its source, so that a recovery cannot fail.
+    pub fn can_truncate(&self) -> bool {
+        !self.was_compacted && self.trimmed.values().all(|start| *start == Offset::ZERO)
+    }
+
+    /// Checks that all replicas of a cluster end where their leaders do.
+    ///
+    /// # Errors
+    /// One does not.
+    pub fn check_replicas(&self, side: Side) -> Result<()> {
+        let Some(topic) = self.topic(side) else { return Ok(()) };
+        for ((node, (.., index)), log) in
+            self.logs.iter().filter(|((_, key), _)| (key.0, key.1) == (side, topic.id))
+        {
+            let tip = self.tip(side, *index);
+            let last = log.batches.last().copied().filter(|last| self.lineages[*last].next == tip.end);
+            let is_same = log.view.log_end == tip.end && (last.is_none() || last == tip.batch);
+            ensure!(
+                is_same,
+                "n{node} has partition {index} up to {}, unlike its leader at {}",
+                log.view.log_end,
+                tip.end
+            );
+        }
+        Ok(())
+    }
+}

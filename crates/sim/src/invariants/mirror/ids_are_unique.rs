@@ -1,0 +1,40 @@
+//! No producer id is given out by both clusters, since one's batches would pass for duplicates of the other's. No topic id
+//! returns to a cluster that has deleted it, since an offline replica or the tier's catalog would revive its records.
+
+use chronik_types::{ProducerId, TopicId};
+
+use super::{History, Side};
+use crate::invariants::Violation;
+
+const INVARIANT: &str = "ids are unique";
+
+pub(super) fn check_topic(
+    history: &mut History,
+    side: Side,
+    before: Option<TopicId>,
+    now: Option<TopicId>,
+) -> Result<(), Violation> {
+    history.deleted.extend(before.filter(|_| before != now).map(|id| (side, id)));
+    match now.filter(|id| history.deleted.contains(&(side, *id))) {
+        Some(id) => {
+            Err(Violation::new(INVARIANT, format!("the deleted topic id {id} returns to cluster {side}")))
+        }
+        None => Ok(()),
+    }
+}
+
+impl History {
+    /// Checks the id that a cluster gives to an idempotent producer.
+    ///
+    /// # Errors
+    /// The other cluster has given it out.
+    pub fn check_producer_id(&mut self, side: Side, id: ProducerId) -> Result<(), Violation> {
+        if self.producer_ids.insert(id, side) == Some(1 - side) {
+            return Err(Violation::new(
+                INVARIANT,
+                format!("both clusters give out the producer id {}", id.0),
+            ));
+        }
+        Ok(())
+    }
+}

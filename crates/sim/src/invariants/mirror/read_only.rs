@@ -1,0 +1,45 @@
+//! Only its source changes a mirrored partition: nobody else appends to it, and nobody moves its start. Within a leader
+//! epoch, a partition is either mirrored or not.
+
+use chronik_types::NodeId;
+
+use super::lineage::{Batch, Origin};
+use super::{History, Key, Log, Term};
+use crate::invariants::Violation;
+
+fn wrong(what: String) -> Result<(), Violation> {
+    Err(Violation::new("read-only", what))
+}
+
+pub(super) fn check_term(before: Term, now: Term) -> Result<(), Violation> {
+    if before.is_read_only == now.is_read_only {
+        return Ok(());
+    }
+    wrong("a mirror starts or stops, and a leader epoch stays".to_owned())
+}
+
+/// Checks that a node may have written a batch that no log had before.
+pub(super) fn check_append(history: &History, id: NodeId, key: Key, batch: &Batch) -> Result<(), Violation> {
+    match history.terms.get(&(key, batch.epoch)) {
+        Some(term) if term.leader == id && !term.is_read_only => Ok(()),
+        _ => {
+            wrong(format!("{batch} is neither the source's, nor of an epoch in which this node took writes"))
+        }
+    }
+}
+
+/// Checks the start of a leader's log.
+pub(super) fn check_start(
+    history: &mut History,
+    origin: Origin,
+    log: &Log,
+    term: Term,
+) -> Result<(), Violation> {
+    let start = log.view.log_start;
+    let allowed = history.trimmed.entry(origin).or_default();
+    if term.is_read_only && start > *allowed && !history.starts_late {
+        return wrong(format!("it starts at offset {start}, and its source at {allowed}"));
+    }
+    *allowed = start.max(*allowed);
+    Ok(())
+}

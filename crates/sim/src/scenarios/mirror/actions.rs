@@ -1,0 +1,325 @@
+//! What the operator does. An action is a weight, the states of the mirror in which it is drawn, and steps that are
+//! separated by semicolons.
+//!
+//! A step begins with the cluster that it is for: `source` or `copy`. The rest is a command, a request of the operator
+//! at random, or a word of [`Operator::step`]. `{a|b}` is a choice, and any other word in braces is a value.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use chronik_admin::text::joined;
+use chronik_config::MirrorState;
+use chronik_types::{NodeId, PartitionIndex};
+
+use super::Operator;
+use crate::clients::mirror::{Kind, watch};
+use crate::cluster::Repair;
+use crate::invariants::mirror::{Side, TOPIC};
+use crate::journal;
+use crate::node::Death;
+use crate::plan::{BROKER_PORT, LOGIN_PORT};
+use crate::store::Condition;
+use crate::tools::servers;
+use crate::world::{CLIENTS, EPOCH_MS, World};
+
+/// After this time the operator interrupts a command.
+const PATIENCE: Duration = Duration::from_secs(3);
+const FAULT: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(8)];
+const COMPACTED: &str =
+    "cleanup.policy=compact,delete delete.retention.ms=1500 min.cleanable.dirty.ratio=0.01";
+const TIERED: &str = "remote.storage.enable=true local.retention.bytes=1200";
+const SEGMENTS: &str = "internal.segment.bytes=1024";
+
+type When = fn(MirrorState) -> bool;
+const ALWAYS: When = |_| true;
+const COPYING: When = MirrorState::is_read_only;
+const STEADY: When =
+    |state| matches!(state, MirrorState::Mirroring | MirrorState::Paused | MirrorState::Forwarding);
+const ENDED: When = |state| !state.is_read_only();
+
+const ACTIONS: &[(u64, When, &str)] = &[
+    (8, ALWAYS, "{source|copy} fault"),
+    (3, ALWAYS, "{source|copy} fault-at-leader"),
+    (2, ALWAYS, "{source|copy} cut"),
+    (1, ALWAYS, "{source|copy} store-fault"),
+    (3, ALWAYS, "{source|copy|copy} move-one"),
+    (2, ALWAYS, "{source|copy} reassign orders {partition} {brokers}"),
+    (1, ALWAYS, "{source|copy} elect preferred orders"),
+    (1, ALWAYS, "{source|copy} chronik topic alter orders --partitions {2|3}"),
+    (
+        2,
+        ALWAYS,
+        "{source|copy} chronik topic trim orders --before {offset} --partition {partition} --execute",
+    ),
+    (1, ALWAYS, "{source|copy} chronik topic alter orders {compacted}"),
+    (1, ALWAYS, "{source|copy|copy} chronik topic alter orders {tiered}"),
+    (
+        1,
+        ALWAYS,
+        "{source|copy} chronik topic alter orders --set {min.insync.replicas=2|message.timestamp.type=LogAppendTime|compression.type=lz4|max.message.bytes=5000}",
+    ),
+    (1, ALWAYS, "copy chronik mirror {list|describe m --partitions|check m}"),
+    (2, COPYING, "copy chronik mirror pause m"),
+    (1, STEADY, "copy chronik mirror pause m; copy wait {2000|6000}; copy chronik mirror resume m"),
+    (2, COPYING, "copy chronik mirror resume m"),
+    (1, COPYING, "copy chronik mirror alter m --throttle {300|2000}"),
+    (1, COPYING, "copy chronik mirror recover m --yes"),
+    (4, STEADY, "copy chronik mirror forward m; copy move-all"),
+    (
+        3,
+        STEADY,
+        "copy chronik mirror forward m; copy move-all; copy wait 700; copy chronik mirror cutover m --force --yes",
+    ),
+    (1, STEADY, "copy chronik mirror cutover m --force --yes"),
+    (3, STEADY, "copy chronik mirror forward m; copy move-one; copy fault-while-fencing"),
+    (1, COPYING, "copy chronik mirror stop m --yes; copy move-one"),
+    (2, COPYING, "{source|copy} cut; copy wait 700; copy chronik mirror stop m --yes; copy move-one"),
+    (2, COPYING, "source outage; copy chronik mirror stop m --yes; copy move-all"),
+    (2, STEADY, "source elect-stale"),
+    (1, STEADY, "source lose-writes"),
+    (
+        1,
+        STEADY,
+        "source lose-writes; copy chronik mirror pause m; copy wait 4000; copy chronik mirror resume m",
+    ),
+    (
+        1,
+        STEADY,
+        "source chronik topic delete orders --execute; source chronik topic create orders {features}",
+    ),
+    (1, STEADY, "copy chronik topic delete orders --execute"),
+    (12, ENDED, "source mirror"),
+    (3, ENDED, "copy move-all"),
+    (1, ENDED, "copy chronik mirror delete m"),
+];
+
+/// Returns the options with which a run creates its topic.
+pub(super) fn features(world: &World) -> String {
+    let settings = [(SEGMENTS, 100), (COMPACTED, 30), (TIERED, 15)];
+    let settings = settings.into_iter().filter(|(_, percent)| world.chance(*percent));
+    let settings = joined(settings.flat_map(|(all, _)| all.split(' ')), " --config ");
+    format!("-p {} --config {settings}", 1 + world.below(2))
+}
+
+/// Returns a run's weights. It leaves out many actions, so that the rest meet more often.
+pub(super) fn weigh(world: &World) -> Vec<u64> {
+    ACTIONS.iter().map(|(weight, ..)| weight * world.pick(&[0, 0, 1, 1, 1, 4]).unwrap_or(1)).collect()
+}
+
+impl Operator {
+    pub(super) fn act_at_random(&mut self, weights: &[u64]) -> Result<()> {
+        let Some(state) = self.state() else { return self.step("copy mirror").map(drop) };
+        let possible = ACTIONS.iter().zip(weights).filter(|((_, when, _), _)| when(state));
+        let all: Vec<_> =
+            possible.flat_map(|((.., steps), weight)| (0..*weight).map(move |_| *steps)).collect();
+        self.world
+            .pick(&all)
+            .into_iter()
+            .flat_map(|steps| steps.split("; "))
+            .try_for_each(|step| self.step(step).map(drop))
+    }
+
+    /// Carries out a step. Returns the outcome of its command.
+    pub(super) fn step(&mut self, step: &str) -> Result<Result<()>> {
+        let (role, rest) = step.split_once(' ').context("a step begins with a cluster")?;
+        let side = if self.fill(0, role)? == "copy" { self.copy } else { 1 - self.copy };
+        let line = self.fill(side, rest)?;
+        journal::step(self.world.now(), CLIENTS);
+        journal::note(&format!("> {side}: {line}"));
+        match line.split(' ').collect::<Vec<_>>()[..] {
+            ["wait", millis] => self.sites.sleep(Duration::from_millis(millis.parse()?)),
+            ["mirror"] => return self.mirror(side),
+            ["move-one"] => self.move_apps(side, false),
+            ["move-all"] => self.move_apps(side, true),
+            ["fault"] => self.sites.clusters()[side].inject_random_fault()?,
+            ["fault-at-leader"] => self.fault_at_leader(side),
+            ["fault-while-fencing"] => self.fault_while_fencing(side)?,
+            ["store-fault"] => {
+                let condition =
+                    self.world.pick(&[Condition::Down, Condition::Hanging]).unwrap_or(Condition::Down);
+                self.sites.stores[side].set_condition(condition, self.world.duration(FAULT[0], FAULT[1]));
+            }
+            ["cut"] => self.cut(side),
+            ["outage"] => self.outage(side, self.world.duration(FAULT[0], FAULT[1])),
+            ["lose-writes"] => self.lose_writes(side)?,
+            ["elect-stale"] => self.elect_stale(side)?,
+            _ => return Ok(self.command(side, &line, PATIENCE)),
+        }
+        Ok(Ok(()))
+    }
+
+    /// Runs a command or sends a request, and notes what it allows.
+    fn command(&mut self, side: Side, line: &str, patience: Duration) -> Result<()> {
+        {
+            let history = &mut *self.sites.history.lock();
+            history.starts_late |= line.contains("--from") && !line.contains("earliest");
+            history.accepts_gaps |= line.contains("--accept-gaps");
+            history.may_truncate[side] |= line.contains("--failback") || line.contains("mirror recover");
+        }
+        self.undo
+            .extend(line.contains("--throttle").then_some("copy chronik mirror alter m --throttle 1000000"));
+        let outcome = self.shells[side].run(line, patience);
+        outcome.inspect_err(|error| journal::note(&format!("  error: {:.400}", format!("{error:#}"))))
+    }
+
+    fn fill(&self, side: Side, text: &str) -> Result<String> {
+        let mut parts = text.split('{');
+        let mut filled = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let (name, rest) = part.split_once('}').context("a brace is not closed")?;
+            filled = filled + &self.value(side, name)? + rest;
+        }
+        Ok(filled.split_whitespace().collect::<Vec<_>>().join(" "))
+    }
+
+    fn value(&self, side: Side, name: &str) -> Result<String> {
+        let world = &self.world;
+        let set = |settings: &str, option: &str| {
+            joined(settings.split(' ').map(|one| format!("{option} {one}")), " ")
+        };
+        let history = self.sites.history.lock();
+        let partitions = history.topic(side).map_or(1, |topic| topic.partitions.len() as u64);
+        Ok(match name {
+            _ if name.contains('|') => {
+                world.pick(&name.split('|').collect::<Vec<_>>()).unwrap_or_default().to_owned()
+            }
+            "partition" => world.below(partitions).to_string(),
+            "offset" => {
+                (1 + world.below(history.end(side, PartitionIndex(0)).0.max(1).unsigned_abs())).to_string()
+            }
+            "brokers" => {
+                let mut brokers = self.sites.clusters()[side].plan.broker_ids();
+                let count = brokers.len();
+                brokers.rotate_left(world.below(count as u64) as usize);
+                joined(&brokers[..=world.below(count as u64) as usize], ",")
+            }
+            "features" => self.features.clone(),
+            "compacted" => set(COMPACTED, "--set"),
+            "tiered" => set(TIERED, "--set"),
+            "options" if world.chance(25) => set(&format!("{SEGMENTS} {TIERED}"), "--topic-config"),
+            "options" => set(SEGMENTS, "--topic-config"),
+            "source" => {
+                let has_login = world.chance(30);
+                let port = if has_login { LOGIN_PORT } else { BROKER_PORT };
+                let login =
+                    concat!(" --source-config ", env!("CARGO_MANIFEST_DIR"), "/files/source.properties");
+                joined(servers(&self.sites.clusters()[1 - side], port), ",")
+                    + if has_login { login } else { "" }
+            }
+            "from" if world.chance(85) => "earliest".to_owned(),
+            "from" if world.chance(50) => "latest".to_owned(),
+            "from" => (EPOCH_MS + world.below(world.now().as_millis() as u64) as i64).to_string(),
+            _ => bail!("an action has the unknown placeholder {name}"),
+        })
+    }
+
+    /// Has a cluster mirror the other, which may have mirrored it before.
+    fn mirror(&mut self, side: Side) -> Result<Result<()>> {
+        if std::mem::replace(&mut self.copy, side) != side {
+            self.has_begun = false;
+            self.undo.clear();
+        }
+        if !self.sites.history.lock().has_mirror(side, "m") {
+            self.step("copy chronik mirror create m --source {source} {options} --no-check").map(drop)?;
+        }
+        let exists = self.sites.history.lock().topic(side).is_some();
+        let options = if exists { "--failback" } else { "--from {from}" };
+        self.step(&format!("copy chronik mirror start m --topic {TOPIC} {options}"))
+    }
+
+    /// Sends one application to a cluster, or all that can work there.
+    fn move_apps(&mut self, side: Side, is_all: bool) {
+        let is_copy = self.sites.history.lock().mirrored(side).is_some_and(|of| of.state.is_read_only());
+        let apps = &mut self.apps.lock().apps;
+        let chosen = self.world.below(apps.len() as u64) as usize;
+        for (number, app) in apps.iter_mut().enumerate() {
+            let moves = match app.kind {
+                Kind::Consumer(watch::FOLLOWED) => is_all && !is_copy,
+                Kind::Transactional if is_all => !is_copy,
+                _ => is_all || number == chosen,
+            };
+            app.side = if moves { side } else { app.side };
+        }
+    }
+
+    fn leader(&self, side: Side) -> Option<(NodeId, Vec<NodeId>)> {
+        let topic = self.sites.history.lock().topic(side)?;
+        let partition =
+            topic.partition(PartitionIndex(self.world.below(topic.partitions.len() as u64) as i32))?;
+        let followers = partition.replicas.iter().copied().filter(|id| *id != partition.leader).collect();
+        (partition.leader != NodeId::NONE).then_some((partition.leader, followers))
+    }
+
+    fn fault_at_leader(&mut self, side: Side) {
+        if let Some((leader, _)) = self.leader(side) {
+            self.sites.clusters()[side].inject_fault_on(leader);
+        }
+    }
+
+    /// Begins a cut-over, and injects a fault into its last step.
+    fn fault_while_fencing(&mut self, side: Side) -> Result<()> {
+        let _ = self.command(side, "chronik mirror cutover m --force --yes", Duration::from_millis(100));
+        let until = self.world.now() + PATIENCE;
+        while self.state() == Some(MirrorState::Stopping) && self.world.now() < until {
+            self.sites.sleep(Duration::from_millis(10));
+        }
+        self.sites.sleep(self.world.duration(Duration::from_millis(1), Duration::from_millis(300)));
+        self.step("{source|copy} {fault|fault-at-leader|fault-at-leader|cut}").map(drop)
+    }
+
+    /// Cuts the network from one cluster to the other, and mostly back too.
+    fn cut(&mut self, side: Side) {
+        let clusters = &mut *self.sites.clusters();
+        let is_mutual = self.world.chance(70);
+        for from in clusters[side].nodes.values().map(|node| &node.machine.host) {
+            for to in clusters[1 - side].nodes.values().map(|node| &node.machine.host) {
+                clusters[side].network.cut(from, to);
+                if is_mutual {
+                    clusters[side].network.cut(to, from);
+                }
+            }
+        }
+        clusters[side].tally.cuts += 1;
+        clusters[side].later(FAULT[0], FAULT[1], Repair::Network);
+    }
+
+    fn outage(&mut self, side: Side, duration: Duration) {
+        let cluster = &mut self.sites.clusters()[side];
+        for id in cluster.alive() {
+            cluster.crash(id, Death::PowerLoss);
+            cluster.repair_in(duration, Repair::Start(id));
+        }
+    }
+
+    /// Has all nodes lose records that were committed without a sync.
+    fn lose_writes(&mut self, side: Side) -> Result<()> {
+        self.sites.history.lock().may_lose[side] = true;
+        self.step("source chronik topic alter orders --set flush.messages=100000").map(drop)?;
+        self.sites.sleep(Duration::from_millis(1500));
+        self.outage(side, Duration::from_millis(100));
+        Ok(())
+    }
+
+    /// Elects a replica that has missed the last records.
+    fn elect_stale(&mut self, side: Side) -> Result<()> {
+        let Some((leader, followers)) = self.leader(side).filter(|(_, followers)| !followers.is_empty())
+        else {
+            return self.lose_writes(side);
+        };
+        self.sites.history.lock().may_lose[side] = true;
+        let hold = |ids: &[NodeId]| {
+            let cluster = &mut self.sites.clusters()[side];
+            cluster.held = ids.iter().copied().collect();
+            for id in ids {
+                cluster.crash(*id, Death::Killed);
+            }
+            cluster.down().into_iter().try_for_each(|id| cluster.start(id))
+        };
+        hold(&followers[..1])?;
+        self.sites.sleep(Duration::from_millis(3500));
+        hold(&[leader])?;
+        self.sites.sleep(Duration::from_millis(3500));
+        let _ = self.shells[side].run(&format!("elect unclean {TOPIC}"), PATIENCE);
+        hold(&[])
+    }
+}
