@@ -1,9 +1,10 @@
 //! The dynamic keys of the configuration table, and the values that are tried for each.
 
-use chronik_config::{Key, Kind, Scope, Support, UpdateMode, Valid, keys};
+use chronik_config::{Key, Kind, MirrorConfig, Scope, Support, UpdateMode, Valid, keys};
 
 /// Returns each dynamic key at each level where it can be set. A key that needs a feature which Chronik lacks is left
-/// out, since no value of it is accepted.
+/// out, since no value of it is accepted. So are the keys of mirrors, which need a second cluster: the scenario `mirror`
+/// sets them.
 pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
     let mut all = Vec::new();
     for (level, scope) in [
@@ -18,7 +19,8 @@ pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
             "cluster" => key.update == UpdateMode::ClusterWide,
             _ => key.is_dynamic() && key.valid != Valid::TopicRules,
         };
-        all.extend(keys(scope).filter(is_served).filter(is_allowed).map(|key| (level, key)));
+        let unmirrored = keys(scope).filter(|key| !MirrorConfig::owns(key.name));
+        all.extend(unmirrored.filter(is_served).filter(is_allowed).map(|key| (level, key)));
     }
     all
 }

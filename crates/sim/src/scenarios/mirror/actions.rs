@@ -208,7 +208,7 @@ impl Operator {
             }
             "from" if world.chance(85) => "earliest".to_owned(),
             "from" if world.chance(50) => "latest".to_owned(),
-            "from" => (EPOCH_MS + world.below(world.now().as_millis() as u64) as i64).to_string(),
+            "from" => format!("@{}", EPOCH_MS + world.below(world.now().as_millis() as u64) as i64),
             _ => bail!("an action has the unknown placeholder {name}"),
         })
     }

@@ -106,9 +106,6 @@ impl Operator {
                 _ => "--anew",
             };
             applied.push(remedy);
-            if self.state() == Some(MirrorState::Forwarding) {
-                self.step("copy chronik mirror resume m").map(drop)?;
-            }
             self.step(&format!("copy chronik mirror recover m --yes {option}")).map(drop)?;
             self.sites.sleep(Duration::from_millis(500));
         }
