@@ -2,7 +2,7 @@
 
 use super::authorizer::STANDARD_AUTHORIZER;
 use super::table::former;
-use super::{ConfigError, Scope, Support, find, nearest};
+use super::{ConfigError, MirrorConfig, Scope, Support, find, nearest};
 
 /// The reason why a configured value does not take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +69,7 @@ pub fn concern(scope: Scope, name: &str, text: &str) -> Result<Option<Concern>, 
         return Ok(None);
     }
     Ok(match key.support {
+        Support::Acts if MirrorConfig::owns(name) => None,
         Support::Acts if key.name != name && !acts_per_listener(key.name) => {
             Some(Concern::NotYet("a value of this key for one listener"))
         }
