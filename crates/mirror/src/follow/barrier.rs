@@ -80,6 +80,10 @@ pub(super) async fn pass(
     })
     .partition(|one| view.state_of(&one.topic) == Some(MirrorState::Moved));
     let mut pending = source_ends(mirror, copied, false).await?;
+    #[cfg(debug_assertions)]
+    if mirror.has_fault(chronik_runtime::PlantedFault::CopyOffsetsAhead) {
+        return Ok(pending);
+    }
     if matches!(occasion, Occasion::Round) {
         include_markers(mirror, &mut pending).await?;
     }

@@ -218,6 +218,10 @@ impl Operator {
         if std::mem::replace(&mut self.copy, side) != side {
             self.has_begun = false;
             self.undo.clear();
+            let apps = &mut self.apps.lock().apps;
+            for app in apps.iter_mut().filter(|app| app.kind == Kind::Consumer(watch::FOLLOWED)) {
+                app.side = 1 - side;
+            }
         }
         if !self.sites.history.lock().has_mirror(side, "m") {
             self.step("copy chronik mirror create m --source {source} {options} --no-check").map(drop)?;

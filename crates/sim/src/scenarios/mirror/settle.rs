@@ -7,10 +7,10 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use chronik_config::MirrorState;
 use chronik_operator::Failure;
 use chronik_state::mirror::Remedy;
-use chronik_types::{NodeId, PartitionIndex};
+use chronik_types::{NodeId, Offset, PartitionIndex};
 
 use super::Operator;
-use crate::clients::mirror::{Kind, read_all, watch};
+use crate::clients::mirror::{App, Kind, committed, read_all, watch};
 use crate::invariants::mirror::{Case, Side};
 use crate::scenarios::cluster::is_fully_replicated;
 use crate::store::Condition;
@@ -82,6 +82,7 @@ impl Operator {
             self.within("replicas agree", |operator| operator.sites.history.lock().check_replicas(side))?;
             self.check_records(side)?;
         }
+        self.check_offsets()?;
         self.pause_apps(false);
         self.serve()
     }
@@ -153,6 +154,33 @@ impl Operator {
             Ok((0..).zip(&all).try_for_each(check))
         })??;
         Ok(())
+    }
+
+    /// Waits until a group that has not moved has the same offsets in both clusters.
+    fn check_offsets(&mut self) -> Result<()> {
+        let source = 1 - self.copy;
+        let is_followed = |app: &App| app.kind == Kind::Consumer(watch::FOLLOWED) && app.side == source;
+        if !self.apps.lock().apps.iter().any(is_followed) || self.state() == Some(MirrorState::Stopped) {
+            return Ok(());
+        }
+        self.within("offsets follow", |operator| {
+            let [theirs, own] = [source, operator.copy].map(|side| {
+                operator
+                    .sites
+                    .block_on(committed(&mut operator.shells[side].wire(), watch::FOLLOWED))
+                    .map_err(failed)
+            });
+            let own = own?;
+            for (index, (offset, _)) in theirs? {
+                let due = offset.min(operator.sites.history.lock().end(operator.copy, index));
+                let found = own.get(&index).map_or(Offset::ZERO, |(offset, _)| *offset);
+                ensure!(
+                    (due..=offset).contains(&found),
+                    "partition {index} has {found}, and at the source {offset}"
+                );
+            }
+            Ok(())
+        })
     }
 
     /// Sends each application to a cluster in which it can work, and waits until it has.
