@@ -10,6 +10,7 @@ mod decisions;
 mod internal_topics;
 mod kafka_log;
 mod levels;
+mod mirrors;
 mod partitions;
 mod policy;
 mod properties;
