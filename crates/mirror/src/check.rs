@@ -335,7 +335,7 @@ impl Check<'_> {
             (false, true) => self.add(
                 false,
                 format!("The source shows no topic {topic}, so no schemas follow."),
-                "If it has a hosted registry, register its schemas here with their ids, in the mode IMPORT.",
+                "If it has a hosted registry, copy its schemas with `chronik schema export` and `import`.",
             ),
             _ => {}
         }

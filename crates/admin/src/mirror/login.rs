@@ -42,8 +42,7 @@ fn inline(all: &mut Properties, kind: &str) -> Result<()> {
     let key = |part: &str| format!("ssl.{kind}.{part}");
     let value = |key: &str| all.get(key).map(|value| value.trim());
     let passwords = Passwords { store: value(&key("password")), key: value(KEY_PASSWORD) };
-    let is_reference =
-        [passwords.store, passwords.key].into_iter().flatten().any(|one| one.starts_with("${"));
+    let is_reference = [passwords.store, passwords.key].into_iter().flatten().any(|one| one.contains("${"));
     let Some(path) = value(&key("location")).filter(|path| !is_reference && Path::new(path).is_file()) else {
         return Ok(());
     };

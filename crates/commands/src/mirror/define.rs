@@ -94,19 +94,22 @@ impl Arguments {
     /// Tries the source, and shows what would not follow.
     fn try_source(&self, client: &mut Client, definition: &Definition) -> Result<()> {
         const REFUSED: &str =
-            "nothing was changed, since the source cannot be used (--no-check skips this trial)";
+            "nothing was changed, because a trial of the source has failed (--no-check skips it)";
         if self.no_check {
             return Ok(());
         }
         let findings = mirror::check(client, &self.name, definition, &[]).context(REFUSED)?;
-        let wrong: Vec<String> =
-            findings.iter().filter(|one| one.is_wrong()).map(Finding::with_remedy).collect();
+        let wrong: Vec<String> = findings.iter().filter(|one| one.is_wrong()).map(sentences).collect();
         ensure!(wrong.is_empty(), "{REFUSED}: {}", wrong.join("\n"));
         for one in findings.iter().filter(|one| !one.remedy.is_empty()) {
-            note!("warning: {}", one.with_remedy());
+            note!("warning: {}", sentences(one));
         }
         Ok(())
     }
+}
+
+fn sentences(finding: &Finding) -> String {
+    format!("{finding} {}", finding.remedy)
 }
 
 pub fn check(arguments: &Check, printer: &mut Printer) -> Result<()> {
