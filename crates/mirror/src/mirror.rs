@@ -156,7 +156,9 @@ impl Mirror {
 
     /// Asks a broker of this cluster.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, broker: NodeId, query: &Query) -> Result<T, String> {
-        let channel = self.cluster().channel_to(broker, Purpose::TopicRequests("mirror-steward"));
+        // A connection's answers keep their order, and the other queries wait for statuses.
+        let user = if matches!(query, Query::Status { .. }) { "mirror-status" } else { "mirror-steward" };
+        let channel = self.cluster().channel_to(broker, Purpose::TopicRequests(user));
         let channel = channel.ok_or_else(|| format!("broker {broker} has no address"))?;
         let request = DescribeLogDirsRequest { mirror_query: mirror::encode(query), ..Default::default() };
         let response =
