@@ -67,6 +67,10 @@ async fn copy(mirror: &Mirror) -> Result<(), String> {
     known.extend(
         view.topics_in(MirrorState::is_read_only).into_iter().map(|name| literal(ResourceType::Topic, name)),
     );
+    // A group or an id that the source no longer lists keeps its rights, so new denials must reach it too.
+    let copied = state.copied_acls(&mirror.name);
+    let kept = copied.keys().filter(|acl| acl.resource != ResourceType::Topic);
+    known.extend(kept.map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
     let wanted = select(&source, known, &view.config)?;
     let exists = |acl: &Acl| state.acls_of(acl.resource, &acl.name).any(|known| **known == *acl);
     let mut created: Vec<SourceAcl> = wanted.iter().filter(|acl| !exists(acl)).map(SourceAcl::from).collect();
@@ -80,8 +84,9 @@ async fn copy(mirror: &Mirror) -> Result<(), String> {
             .iter()
             .any(|one| narrow(one, &(acl.resource, acl.pattern, acl.name.clone())).as_ref() == Some(acl)),
     };
-    let copied = state.copied_acls(&mirror.name);
-    let removed: Vec<SourceAcl> = copied.keys().filter(|acl| is_obsolete(acl)).map(SourceAcl::from).collect();
+    let mut removed: Vec<SourceAcl> =
+        copied.keys().filter(|acl| is_obsolete(acl)).map(SourceAcl::from).collect();
+    removed.sort_by_key(|acl| acl.permission == Permission::Deny.code());
     let mut created = created.chunks(CHANGED_MAX).map(<[_]>::to_vec);
     let mut removed = removed.chunks(CHANGED_MAX).map(<[_]>::to_vec);
     loop {
@@ -140,7 +145,11 @@ fn select(
         if known.contains(&own) {
             wanted.insert(acl.clone());
         } else if is_wildcard(acl) || acl.pattern == PatternType::Prefixed {
-            wanted.extend(known.iter().filter_map(|target| narrow(acl, target)));
+            let prefix = if is_wildcard(acl) { "" } else { &*acl.name };
+            for pattern in [PatternType::Literal, PatternType::Prefixed] {
+                let first: Target = (acl.resource, pattern, Name::from(prefix));
+                wanted.extend(known.range(first..).map_while(|target| narrow(acl, target)));
+            }
         }
         if wanted.len() > ACLS_MAX {
             return Err(format!(

@@ -125,7 +125,15 @@ impl Mirror {
         let parked =
             if client == Client::Other { (began + PARKED_MAX).saturating_sub(now) } else { PARKED_MAX };
         Box::pin(async move {
-            match unless(done.over(), self.env().sleep(parked)).await {
+            // A wait wakes only one task, and all members of the group share this one.
+            let over = async {
+                loop {
+                    if let Some(code) = unless(done.over(), self.env().sleep(RETRY_PAUSE)).await {
+                        return code;
+                    }
+                }
+            };
+            match unless(over, self.env().sleep(parked)).await {
                 Some(ErrorCode::None) => Ok(()),
                 _ if client == Client::Other => Ok(()),
                 _ => Err(ErrorCode::CoordinatorLoadInProgress),

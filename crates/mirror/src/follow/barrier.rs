@@ -15,7 +15,7 @@ use chronik_runtime::backoff::Backoff;
 use chronik_state::mirror::PartitionStatus;
 use chronik_types::{ErrorCode, Name, Offset, TopicPartition};
 
-use super::{Problem, may_pass};
+use super::{Problem, RETRY_PAUSE, may_pass};
 use crate::mirror::Mirror;
 
 const BACKOFF: Backoff = Backoff::from_millis(10, 1000);
@@ -79,7 +79,18 @@ pub(super) async fn pass(
         topic.partitions.keys().map(|&partition| TopicPartition { topic: topic.name.clone(), partition })
     })
     .partition(|one| view.state_of(&one.topic) == Some(MirrorState::Moved));
-    let mut pending = source_ends(mirror, copied, false).await?;
+    let is_arrival = matches!(occasion, Occasion::Arrival);
+    let began = mirror.env().elapsed();
+    // A partition that stays offline at the source must not keep a group from moving here.
+    let mut pending = loop {
+        match known_ends(mirror, copied.clone(), false).await {
+            (_, Some(problem)) if !is_arrival => return Err(problem),
+            (_, Some(_)) if mirror.env().elapsed() < began + PATIENCE => {
+                mirror.env().sleep(RETRY_PAUSE).await;
+            }
+            (ends, _) => break ends,
+        }
+    };
     #[cfg(debug_assertions)]
     if mirror.has_fault(chronik_runtime::PlantedFault::CopyOffsetsAhead) {
         return Ok(pending);
@@ -87,9 +98,7 @@ pub(super) async fn pass(
     if matches!(occasion, Occasion::Round) {
         include_markers(mirror, &mut pending).await?;
     }
-    let is_arrival = matches!(occasion, Occasion::Arrival);
     let mut passed = Ends::new();
-    let began = mirror.env().elapsed();
     let mut backoff = BACKOFF;
     loop {
         let view = mirror.view();
@@ -130,6 +139,16 @@ async fn source_ends(
     partitions: Vec<TopicPartition>,
     is_committed: bool,
 ) -> Result<Ends, Problem> {
+    let (ends, problem) = known_ends(mirror, partitions, is_committed).await;
+    problem.map_or(Ok(ends), Err)
+}
+
+/// Like [`source_ends`], but returns the ends that are known beside the first failure that may pass.
+async fn known_ends(
+    mirror: &Mirror,
+    partitions: Vec<TopicPartition>,
+    is_committed: bool,
+) -> (Ends, Option<Problem>) {
     let named: Vec<_> =
         partitions.iter().map(|one| TopicRef::Name(one.topic.clone()).partition(one.partition)).collect();
     let is_transient = |error: &Error| may_pass(error) && !matches!(error, Error::Missing);
@@ -137,16 +156,17 @@ async fn source_ends(
     let found =
         mirror.source.client.offsets(&named, Lookup { is_committed, ..Lookup::at(LATEST) }, retry).await;
     let mut ends = Ends::new();
+    let mut problem = None;
     for (partition, end) in partitions.into_iter().zip(found) {
         match end {
             Ok(end) if end >= Offset::ZERO => _ = ends.insert(partition, end),
-            Err(error) if is_transient(&error) => {
-                return Err(Problem::at_source(&format!("the end of {partition}"), &error));
+            Err(error) if problem.is_none() && is_transient(&error) => {
+                problem = Some(Problem::at_source(&format!("the end of {partition}"), &error));
             }
             _ => {}
         }
     }
-    Ok(ends)
+    (ends, problem)
 }
 
 /// Moves `ends` past the markers of the transactions that are open below them. A transaction's offsets can be read before

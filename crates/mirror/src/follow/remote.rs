@@ -70,13 +70,18 @@ macro_rules! position {
                 let offset = CopiedOffset {
                     offset: one.committed_offset,
                     leader_epoch: one.committed_leader_epoch,
-                    metadata: one.metadata.unwrap_or_default(),
+                    metadata: storable(one.metadata),
                 };
                 position.add(&topic.name, one.partition_index, one.error_code, offset);
             }
         }
         check_group($code).map(|()| position)
     }};
+}
+
+/// Drops an offset's metadata if it is too long for Kafka's records, and for the older versions of OffsetFetch.
+fn storable(metadata: Option<Name>) -> Name {
+    metadata.filter(|text| i16::try_from(text.len()).is_ok()).unwrap_or_default()
 }
 
 /// A group that does not exist has no offsets.

@@ -63,8 +63,9 @@ fn admission(known: Known, topics: Topics) -> Admission {
 }
 
 impl Topics {
-    fn of(view: &View, partitions: &[TopicPartition]) -> Topics {
-        let has_moved = view.has(|state| state == MirrorState::Moved);
+    /// With `is_released`, the producer is treated as if one of the mirror's topics had moved.
+    fn of(view: &View, partitions: &[TopicPartition], is_released: bool) -> Topics {
+        let has_moved = is_released || view.has(|state| state == MirrorState::Moved);
         let named = partitions.iter().filter_map(|one| view.state_of(&one.topic));
         let others = view.topics.values().map(|of| of.state).filter(|_| !has_moved);
         let awaited =
@@ -105,12 +106,20 @@ impl Mirrors {
         let Some(known) = shard.inspect(|shard| classify(shard.state().get(id))).ok_or(wait)? else {
             return Ok(());
         };
-        let is_admitted =
-            |mirror: &Arc<Mirror>| match admission(known, Topics::of(&mirror.view(), partitions)) {
+        let exists = |state: MirrorState| mirrors.iter().any(|mirror| mirror.view().has(|its| its == state));
+        let is_admitted = |mirror: &Arc<Mirror>| {
+            let view = mirror.view();
+            // An import names neither its mirror nor its topics. Those that stay read-only must not hold a
+            // producer whose own have moved with another mirror, or were stopped.
+            let is_released = known == Known::Imported
+                && view.has(MirrorState::is_read_only)
+                && (exists(MirrorState::Moved) || exists(MirrorState::Stopped) && !view.has(is_moving));
+            match admission(known, Topics::of(&view, partitions, is_released)) {
                 Admission::Pass => true,
                 Admission::Hold => false,
                 Admission::LookUp => mirror.has_looked_up(id, producer),
-            };
+            }
+        };
         mirrors.iter().all(is_admitted).then_some(()).ok_or(wait)
     }
 }

@@ -17,6 +17,7 @@ const PREFIXES: [&str; 4] = ["security.", "ssl.", "sasl.", "chronik.ssl."];
 const OF_CLIENTS: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.oauthbearer.header.urlencode"];
 const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const TOKEN_WAIT_MS_MAX: u64 = 60_000;
 /// Kerberos options that switch a file on, each with the option without which the node's own file would be taken.
 const KERBEROS_FILES: [(&str, &str); 2] = [("useKeyTab", "keyTab"), ("useTicketCache", "ticketCache")];
 
@@ -47,6 +48,11 @@ impl Settings {
         // The source decides which certificates it takes.
         security.tls.allows_dn_changes = true;
         security.tls.may_change_alternative_names = true;
+        // Fetching a token occupies a blocking thread, also after its mirror or its check has ended.
+        let token = &mut security.sasl.own_token;
+        token.retry_ms_max = token.retry_ms_max.min(TOKEN_WAIT_MS_MAX);
+        token.connect_timeout_ms = token.connect_timeout_ms.map(|ms| ms.min(TOKEN_WAIT_MS_MAX));
+        token.read_timeout_ms = token.read_timeout_ms.map(|ms| ms.min(TOKEN_WAIT_MS_MAX));
         let iam = uses_iam.then(|| Iam::of(&security)).transpose()?;
         Ok(Settings { security, iam })
     }
