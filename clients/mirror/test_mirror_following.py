@@ -1,4 +1,4 @@
-"""Offsets, share groups, transactional ids, ACLs and schemas follow a mirror's source, and stop when they have moved."""
+"""Offsets, share groups, transactional ids, ACLs and schemas follow a mirror's source until they have moved."""
 
 import concurrent.futures
 import json
@@ -116,7 +116,6 @@ def test_a_failback_rewinds_and_follows_former_groups(servers):
     write(second, "orders", 20)
     commit(second, "app", "orders", 110)
     back = sites.Mirror(first, "second", second.bootstrap, "--groups", "app")
-    first.nodes[1].expected_errors = [""]
     back.start("orders", options=["--failback"])
     back.wait_until("the group follows", lambda: offsets(first, "app") == {"orders": 110})
     assert offsets(first, "local") == {"orders": 100}
@@ -132,17 +131,17 @@ def test_share_groups_acls_and_schemas_follow(servers):
             cluster, group, "AlterShareGroupOffsets", 0, group_id=group, topics=topics)["error_code"] == 0)
 
     def starts(group):
-        [found] = ask(target, group, "DescribeShareGroupOffsets", 0, groups=[{"group_id": group, "topics": None}])["groups"]
+        [found] = ask(target, group, "DescribeShareGroupOffsets", 0, groups=[{"group_id": group}])["groups"]
         return [one["start_offset"] for topic in found["topics"] for one in topic["partitions"]]
 
     def change_acl(cluster, principal, name, api="CreateAcls"):
-        acl = {"operation": 3, "permission_type": 3}
         if api == "CreateAcls":
-            values = {"creations": [{"resource_type": 2, "resource_name": name, "principal": principal, "host": "*", **acl}]}
+            acl = {"resource_type": 2, "resource_name": name, "resource_pattern_type": 3, "principal": principal}
         else:
-            values = {"filters": [{"resource_type_filter": 2, "resource_name_filter": name,
-                                   "principal_filter": principal, "host_filter": "*", **acl}]}
-        client.ask_any(cluster.bootstrap, api, 1, **values)
+            acl = {"resource_type_filter": 2, "resource_name_filter": name, "pattern_type_filter": 3,
+                   "principal_filter": principal}
+        acls = [{**acl, "host": "*", "operation": 3, "permission_type": 3}]
+        client.ask_any(cluster.bootstrap, api, 1, creations=acls, filters=acls)
 
     def acls():
         found = client.ask_any(target.bootstrap, "DescribeAcls", 1, resource_type_filter=1, resource_name_filter=None,
@@ -168,7 +167,7 @@ def test_share_groups_acls_and_schemas_follow(servers):
     for principal, name in [("User:alice", "*"), ("User:bob", "orders"), ("User:carol", "other")]:
         change_acl(source, principal, name)
     change_acl(target, "User:bob", "orders")
-    assert registry(source, "/subjects/a/versions", "string") == registry(source, "/subjects/a/versions", "string")
+    assert registry(source, "/subjects/a/versions", "string")["id"] == 1
     print(checked := chronik(target, "mirror", "check", "--source", source.bootstrap, "--topic", "orders"))
     assert_contains(checked, "workers", "User:alice", "_schemas")
     assert_contains(tools.chronik("mirror", "check", "--source", target.bootstrap, "-b", target.bootstrap, expect=1),
@@ -218,7 +217,7 @@ def test_a_producer_never_commits_half_a_transaction(servers, move):
             producer.produce("orders", value, partition=partition)
         producer.commit_transaction(proc.DEADLINE) if commits else producer.flush()
 
-    idle, busy = [Producer({"bootstrap.servers": switch.address, "transactional.id": name, "message.timeout.ms": 0,
+    idle, busy = [Producer({"bootstrap.servers": switch.address, "transactional.id": name, "log_level": 0,
                             "transaction.timeout.ms": timeout}) for name, timeout in [("idle", 60_000), ("busy", 8000)]]
     for producer in [idle, busy]:
         producer.init_transactions()

@@ -23,8 +23,19 @@ use crate::mirror::{Mirror, View};
 /// How long a request is parked. A member is then told to try again, and any other client gets the offsets as they are.
 const PARKED_MAX: Duration = Duration::from_secs(2);
 
-/// The copies that clients wait for, each with the time at which it began.
-pub(super) type Arrivals = BTreeMap<(Name, Client), (Arc<Wait>, Duration)>;
+/// A copy that no request has waited for in this time is given up, and its group goes on following.
+const ABANDONED: Duration = Duration::from_secs(10);
+
+/// The copies that clients wait for.
+pub(super) type Arrivals = BTreeMap<(Name, Client), Arrival>;
+
+#[derive(Clone)]
+pub(super) struct Arrival {
+    done: Arc<Wait>,
+    began: Duration,
+    /// When the last request for it came.
+    asked: Duration,
+}
 
 /// Who needs a group's offsets.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,22 +116,17 @@ impl Mirror {
         let key = (name.clone(), client);
         let now = self.env().elapsed();
         let mut followed = self.followed.lock();
-        let mut running = followed.arrivals.get(&key).cloned();
-        let starts = running.is_none() && followed.arrivals.len() < LOOKUPS_MAX;
-        if starts {
-            running = Some(followed.arrivals.entry(key.clone()).or_insert((Wait::new(), now)).clone());
+        let is_new = !followed.arrivals.contains_key(&key);
+        if is_new && followed.arrivals.len() >= LOOKUPS_MAX {
+            return Box::pin(std::future::ready(Err(ErrorCode::CoordinatorLoadInProgress)));
         }
+        let fresh = || Arrival { done: Wait::new(), began: now, asked: now };
+        let arrival = followed.arrivals.entry(key.clone()).or_insert_with(fresh);
+        arrival.asked = now;
+        let Arrival { done, began, .. } = arrival.clone();
         drop(followed);
-        let (done, began) = running.unwrap_or_else(|| (Wait::new(), now));
-        if starts {
-            let mirror = Arc::clone(&self);
-            let done = Arc::clone(&done);
-            self.tasks.spawn(async move {
-                let is_stopped = |view: &View| (!view.has(is_followed)).then_some(());
-                let copied = unless(mirror.copy_for(&key.0, client), mirror.until(is_stopped)).await;
-                mirror.followed.lock().arrivals.remove(&key);
-                done.complete(copied.unwrap_or(ErrorCode::None));
-            });
+        if is_new {
+            self.tasks.spawn(Arc::clone(&self).serve_arrival(key));
         }
         let parked =
             if client == Client::Other { (began + PARKED_MAX).saturating_sub(now) } else { PARKED_MAX };
@@ -139,6 +145,20 @@ impl Mirror {
                 _ => Err(ErrorCode::CoordinatorLoadInProgress),
             }
         })
+    }
+
+    async fn serve_arrival(self: Arc<Self>, key: (Name, Client)) {
+        let abandoned = async {
+            let is_recent = |arrival: &Arrival| self.env().elapsed() < arrival.asked + ABANDONED;
+            while self.followed.lock().arrivals.get(&key).is_some_and(is_recent) {
+                self.env().sleep(PARKED_MAX).await;
+            }
+        };
+        let stopped = self.until(|view| (!view.has(is_followed)).then_some(()));
+        let copied = unless(unless(self.copy_for(&key.0, key.1), stopped), abandoned).await;
+        let arrival = self.followed.lock().arrivals.remove(&key).expect("only its task removes an arrival");
+        let outcome = copied.map(Option::unwrap_or_default);
+        arrival.done.complete(outcome.unwrap_or(ErrorCode::CoordinatorLoadInProgress));
     }
 
     async fn copy_for(&self, name: &Name, client: Client) -> ErrorCode {

@@ -301,10 +301,11 @@ pub(super) fn write<'a>(
         // The lock keeps the writes in the order of their readings.
         let followed = &mut *mirror.followed.lock();
         let group = followed.groups.entry(name.clone()).or_default();
-        if reading.number <= followed.rewound.max(group.reading) {
+        // The coordinator ignores a round for a topic that has subscribers, so none can stand in for the last copy.
+        if reading.number <= followed.rewound || reading.number <= group.reading && !is_last {
             offsets.clear();
         } else if agrees || !ends.is_empty() {
-            group.reading = reading.number;
+            group.reading = group.reading.max(reading.number);
             group.agreed = agrees.then_some(reading.began).or(group.agreed);
         }
         let mut known = local.copied.keys().chain(read.position.offsets.keys());
