@@ -3,7 +3,7 @@
 //! Calls on a channel are pipelined and answered in order. So calls that may wait long at the peer (a forwarded
 //! request) use a different channel from those that must be quick (a heartbeat). A connection starts with ApiVersions,
 //! and every call is encoded at the newest version that both sides support. A call that times out closes its connection
-//! and fails all calls on it, since the peer may be frozen and later calls would queue behind it. A link that is retired
+//! and fails all calls on it, since the peer may be frozen and later calls would queue behind it. A retired link
 //! is replaced between two calls, and none fails for it.
 
 use std::collections::{BTreeMap, VecDeque};

@@ -36,7 +36,7 @@ pub async fn open(host: &str, port: u16) -> Result<TcpStream, ConnectionError> {
     connect.await.map_err(|error| broken(Stage::Connect, &error))
 }
 
-/// Like [`open`], but tries each address for `timeout` at most, so that one that drops packets does not hide the others.
+/// Like [`open`], but tries each address for `timeout` at most, so one that drops packets hides no other.
 pub(crate) async fn open_within(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
     let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
     for address in names::look_up_async(host, port).await? {

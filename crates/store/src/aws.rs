@@ -44,7 +44,7 @@ pub fn region(config: &S3Config, variables: &Variables) -> String {
     named.map(str::to_owned).or_else(of_profile).unwrap_or_else(|| "us-east-1".to_owned())
 }
 
-/// Fetches the credentials of the default chain, for another service than S3. `region` is where a pod's role is assumed.
+/// Fetches the credentials of the default chain, for another service than S3. A pod's role is assumed in `region`.
 /// Blocks, on a blocking thread of a tokio runtime.
 ///
 /// # Errors

@@ -18,7 +18,7 @@ const SECRET_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct Folder<'a>(pub(super) Option<&'a Path>);
 
 impl Folder<'_> {
-    /// Returns the absolute path of a file, or of a key store that is a directory. `name` may be relative to the folder.
+    /// Returns the absolute path of a file, or of a key store that is a directory. `name` may be relative.
     pub(super) fn path(self, name: &str) -> Result<String> {
         let Some(dir) = self.0 else {
             bail!("a mirror reads files only from {KEY}, which this broker does not set");

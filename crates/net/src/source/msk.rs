@@ -118,14 +118,14 @@ impl NodeKeys {
     }
 }
 
-/// Returns the region in the name of one of MSK's brokers, such as `b-1.orders.x1y2z3.c2.kafka.eu-west-1.amazonaws.com`.
+/// Returns the region in the name of an MSK broker, such as `b-1.orders.x1y2z3.c2.kafka.eu-west-1.amazonaws.com`.
 fn region_of(host: &str) -> Option<&str> {
     let mut labels = host.strip_suffix(".cn").unwrap_or(host).strip_suffix(".amazonaws.com")?.rsplit('.');
     let region = labels.next().filter(|region| is_region(region))?;
     matches!(labels.next()?, "kafka" | "kafka-serverless").then_some(region)
 }
 
-/// Whether the text has the form `eu-west-1`. The names of S3's endpoints, below which anybody can name a bucket, do not.
+/// Whether the text has the form `eu-west-1`. S3's endpoints, below which anybody can name a bucket, do not.
 fn is_region(text: &str) -> bool {
     let is_word = |word: &str| !word.is_empty() && word.bytes().all(|letter| letter.is_ascii_lowercase());
     text.rsplit_once('-')

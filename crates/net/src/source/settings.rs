@@ -1,7 +1,7 @@
 //! Checks the client settings of a mirror, resolves their references, and confines their files to the secrets folder.
 //!
-//! Only the keys of TLS and SASL are read, and those must be known. Others are meant for producers and consumers, or are
-//! the lines of a value that lacks a backslash, so no error names them.
+//! Only the keys of TLS and SASL are read, and those must be known. Others are meant for producers and consumers, or
+//! are the lines of a value that lacks a backslash, so no error names them.
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_config::{Concern, Key, ListenerSecurity, Scope, concern, find};
