@@ -81,6 +81,7 @@ def test_trouble_is_shown_everywhere_and_the_console_fails_over(source, target):
     assert "chronik mirror resume old" in command(target, "doctor", expect=None)
     browse(target, "/mirror/change?step=resume", name="old")
 
+    target.expected_errors.append("the partition is no longer copied")
     command(source, "topic", "delete", "orders")
     command(source, "topic", "create", "orders", "--partitions", "2")
     produce(source, "orders", [0, 1], count=3)

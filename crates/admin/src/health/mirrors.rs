@@ -29,7 +29,13 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     let name = mirror.name();
     let mut findings: Vec<Finding> =
         progress.topics.iter().filter_map(|topic| failure(name, topic)).collect();
-    findings.extend(progress.problems.keys().map(|(area, text)| problem(name, area).because(text)));
+    // Without the source nothing follows.
+    let has_source = progress.problem("source").is_none();
+    let is_cause =
+        |(area, _): &&(String, String)| has_source || !["topics", "groups", "acls"].contains(&&**area);
+    findings.extend(
+        progress.problems.keys().filter(is_cause).map(|(area, text)| problem(name, area).because(text)),
+    );
     let mut warn = |names: Vec<String>, what: &str, remedy: String| {
         if !names.is_empty() {
             findings.push(Finding::warning(ABOUT, format!("{name}: {what}"), remedy).because(named(&names)));
@@ -41,8 +47,9 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
         "paused, while the source's retention goes on",
         format!("`chronik mirror resume {name}`"),
     );
+    let is_active = |state: MirrorState| state.copies() || state == MirrorState::Recovering;
     let copied =
-        || progress.topics.iter().filter(|topic| topic.state.copies() && topic.failed().next().is_none());
+        || progress.topics.iter().filter(|topic| is_active(topic.state) && topic.failed().next().is_none());
     let behind = copied().filter(|topic| topic.lag_ms().is_some_and(|ms| ms > LAG_MS_MAX));
     warn(
         behind.map(|topic| format!("{} by {}", topic.name, lag(topic.lag_ms()))).collect(),
@@ -55,7 +62,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     let retried =
         retried.filter_map(|one| Some(format!("{}-{} ({})", one.topic, one.partition, one.error.as_ref()?)));
     warn(
-        retried.filter(|_| progress.problem("source").is_none()).collect(),
+        retried.filter(|_| has_source).collect(),
         "the last fetch has failed",
         format!("it is repeated; if this lasts, run `chronik mirror check {name}`"),
     );

@@ -1,10 +1,11 @@
 //! The operator's part of a cut-over: decide whether it is safe, ask for it, and wait. The brokers carry it out.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-use super::{Mirror, MirrorConfig, MirrorState, Mirrored, Progress, names};
+use super::{Mirror, MirrorConfig, MirrorState, Progress, names};
 use crate::text::{joined, named};
 use crate::view::mirrors::{lag, producer};
 use crate::{Client, Owner, platform};
@@ -115,7 +116,7 @@ impl Mirror {
     }
 
     fn await_cutover(&self, client: &mut Client) -> Result<()> {
-        let topics: Vec<&Mirrored> = self.topics_in(&MirrorState::is_read_only);
+        let topics = names(&self.topics_in(&MirrorState::is_read_only));
         let deadline = client.deadline();
         loop {
             let states = Mirror::states_of(client, &topics)?;
@@ -125,10 +126,10 @@ impl Mirror {
             }
             let now = platform::elapsed();
             let outcome = if !states.iter().any(is_under_way) {
-                let states: std::collections::BTreeSet<_> = states.into_iter().collect();
+                let states: BTreeSet<_> = states.into_iter().collect();
                 format!("the topics have not moved, and are {}", joined(states, " or "))
             } else if now >= deadline
-                && self.set_at_once(client, names(&topics), MirrorState::Forwarding).is_ok()
+                && self.set_at_once(client, topics.clone(), MirrorState::Forwarding).is_ok()
             {
                 "the cut-over was called off after --timeout, and the topics are forwarding".to_owned()
             } else if now >= deadline + OVERTIME {

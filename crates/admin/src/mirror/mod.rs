@@ -256,8 +256,8 @@ impl Mirror {
     }
 
     /// Reads the present states of `topics`. A deleted one is left out.
-    fn states_of(client: &mut Client, topics: &[&Mirrored]) -> Result<Vec<MirrorState>, Error> {
-        let names: Vec<&str> = topics.iter().map(|one| &*one.topic.name).collect();
+    fn states_of(client: &mut Client, topics: &[String]) -> Result<Vec<MirrorState>, Error> {
+        let names: Vec<&str> = topics.iter().map(String::as_str).collect();
         let values = client.topic_values(&names, &[MirroredTopic::MIRROR, MirroredTopic::STATE])?;
         Ok(values.iter().flatten().filter_map(|values| Some(MirroredTopic::of(values)?.state)).collect())
     }

@@ -44,12 +44,16 @@ impl Mirror {
             }
             self.set(client, &forwarding, MirrorState::Paused)?;
             self.set(client, topics, MirrorState::Recovering)?;
-            self.await_recovery(client, topics)?;
+            self.await_recovery(client, &names(topics))?;
         }
         self.set(client, &forwarding, MirrorState::Forwarding)
     }
 
-    fn await_recovery(&self, client: &mut Client, topics: &[&Mirrored]) -> Result<()> {
+    /// Waits until none of these topics is recovering.
+    ///
+    /// # Errors
+    /// The client's timeout has passed.
+    pub fn await_recovery(&self, client: &mut Client, topics: &[String]) -> Result<()> {
         let deadline = client.deadline();
         while Mirror::states_of(client, topics)?.contains(&MirrorState::Recovering) {
             ensure!(

@@ -69,7 +69,9 @@ impl Mirror {
         patterns.extend(
             start.topics.iter().filter(|one| is_pattern(one) && !self.config.topics.contains(one)).cloned(),
         );
-        self.keep_patterns(client, &patterns)?;
+        if refusals.is_empty() || !survey.topics.is_empty() {
+            self.keep_patterns(client, &patterns)?;
+        }
         Ok(Started { topics: survey.topics, refusals, leaves_schemas })
     }
 

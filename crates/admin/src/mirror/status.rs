@@ -118,6 +118,9 @@ impl Mirror {
                 Err(error) => progress.silent.push((broker, error.to_string())),
             }
         }
+        if self.topics.iter().all(|one| one.of.state == MirrorState::Stopped) {
+            progress.groups.clear();
+        }
         progress.groups.sort_by(|a, b| a.group.cmp(&b.group));
         // Each leader reports a producer for itself. The latest write counts.
         let key = |one: &UnmovedProducer| (one.topic.clone(), one.producer_id, one.idle_ms);

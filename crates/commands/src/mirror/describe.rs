@@ -105,6 +105,8 @@ fn next(mirror: &Mirror) -> String {
         format!("`chronik mirror start {name} --topic TOPIC` copies a topic")
     } else if has(&|state| state == MirrorState::Stopping || state.holds()) {
         "a cut-over is under way".to_owned()
+    } else if has(&|state| state == MirrorState::Recovering) {
+        "topics are being compared with the source, and are copied after that".to_owned()
     } else if has(&MirrorState::forwards) {
         format!("when only transactional producers are unmoved, run `chronik mirror cutover {name}`")
     } else if has(&MirrorState::is_read_only) {

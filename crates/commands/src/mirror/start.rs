@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use chronik_admin::mirror::{Mirror, Start, is_pattern};
+use chronik_admin::note;
 use chronik_admin::text::counted;
 use chronik_types::Millis;
 use serde_json::{Value, json};
@@ -42,8 +43,14 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let start =
         Start { topics: arguments.topics.clone(), from: arguments.from.0, is_failback: arguments.failback };
-    let started = Mirror::named(&mut client, name, &[])?.start(&mut client, &start)?;
-    let topics: Vec<&String> = started.topics.iter().map(|topic| &topic.name).collect();
+    let mirror = Mirror::named(&mut client, name, &[])?;
+    let started = mirror.start(&mut client, &start)?;
+    let topics: Vec<String> = started.topics.iter().map(|topic| topic.name.clone()).collect();
+    if start.is_failback
+        && let Err(error) = mirror.await_recovery(&mut client, &topics)
+    {
+        note!("warning: {error}");
+    }
     let refused: Vec<Value> =
         started.refusals.iter().map(|one| json!({ "topic": one.topic, "message": one.message })).collect();
     printer.document(&json!({ "name": name, "topics": topics, "refused": refused }))?;
@@ -54,7 +61,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     for one in &started.refusals {
         printer.line(format!("refused {}: {}", printable(&one.topic), one.message))?;
     }
-    for pattern in start.topics.iter().filter(|one| is_pattern(one)) {
+    for pattern in
+        start.topics.iter().filter(|one| is_pattern(one) && (refused.is_empty() || !topics.is_empty()))
+    {
         printer.line(format!("new topics of the source that match {pattern} are mirrored too"))?;
     }
     if started.leaves_schemas {
@@ -62,7 +71,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             "the source has schemas: `chronik mirror start {name} --topic _schemas` copies them"
         ))?;
     }
-    if arguments.failback {
+    if arguments.failback && !topics.is_empty() {
         printer.line(
             "`chronik recover DIRECTORY`, on each broker's machine, lists the records that are set aside",
         )?;
