@@ -178,7 +178,10 @@ impl Copies {
             ..Default::default()
         };
         let Some(copy) = self.copies.get(&(partition.topic_id, name.partition)) else { return status };
-        let last_record = copy.last_record.filter(|time| end > Offset::ZERO && *time <= now);
+        // A record that the source does not have says nothing about what the copy lacks.
+        let may_differ = copy.assigned.of.state == MirrorState::Recovering
+            || copy.failure.as_ref().is_some_and(|failure| failure.remedy != Remedy::AcceptGaps);
+        let last_record = copy.last_record.filter(|time| !may_differ && end > Offset::ZERO && *time <= now);
         let as_of = copy.lag.as_of(end, copy.unchanged(&self.fetchers)).or(last_record);
         PartitionStatus {
             source_end: copy.lag.source_end().map(|end| end.0),
@@ -245,6 +248,7 @@ impl Copies {
                 if of.state == MirrorState::Recovering {
                     copy.failure = None;
                     copy.start = Offset::ZERO;
+                    copy.lag = Lag::default();
                 }
             } else {
                 let copy = Copy {
@@ -427,7 +431,8 @@ impl Copies {
             let Some(copy) = self.holder(ticket) else { continue };
             let last =
                 position.anchor.as_ref().map(|last| last.view().max_timestamp()).filter(|time| time.0 >= 0);
-            copy.last_record = last.or(copy.last_record);
+            let may_be_truncated = copy.assigned.of.state == MirrorState::Recovering;
+            copy.last_record = last.or(copy.last_record.filter(|_| !may_be_truncated));
             copy.was_empty = is_empty.then(|| mirror.env().now()).or(copy.was_empty);
             if position.next > position.end {
                 copy.start = position.next;

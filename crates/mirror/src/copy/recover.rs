@@ -44,6 +44,13 @@ pub(super) async fn truncate(
     for (at, to) in found {
         let Assigned { partition, epoch, .. } = &all[at].0;
         leaders[at] = Err(match to {
+            // The records that are to go may have replaced older ones, which the source still has.
+            Ok(Some(to)) if partition.with_log(|log, _| log.cleaned_to()).flatten() > Some(to) => {
+                let reason = format!(
+                    "the copy differs from its source from offset {to} on, and is compacted beyond that"
+                );
+                Setback::failure(Remedy::CopyAnew, reason)
+            }
             Ok(Some(to)) => {
                 let reason = "the mirror's source differs from here on";
                 let pending =
