@@ -246,6 +246,8 @@ pub struct MirroredTopic {
     pub from: Option<Millis>,
     /// When the copy began. In a topic that is writable again: when it ended.
     pub since: Millis,
+    /// When a failback made it a copy, or 0.
+    pub failback: Millis,
     /// In a topic that is writable again: batches of lower leader epochs are the source's.
     pub first_own_epoch: LeaderEpoch,
 }
@@ -254,6 +256,8 @@ impl MirroredTopic {
     pub const MIRROR: &str = key!(Topic, "chronik.mirror").name;
     pub const STATE: &str = key!(Topic, "chronik.mirror.state").name;
     pub const SOURCE_ID: &str = key!(Topic, "chronik.mirror.source.id").name;
+    pub const SOURCE_CLUSTER: &str = key!(Topic, "chronik.mirror.source.cluster.id").name;
+    pub const FAILBACK: &str = key!(Topic, "chronik.mirror.failback.ms").name;
     pub const FROM: &str = key!(Topic, "chronik.mirror.from.ms").name;
     pub const SINCE: &str = key!(Topic, "chronik.mirror.since.ms").name;
     pub const EPOCH: &str = key!(Topic, "chronik.mirror.epoch").name;
@@ -271,6 +275,7 @@ impl MirroredTopic {
             source_id: parsed(overrides, Self::SOURCE_ID).unwrap_or(TopicId::ZERO),
             from: parsed(overrides, Self::FROM).map(Millis),
             since: Millis(parsed(overrides, Self::SINCE).unwrap_or(0)),
+            failback: Millis(parsed(overrides, Self::FAILBACK).unwrap_or(0)),
             first_own_epoch: parsed(overrides, Self::EPOCH).map_or(LeaderEpoch::NONE, LeaderEpoch),
         })
     }

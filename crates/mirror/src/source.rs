@@ -72,6 +72,11 @@ impl Source {
         self.servers == config.servers && self.login == config.client
     }
 
+    /// The id of this cluster.
+    pub(crate) fn own_id(&self) -> &str {
+        &self.route.own_id
+    }
+
     pub(crate) fn expect_id(&self, id: Option<Name>) {
         self.route.ids.lock().expected = id;
     }

@@ -45,7 +45,11 @@ pub(crate) async fn survey(
         .filter_map(|topic| Some((topic.name.clone()?, topic)))
         .filter(|(name, _)| !name.starts_with("__") && wanted(name))
         .collect();
-    let keys = MirrorConfig::FOLLOWED.into_iter().chain([MirroredTopic::LIMIT]).map(Name::from).collect();
+    let keys = MirrorConfig::FOLLOWED
+        .into_iter()
+        .chain([MirroredTopic::LIMIT, MirroredTopic::SOURCE_CLUSTER])
+        .map(Name::from)
+        .collect();
     let names: Vec<_> = found.keys().cloned().collect();
     let described = match describe(source, &names, Some(keys)).await {
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => Described::new(),
@@ -67,6 +71,8 @@ pub(crate) async fn survey(
             let real = settings.remove(MirroredTopic::LIMIT);
             settings.extend(real.map(|real| (LIMIT.to_owned(), real)));
         }
+        let has_id_from_here =
+            settings.get(MirroredTopic::SOURCE_CLUSTER).is_some_and(|id| id == source.own_id());
         settings.retain(|key, _| MirrorConfig::FOLLOWED.contains(&&**key));
         SourceTopic {
             name: name.to_string(),
@@ -83,6 +89,7 @@ pub(crate) async fn survey(
             settings,
             is_read_only,
             is_empty_here: false,
+            has_id_from_here,
         }
     });
     Ok(Survey { cluster_id: metadata.cluster_id.as_deref().map(str::to_owned), topics: topics.collect() })

@@ -96,6 +96,8 @@ pub struct SourceTopic {
     pub is_read_only: bool,
     /// Whether this cluster has a topic of that name, to which nothing was ever written.
     pub is_empty_here: bool,
+    /// Whether it is a copy that has its id from this cluster.
+    pub has_id_from_here: bool,
 }
 
 /// A question to one broker. It is answered with a `Result` of the type that each names, or a message.

@@ -38,6 +38,10 @@ keys! { MIRRORED, Topic;
         "What the mirror does with the topic.";
     "chronik.mirror.source.id", String = null, Any, Low, ClusterWide, internal, Acts,
         "The topic's id at the source, if it has one.";
+    "chronik.mirror.source.cluster.id", String = null, Any, Low, ClusterWide, internal, Acts,
+        "The cluster that the topic has its id from.";
+    "chronik.mirror.failback.ms", Long = "0", Any, Low, ClusterWide, internal, Acts,
+        "When a failback made the topic a copy. Offsets that were committed before that follow the source again.";
     "chronik.mirror.from.ms", Long = null, Any, Low, ClusterWide, internal, Acts,
         "The time of the first record to copy; unset copies all.";
     "chronik.mirror.since.ms", Long = "0", Any, Low, ClusterWide, internal, Acts,

@@ -18,8 +18,6 @@ use crate::view::EventContext;
 
 /// The time of the target assignment of a share group that follows a source. A member or a reset writes another.
 const FOLLOWING: i64 = 1;
-/// How far the controller's clock may be ahead. A copy that seems to begin later than that has had its gaps accepted.
-const SKEW_MAX_MS: i64 = 600_000;
 
 impl<T> GroupShard<T> {
     /// Whether the group exists, and has members.
@@ -97,9 +95,7 @@ impl<T> GroupShard<T> {
         for (name, _) in self.state().groups_with_offsets() {
             for (partition, before) in self.offsets_of(name) {
                 let Some(&end) = ends.get(&partition) else { continue };
-                let is_older = |of: chronik_config::MirroredTopic| {
-                    before.commit_timestamp < of.since.0 && of.since.0 <= at.now.0 + SKEW_MAX_MS
-                };
+                let is_older = |of: chronik_config::MirroredTopic| before.commit_timestamp < of.failback.0;
                 let is_copied = before.is_copied || at.view.mirrored(&partition.topic).is_some_and(is_older);
                 let mut value = OffsetValue { is_copied, ..before.clone() };
                 if value.offset > end {

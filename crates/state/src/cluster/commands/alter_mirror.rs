@@ -183,6 +183,7 @@ impl<'a> Planner<'a> {
                 return Err(format!("The source is no longer the cluster {known}. Create another mirror."));
             }
             (Some(id), None) => {
+                self.mirror.cluster_id = Some(id.into());
                 changes.push(record(
                     &cluster,
                     &MirrorConfig::key(&self.mirror.name, "cluster.id"),
@@ -267,6 +268,7 @@ impl<'a> Planner<'a> {
                 MirroredTopic::SINCE,
                 (existing.is_none() || source.is_empty_here).then(|| self.now.to_string()),
             ),
+            (MirroredTopic::FAILBACK, (first == Recovering).then(|| self.now.to_string())),
             (MirroredTopic::EPOCH, None),
         ];
         keys.extend(own.map(|(key, value)| (key.to_owned(), value)));
@@ -316,10 +318,14 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn create(&mut self, source: &SourceTopic, keys: Keys) -> Result<Vec<Change>, CommandError> {
+    fn create(&mut self, source: &SourceTopic, mut keys: Keys) -> Result<Vec<Change>, CommandError> {
         let state = self.context.state;
         let name = Name::from(&*source.name);
         create_topics::check_name(self.context, &name)?;
+        // An offline replica, or the catalog of remote segments, would bring back the records of a deleted id.
+        let is_used = source.was_deleted(state) || source.has_id_from_here;
+        let lender = self.mirror.cluster_id.as_deref().filter(|_| !is_used);
+        keys.insert(MirroredTopic::SOURCE_CLUSTER.to_owned(), lender.map(str::to_owned));
         let given: Vec<_> = keys
             .into_iter()
             .filter_map(|(key, value)| Some((Name::from(key), Some(Name::from(value?)))))
@@ -333,8 +339,7 @@ impl<'a> Planner<'a> {
         let created =
             TopicChange::Create { partitions: assigned.len(), replicas: factor as usize, overrides: &plain };
         self.policy.check(&name, created)?;
-        // An offline replica, or the catalog of remote segments, would bring back the records of a deleted id.
-        let mut id = if source.was_deleted(state) { TopicId::ZERO } else { source.id };
+        let mut id = if is_used { TopicId::ZERO } else { source.id };
         #[cfg(debug_assertions)]
         if self.context.options.mirror_fault == Some(crate::cluster::MirrorFault::ReuseDeletedTopicId) {
             id = source.id;
