@@ -5,7 +5,7 @@
 //! any seed fails. To reproduce a failure and print every line, use `--scenario NAME --seeds 1 --from SEED
 //! --echo`. `--traces` prints a hash of each run, which is equal for two versions of the code that behave the same.
 //! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
-//! detected, except those in [`search::SLOW`] with `--skip-slow`.
+//! detected, except those in [`search::SLOW`] with `--skip-slow`, or only the one that `--planted` names.
 //!
 //! A failing seed of the scenario `operator` is shrunk to a script if it is run alone, unless `--echo` is given.
 //! `--script FILE` runs a script with the timing of the seeds. `--cover` runs that scenario until nothing is missing
@@ -148,7 +148,7 @@ fn run() -> Result<bool> {
         "release builds have no planted faults: run this without --release"
     );
     if options.find_planted {
-        return Ok(find_planted(options.skip_slow));
+        return Ok(find_planted(&options));
     }
     if let Some(partitions) = options.controller_cost {
         let brokers = options.brokers.try_into()?;
@@ -223,11 +223,13 @@ fn in_parallel(numbers: Range<u64>, work: impl Fn(u64) + Sync) {
 }
 
 /// Searches for each planted fault; true if all are found.
-fn find_planted(skip_slow: bool) -> bool {
+fn find_planted(options: &Arguments) -> bool {
     let missed = AtomicU64::new(0);
     in_parallel(0..search::SEARCHES.len() as u64, |at| {
         let (fault, scenario, words) = search::SEARCHES[at as usize];
-        if skip_slow && search::SLOW.contains(&fault) {
+        if options.skip_slow && search::SLOW.contains(&fault)
+            || options.planted.is_some_and(|only| only != fault)
+        {
             return;
         }
         let _ = if let Some(seed) = search::first_seed(fault, scenario, words) {

@@ -57,10 +57,26 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::ExposeCatalog, scenarios::operator::run, "unreadable"),
     (PlantedFault::KeepSharePositionAfterDivergence, scenarios::operator::run, "not delivered"),
     (PlantedFault::TrustWildcardOnInternalTopics, scenarios::operator::run, "rights"),
+    (PlantedFault::SkipAnchor, scenarios::mirror::run, "prefix"),
+    (PlantedFault::TruncateMirrorUnasked, scenarios::mirror::run, "committed stays"),
+    (PlantedFault::FollowRecreatedTopic, scenarios::mirror::run, ""),
+    (PlantedFault::StartEpochInMirror, scenarios::mirror::run, "catches up"),
+    (PlantedFault::KeepLowLeaderEpoch, scenarios::mirror::run, "epoch is above"),
+    (PlantedFault::KeepProducerIds, scenarios::mirror::run, "give out the producer id"),
+    (PlantedFault::KeepMirroredTransactions, scenarios::mirror::run, "stays open"),
+    (PlantedFault::AcknowledgeForwardedEarly, scenarios::mirror::run, "acknowledged once"),
+    (PlantedFault::CopyOffsetsAhead, scenarios::mirror::run, "offsets are behind"),
+    (PlantedFault::LeaveGapUnfilled, scenarios::mirror::run, "nothing fills"),
+    (PlantedFault::IgnoreCompactedGaps, scenarios::mirror::run, ""),
+    (PlantedFault::ReuseDeletedTopicId, scenarios::mirror::run, "deleted topic id"),
+    (PlantedFault::WriteMarkersToMirror, scenarios::mirror::run, "read-only"),
+    (PlantedFault::DeleteMirroredRecords, scenarios::mirror::run, "read-only"),
+    (PlantedFault::CutOverUnfenced, scenarios::mirror::run, "cut-over is whole"),
+    (PlantedFault::UnderstateLag, scenarios::mirror::run, "lag is honest"),
 ];
 
-/// The faults that take many long seeds to find. CI leaves them to the long run.
-pub const SLOW: [PlantedFault; 10] = [
+/// The faults that CI leaves to the long run, since they take many or long seeds to find.
+pub const SLOW: &[PlantedFault] = &[
     PlantedFault::TrustDamagedLog,
     PlantedFault::TrustUploadedOffset,
     PlantedFault::KeepLeaderlessObjects,
@@ -71,6 +87,20 @@ pub const SLOW: [PlantedFault; 10] = [
     PlantedFault::ExposeCatalog,
     PlantedFault::KeepSharePositionAfterDivergence,
     PlantedFault::TrustWildcardOnInternalTopics,
+    PlantedFault::SkipAnchor,
+    PlantedFault::TruncateMirrorUnasked,
+    PlantedFault::FollowRecreatedTopic,
+    PlantedFault::StartEpochInMirror,
+    PlantedFault::KeepProducerIds,
+    PlantedFault::KeepMirroredTransactions,
+    PlantedFault::CopyOffsetsAhead,
+    PlantedFault::LeaveGapUnfilled,
+    PlantedFault::IgnoreCompactedGaps,
+    PlantedFault::ReuseDeletedTopicId,
+    PlantedFault::WriteMarkersToMirror,
+    PlantedFault::DeleteMirroredRecords,
+    PlantedFault::CutOverUnfenced,
+    PlantedFault::UnderstateLag,
 ];
 
 /// Returns the first seed in which `fault` causes a violation whose text contains `words`.

@@ -140,6 +140,13 @@ fn a_node_reads_the_committed_records_of_a_second_cluster_with_a_login() {
 }
 
 #[test]
+fn a_mirror_copies_forwards_and_stops() {
+    use chronik_sim::invariants::mirror::Case;
+    let cases = [Case::Forwarded, Case::Cutover, Case::Failover, Case::Recovery];
+    run_until_seen(scenarios::mirror::run, 1, |sum| cases.map(|case| sum.mirroring.0[case as usize]));
+}
+
+#[test]
 fn tier_restore_brings_a_lost_cluster_back() {
     assert!(run(scenarios::tiered::restore::run, 0).tally.records > 100);
 }

@@ -103,6 +103,7 @@ const EXCUSED: &[(&str, &str)] = &[
     ("config set", "it is drawn from the table of keys"),
     ("group alter", "it is drawn from the table of keys"),
     ("schema import", "it needs the output of another registry"),
+    ("mirror", "it needs a second cluster, which the scenario `mirror` has"),
     ("health", "it opens sockets of its own"),
     ("debug bundle", "it writes a file"),
     ("recover", "it works on a stopped node's files"),
@@ -127,8 +128,9 @@ pub(super) fn all(commands: &clap::Command) -> Result<Vec<(usize, String)>> {
     }
     let mut all: Vec<_> = ACTIONS.iter().map(|(weight, steps)| (*weight, (*steps).to_owned())).collect();
     for (path, leaf) in leaves {
-        if path.ends_with("help") || EXCUSED.iter().any(|(excused, _)| *excused == path) || is_in_table(&path)
-        {
+        let is_excused =
+            |(excused, _): &(&str, &str)| *excused == path || path.split(' ').next() == Some(excused);
+        if path.ends_with("help") || EXCUSED.iter().any(is_excused) || is_in_table(&path) {
             continue;
         }
         let mut line = format!("chronik {path}");
