@@ -78,6 +78,8 @@ struct Copy {
     lag: Lag,
     /// The time of the last record.
     last_record: Option<Millis>,
+    /// That time before the last append, which began only when all else was committed.
+    earlier_record: Option<Millis>,
     /// When the log was last seen empty.
     was_empty: Option<Millis>,
     /// Where the log is to start.
@@ -181,7 +183,9 @@ impl Copies {
         // A record that the source does not have says nothing about what the copy lacks.
         let may_differ = copy.assigned.of.state == MirrorState::Recovering
             || copy.failure.as_ref().is_some_and(|failure| failure.remedy != Remedy::AcceptGaps);
-        let last_record = copy.last_record.filter(|time| !may_differ && end > Offset::ZERO && *time <= now);
+        let is_committed = partition.offsets().is_ok_and(|offsets| offsets.log_end <= end);
+        let last_record = if is_committed { copy.last_record } else { copy.earlier_record };
+        let last_record = last_record.filter(|time| !may_differ && end > Offset::ZERO && *time <= now);
         let as_of = copy.lag.as_of(end, copy.unchanged(&self.fetchers)).or(last_record);
         PartitionStatus {
             source_end: copy.lag.source_end().map(|end| end.0),
@@ -249,6 +253,7 @@ impl Copies {
                     copy.failure = None;
                     copy.start = Offset::ZERO;
                     copy.lag = Lag::default();
+                    copy.earlier_record = None;
                 }
             } else {
                 let copy = Copy {
@@ -261,6 +266,7 @@ impl Copies {
                     failure: None,
                     lag: Lag::default(),
                     last_record: None,
+                    earlier_record: None,
                     was_empty: None,
                     start: Offset::ZERO,
                 };
@@ -578,7 +584,9 @@ impl Copies {
         *position = applied.position;
         fetcher.due.push(key);
         fetcher.commits.extend(applied.commit);
-        copy.last_record = applied.timestamp.filter(|time| time.0 >= 0).or(copy.last_record);
+        if let Some(time) = applied.timestamp.filter(|time| time.0 >= 0) {
+            copy.earlier_record = copy.last_record.replace(time);
+        }
         if !position.is_confirmed {
             return;
         }

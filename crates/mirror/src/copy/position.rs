@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_records::batch::{
     BatchBuilder, Compression, Entry, Header, HeaderMut, OwnedHeader, Verified, verify,
 };
-use chronik_state::mirror::{Failure, Remedy};
+use chronik_state::mirror::{EPOCH_GAP, Failure, Remedy};
 use chronik_types::{LeaderEpoch, Offset};
 
 /// The most offsets that one batch, or one append, can span.
@@ -254,8 +254,11 @@ fn is_same(own: Header<'_>, theirs: Header<'_>, is_compacted: bool) -> bool {
         || own.record_count() <= own.last_offset_delta()
         || own.delete_horizon().or(theirs.delete_horizon()).is_some();
     let has_same_producer = own.producer_id() == theirs.producer_id() || is_filler(theirs);
-    own.crc() == theirs.crc() && theirs.leader_epoch() <= own.leader_epoch()
-        || is_compacted && is_rewritten && has_same_producer && theirs.leader_epoch() <= own.leader_epoch()
+    // A copy gives its previous epoch to a batch without one, or with a lower one. But an epoch far above the source's
+    // is this cluster's own: a producer has sent the batch to both, and the logs may differ before it.
+    let raised_by = i64::from(own.leader_epoch().0) - i64::from(theirs.leader_epoch().0);
+    let has_same_epoch = theirs.leader_epoch().0 < 0 || (0..i64::from(EPOCH_GAP / 2)).contains(&raised_by);
+    has_same_epoch && (own.crc() == theirs.crc() || is_compacted && is_rewritten && has_same_producer)
 }
 
 /// Rewritten batches, in runs that each fit into one append.
@@ -342,6 +345,9 @@ mod tests {
             Ok(vec![(5, 5, 3)])
         );
         assert_eq!((position.fetch_offset(), position.last_epoch()), (Offset(6), LeaderEpoch(3)));
+        let written_here = Some(Header::parse(&batch(4, 2 + EPOCH_GAP, "a")).unwrap().into());
+        let mut returning = Position { anchor: written_here, ..anchored() };
+        assert_eq!(accept(&mut returning, &[batch(4, 2, "a")], Gaps::Filled), Err(Remedy::Truncate));
         for other in [batch(4, 2, "x"), batch(4, 3, "a"), batch(6, 2, "a")] {
             assert_eq!(accept(&mut anchored(), &[other], Gaps::Filled), Err(Remedy::Truncate));
         }
