@@ -89,6 +89,11 @@ pub(crate) async fn check(
     let stored = image.state.config(&ConfigResource::all_brokers()).into_iter().flat_map(|all| all.iter());
     let mut all: BTreeMap<String, String> =
         stored.map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    // The stored login goes to no other address.
+    let servers = MirrorConfig::key(name, "bootstrap.servers");
+    if settings.get(&servers).is_some_and(|given| all.get(&servers) != Some(given)) {
+        all.remove(&MirrorConfig::key(name, "client"));
+    }
     for (key, value) in settings {
         let known = find(Scope::Broker, &key).ok_or_else(|| format!("{key} is no setting of a mirror."))?;
         known.parse(&value).map_err(|error| error.to_string())?;

@@ -1,6 +1,6 @@
 //! Copies the source's ACLs for read-only topics, followed groups and transactional ids. It runs on the steward.
 //!
-//! No copy opens or closes more than what is mirrored: an ACL for all topics, or for a prefix of them, becomes one for each
+//! No copy opens or closes a topic that is not mirrored: an ACL for all topics, or for a prefix of them, becomes one for each
 //! mirrored topic. The mirror removes only ACLs that it has created, and none of a topic that has become writable.
 
 use std::collections::BTreeSet;

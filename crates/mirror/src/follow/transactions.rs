@@ -196,19 +196,29 @@ impl Mirror {
     }
 }
 
-/// Imports the ids once when topics begin to move. After a failback the coordinator may have a former state of a producer
-/// that has gone on at the source, and would take that producer for its own.
+/// Imports the ids once when topics begin to move, and at a failback. The coordinator may then have a former state of a
+/// producer that has gone on at the source, and would take that producer for its own.
 pub(super) async fn run(mirror: &Mirror) {
+    let recovers = |state| state == MirrorState::Recovering;
+    let is_waiting = |state: MirrorState| state.is_read_only() && !is_moving(state);
     loop {
-        mirror.until(|view| view.has(is_moving).then_some(())).await;
+        let moves = mirror
+            .until(|view| (view.has(is_moving) || view.has(recovers)).then(|| view.has(is_moving)))
+            .await;
         let imports = async {
             while import_all(mirror).await.is_err_and(|problem| problem.may_pass) {
                 mirror.env().sleep(INTERVAL).await;
             }
         };
         // What is read now must not replace what the cut-over imports.
-        unless(imports, mirror.until(|view| (!view.has(MirrorState::forwards)).then_some(()))).await;
-        mirror.until(|view| (!view.has(is_moving)).then_some(())).await;
+        let goes_on = |view: &View| {
+            if moves { view.has(MirrorState::forwards) } else { view.has(is_waiting) && !view.has(is_moving) }
+        };
+        unless(imports, mirror.until(|view| (!goes_on(view)).then_some(()))).await;
+        let is_over = |view: &View| {
+            if moves { !view.has(is_moving) } else { view.has(is_moving) || !view.has(recovers) }
+        };
+        mirror.until(|view| is_over(view).then_some(())).await;
     }
 }
 
@@ -218,8 +228,10 @@ pub(super) async fn import_all(mirror: &Mirror) -> Result<(), Problem> {
     let at_source = |error| Problem::at_source(what, &error);
     let here = |code| Problem::here(what, code);
     let view = mirror.view();
-    let moving = view.topics.values().filter(|of| is_moving(of.state));
-    let unused_since = moving.map(|of| of.since).min().unwrap_or(ALWAYS);
+    let began = |is_wanted: fn(MirrorState) -> bool| {
+        view.topics.values().filter(|of| is_wanted(of.state)).map(|of| of.since.max(of.failback)).min()
+    };
+    let unused_since = began(is_moving).or_else(|| began(MirrorState::is_read_only)).unwrap_or(ALWAYS);
     mirror.reach().await.map_err(at_source)?;
     let import_from = |broker| async move {
         let mut ids = remote::list_transactions(&broker).await.map_err(at_source)?;

@@ -59,6 +59,12 @@ impl<T> GroupShard<T> {
             return;
         }
         let own = self.own_topics(&name);
+        // What the group had committed here before a failback is replaced by the source's offsets, but never deleted.
+        let is_older = |(partition, value): &(TopicPartition, &OffsetValue)| {
+            at.view.mirrored(&partition.topic).is_some_and(|of| value.commit_timestamp < of.failback.0)
+        };
+        let older: BTreeSet<_> =
+            self.offsets_of(&name).filter(is_older).map(|(partition, _)| partition).collect();
         let is_subscribed = self.subscriptions(&name);
         let mut changes = Vec::new();
         for (partition, copied) in offsets {
@@ -67,7 +73,10 @@ impl<T> GroupShard<T> {
                 .view
                 .mirrored(topic)
                 .is_some_and(|of| !matches!(of.state, MirrorState::Recovering | MirrorState::Stopped));
-            let may_write = is_followed && !own.contains(topic) && (is_last || !is_subscribed(topic));
+            let may_write = is_followed
+                && (copied.is_some() || !older.contains(&partition))
+                && !own.contains(topic)
+                && (is_last || !is_subscribed(topic));
             let Some(topic) = at.view.topic(topic).filter(|_| may_write) else { continue };
             let value = copied.map(|CopiedOffset { offset, leader_epoch, metadata }| OffsetValue {
                 offset,
