@@ -29,6 +29,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     let name = mirror.name();
     let mut findings: Vec<Finding> =
         progress.topics.iter().filter_map(|topic| failure(name, topic)).collect();
+    findings.extend(held(name, progress));
     // Without the source nothing follows.
     let has_source = progress.problem("source").is_none();
     let is_cause =
@@ -87,6 +88,15 @@ pub fn colliding_producers(mirror: &str, ids: &[i64]) -> Option<Finding> {
         "restart them before they write to those topics, which could drop their batches as duplicates";
     let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
     (!ids.is_empty()).then(|| Finding::warning(ABOUT, text, remedy).because(named(&ids)))
+}
+
+/// Reports the topics that take writes on neither side, because a failed cut-over has not yet opened the source.
+fn held(name: &str, progress: &Progress) -> Option<Finding> {
+    let topics = progress.topics.iter().filter(|topic| topic.state == MirrorState::Unfencing);
+    let topics: Vec<String> = topics.map(|topic| topic.name.clone()).collect();
+    let text = format!("{name}: producers wait until a failed cut-over has opened the source again");
+    let remedy = format!("if the source is lost, fail over with `chronik mirror stop {name}`");
+    (!topics.is_empty()).then(|| Finding::wrong(ABOUT, text, remedy).because(named(&topics)))
 }
 
 fn failure(name: &str, topic: &TopicProgress) -> Option<Finding> {

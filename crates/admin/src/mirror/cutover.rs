@@ -110,7 +110,7 @@ impl Mirror {
         self.set_at_once(client, names(&topics), MirrorState::Stopping)?;
         self.await_cutover(client)?;
         if is_whole {
-            self.keep_patterns(client, &[])?;
+            self.forget_patterns(client)?;
         }
         Ok(())
     }

@@ -75,6 +75,14 @@ impl Mirror {
         Ok(Started { topics: survey.topics, refusals, leaves_schemas })
     }
 
+    /// Keeps the mirror from copying topics that the source gets later.
+    ///
+    /// # Errors
+    /// The cluster refuses the change.
+    pub fn forget_patterns(&self, client: &mut Client) -> Result<(), Error> {
+        self.keep_patterns(client, &[])
+    }
+
     /// Replaces the patterns by which new topics of the source are mirrored.
     pub(super) fn keep_patterns(&self, client: &mut Client, patterns: &[String]) -> Result<(), Error> {
         if patterns == self.config.topics {

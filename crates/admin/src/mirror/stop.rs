@@ -21,7 +21,7 @@ pub struct Stopped {
     /// What the source had committed in this time before the failover may be missing.
     pub lag_ms: Option<i64>,
     pub aborted: Vec<Aborted>,
-    /// Why the aborted transactions are not known.
+    /// Why `aborted` may be incomplete.
     pub unlisted: Option<String>,
 }
 
@@ -37,6 +37,11 @@ pub struct Aborted {
 }
 
 impl Mirror {
+    /// Returns the lag, if the brokers report it at once.
+    pub fn lag_ms(&self, client: &Client) -> Option<i64> {
+        self.progress(&mut client.impatient(PATIENCE)).ok()?.lag_ms()
+    }
+
     /// Makes the topics ordinary ones. With `is_whole`, topics that the source gets later are no longer mirrored.
     ///
     /// # Errors
@@ -44,7 +49,7 @@ impl Mirror {
     pub fn stop(&self, client: &mut Client, is_whole: bool) -> Result<Stopped> {
         self.ensure_visible()?;
         if is_whole && !self.config.topics.is_empty() {
-            self.keep_patterns(client, &[])?;
+            self.forget_patterns(client)?;
             // A pattern may have brought another topic in the meantime.
             let mut now = Mirror::named(client, self.name(), &[])?;
             now.config.topics.clear();
@@ -67,9 +72,17 @@ impl Mirror {
             topics: names(&topics),
             lag_ms,
             aborted: producers.as_deref().map(aborted).unwrap_or_default(),
-            unlisted: producers.err().map(|error| error.to_string()),
+            unlisted: producers.err().map(|error| error.to_string()).or_else(|| leaderless(&filled)),
         })
     }
+}
+
+/// Names a partition whose producers were not read, because it has no leader.
+fn leaderless(topics: &[Topic]) -> Option<String> {
+    topics.iter().find_map(|topic| {
+        let partition = topic.partitions.iter().find(|one| one.leader.is_none())?;
+        Some(format!("{}-{} has no leader", topic.name, partition.index))
+    })
 }
 
 fn aborted(producers: &[PartitionProducer]) -> Vec<Aborted> {

@@ -1,7 +1,8 @@
 //! `chronik mirror pause`, `resume`, `forward` and `delete`.
 
 use anyhow::Result;
-use chronik_admin::mirror::{Mirror, Verb};
+use chronik_admin::mirror::{Mirror, MirrorState, Verb, names};
+use chronik_admin::note;
 use chronik_admin::text::named;
 use serde_json::json;
 
@@ -40,6 +41,14 @@ pub fn forward(selection: &Selection, printer: &mut Printer) -> Result<()> {
 fn apply(selection: &Selection, verb: Verb, next: &str, printer: &mut Printer) -> Result<()> {
     let (mut client, mirror) = selection.open()?;
     let topics = mirror.apply(&mut client, verb, !selection.topics.is_empty())?;
+    let forwarded = names(&mirror.topics_in(&MirrorState::forwards));
+    if verb == Verb::Pause && !forwarded.is_empty() {
+        note!(
+            "warning: the producers of {} are refused here until `chronik mirror forward {}`, also after `resume`",
+            named(&forwarded),
+            mirror.name()
+        );
+    }
     let state = verb.state().to_string();
     printer.document(&json!({ "name": mirror.name(), "state": state, "topics": topics }))?;
     if topics.is_empty() {

@@ -42,6 +42,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if topics.is_empty() {
         let moved = names(&mirror.topics_in(&|state| state == MirrorState::Moved));
         ensure!(!moved.is_empty(), "there is nothing to cut over: {}", mirror.states());
+        // The command that began the cut-over may have been interrupted.
+        if arguments.selection.topics.is_empty() {
+            mirror.forget_patterns(&mut client)?;
+        }
         printer
             .document(&json!({ "name": name, "state": "moved", "topics": [], "unmoved": [], "tookMs": 0 }))?;
         return printer.line(format!("already moved: {}", named(&moved)));

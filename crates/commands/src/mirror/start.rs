@@ -3,13 +3,14 @@
 use anyhow::{Result, ensure};
 use chronik_admin::mirror::{Mirror, Start, is_pattern};
 use chronik_admin::note;
-use chronik_admin::text::counted;
+use chronik_admin::text::{counted, named};
 use chronik_types::Millis;
 use serde_json::{Value, json};
 
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::output::print::printable;
+use crate::terminal::confirm::{can_ask, confirm};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -26,6 +27,9 @@ pub struct Arguments {
     /// `chronik recover`
     #[arg(long)]
     failback: bool,
+    /// Do not ask before a failback
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -44,6 +48,14 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let start =
         Start { topics: arguments.topics.clone(), from: arguments.from.0, is_failback: arguments.failback };
     let mirror = Mirror::named(&mut client, name, &[])?;
+    // After a failover both sites take writes, so a failback at the wrong one is not refused.
+    if start.is_failback && !arguments.yes && can_ask() {
+        confirm(&format!(
+            "This makes {} read-only here, and a copy of {}. Records that only this cluster has are set aside.",
+            named(&start.topics),
+            named(&mirror.config.servers)
+        ))?;
+    }
     let started = mirror.start(&mut client, &start)?;
     let topics: Vec<String> = started.topics.iter().map(|topic| topic.name.clone()).collect();
     if start.is_failback

@@ -28,7 +28,7 @@ pub fn run(Arguments { selection, yes }: &Arguments, printer: &mut Printer) -> R
             "This ends the copy of {}, whose lag is {}. What is not yet copied stays at the source, and open \
              transactions are aborted. If the source is alive, `chronik mirror cutover` loses nothing.",
             named(&filled),
-            lag(mirror.progress(&mut client)?.lag_ms())
+            lag(mirror.lag_ms(&client))
         ))?;
     }
     let stopped = mirror.stop(&mut client, selection.topics.is_empty())?;
@@ -38,7 +38,8 @@ pub fn run(Arguments { selection, yes }: &Arguments, printer: &mut Printer) -> R
         "state": "stopped",
         "topics": stopped.topics,
         "lagMs": stopped.lag_ms,
-        "aborted": stopped.unlisted.is_none().then(|| aborted.objects()),
+        "aborted": (stopped.unlisted.is_none() || aborted.len > 0).then(|| aborted.objects()),
+        "unlisted": stopped.unlisted,
     }))?;
     if stopped.topics.is_empty() {
         return printer.line(format!("nothing to stop: {}", mirror.states()));
@@ -49,7 +50,7 @@ pub fn run(Arguments { selection, yes }: &Arguments, printer: &mut Printer) -> R
     }
     printer.line(format!("the lag was {}", lag(stopped.lag_ms)))?;
     if let Some(why) = &stopped.unlisted {
-        note!("warning: open transactions are aborted, but they could not be listed: {why}");
+        note!("warning: open transactions are aborted, but not all could be listed: {why}");
     }
     if aborted.len > 0 {
         printer.line(

@@ -5,12 +5,17 @@ use std::io::{IsTerminal, stdin};
 use anyhow::{Context, Result, ensure};
 use chronik_admin::{note, platform};
 
+/// Whether there is a terminal to ask in.
+pub fn can_ask() -> bool {
+    platform::current().has_terminal() && stdin().is_terminal()
+}
+
 /// Shows what is about to happen, and returns if the user agrees.
 ///
 /// # Errors
 /// The user does not agree, or there is no terminal to ask in.
 pub fn confirm(what: &str) -> Result<()> {
-    ensure!(platform::current().has_terminal() && stdin().is_terminal(), "{what} Add --yes to go ahead");
+    ensure!(can_ask(), "{what} Add --yes to go ahead");
     note!("{what}\nGo ahead? [y/N]");
     let mut answer = String::new();
     stdin().read_line(&mut answer).context("read the answer")?;

@@ -40,7 +40,8 @@ impl Step {
             verb: "pause",
             label: "Pause",
             action: Action::Apply(Verb::Pause),
-            effect: "Nothing is copied or forwarded until you resume. The source's retention goes on.",
+            effect: "Nothing is copied until you resume, while the source's retention goes on. Producers that have \
+                     moved here are refused until you forward again.",
         },
         Step {
             verb: "resume",
@@ -147,7 +148,7 @@ fn failed_over(visit: &Visit, name: &str, stopped: &Stopped) -> Answer {
     let body = html! {
         div.title { h1 { (name) " has stopped" } }
         p { "Its topics take writes. The lag was " strong { (view::lag(stopped.lag_ms)) } ". Point the clients here, and keep them from writing to the source." }
-        @if let Some(why) = &stopped.unlisted { p.bad { "Open transactions are aborted, but they could not be listed: " (why) } }
+        @if let Some(why) = &stopped.unlisted { p.bad { "Open transactions are aborted, but not all could be listed: " (why) } }
         @if aborted.len > 0 {
             section { h2 { "Aborted transactions" }
                 p { "A torn one may be committed in other partitions. Save this list: it is shown only once." }

@@ -263,7 +263,11 @@ groups:
           summary: "Mirror {{ $labels.mirror }} is paused, while its source's retention goes on"
           todo: "chronik mirror resume {{ $labels.mirror }}"
       - alert: ChronikMirrorProblem
-        expr: max by (cluster, namespace, job, mirror, area) (chronik_mirror_problem{area!~"writes|cutover"}) > 0
+        # A cut-over that has failed counts only while it cannot open the source again.
+        expr: >-
+          max by (cluster, namespace, job, mirror, area) (chronik_mirror_problem{area!~"writes|cutover"}
+          or (chronik_mirror_problem{area="cutover"}
+          and on (cluster, namespace, job, mirror) chronik_mirror_partitions_failed{state="unfencing"})) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -20,7 +20,7 @@ data:
   {{- $users = append $users (dict "name" $user.name "passwordFile" (printf "password-%d" $at)) }}
   {{- end }}
   {{- $topics := deepCopy .Values.topics }}
-  {{- $mirrors := deepCopy .Values.mirrors }}
+  {{- $mirrors := deepCopy (.Values.mirrors | default (list)) }}
   {{- range $at, $mirror := $mirrors }}
   {{- if $mirror.sourceConfig }}{{ $_ := set $mirror "sourceConfig" (printf "mirror-%d" $at) }}{{ end }}
   {{- end }}
