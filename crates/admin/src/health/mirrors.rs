@@ -1,10 +1,13 @@
 //! Mirrors: whether they copy, and how much a failover would lose.
 
+use anyhow::Result;
+use chronik_state::mirror::{Query, Report};
+
 use super::Finding;
 use crate::Client;
-use crate::mirror::{Mirror, MirrorState, Progress, Remedy, TopicProgress};
+use crate::mirror::{Definition, Mirror, MirrorState, Progress, Remedy, TopicProgress, remedy};
+use crate::text::time::lag;
 use crate::text::{counted, joined, named};
-use crate::view::mirrors::{lag, remedy};
 
 const ABOUT: &str = "mirror";
 /// A lag above this is worth a warning.
@@ -97,6 +100,41 @@ fn held(name: &str, progress: &Progress) -> Option<Finding> {
     let text = format!("{name}: producers wait until a failed cut-over has opened the source again");
     let remedy = format!("if the source is lost, fail over with `chronik mirror stop {name}`");
     (!topics.is_empty()).then(|| Finding::wrong(ABOUT, text, remedy).because(named(&topics)))
+}
+
+/// Has a broker try the source of the mirror `name`, as it would be with `definition`, and the source's `topics`.
+///
+/// # Errors
+/// The broker does not answer, or cannot reach the source.
+pub fn try_source(
+    client: &mut Client,
+    name: &str,
+    definition: &Definition,
+    topics: &[String],
+) -> Result<Vec<Finding>> {
+    let settings = definition.changes(name).into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
+    let query =
+        Query::Check { mirror: name.to_owned(), settings: settings.collect(), topics: topics.to_vec() };
+    let Report { brokers, survey, findings } = client.retry(|client| client.ask_mirror(None, &query))?;
+    let mut all = Vec::new();
+    if brokers > 0 {
+        let id = survey.cluster_id.as_deref().unwrap_or("without an id");
+        all.push(Finding::fine(
+            "source",
+            format!("cluster {id} answers, with {}", counted(brokers, "broker")),
+        ));
+    }
+    if !survey.topics.is_empty() {
+        let partitions = survey.topics.iter().map(|topic| topic.partitions.max(0) as usize).sum();
+        let found =
+            format!("{} with {}", counted(survey.topics.len(), "topic"), counted(partitions, "partition"));
+        all.push(Finding::fine("topics", found));
+    }
+    for one in findings {
+        let finding = if one.is_error { Finding::wrong } else { Finding::warning };
+        all.push(finding(ABOUT, one.text, one.remedy));
+    }
+    Ok(all)
 }
 
 fn failure(name: &str, topic: &TopicProgress) -> Option<Finding> {

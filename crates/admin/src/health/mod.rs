@@ -12,7 +12,7 @@ mod transactions;
 
 pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
 pub use finding::{Finding, Severity};
-pub use mirrors::{colliding_producers, mirror};
+pub use mirrors::{colliding_producers, mirror, try_source};
 pub use tier::try_stores;
 
 use crate::Client;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-use super::{Mirror, MirrorConfig, MirrorState, Progress, names};
+use super::{Mirror, MirrorConfig, MirrorState, Progress, UnmovedProducer, names};
+use crate::text::time::lag;
 use crate::text::{joined, named};
-use crate::view::mirrors::{lag, producer};
 use crate::{Client, Owner, platform};
 
 /// A producer without transactions counts as moved when it has not written to the source for this long.
@@ -144,5 +144,13 @@ impl Mirror {
                 None => bail!("{outcome}; a cut-over waits for the transactions that are open at the source"),
             }
         }
+    }
+}
+
+/// Names a producer in a sentence.
+fn producer(one: &UnmovedProducer) -> String {
+    match one.producer_id {
+        -1 => "producers without idempotence".to_owned(),
+        id => format!("producer {id}"),
     }
 }

@@ -1,14 +1,12 @@
-//! Creates and alters a mirror, and asks beforehand what would follow.
+//! Creates and alters a mirror.
 
 use std::path::Path;
 
 use anyhow::Result;
-use chronik_state::mirror::{Query, Report};
 
 use super::MirrorConfig;
 use super::login::read_login;
-use crate::health::Finding;
-use crate::text::{byte_count, counted, joined};
+use crate::text::{byte_count, joined};
 use crate::{Changes, Client, Owner};
 
 /// Settings of a mirror. What is `None` stays as it is, and an empty list removes its key.
@@ -77,39 +75,4 @@ impl Definition {
     pub fn store(&self, client: &mut Client, name: &str) -> Result<()> {
         Ok(client.alter_settings(&[(Owner::AllBrokers, self.changes(name))])?)
     }
-}
-
-/// Has a broker try the source of the mirror `name`, as it would be with `definition`, and the source's `topics`.
-///
-/// # Errors
-/// The broker does not answer, or cannot reach the source.
-pub fn check(
-    client: &mut Client,
-    name: &str,
-    definition: &Definition,
-    topics: &[String],
-) -> Result<Vec<Finding>> {
-    let settings = definition.changes(name).into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
-    let query =
-        Query::Check { mirror: name.to_owned(), settings: settings.collect(), topics: topics.to_vec() };
-    let Report { brokers, survey, findings } = client.retry(|client| client.ask_mirror(None, &query))?;
-    let mut all = Vec::new();
-    if brokers > 0 {
-        let id = survey.cluster_id.as_deref().unwrap_or("without an id");
-        all.push(Finding::fine(
-            "source",
-            format!("cluster {id} answers, with {}", counted(brokers, "broker")),
-        ));
-    }
-    if !survey.topics.is_empty() {
-        let partitions = survey.topics.iter().map(|topic| topic.partitions.max(0) as usize).sum();
-        let found =
-            format!("{} with {}", counted(survey.topics.len(), "topic"), counted(partitions, "partition"));
-        all.push(Finding::fine("topics", found));
-    }
-    for one in findings {
-        let finding = if one.is_error { Finding::wrong } else { Finding::warning };
-        all.push(finding("mirror", one.text, one.remedy));
-    }
-    Ok(all)
 }

@@ -24,8 +24,8 @@ use crate::text::named;
 use crate::{Client, Error, Owner, Setting, Topic};
 
 pub use cutover::{Cutover, QUIET};
-pub use definition::{Definition, check};
-pub use recover::Recovery;
+pub use definition::Definition;
+pub use recover::{Recovery, remedy};
 pub use start::{Start, Started};
 pub use status::{Progress, TopicProgress};
 pub use stop::{Aborted, Stopped};

@@ -5,7 +5,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chronik_state::mirror::{Action, Survey};
 
-use super::{Mirror, MirrorState, Mirrored, Progress, Start, ensure_accepted, names};
+use super::{
+    Mirror, MirrorState, Mirrored, PartitionStatus, Progress, Remedy, Start, ensure_accepted, names,
+};
 use crate::{Client, platform};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -19,6 +21,17 @@ pub enum Recovery {
     AcceptGaps,
     /// Its topic is deleted and copied again.
     Anew,
+}
+
+/// Returns the command that ends a failure, unless only its reason can say.
+pub fn remedy(mirror: &str, one: &PartitionStatus) -> Option<String> {
+    let recover = format!("chronik mirror recover {mirror} --topic {}", one.topic);
+    match one.failure.as_ref()?.remedy {
+        Remedy::Truncate => Some(recover),
+        Remedy::CopyAnew => Some(format!("{recover} --anew")),
+        Remedy::AcceptGaps => Some(format!("{recover} --accept-gaps")),
+        Remedy::Other => None,
+    }
 }
 
 impl Mirror {

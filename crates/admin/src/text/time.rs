@@ -82,6 +82,15 @@ pub fn age(then: Millis, now: Millis) -> String {
     }
 }
 
+/// Formats a lag: in tenths of a second below a minute, rounded up.
+pub fn lag(lag_ms: Option<i64>) -> String {
+    match lag_ms {
+        None => "unknown".to_owned(),
+        Some(ms @ ..60_000) => format!("{}.{}s", (ms + 99) / 1000, (ms + 99) % 1000 / 100),
+        Some(ms) => age(Millis(0), Millis(ms)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use chronik_types::Millis;

@@ -2,38 +2,9 @@
 
 use super::{Cell, View};
 use crate::mirror::{
-    Aborted, GroupStatus, Mirror, PartitionStatus, Progress, Remedy, TopicProgress, UnmovedProducer,
+    Aborted, GroupStatus, Mirror, PartitionStatus, Progress, TopicProgress, UnmovedProducer, remedy,
 };
-use crate::text::time;
-use chronik_types::Millis;
-
-/// Formats a lag: in tenths of a second below a minute, rounded up.
-pub fn lag(lag_ms: Option<i64>) -> String {
-    match lag_ms {
-        None => "unknown".to_owned(),
-        Some(ms @ ..60_000) => format!("{}.{}s", (ms + 99) / 1000, (ms + 99) % 1000 / 100),
-        Some(ms) => time::age(Millis(0), Millis(ms)),
-    }
-}
-
-/// Names a producer in a sentence.
-pub fn producer(one: &UnmovedProducer) -> String {
-    match one.producer_id {
-        -1 => "producers without idempotence".to_owned(),
-        id => format!("producer {id}"),
-    }
-}
-
-/// Returns the command that ends a failure, unless only its reason can say.
-pub fn remedy(mirror: &str, one: &PartitionStatus) -> Option<String> {
-    let recover = format!("chronik mirror recover {mirror} --topic {}", one.topic);
-    match one.failure.as_ref()?.remedy {
-        Remedy::Truncate => Some(recover),
-        Remedy::CopyAnew => Some(format!("{recover} --anew")),
-        Remedy::AcceptGaps => Some(format!("{recover} --accept-gaps")),
-        Remedy::Other => None,
-    }
-}
+use crate::text::time::lag;
 
 pub fn mirrors(all: &[(Mirror, Progress)]) -> View<'_, (Mirror, Progress)> {
     let fills = |mirror: &Mirror| mirror.topics.iter().any(|one| one.of.state.is_read_only());

@@ -73,7 +73,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         "unmoved": unmoved.objects(),
         "tookMs": took_ms,
     }))?;
-    printer.line(format!("moved in {}: {}", view::lag(Some(took_ms)), named(&topics)))?;
+    printer.line(format!("moved in {}: {}", time::lag(Some(took_ms)), named(&topics)))?;
     printer.line(format!(
         "The topics take writes. Move the remaining applications here; their groups' offsets still follow.\nThen run \
          `chronik mirror delete {name}`."

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
-use chronik_admin::health::Finding;
+use chronik_admin::health::{self, Finding};
 use chronik_admin::mirror::{self, Definition, Mirror};
 use chronik_admin::text;
 use chronik_admin::{Client, note};
@@ -98,7 +98,7 @@ impl Arguments {
         if self.no_check {
             return Ok(());
         }
-        let findings = mirror::check(client, &self.name, definition, &[]).context(REFUSED)?;
+        let findings = health::try_source(client, &self.name, definition, &[]).context(REFUSED)?;
         let wrong: Vec<String> = findings.iter().filter(|one| one.is_wrong()).map(sentences).collect();
         ensure!(wrong.is_empty(), "{REFUSED}: {}", wrong.join("\n"));
         for one in findings.iter().filter(|one| !one.remedy.is_empty()) {
@@ -131,7 +131,7 @@ pub fn check(arguments: &Check, printer: &mut Printer) -> Result<()> {
         topics.push("*".to_owned());
     }
     let name = arguments.name.as_deref().unwrap_or(UNNAMED);
-    report(&mirror::check(&mut client, name, &definition, &topics)?, printer)
+    report(&health::try_source(&mut client, name, &definition, &topics)?, printer)
 }
 
 pub fn create(arguments: &Arguments, printer: &mut Printer) -> Result<()> {

@@ -4,7 +4,8 @@ use anyhow::Result;
 use chronik_admin::mirror::{MirrorState, names};
 use chronik_admin::note;
 use chronik_admin::text::named;
-use chronik_admin::view::mirrors::{self as view, lag};
+use chronik_admin::text::time::lag;
+use chronik_admin::view::mirrors as view;
 use serde_json::json;
 
 use super::selection::Selection;

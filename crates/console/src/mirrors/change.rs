@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::mirror::{Cutover, Mirror, MirrorState, Progress, Recovery, Stopped, Verb};
+use chronik_admin::text::time;
 use chronik_admin::view::mirrors as view;
 use maud::html;
 
@@ -101,7 +102,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let step = Step::of(visit)?;
     let mut client = visit.client();
     let mirror = Mirror::named(&mut client, name, &[])?;
-    let lag = view::lag(mirror.progress(&mut client)?.lag_ms());
+    let lag = time::lag(mirror.progress(&mut client)?.lag_ms());
     let path = link("/mirror/change", &[("step", step.verb)]);
     let title = format!("{}: {name}", step.label);
     let body = html! {
@@ -147,7 +148,7 @@ fn failed_over(visit: &Visit, name: &str, stopped: &Stopped) -> Answer {
     let aborted = view::aborted(&stopped.aborted);
     let body = html! {
         div.title { h1 { (name) " has stopped" } }
-        p { "Its topics take writes. The lag was " strong { (view::lag(stopped.lag_ms)) } ". Point the clients here, and keep them from writing to the source." }
+        p { "Its topics take writes. The lag was " strong { (time::lag(stopped.lag_ms)) } ". Point the clients here, and keep them from writing to the source." }
         @if let Some(why) = &stopped.unlisted { p.bad { "Open transactions are aborted, but not all could be listed: " (why) } }
         @if aborted.len > 0 {
             section { h2 { "Aborted transactions" }

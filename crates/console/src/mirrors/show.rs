@@ -3,6 +3,7 @@
 use anyhow::Result;
 use chronik_admin::health::{self, Finding};
 use chronik_admin::mirror::{Mirror, Progress};
+use chronik_admin::text::time;
 use chronik_admin::view::{Cell, mirrors as view};
 use maud::{Markup, html};
 
@@ -57,7 +58,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         dl.facts {
             div { dt { "Source" } dd { code { (mirror.config.servers.join(", ")) } } }
             div { dt { "Topics" } dd { (mirror.states()) } }
-            div { dt title="What a failover would lose" { "Lag" } dd { (view::lag(progress.lag_ms())) } }
+            div { dt title="What a failover would lose" { "Lag" } dd { (time::lag(progress.lag_ms())) } }
             @if !mirror.config.topics.is_empty() {
                 div { dt { "New topics" } dd { code { (mirror.config.topics.join(" ")) } } }
             }
