@@ -12,6 +12,7 @@ use chronik_client::Error;
 use chronik_client::peers::Purpose;
 use chronik_client::route::{Leader, TopicRef};
 use chronik_host::replicas::replication::Key;
+use chronik_log::ProducerSummary;
 use chronik_records::batch::{OwnedHeader, Validated, Verified};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
@@ -393,7 +394,18 @@ impl Sent {
             batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
         };
         let found = blocking::run(mirror.env(), read).await;
-        let is_own = found.is_ok_and(|found| found.is_none_or(|found| identity(&found) == identity(header)));
+        // If the log no longer has a batch there, only its producer's state can show that it had this one.
+        let was_here = || {
+            let sent = header.view();
+            let has_passed = |one: ProducerSummary| {
+                one.producer_id == sent.producer_id()
+                    && (one.producer_epoch, one.last_sequence)
+                        >= (sent.producer_epoch(), sent.last_sequence())
+            };
+            !sent.has_producer() || partition.with_log(|log, _| log.producers().any(has_passed)) == Some(true)
+        };
+        let is_own = found
+            .is_ok_and(|found| found.map_or_else(was_here, |found| identity(&found) == identity(header)));
         if !is_own || base < *end && identity(header).is_none() {
             return Err(left());
         }

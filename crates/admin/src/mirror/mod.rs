@@ -74,9 +74,10 @@ impl Verb {
     /// Whether it changes a topic in this state. `resume` ends forwarding only where topics are named, since their
     /// producers then fail.
     pub fn applies(self, state: MirrorState, is_named: bool) -> bool {
-        use MirrorState::{Forwarding, Mirroring, Paused, Recovering, Stopping};
+        use MirrorState::{Forwarding, Mirroring, Paused, Stopping};
         match self {
-            Verb::Pause => matches!(state, Mirroring | Recovering | Forwarding | Stopping),
+            // A recovery must reach its end, at which the groups' offsets are moved back.
+            Verb::Pause => matches!(state, Mirroring | Forwarding | Stopping),
             Verb::Resume => state == Paused || state == Forwarding && is_named,
             Verb::Forward => matches!(state, Mirroring | Paused | Stopping),
         }

@@ -184,7 +184,13 @@ fn append(
         return Ok(None);
     }
     let now = coordinators.cluster.clocks.now(&*coordinators.cluster.env);
-    let mut batch = ending.marker.batch(ending.producer.id, ending.producer.epoch, now);
+    let coordinator_epoch =
+        ending.marker.coordinator_epoch.max(foreign_epoch(coordinators, &partition, ending));
+    let mut batch = EndTxnMarker { coordinator_epoch, ..ending.marker }.batch(
+        ending.producer.id,
+        ending.producer.epoch,
+        now,
+    );
     let options = AppendOptions {
         origin: Origin::Coordinator,
         is_of_former_epoch: ending.raises_epoch,
@@ -193,4 +199,20 @@ fn append(
     let placed = partition.append(&mut batch, options, now).map_err(|refusal| refusal.code())?;
     unsynced.push(partition);
     Ok(placed.committed)
+}
+
+/// Returns the coordinator epoch of a producer's last marker, if the producer has come from a mirror's source, or else
+/// -1. The source's coordinator counts its epochs by itself, and must not fence the one here.
+fn foreign_epoch(coordinators: &Coordinators, partition: &Partition, ending: TransactionResult) -> i32 {
+    let cluster = &coordinators.cluster;
+    let id = ending.producer.id;
+    let is_own = || {
+        (cluster.config().transactions.producer_id_min..cluster.image().state.next_producer_id())
+            .contains(&id)
+    };
+    if partition.settings().topic.mirrored.is_none() || is_own() {
+        return -1;
+    }
+    let producer = partition.with_log(|log, _| log.producers().find(|one| one.producer_id == id));
+    producer.flatten().map_or(-1, |one| one.coordinator_epoch)
 }
