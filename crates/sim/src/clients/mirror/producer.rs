@@ -69,8 +69,8 @@ impl Producer {
         };
         let goes_on = match &outcome {
             Ok(()) => true,
-            Err(Failure::Lost(_)) => self.kind == Kind::Idempotent,
-            Err(Failure::Refused(_, code)) => self.kind == Kind::Idempotent && code.is_retriable(),
+            Err(Failure::Lost(_)) => self.kind != Kind::Plain,
+            Err(Failure::Refused(_, code)) => self.kind != Kind::Plain && code.is_retriable(),
         };
         self.session = goes_on.then_some(session);
         outcome

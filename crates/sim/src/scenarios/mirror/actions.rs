@@ -231,7 +231,7 @@ impl Operator {
         self.step(&format!("copy chronik mirror start m --topic {TOPIC} {options}"))
     }
 
-    /// Sends one application to a cluster, or all that can work there.
+    /// Sends one application to a cluster, or nearly all.
     fn move_apps(&mut self, side: Side, is_all: bool) {
         let is_copy = self.sites.history.lock().mirrored(side).is_some_and(|of| of.state.is_read_only());
         let apps = &mut self.apps.lock().apps;
@@ -239,7 +239,8 @@ impl Operator {
         for (number, app) in apps.iter_mut().enumerate() {
             let moves = match app.kind {
                 Kind::Consumer(watch::FOLLOWED) => is_all && !is_copy,
-                Kind::Transactional if is_all => !is_copy,
+                // It waits there for the cut-over.
+                Kind::Transactional if is_all => !is_copy || self.world.chance(50),
                 _ => is_all || number == chosen,
             };
             app.side = if moves { side } else { app.side };
