@@ -3,21 +3,21 @@
 //! Each step follows from the topics' stored state, and can be repeated by the next steward:
 //!
 //! - `stopping`: wait until the transactions that were open at the source have ended. Producers go on.
-//! - `fencing`: producers here wait. The source's `max.message.bytes` is lowered so that only markers fit, and to 0 when
-//!   no transaction is open. Then the copy reaches the source's ends, offsets and transactional ids follow, and the topics
-//!   are `moved`.
-//! - `unfencing`: that has failed, and the source gets its limit back.
+//! - `fencing`: producers here wait. The source's topics get settings under which only markers fit. Then the copy
+//!   reaches the source's ends, offsets and transactional ids follow, and the topics are `moved`.
+//! - `unfencing`: that has failed, and the source gets its settings back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::Error;
+use chronik_client::fetch::Read;
 use chronik_client::offsets::{DEBUGGING_REPLICA, LATEST, Lookup};
 use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
 use chronik_config::{AlterOp, MirrorState, Source as ConfigSource};
 use chronik_runtime::wait::unless;
-use chronik_state::cluster::ResourceKind;
+use chronik_state::cluster::{ConfigResource, ResourceKind};
 use chronik_state::mirror::Query;
 use chronik_types::{ErrorCode, Name, Offset, PartitionIndex};
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResult;
@@ -29,10 +29,12 @@ use futures_util::future::join;
 
 use crate::mirror::{Mirror, View};
 use crate::source::{TIMEOUT, explain};
-use crate::survey::{self, LIMIT};
+use crate::survey::{self, CODEC, LIMIT};
 
-/// The size of a batch with a transaction marker. Kafka applies a topic's limit to markers too.
+/// The size of a batch with a transaction marker, which the fence admits.
 pub(crate) const MARKER_BYTES: u32 = 78;
+/// The most that is read of a partition's markers at once.
+const MARKERS_BYTES_MAX: i32 = 256 << 10;
 /// The time between two looks at what is waited for.
 const POLL: Duration = Duration::from_millis(20);
 /// How long open transactions are waited for: Kafka's default `transaction.max.timeout.ms`.
@@ -40,8 +42,8 @@ const STOPPING_MAX: Duration = Duration::from_mins(15);
 /// How long producers may be held.
 const FENCING_MAX: Duration = Duration::from_secs(10);
 /// How long a transaction that meets the fence has to end.
-const TRANSACTION_GRACE: Duration = Duration::from_secs(1);
-/// How long the source's ends must stand still. Its leaders may apply a setting just after they have reported it.
+const TRANSACTION_GRACE: Duration = Duration::from_secs(5);
+/// How long the source must take no records. Its leaders may apply a setting just after they have reported it.
 const SETTLE: Duration = Duration::from_millis(150);
 const ATTEMPTS_MAX: u32 = 3;
 /// For how long, in ms, and how often the source of a moved topic is watched for writes.
@@ -50,6 +52,15 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An offset for each partition at the source.
 type Ends = BTreeMap<PartitionRef, Offset>;
+
+/// A topic's limit and codec at the source.
+type Settings = [(&'static str, String); 2];
+
+/// The settings of a fenced topic. The limit holds after compression too, which makes even the smallest batch larger
+/// than a marker. Markers are never compressed.
+fn fenced(_topic: &Name) -> Settings {
+    [(LIMIT, MARKER_BYTES.to_string()), (CODEC, "gzip".to_owned())]
+}
 
 pub(crate) async fn run(mirror: &Mirror) {
     // The source's ends at the cut-over, or when this broker first looked.
@@ -143,18 +154,18 @@ async fn watch(mirror: &Mirror, closed: &parking_lot::Mutex<Ends>) {
         }
         let topics = mirror.until(|view| Some(watched(view)).filter(|topics| !topics.is_empty())).await;
         // The source may have been shut down.
-        if let Ok(ends) = (Cutover { mirror, topics: &topics }).ends(Lookup::at(LATEST)).await {
-            let closed = &mut *closed.lock();
-            let grown: Vec<_> = ends
-                .into_iter()
-                .filter(|(partition, end)| *closed.entry(partition.clone()).or_insert(*end) < *end)
-                .collect();
-            let problem = grown.first().map(|(partition, end)| {
+        let cutover = Cutover { mirror, topics: &topics };
+        if let Ok(ends) = cutover.ends(Lookup::at(LATEST)).await {
+            let mut known = closed.lock().clone();
+            let grown = cutover.grown(&mut known, &ends).await;
+            closed.lock().extend(known.clone());
+            let problem = grown.map(|partition| {
                 format!(
-                    "{} has grown at the source since the cut-over, from offset {} to {end}. Those records are not here: \
+                    "{} has grown at the source since the cut-over, from offset {} to {}. Those records are not here: \
                      move the producer",
-                    name_of(partition),
-                    closed[partition]
+                    name_of(&partition),
+                    known[&partition],
+                    ends[&partition]
                 )
             });
             mirror.note("writes", problem);
@@ -224,6 +235,29 @@ impl Cutover<'_> {
         Ok(ends)
     }
 
+    /// Returns a partition that has more than markers between `known` and `ends`. Moves `known` past the markers, which
+    /// the producers that meet the fence cause for as long as they try again.
+    async fn grown(&self, known: &mut Ends, ends: &Ends) -> Option<PartitionRef> {
+        let mut partitions = Vec::new();
+        let mut offsets = Vec::new();
+        for (partition, end) in ends {
+            let from = *known.entry(partition.clone()).or_insert(*end);
+            if from < *end {
+                partitions.push(partition.clone());
+                offsets.push(from);
+            }
+        }
+        let read = Read { bytes_max: MARKERS_BYTES_MAX, wait: Duration::ZERO, is_committed: false };
+        let fetched = self.mirror.source.client.fetch(&partitions, &offsets, read, Retry::NEVER).await;
+        for (partition, fetched) in partitions.iter().zip(fetched) {
+            let Ok(fetched) = fetched else { continue };
+            let batches = fetched.entries().map(chronik_records::batch::Entry::describe);
+            let last = batches.take_while(|batch| batch.view().is_control()).last();
+            known.extend(last.map(|last| (partition.clone(), last.view().next_offset())));
+        }
+        partitions.into_iter().find(|partition| known[partition] < ends[partition])
+    }
+
     /// Waits until no transaction is open below `ends`.
     async fn await_stable(&self, ends: &Ends) -> Result<(), String> {
         loop {
@@ -238,7 +272,7 @@ impl Cutover<'_> {
     /// Waits for the transactions that are open now. Those that are begun meanwhile have producers that are alive.
     async fn await_transactions(&self) -> Result<(), String> {
         if self.mirror.view().config.fences {
-            self.set_limit(|_| 0, true).await?;
+            self.configure(fenced, true).await?;
         }
         // The coordinators' topics are created now rather than while producers are held.
         crate::follow::prepare(self.mirror).await;
@@ -254,9 +288,7 @@ impl Cutover<'_> {
         let work = async {
             self.await_partitions(|_, status| status.is_drained).await?;
             if fences {
-                self.impose(MirrorState::Fencing, |_| MARKER_BYTES).await?;
-                self.within(TRANSACTION_GRACE, open, self.await_stable(&self.log_ends().await?)).await?;
-                self.impose(MirrorState::Fencing, |_| 0).await?;
+                self.impose(MirrorState::Fencing, fenced).await?;
             }
             let mut ends = self.log_ends().await?;
             loop {
@@ -265,10 +297,11 @@ impl Cutover<'_> {
                 self.await_copied(&ends).await?;
                 self.finish().await?;
                 settled.await;
-                let before = std::mem::replace(&mut ends, self.log_ends().await?);
-                if before == ends {
+                let later = self.log_ends().await?;
+                if self.grown(&mut ends, &later).await.is_none() {
                     return Ok(ends);
                 }
+                ends = later;
             }
         };
         self.within(
@@ -328,12 +361,12 @@ impl Cutover<'_> {
         self.mirror.ask_all(&Query::Finish { mirror: self.mirror.name.to_string(), topics }).await
     }
 
-    /// Sets the source's limits, and waits until every leader there reports them. The controller first confirms that the
+    /// Sets the source's settings, and waits until every leader there reports the limit. The controller first confirms that the
     /// topics are still in `state` and this broker is their steward, or it might undo what its successor has done.
-    async fn impose(&self, state: MirrorState, limit: impl Fn(&Name) -> u32) -> Result<(), String> {
+    async fn impose(&self, state: MirrorState, settings: impl Fn(&Name) -> Settings) -> Result<(), String> {
         let source = &self.mirror.source;
         self.mirror.set(self.topics, state).await?;
-        self.set_limit(&limit, false).await?;
+        self.configure(&settings, false).await?;
         let partitions = self.ends(Lookup::at(LATEST)).await?.into_keys();
         let mut leaders: Vec<_> =
             partitions.filter_map(|partition| Some(source.leader(&partition).ok()?.broker.id)).collect();
@@ -345,7 +378,7 @@ impl Cutover<'_> {
                 let response =
                     channel.request(i16::MAX, TIMEOUT, request).await.map_err(|error| explain(&error))?;
                 let is_set = |topic: &DescribeConfigsResult| {
-                    let wanted = limit(&topic.resource_name).to_string();
+                    let [(_, wanted), _] = settings(&topic.resource_name);
                     topic
                         .configs
                         .iter()
@@ -367,71 +400,91 @@ impl Cutover<'_> {
             return Ok(());
         }
         let lifted = self.impose(MirrorState::Unfencing, |topic| {
-            cluster.topic_config(&view.image, topic).max_message_bytes
+            let limit = cluster.topic_config(&view.image, topic).max_message_bytes;
+            let codec = view
+                .image
+                .state
+                .config(&ConfigResource::topic(topic.clone()))
+                .and_then(|keys| keys.get(CODEC));
+            [(LIMIT, limit.to_string()), (CODEC, codec.map_or("producer", |codec| codec).to_owned())]
         });
         self.within(FENCING_MAX, "its leaders do not report the limit", lifted).await
     }
 
-    /// Sets `max.message.bytes` at the source, or with `validate_only` checks that it could.
-    async fn set_limit(&self, limit: impl Fn(&Name) -> u32, validate_only: bool) -> Result<(), String> {
-        let source = &self.mirror.source;
-        let resource_type = ResourceKind::Topic.code();
-        let set = async {
-            source.metadata(Some(&[])).await?;
-            let channel = source.brokers().any().await?;
-            let resources =
-                self.topics.iter().map(|topic| incremental_alter_configs_request::AlterConfigsResource {
-                    resource_type,
-                    resource_name: topic.clone(),
-                    configs: vec![incremental_alter_configs_request::AlterableConfig {
-                        name: LIMIT.into(),
-                        config_operation: AlterOp::Set as i8,
-                        value: Some(limit(topic).to_string().into()),
-                    }],
-                });
-            let request = IncrementalAlterConfigsRequest {
-                resources: resources.collect(),
-                validate_only,
-                ..Default::default()
-            };
-            match channel.request(i16::MAX, TIMEOUT, request).await {
-                Err(error) if error.code() == ErrorCode::UnsupportedVersion => {}
-                response => {
-                    return response?
-                        .responses
-                        .iter()
-                        .try_for_each(|one| Error::check(one.error_code, one.error_message.as_ref()));
-                }
-            }
-            // Before Kafka 2.3, a topic's settings can only be replaced as a whole.
-            let mut resources = Vec::new();
-            for (topic, entries) in survey::describe(source, self.topics, None).await? {
-                let own = entries?
-                    .into_iter()
-                    .filter(|one| one.config_source == ConfigSource::Topic as i8 && &*one.name != LIMIT);
-                let own = own
-                    .map(|one| (one.name, one.value))
-                    .chain([(LIMIT.into(), Some(limit(&topic).to_string().into()))]);
-                let configs =
-                    own.map(|(name, value)| alter_configs_request::AlterableConfig { name, value }).collect();
-                resources.push(alter_configs_request::AlterConfigsResource {
-                    resource_type,
-                    resource_name: topic,
-                    configs,
-                });
-            }
-            let response =
-                channel.request(i16::MAX, TIMEOUT, AlterConfigsRequest { resources, validate_only }).await?;
-            response
-                .responses
-                .iter()
-                .try_for_each(|one| Error::check(one.error_code, one.error_message.as_ref()))
-        };
-        set.await.map_err(|error| match error.code() {
+    /// Sets the topics' settings at the source, or with `validate_only` checks that it could.
+    async fn configure(
+        &self,
+        settings: impl Fn(&Name) -> Settings,
+        validate_only: bool,
+    ) -> Result<(), String> {
+        let mut outcome = self.alter(|topic| settings(topic).into(), validate_only).await;
+        // A hosted service may keep the codec to itself. The limit alone lets a record of up to ten bytes pass.
+        if outcome
+            .as_ref()
+            .is_err_and(|error| matches!(error.code(), ErrorCode::InvalidConfig | ErrorCode::PolicyViolation))
+        {
+            outcome = self.alter(|topic| settings(topic)[..1].into(), validate_only).await;
+        }
+        outcome.map_err(|error| match error.code() {
             ErrorCode::TopicAuthorizationFailed => {
                 "the mirror's login lacks AlterConfigs on the source's topics. Grant it, or cut over with --no-fence".to_owned()
             }
             _ => explain(&error),
         })
+    }
+
+    async fn alter(
+        &self,
+        settings: impl Fn(&Name) -> Vec<(&'static str, String)>,
+        validate_only: bool,
+    ) -> Result<(), Error> {
+        let source = &self.mirror.source;
+        let resource_type = ResourceKind::Topic.code();
+        source.metadata(Some(&[])).await?;
+        let channel = source.brokers().any().await?;
+        let set = |(key, value): (&str, String)| incremental_alter_configs_request::AlterableConfig {
+            name: key.into(),
+            config_operation: AlterOp::Set as i8,
+            value: Some(value.into()),
+        };
+        let resources =
+            self.topics.iter().map(|topic| incremental_alter_configs_request::AlterConfigsResource {
+                resource_type,
+                resource_name: topic.clone(),
+                configs: settings(topic).into_iter().map(set).collect(),
+            });
+        let request = IncrementalAlterConfigsRequest {
+            resources: resources.collect(),
+            validate_only,
+            ..Default::default()
+        };
+        match channel.request(i16::MAX, TIMEOUT, request).await {
+            Err(error) if error.code() == ErrorCode::UnsupportedVersion => {}
+            response => {
+                return response?
+                    .responses
+                    .iter()
+                    .try_for_each(|one| Error::check(one.error_code, one.error_message.as_ref()));
+            }
+        }
+        // Before Kafka 2.3, a topic's settings can only be replaced as a whole.
+        let mut resources = Vec::new();
+        for (topic, entries) in survey::describe(source, self.topics, None).await? {
+            let own = entries?.into_iter().filter(|one| one.config_source == ConfigSource::Topic as i8);
+            let mut all: BTreeMap<_, _> = own.map(|one| (one.name, one.value)).collect();
+            all.extend(settings(&topic).into_iter().map(|(key, value)| (key.into(), Some(value.into()))));
+            let configs = all
+                .into_iter()
+                .map(|(name, value)| alter_configs_request::AlterableConfig { name, value })
+                .collect();
+            resources.push(alter_configs_request::AlterConfigsResource {
+                resource_type,
+                resource_name: topic,
+                configs,
+            });
+        }
+        let response =
+            channel.request(i16::MAX, TIMEOUT, AlterConfigsRequest { resources, validate_only }).await?;
+        response.responses.iter().try_for_each(|one| Error::check(one.error_code, one.error_message.as_ref()))
     }
 }

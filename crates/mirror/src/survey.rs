@@ -20,6 +20,7 @@ use crate::cutover::MARKER_BYTES;
 use crate::source::{Source, TIMEOUT};
 
 pub(crate) const LIMIT: &str = "max.message.bytes";
+pub(crate) const CODEC: &str = "compression.type";
 /// The most topics in one DescribeConfigs request.
 const DESCRIBED_MAX: usize = 200;
 
@@ -62,10 +63,12 @@ pub(crate) async fn survey(
             .collect();
         // Servers ignore the list of keys, and old ones allow values that we do not.
         settings.retain(|key, value| find(Scope::Topic, key).is_some_and(|key| key.parse(value).is_ok()));
-        let is_read_only = settings
-            .get(LIMIT)
-            .and_then(|limit| limit.trim().parse().ok())
-            .is_some_and(|limit: u32| limit <= MARKER_BYTES);
+        let limit: Option<u32> = settings.get(LIMIT).and_then(|limit| limit.trim().parse().ok());
+        if limit == Some(MARKER_BYTES) {
+            // It is part of a cut-over's fence.
+            settings.remove(CODEC);
+        }
+        let is_read_only = limit.is_some_and(|limit| limit <= MARKER_BYTES);
         if is_read_only {
             settings.remove(LIMIT);
             let real = settings.remove(MirroredTopic::LIMIT);
