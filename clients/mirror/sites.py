@@ -7,11 +7,19 @@ import struct
 import urllib.request
 import uuid
 
-from confluent_kafka.admin import NewTopic
+from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+)
 
 from harness import client, install, proc, tools
 from harness.asserts import assert_same
-from harness.brokers import NODES, REPLICATED
+from harness.brokers import AUTHORIZER, NODES, REPLICATED, SCRAM, SCRAM_LISTENER, write_properties
 from harness.protocol import Connection
 
 PROPERTIES = {
@@ -21,6 +29,12 @@ PROPERTIES = {
 # Each of two brokers goes on alone.
 TWO_REPLICAS = {"default.replication.factor": 2, "offsets.topic.replication.factor": 2,
                 "transaction.state.log.replication.factor": 2}
+# For a site whose plain listener is the tests' own.
+WITH_LOGINS = {"properties": {**AUTHORIZER, **SCRAM_LISTENER, "super.users": "User:ANONYMOUS"},
+               "listeners": {"SECURED": "SASL_PLAINTEXT"}}
+# All that the mirror's user may do at a source with logins.
+RIGHTS = {"TOPIC": ["READ", "DESCRIBE_CONFIGS", "WRITE", "ALTER_CONFIGS"], "GROUP": ["DESCRIBE"],
+          "TRANSACTIONAL_ID": ["DESCRIBE"]}
 # What a broker logs when a partition fails.
 FAILED = "the partition is no longer copied"
 
@@ -55,6 +69,20 @@ def kafka_site(servers, release, nodes=1, **more):
     return cluster
 
 
+def admit_mirror(cluster, path):
+    """Makes the mirror's user at a site WITH_LOGINS, and writes its client properties. Returns the addresses for it."""
+    client.administer(cluster.bootstrap, lambda admin: admin.create_acls([
+        AclBinding(ResourceType[kind], "*", ResourcePatternType.LITERAL, "User:mirror", "*", AclOperation[right],
+                   AclPermissionType.ALLOW) for kind, rights in RIGHTS.items() for right in rights]))
+    client.create_user(cluster.bootstrap, "mirror", "secret")
+    write_properties(path, {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
+                            "sasl.jaas.config": f'{SCRAM} username="mirror" password="secret";'})
+    addresses = [node.address("SECURED") for node in cluster.nodes.values()]
+    for address in addresses:
+        proc.eventually(lambda: tools.chronik("topic", "list", "-b", address, "--command-config", path))
+    return ",".join(addresses)
+
+
 class Mirror:
     """`mirror("pause", "--topic", "orders")` runs `chronik mirror pause NAME --topic orders` on `target`."""
 
@@ -68,10 +96,12 @@ class Mirror:
     def start(self, *topics, options=()):
         return self("start", *(word for topic in topics for word in ("--topic", topic)), *options)
 
+    def describe(self):
+        return json.loads(self("describe", "-o", "json"))
+
     def partitions(self):
         """Returns (topic, index) -> the partition's row in `describe`."""
-        described = json.loads(self("describe", "--partitions", "-o", "json", expect=None))
-        return {(one["topic"], one["partition"]): one for one in described["partitions"]}
+        return {(one["topic"], one["partition"]): one for one in self.describe()["partitions"]}
 
     def wait_until(self, what, condition):
         try:
@@ -134,6 +164,26 @@ def offset(cluster, topic, index, timestamp):
 
 def ends(cluster, topic):
     return [offset(cluster, topic, index, -1) for index in sorted(describe(cluster, topic))]
+
+
+def commit(cluster, group, topic, offset):
+    """Commits an offset in partition 0."""
+    member = client.consumer(cluster.bootstrap, **{"group.id": group})
+    proc.eventually(lambda: member.commit(offsets=[TopicPartition(topic, 0, offset)], asynchronous=False),
+                    retry_on=KafkaException)
+    member.close()
+
+
+def committed(cluster, group, topic):
+    """Returns a group's offset in each partition, or 0."""
+    def attempt():
+        address = cluster.nodes[client.coordinator_of(cluster.bootstrap, group)].bootstrap
+        response = client.ask_any(address, "OffsetFetch", 3, group_id=group, topics=topics)
+        assert response["error_code"] == 0
+        return [max(one["committed_offset"], 0) for one in response["topics"][0]["partitions"]]
+
+    topics = [{"name": topic, "partition_indexes": sorted(describe(cluster, topic))}]
+    return proc.eventually(attempt)
 
 
 def batches(cluster, topic, index):
