@@ -445,12 +445,13 @@ impl Channel {
             let mut link = connecting.await?;
             link.send(encode_request(NEGOTIATION_VERSION, 0, client_id, &api_versions_request())?);
             let frame = poll_fn(|cx| link.poll_receive(cx)).await?;
-            let mut answer = PeerVersions::decode(NEGOTIATION_VERSION, frame)?;
-            // Kafka before 2.4 refuses that version, and lists nothing.
-            if answer.0 == ErrorCode::UnsupportedVersion {
+            // Kafka before 2.4 refuses that version. The rest of such a response is of no use, and not always well-formed.
+            let answer = if frame.get(4..6) == Some(&ErrorCode::UnsupportedVersion.code().to_be_bytes()[..]) {
                 link.send(encode_request(0, 0, client_id, &ApiVersionsRequest::default())?);
-                answer = PeerVersions::decode(0, poll_fn(|cx| link.poll_receive(cx)).await?)?;
-            }
+                PeerVersions::decode(0, poll_fn(|cx| link.poll_receive(cx)).await?)?
+            } else {
+                PeerVersions::decode(NEGOTIATION_VERSION, frame)?
+            };
             match answer {
                 (ErrorCode::None, versions) => Ok((link, versions)),
                 (code, _) => {
