@@ -9,6 +9,7 @@ use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
 use chronik_config::{MirrorConfig, MirroredTopic, Resource, TopicChange, TransactionConfig};
+use chronik_types::acl::ResourceType;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
 
 use super::alter_configs::{self, record};
@@ -408,6 +409,14 @@ impl<'a> Planner<'a> {
         }
         let prefix = mirror::acl_id_prefix(&self.mirror.name);
         for acl in created.iter().filter_map(SourceAcl::parse).collect::<BTreeSet<_>>() {
+            let is_narrow = matches!(
+                acl.resource,
+                ResourceType::Topic | ResourceType::Group | ResourceType::TransactionalId
+            ) && &*acl.name != "*";
+            if !is_narrow || !self.mirror.follows_acls {
+                let message = format!("{acl}: the mirror {} copies no such ACL.", self.mirror.name);
+                return Decision::reply(vec![Refusal { topic: String::new(), message }]);
+            }
             if let Err(error) = create_acls::check(&acl, state.metadata_version()) {
                 let message = format!("{acl}: {}", error.message.unwrap_or_default());
                 return Decision::reply(vec![Refusal { topic: String::new(), message }]);
