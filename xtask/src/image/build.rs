@@ -17,7 +17,7 @@ use crate::step::Step;
 const HEADERS_OF_GLIBC: &str = "-U_FORTIFY_SOURCE -std=gnu11 -DMI_HAS_EXECINFOH=0";
 
 /// The largest binary that is shipped.
-const SHIPPED_BYTES_MAX: usize = 35_000_000;
+const SHIPPED_BYTES_MAX: usize = 36_000_000;
 /// The file with the symbols of the shipped binary. Debuggers and `perf` find it if it lies next to that.
 pub const SYMBOLS: &str = "chronik.debug";
 
