@@ -72,6 +72,7 @@ mod tests {
         for len in (0..200).chain([2047, 2048, 2049, 2900]) {
             for to in (2930..3070).chain([0, 6000]) {
                 let mut expected = before.clone();
+                #[expect(clippy::manual_memcpy, reason = "with musl, that would call the code under test")]
                 for at in 0..len {
                     expected[to + at] = before[3000 + at];
                 }
