@@ -56,7 +56,8 @@ const ACTIONS: &[(u64, When, &str)] = &[
     (
         1,
         ALWAYS,
-        "{source|copy} chronik topic alter orders --set {min.insync.replicas=2|message.timestamp.type=LogAppendTime|compression.type=lz4|max.message.bytes=5000}",
+        "{source|copy} chronik topic alter orders --set \
+         {min.insync.replicas=2|message.timestamp.type=LogAppendTime|compression.type=lz4|max.message.bytes=5000}",
     ),
     (1, ALWAYS, "copy chronik mirror {list|describe m --partitions|check m}"),
     (2, COPYING, "copy chronik mirror pause m"),
