@@ -13,8 +13,8 @@ use chronik_types::Millis;
 
 use crate::journal;
 use crate::network::{Host, Network};
+use crate::outside::Outside;
 use crate::store::SimStore;
-use crate::tools::Outside;
 use crate::world::{EPOCH_MS, Halted, Life, World};
 
 /// A simulated host, which persists across restarts of its node.

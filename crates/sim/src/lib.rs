@@ -17,6 +17,7 @@ pub mod invariants;
 pub mod journal;
 pub mod network;
 pub mod node;
+pub mod outside;
 pub mod plan;
 pub mod scenarios;
 pub mod search;

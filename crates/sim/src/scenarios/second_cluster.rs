@@ -27,8 +27,9 @@ use super::cluster::{SETTLE_MAX, is_fully_replicated};
 use crate::clients::Clients;
 use crate::clients::produce::TOPIC;
 use crate::cluster::{Cluster, Tally};
+use crate::outside::Outside;
 use crate::plan::{LOGIN_PORT, Plan};
-use crate::tools::{Outside, servers};
+use crate::tools::servers;
 use crate::world::{Life, World};
 
 const HOME: NodeId = NodeId(9);

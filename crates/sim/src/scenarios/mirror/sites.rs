@@ -25,9 +25,10 @@ use crate::invariants::mirror::{Shared, Side};
 use crate::journal;
 use crate::network::Network;
 use crate::node::{Death, SimNode};
+use crate::outside::Outside;
 use crate::plan::{BROKER_PORT, CLUSTER_ID, DATA, NodePlan, Plan};
 use crate::store::SimStore;
-use crate::tools::{Outside, drive, servers};
+use crate::tools::{drive, servers};
 use crate::world::{CLIENTS, World};
 
 const CLUSTER_IDS: [&str; 2] = [CLUSTER_ID, "dGhlLW90aGVyLWNsdXN0ZQ"];

@@ -22,8 +22,9 @@ use chronik_security::Principal;
 use futures_util::FutureExt;
 
 use crate::journal;
+use crate::outside::Outside;
 use crate::store::SimStore;
-use crate::tools::{Outside, Tools};
+use crate::tools::Tools;
 use crate::world::CLIENTS;
 
 const HTTP_TIMEOUT: Duration = Duration::from_secs(5);

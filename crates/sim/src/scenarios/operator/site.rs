@@ -25,9 +25,10 @@ use crate::env::{Machine, SimEnv};
 use crate::journal;
 use crate::network::Network;
 use crate::node::{Death, SimNode};
+use crate::outside::Outside;
 use crate::plan::{self, BROKER_PORT, CLUSTER_ID, CONTROLLER_PORT, DATA, LOGIN_PORT, NodePlan, Plan};
 use crate::store::{Condition, SimStore};
-use crate::tools::{Outside, Tools, servers};
+use crate::tools::{Tools, servers};
 use crate::world::{CLIENTS, World};
 
 const DIRS: [&str; LOG_DIRS] = [DATA, "/second"];
