@@ -59,7 +59,9 @@ def lose_the_catalog(broker):
         log = broker.data / f"__remote_log_metadata-{index}"
         for path in log.glob("0*"):
             path.unlink()
-        (log / f"{end + 1000:020}.log").touch()
+        # Topic ids decide which partition gets records, and one without any has no folder.
+        if end > 0:
+            (log / f"{end + 1000:020}.log").touch()
     for path in broker.data.glob("remote-log-metadata-*.snapshot"):
         path.unlink()
     broker.start()

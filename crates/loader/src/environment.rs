@@ -171,7 +171,7 @@ mod tests {
     fn no_key_of_kafka_is_taken_for_something_else() {
         for known in chronik_config::keys(chronik_config::Scope::Broker) {
             let name = known.name.replace('_', "__").replace('-', "___").replace('.', "_").to_uppercase();
-            assert_eq!(key(&format!("KAFKA_{name}")).as_deref(), Some(known.name));
+            assert_eq!(key(&format!("KAFKA_{name}")), Some(known.name.replace("NAME", "name")));
         }
     }
 }

@@ -29,10 +29,8 @@ use futures_util::future::join;
 
 use crate::mirror::{Mirror, View};
 use crate::source::{TIMEOUT, explain};
-use crate::survey::{self, CODEC, LIMIT};
+use crate::survey::{self, CODEC, LIMIT, MARKER_BYTES};
 
-/// The size of a batch with a transaction marker, which the fence admits.
-pub(crate) const MARKER_BYTES: u32 = 78;
 /// The most that is read of a partition's markers at once.
 const MARKERS_BYTES_MAX: i32 = 256 << 10;
 /// The time between two looks at what is waited for.

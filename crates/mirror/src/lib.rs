@@ -14,6 +14,7 @@ mod check;
 mod copy;
 mod cutover;
 mod follow;
+mod followed;
 mod forward;
 mod mirror;
 mod source;
@@ -129,7 +130,13 @@ impl Mirrors {
                     mirror.follow(view);
                     mirror
                 }
-                None => Mirror::start(&self.coordinators, view),
+                None => {
+                    let mirror = Mirror::new(&self.coordinators, view);
+                    mirror.tasks.spawn(copy::run(Arc::clone(&mirror)));
+                    mirror.tasks.spawn(follow::run(Arc::clone(&mirror)));
+                    mirror.tasks.spawn(steward::run(Arc::clone(&mirror)));
+                    mirror
+                }
             };
             running.insert(name, mirror);
         }

@@ -20,8 +20,9 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
+use crate::followed::Followed;
 use crate::source::Source;
-use crate::{copy, follow, forward, steward};
+use crate::{copy, forward};
 
 /// How long the controller, or another broker, may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(15);
@@ -52,7 +53,7 @@ pub(crate) struct Mirror {
     pub(crate) tasks: Arc<Tasks>,
     pub(crate) copies: Mutex<copy::Copies>,
     pub(crate) forwarded: Mutex<forward::Forwarded>,
-    pub(crate) followed: Mutex<follow::Followed>,
+    pub(crate) followed: Mutex<Followed>,
     pub(crate) copied_bytes: Counter,
     pub(crate) forwarded_bytes: Counter,
     view: Mutex<View>,
@@ -62,9 +63,9 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
-    pub(crate) fn start(coordinators: &Arc<Coordinators>, view: View) -> Arc<Mirror> {
+    pub(crate) fn new(coordinators: &Arc<Coordinators>, view: View) -> Arc<Mirror> {
         let tasks = coordinators.cluster.tasks.child();
-        let mirror = Arc::new(Mirror {
+        Arc::new(Mirror {
             name: Arc::clone(&view.config.name),
             coordinators: Arc::clone(coordinators),
             source: Source::new(&coordinators.cluster, &tasks, &view.config),
@@ -77,11 +78,7 @@ impl Mirror {
             view: Mutex::new(view),
             changes: Changes::default(),
             problems: Mutex::default(),
-        });
-        mirror.tasks.spawn(copy::run(Arc::clone(&mirror)));
-        mirror.tasks.spawn(follow::run(Arc::clone(&mirror)));
-        mirror.tasks.spawn(steward::run(Arc::clone(&mirror)));
-        mirror
+        })
     }
 
     pub(crate) fn follow(&self, view: View) {

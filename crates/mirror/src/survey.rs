@@ -16,11 +16,12 @@ use chronik_wire::messages::DescribeConfigsRequest;
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 
-use crate::cutover::MARKER_BYTES;
 use crate::source::{Source, TIMEOUT};
 
 pub(crate) const LIMIT: &str = "max.message.bytes";
 pub(crate) const CODEC: &str = "compression.type";
+/// The size of a batch with a transaction marker, which the fence admits.
+pub(crate) const MARKER_BYTES: u32 = 78;
 /// The most topics in one DescribeConfigs request.
 const DESCRIBED_MAX: usize = 200;
 

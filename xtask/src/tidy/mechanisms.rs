@@ -1,6 +1,7 @@
 //! One mechanism for each job: only the client builds requests for records, and only `Backoff` doubles a pause.
 //!
-//! The quorum and the replica fetcher have protocols of their own. The simulation, its operator, the benchmark and tests
+//! The quorum and the replica fetcher have protocols of their own. So has a mirror: it fetches as a replica does, and
+//! forwards a batch once, leaving retries to its producer. The simulation, its operator, the benchmark and tests
 //! must not share the code that they judge.
 
 use anyhow::Result;
@@ -12,8 +13,10 @@ use crate::repo::Repo;
 
 const REQUESTS: [&str; 3] = ["FetchRequest", "ProduceRequest", "ListOffsetsRequest"];
 /// Who may build them. `wire` does so when it decodes one.
-const BUILDERS: [&str; 7] = [
+const BUILDERS: [&str; 9] = [
     "crates/client/",
+    "crates/mirror/src/copy/fetcher.rs",
+    "crates/mirror/src/forward.rs",
     "crates/operator/",
     "crates/quorum/",
     "crates/raft/",

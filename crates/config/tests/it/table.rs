@@ -16,9 +16,10 @@ const OTHER_DEFAULTS: &[(&str, &str)] = &[
     ("follower.fetch.last.tiered.offset.enable", "true"),
 ];
 
-/// Prefixes of more keys that Kafka's `ConfigDef`s lack: ours for tiered storage and the registry, their aliases, and
-/// those that its plugins read.
+/// Prefixes of more keys that Kafka's `ConfigDef`s lack: ours for mirrors, tiered storage and the registry, their
+/// aliases, and those that its plugins read.
 const OTHER_PREFIXES: &[&str] = &[
+    "chronik.mirror",
     "chronik.registry.",
     "chronik.key.",
     "chronik.value.",

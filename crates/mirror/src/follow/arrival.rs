@@ -3,7 +3,6 @@
 //! Only a group with copied offsets waits, or a request that names a mirrored topic. It waits for as long as the copy
 //! is behind those offsets, but not for a source that is gone.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use super::groups::{self, Read, Reading};
 use super::remote::{self, KeyType, Position};
 use super::{LOOKUPS_MAX, RETRY_PAUSE, follows_group, is_followed};
 use crate::Mirrors;
+use crate::followed::{Arrival, Client};
 use crate::mirror::{Mirror, View};
 
 /// How long a request is parked. A member is then told to try again, and any other client gets the offsets as they are.
@@ -25,26 +25,6 @@ const PARKED_MAX: Duration = Duration::from_secs(2);
 
 /// A copy that no request has waited for in this time is given up, and its group goes on following.
 const ABANDONED: Duration = Duration::from_secs(10);
-
-/// The copies that clients wait for.
-pub(super) type Arrivals = BTreeMap<(Name, Client), Arrival>;
-
-#[derive(Clone)]
-pub(super) struct Arrival {
-    done: Arc<Wait>,
-    began: Duration,
-    /// When the last request for it came.
-    asked: Duration,
-}
-
-/// Who needs a group's offsets.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Client {
-    Member,
-    ShareMember,
-    /// A consumer that assigns its partitions itself, or a tool. The group goes on following until it commits.
-    Other,
-}
 
 impl Mirrors {
     /// Returns a future to await first, if the request needs offsets that still follow a source.

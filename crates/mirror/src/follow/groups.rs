@@ -10,7 +10,6 @@ use chronik_coordinator::group::{
 };
 use chronik_host::coordinators::groups::check_share_groups_enabled;
 use chronik_host::coordinators::topics::CoordinatorTopic;
-use chronik_state::mirror::GroupStatus;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, TopicPartition};
 use chronik_wire::messages::AlterShareGroupOffsetsRequest;
 use chronik_wire::messages::alter_share_group_offsets_request::{
@@ -22,6 +21,7 @@ use futures_util::future::{join, join_all};
 use super::barrier::{self, Ends, Occasion};
 use super::remote::{self, KeyType, Position};
 use super::{Problem, follows_group, is_followed};
+use crate::followed::Group;
 use crate::mirror::{Mirror, View};
 
 /// How long a coordinator here may take to commit.
@@ -30,35 +30,6 @@ const GROUPS: CoordinatorTopic = CoordinatorTopic::GROUPS;
 
 type Offsets = BTreeMap<TopicPartition, CopiedOffset>;
 type Changes = BTreeMap<TopicPartition, Option<CopiedOffset>>;
-
-/// What is remembered of a group.
-#[derive(Default)]
-pub(super) struct Group {
-    /// The number of the last reading that was written.
-    reading: u64,
-    /// Whether it has offsets in the mirror's topics, here or at the source.
-    is_concerned: bool,
-    has_moved: bool,
-    has_members_at_source: bool,
-    /// When the last reading began with which its offsets agree.
-    agreed: Option<Duration>,
-    /// The start offsets that this broker has given a share group.
-    starts: Offsets,
-}
-
-impl Group {
-    pub(super) fn status(&self, name: &str, now: Duration) -> Option<GroupStatus> {
-        self.is_concerned.then(|| GroupStatus {
-            group: name.to_owned(),
-            has_moved: self.has_moved,
-            has_members_at_source: self.has_members_at_source,
-            age_ms: self
-                .agreed
-                .filter(|_| !self.has_moved)
-                .map(|at| now.saturating_sub(at).as_millis() as i64),
-        })
-    }
-}
 
 /// Positions at the source, each from after `began`.
 pub(super) struct Reading {

@@ -2,8 +2,6 @@
 //!
 //! Each broker copies what it coordinates: the offsets of [`groups`], which first pass the [`barrier`], and
 //! [`transactions`]. A group's [`arrival`] ends its copy. The steward copies [`acls`]. [`remote`] has the requests.
-//!
-//! What must outlast a change of coordinator is in the coordinators' records. [`Followed`] may be lost at any time.
 
 pub(crate) mod acls;
 mod arrival;
@@ -12,7 +10,6 @@ mod groups;
 pub(crate) mod remote;
 mod transactions;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +17,6 @@ use chronik_client::Error;
 use chronik_config::{MirrorConfig, MirrorState, matches_pattern};
 use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_runtime::wait::unless;
-use chronik_state::mirror::GroupStatus;
 use chronik_types::{ErrorCode, Name, NodeId};
 use futures_util::future::{join, try_join};
 
@@ -44,26 +40,6 @@ const LAST_CHANCE: Duration = Duration::from_millis(500);
 const COORDINATOR_MAX: Duration = Duration::from_mins(1);
 /// The most groups, and the most transactional ids, that are looked up for clients at a time.
 const LOOKUPS_MAX: usize = 10_000;
-
-/// What a broker remembers of the groups and transactional ids that follow a mirror's source.
-#[derive(Default)]
-pub(crate) struct Followed {
-    groups: BTreeMap<Name, groups::Group>,
-    /// The number of the latest reading of offsets. One that began earlier never replaces one that began later.
-    readings: u64,
-    /// Readings up to this one are from before a recovery.
-    rewound: u64,
-    arrivals: arrival::Arrivals,
-    lookups: transactions::Lookups,
-    /// When the oldest request began that the source has not answered.
-    silent_since: Option<Duration>,
-}
-
-impl Followed {
-    pub(crate) fn groups(&self, now: Duration) -> Vec<GroupStatus> {
-        self.groups.iter().filter_map(|(name, group)| group.status(name, now)).collect()
-    }
-}
 
 /// Whether the groups' offsets in a topic of this state are still the source's to decide.
 fn is_followed(state: MirrorState) -> bool {

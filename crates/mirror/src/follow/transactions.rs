@@ -3,7 +3,6 @@
 //! An import can be out of date for as long as its producer may still be at the source. So such a producer is held until
 //! the cut-over, and after that its id is looked up once more when it comes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +25,6 @@ const TRANSACTIONS: CoordinatorTopic = CoordinatorTopic::TRANSACTIONS;
 const LOOKUP_LIFE: Duration = Duration::from_secs(10);
 /// No id that a producer has used here is older than this.
 const ALWAYS: Millis = Millis(i64::MIN);
-
-/// The ids that are looked up at the source, each with the time at which that ended.
-pub(super) type Lookups = BTreeMap<Name, Option<Duration>>;
 
 /// What the coordinator has under the transactional id of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

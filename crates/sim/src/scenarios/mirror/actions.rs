@@ -57,8 +57,10 @@ const ACTIONS: &[(u64, When, &str)] = &[
         1,
         ALWAYS,
         "{source|copy} chronik topic alter orders --set \
-         {min.insync.replicas=2|message.timestamp.type=LogAppendTime|compression.type=lz4|max.message.bytes=5000}",
+         {min.insync.replicas=2|message.timestamp.type=LogAppendTime|compression.type=lz4}",
     ),
+    // During a cut-over, or after it, this would lift the source's fence.
+    (1, STEADY, "{source|copy} chronik topic alter orders --set max.message.bytes=5000"),
     (1, ALWAYS, "copy chronik mirror {list|describe m --partitions|check m}"),
     (2, COPYING, "copy chronik mirror pause m"),
     (1, STEADY, "copy chronik mirror pause m; copy wait {2000|6000}; copy chronik mirror resume m"),
