@@ -32,7 +32,7 @@ def mirror(target, line):
 
 def start_mirror_maker(servers, source, target):
     settings = {"clusters": "a,b", "a.bootstrap.servers": source.bootstrap, "b.bootstrap.servers": target.bootstrap,
-                "a->b.enabled": "true", "a->b.topics": "plain,packed", "b.producer.batch.size": 512 << 10,
+                "a->b.enabled": "true", "a->b.topics": "backlog.*", "b.producer.batch.size": 512 << 10,
                 "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
                 "replication.factor": 1, "offset.storage.partitions": 1, "status.storage.partitions": 1,
                 "emit.heartbeats.enabled": "false", "plugin.discovery": "service_load",
@@ -60,11 +60,10 @@ def test_beside_mirror_maker(servers):
     kafka.cluster_id = "b" * 21 + "Q"
     for broker in [broker.launch() for broker in (source, kafka, target)]:
         broker.wait_ready()
-    for topic in ("plain", "packed"):
-        client.create_topic(source.bootstrap, topic, PARTITIONS)
+    codecs = {client.create_topic(source.bootstrap, "backlog", PARTITIONS): codec for codec in ("none", "lz4")}
     maker = start_mirror_maker(servers, source, kafka)
     mirror(target, f"create old --source {source.bootstrap}")
-    mirror(target, "start old --topic plain --topic packed")
+    mirror(target, "start old --topic backlog*")
     # Records of 1,000 bytes, of which 180 are random.
     values = [random.randbytes(180) + bytes(820) for _ in range(4096)]
 
@@ -84,11 +83,11 @@ def test_beside_mirror_maker(servers):
         proc.wait_until(f"{topic} is copied", lambda: records_in(broker, topic) >= wanted, timeout=600, every=0.02)
         return time.monotonic() - began, sum(map(proc.cpu_seconds, pids)) - before
 
-    for topic, codec in (("plain", "none"), ("packed", "lz4")):
+    for topic, codec in codecs.items():
         fill(topic, codec, MB * 500)
         copy(lambda: None, kafka, [], topic)
         copy(lambda: None, target, [], topic)
-    for topic, codec in (("plain", "none"), ("packed", "lz4")):
+    for topic, codec in codecs.items():
         mirror(target, "pause old")
         maker.send_signal(signal.SIGSTOP)
         fill(topic, codec, MB * 1000)
