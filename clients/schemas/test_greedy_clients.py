@@ -13,6 +13,7 @@ import gzip
 import itertools
 import json
 import multiprocessing
+import select
 import socket
 import time
 
@@ -285,17 +286,22 @@ def test_another_client_is_served(node, servers, prepare):
 
 
 def test_what_a_registration_stores_is_charged_to_the_quota(node):
-    subject, registry = client.unique("mine"), Registry(node.registry, "mallory:mallory", timeout=0.5)
+    subject = client.unique("mine")
     as_mallory(node).register(subject, large_schema("A"))
     quota = ["--user", "mallory", "producer_byte_rate=10000", "-b", node.bootstrap]
     chronik("quota", "set", *quota)
-    copies = itertools.count()
+    path, observer = f"/subjects/{subject}/versions", Registry(node.registry, "alice:alice")
 
     def is_refused():
-        # The response to the request that exceeds the quota is held back.
-        with contextlib.suppress(TimeoutError):
-            body = {"metadata": {"properties": {"copy": str(next(copies))}}}
-            return registry.send("POST", f"/subjects/{subject}/versions", body)[0] == 429
+        # The response to the request that exceeds the quota is held back, so its new version shows that it was served.
+        versions, mallory = observer.ask("GET", path), as_mallory(node)
+        body = json.dumps({"metadata": {"properties": {"copy": str(len(versions))}}})
+        with contextlib.closing(mallory.connection) as connection:
+            connection.request("POST", path, body, {"Content-Type": "application/json", **mallory.headers})
+            while not select.select([connection.sock], [], [], 0.05)[0]:
+                if observer.ask("GET", path) != versions:
+                    return False
+            return connection.getresponse().status == 429
 
     proc.wait_until("the quota applies", is_refused)
     assert as_mallory(node).register(subject, large_schema("A")), "a known schema is still found"
