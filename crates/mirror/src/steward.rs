@@ -91,7 +91,7 @@ async fn follow_once(
     }
     for part in in_parts(&new) {
         let survey = Survey { cluster_id: cluster_id.clone(), topics: part.to_vec() };
-        refusals.extend(mirror.change(Action::Start { survey, from_ms: None, is_failback: false }).await?);
+        refusals.extend(mirror.change(Action::StartMatching(survey)).await?);
     }
     describe(&refusals)
 }

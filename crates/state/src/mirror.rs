@@ -36,6 +36,8 @@ pub enum Action {
         /// Whether a topic that has records of its own may be taken, and truncated where it differs from the source.
         is_failback: bool,
     },
+    /// Begins to mirror those topics that match the mirror's patterns, which a `stop` may have removed since the survey.
+    StartMatching(Survey),
     /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
     Follow(Vec<SourceTopic>),
     /// Changes the state of all these topics, or of none.

@@ -110,6 +110,34 @@ fn a_copy_is_read_only_until_it_stops_in_a_new_epoch() {
     assert!(start(&mut cluster, false).contains("--failback"));
     assert_eq!(start(&mut cluster, true), "");
     assert_eq!(cluster.state().mirrored("orders").unwrap().state, MirrorState::Recovering);
+    assert!(set(&mut cluster, MirrorState::Paused, None).contains("cannot be paused"));
+}
+
+#[test]
+fn a_pattern_that_is_gone_starts_no_topic() {
+    let mut cluster = mirroring();
+    let topics = vec![SourceTopic { name: "offers".to_owned(), ..orders(1, 0) }];
+    let survey = Survey { cluster_id: Some("other".to_owned()), topics };
+    assert_eq!(change(&mut cluster, Action::StartMatching(survey.clone())), "");
+    assert_eq!(cluster.state().topic_id("offers"), None);
+
+    alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.topics", "o*").unwrap();
+    assert_eq!(change(&mut cluster, Action::StartMatching(survey)), "");
+    assert!(cluster.state().mirrored("offers").is_some());
+}
+
+#[test]
+fn a_stored_login_is_not_sent_to_another_address() {
+    let mut cluster = mirroring();
+    let [servers, login] = ["chronik.mirror.old.bootstrap.servers", "chronik.mirror.old.client"];
+    alter(&mut cluster, ConfigResource::all_brokers(), servers, "b:1").unwrap();
+    alter(&mut cluster, ConfigResource::all_brokers(), login, "secret").unwrap();
+    alter(&mut cluster, ConfigResource::all_brokers(), servers, "c:1").unwrap_err();
+
+    let both = [(servers, "c:1"), (login, "secret")];
+    let both = both.map(|(key, value)| (name(key), AlterOp::Set, Some(name(value))));
+    let resources = vec![(ConfigResource::all_brokers(), both.into())];
+    cluster.ask(AlterConfigs { principal: None, resources, validate_only: false }).remove(0).1.unwrap();
 }
 
 #[test]

@@ -77,6 +77,9 @@ fn alter_one(
         }
     }
     super::guard_mirrors::check_settings(context, resource, &altered)?;
+    super::guard_mirrors::check_sources(context, resource, &altered, |key| {
+        operations.iter().any(|(named, ..)| **named == *key)
+    })?;
     accept(context, policy, resource, kind, altered)
 }
 

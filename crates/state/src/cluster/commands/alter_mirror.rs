@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
-use chronik_config::{MirrorConfig, MirroredTopic, Resource, TopicChange, TransactionConfig};
+use chronik_config::{
+    MirrorConfig, MirroredTopic, Resource, TopicChange, TransactionConfig, matches_pattern,
+};
 use chronik_types::acl::ResourceType;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
 
@@ -62,17 +64,14 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
     let assigner = Assigner::new(context);
     let mut planner = Planner { context, mirror, policy, assigner, random: Random::new(seed), now };
     match action {
-        Action::Start { survey, from_ms, is_failback } => match planner.prepare(&survey) {
-            Err(message) => whole(message),
-            Ok(first) => {
-                let topics = survey.topics.iter().map(|topic| (&*topic.name, topic));
-                let mut decision = each(topics, |topic| planner.start(topic, from_ms, is_failback));
-                if !decision.changes.is_empty() {
-                    decision.changes.splice(..0, first);
-                }
-                decision
-            }
-        },
+        Action::Start { survey, from_ms, is_failback } => {
+            planner.start_all(&survey, from_ms, is_failback).unwrap_or_else(whole)
+        }
+        Action::StartMatching(mut survey) => {
+            let patterns = &planner.mirror.topics;
+            survey.topics.retain(|topic| patterns.iter().any(|one| matches_pattern(one, &topic.name)));
+            planner.start_all(&survey, None, false).unwrap_or_else(whole)
+        }
         Action::Follow(topics) => {
             each(topics.iter().map(|topic| (&*topic.name, topic)), |topic| planner.follow(topic))
         }
@@ -124,13 +123,14 @@ fn may_change(from: MirrorState, to: MirrorState, is_steward: bool) -> bool {
                 | (Stopping, Fencing | Forwarding)
                 | (Fencing, Fencing | Moved | Unfencing)
                 | (Unfencing, Unfencing | Stopping | Forwarding)
+                | (Moved, Stopped)
         );
     }
     from == to
         || matches!(
             (from, to),
             (_, Stopped)
-                | (Mirroring | Recovering | Forwarding | Stopping, Paused)
+                | (Mirroring | Forwarding | Stopping, Paused)
                 | (Paused | Forwarding, Mirroring)
                 | (Mirroring | Paused, Recovering)
                 | (Mirroring | Paused | Stopping, Forwarding)
@@ -164,6 +164,21 @@ fn next_epoch(topic: &Topic) -> LeaderEpoch {
 }
 
 impl<'a> Planner<'a> {
+    fn start_all(
+        &mut self,
+        survey: &Survey,
+        from_ms: Option<i64>,
+        is_failback: bool,
+    ) -> Result<Decision<Change, Vec<Refusal>>, String> {
+        let first = self.prepare(survey)?;
+        let topics = survey.topics.iter().map(|topic| (&*topic.name, topic));
+        let mut decision = each(topics, |topic| self.start(topic, from_ms, is_failback));
+        if !decision.changes.is_empty() {
+            decision.changes.splice(..0, first);
+        }
+        Ok(decision)
+    }
+
     /// Checks that the cluster may mirror from this source. Returns the records that precede its first topic.
     fn prepare(&mut self, survey: &Survey) -> Result<Vec<Change>, String> {
         let state = self.context.state;

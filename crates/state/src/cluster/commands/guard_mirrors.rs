@@ -38,6 +38,28 @@ pub(super) fn check_settings(
     }
 }
 
+/// Refuses another address for a mirror that has a login, unless the request names the login too. Otherwise whoever may
+/// alter the mirror could have a password that they cannot read sent to a server of theirs.
+pub(super) fn check_sources(
+    context: &Context<'_>,
+    resource: &ConfigResource,
+    altered: &[(Name, Option<Name>)],
+    is_named: impl Fn(&str) -> bool,
+) -> Result<(), CommandError> {
+    let Some(stored) = context.state.config(resource) else { return Ok(()) };
+    for (key, _) in altered.iter().filter(|(_, value)| value.is_some()) {
+        let Some((name, "bootstrap.servers")) = MirrorConfig::split(key) else { continue };
+        let login = MirrorConfig::key(name, "client");
+        if stored.contains_key(&*login) && !is_named(&login) {
+            return refuse(format!(
+                "The stored login of the mirror {name} is not sent to another address. Give it again with the \
+                 address, in {login} or with `chronik mirror alter --source-config`."
+            ));
+        }
+    }
+    Ok(())
+}
+
 fn check_topic_key(context: &Context<'_>, topic: &str, key: &str) -> Result<(), CommandError> {
     if MirrorConfig::owns(key) {
         return refuse(format!("Only `chronik mirror` changes {key}."));

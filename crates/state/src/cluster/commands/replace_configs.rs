@@ -55,5 +55,8 @@ fn replace_one(
     };
     altered.extend(overrides.keys().filter(is_gone).map(|key| (key.clone(), None)));
     super::guard_mirrors::check_settings(context, resource, &altered)?;
+    super::guard_mirrors::check_sources(context, resource, &altered, |key| {
+        wanted.iter().any(|(named, _)| **named == *key)
+    })?;
     accept(context, policy, resource, kind, altered)
 }
