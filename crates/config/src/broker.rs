@@ -25,6 +25,7 @@ settings! { Reader, Broker;
         pub maintenance: MaintenanceConfig = MaintenanceConfig::read(read),
         pub cleaner: CleanerConfig = CleanerConfig::read(read),
         pub replication: ReplicationConfig = ReplicationConfig::read(read),
+        pub schedule_buffer_bytes: u64 = "chronik.schedule.buffer.bytes",
         /// Cordoned log directories, and moves between them.
         pub log_dirs: LogDirsConfig = LogDirsConfig::read(read),
         pub client_quota: QuotaWindows = quota_windows!(read, ""),

@@ -83,6 +83,6 @@ pub use tier::{
     KeyPair, LayoutConfig, LayoutKind, MetadataTopicConfig, PLUGIN_PREFIXES, S3Config, StoreConfig,
     TierConfig, TieringConfig, kafka_lines,
 };
-pub use topic::{CompressionType, TimestampType, TopicConfig, Writer};
+pub use topic::{CompressionType, Schedule, TimestampType, TopicConfig, Writer};
 pub use transactions::TransactionConfig;
 pub use value::Value;

@@ -59,7 +59,8 @@ impl MirrorConfig {
     /// The key that lists the mirrored topics that were deleted here.
     pub const DELETED: &str = "chronik.mirrors.deleted.topics";
     /// The topic settings whose effective values follow the source.
-    pub const FOLLOWED: [&str; 14] = [
+    pub const FOLLOWED: [&str; 15] = [
+        crate::Schedule::TARGET,
         "cleanup.policy",
         "compression.type",
         "delete.retention.ms",

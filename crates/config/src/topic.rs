@@ -4,6 +4,8 @@
 //! following [`super::synonyms`]. Resolving cannot fail: an override that another release wrote counts as the nearest
 //! valid value, or as unset if there is none.
 
+use chronik_types::Name;
+
 use super::setting::{Known, Reader, key, settings};
 use super::tier::topic_rules::FOLLOWS_TOTAL;
 use super::{Layers, Lookup, NoOverrides, Validation};
@@ -49,12 +51,37 @@ impl Writer {
     }
 }
 
+/// The settings of a topic that is the schedule of another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    pub target: Name,
+    /// How far ahead a record may be scheduled.
+    pub delay_ms_max: u64,
+}
+
+impl Schedule {
+    /// The key that makes a topic a schedule.
+    pub const TARGET: &str = "chronik.schedule.target";
+
+    /// Returns the target that a topic's overrides name, if it is a schedule.
+    pub fn target_in(overrides: &dyn Lookup) -> Option<&str> {
+        overrides.get(Schedule::TARGET).map(str::trim).filter(|target| !target.is_empty())
+    }
+}
+
 settings! { Reader, Topic;
     /// One topic's configuration.
     #[derive(Clone, Debug, PartialEq)]
     pub struct TopicConfig(read, local_ms: Option<u64>, local_bytes: Option<u64>, lag_bytes: Option<u64>) {
-        pub cleanup_delete: bool = read.lists(key!(Topic, "cleanup.policy"), "delete"),
-        pub cleanup_compact: bool = read.lists(key!(Topic, "cleanup.policy"), "compact"),
+        /// For a schedule, `compact` counts as `delete`.
+        pub cleanup_delete: bool = read.lists(key!(Topic, "cleanup.policy"), "delete")
+            || read.is_schedule() && read.lists(key!(Topic, "cleanup.policy"), "compact"),
+        pub cleanup_compact: bool = read.lists(key!(Topic, "cleanup.policy"), "compact") && !read.is_schedule(),
+        /// `None` if the topic is no schedule.
+        pub schedule: Option<Schedule> = Schedule::target_in(read.overrides).map(|target| Schedule {
+            target: target.into(),
+            delay_ms_max: read.get(key!(Topic, "chronik.schedule.max.delay.ms")),
+        }),
         pub compression_type: CompressionType =
             compression_type(&read.get::<String>(key!(Topic, "compression.type"))),
         /// -1 is the codec's default.
@@ -82,8 +109,10 @@ settings! { Reader, Topic;
         pub max_compaction_lag_ms: u64 = "max.compaction.lag.ms",
         pub min_compaction_lag_ms: u64 = "min.compaction.lag.ms",
         pub min_cleanable_dirty_ratio: f64 = "min.cleanable.dirty.ratio",
+        /// A schedule always has the leader's time, from which its delays count.
         pub timestamp_type: TimestampType = match read.get::<String>(key!(Topic, "message.timestamp.type")).as_str() {
             "LogAppendTime" => TimestampType::LogAppendTime,
+            _ if read.is_schedule() => TimestampType::LogAppendTime,
             _ => TimestampType::CreateTime,
         },
         pub timestamp_before_max_ms: u64 = "message.timestamp.before.max.ms",
@@ -122,6 +151,12 @@ settings! { Reader, Topic;
             Some(mirrored) if mirrored.state.is_read_only() => Writer::Mirror,
             _ => Writer::of(read.get(key!(Topic, "remote.storage.enable")), read.get(key!(Topic, "max.message.bytes"))),
         },
+    }
+}
+
+impl Reader<'_> {
+    fn is_schedule(&self) -> bool {
+        Schedule::target_in(self.overrides).is_some()
     }
 }
 

@@ -23,6 +23,9 @@ pub struct LogOptions {
     pub delete: bool,
     /// `cleanup.policy` contains `compact`: offsets may be missing between batches.
     pub compact: bool,
+    /// Whether the log is a schedule. Its retention stops at [`crate::Log::needed_from`], and a batch may be larger than
+    /// a segment, since the leader writes the producers' records again, uncompressed.
+    pub is_schedule: bool,
     /// `min.compaction.lag.ms`: younger records are not compacted.
     pub min_compaction_lag_ms: i64,
     /// `max.compaction.lag.ms`: older records are overdue for compaction. A compacted log's segments span at most this
@@ -69,6 +72,7 @@ impl Default for LogOptions {
             retention_bytes: -1,
             delete: true,
             compact: false,
+            is_schedule: false,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3_600_000,

@@ -120,6 +120,18 @@ faults! {
     KeepSharePositionAfterDivergence,
     /// An ACL for all topics or for a prefix allows changing the internal topics, as in Kafka.
     TrustWildcardOnInternalTopics,
+    /// A schedule's new leader sends the last round again under a producer id of its own.
+    RepeatScheduledRound,
+    /// A schedule's new leader takes the last round as delivered.
+    SkipScheduledRound,
+    /// A schedule delivers the records of aborted transactions.
+    ScheduleAbortedRecords,
+    /// A schedule lets retention delete its pending records.
+    ExpirePendingRecords,
+    /// A schedule looks for the record that an id replaces only in memory.
+    ReplaceOnlyInMemory,
+    /// A schedule delivers records up to a second before they are due.
+    DeliverScheduledEarly,
     /// A copy goes on at its end without asking whether the source still has its last batch, or its last epoch.
     SkipAnchor,
     /// A mirror truncates its log wherever the source's differs, without being asked to.

@@ -9,7 +9,8 @@
 //! the broker cannot serve, its other problems, and the partitions in which a transaction keeps consumers waiting.
 //! With the request's tagged field `tries_store`, the broker first tries each operation that it needs of its store, if
 //! the client may alter the cluster. A request with the tagged field `mirror_query` gets only the answer to that; a query
-//! that reaches the source needs Alter on the cluster.
+//! that reaches the source needs Alter on the cluster. The same holds for [`super::queue_query`], which has rights of
+//! its own.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +37,10 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         let may_dial = context.may_act_as_broker() || may_try();
         let mirror_reply = context.shared.mirrors.answer(&request.mirror_query, may_dial).await;
         return Response { mirror_reply, ..Default::default() };
+    }
+    if !request.queue_query.is_empty() {
+        let queue_reply = Box::pin(super::queue_query::answer(&context, &request.queue_query)).await;
+        return Response { queue_reply, ..Default::default() };
     }
     let failure = match &context.shared.tiering {
         Some(tiering) if request.tries_store && may_try() => Box::pin(tiering.try_store()).await.err(),

@@ -68,6 +68,7 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
 mod push_telemetry;
+mod queue_query;
 mod quorum;
 mod read_share_group_state;
 mod read_share_group_state_summary;

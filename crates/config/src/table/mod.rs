@@ -11,6 +11,7 @@ mod plugins;
 mod registry;
 mod remote;
 mod rows;
+mod schedule;
 mod scopes;
 mod security;
 mod topic;
@@ -43,6 +44,8 @@ pub(super) const AREAS: &[&[Key]] = &[
     registry::VALIDATION,
     mirror::MIRROR,
     mirror::MIRRORED,
+    schedule::SCHEDULE,
+    schedule::SCHEDULES,
 ];
 
 static INDEX: LazyLock<BTreeMap<(Scope, &'static str), &'static Key>> = LazyLock::new(|| {

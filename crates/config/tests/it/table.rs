@@ -27,6 +27,7 @@ const OTHER_PREFIXES: &[&str] = &[
     "confluent.",
     "redpanda.",
     "chronik.tier.",
+    "chronik.schedule.",
     "rsm.config.",
     "rlmm.config.",
 ];

@@ -67,16 +67,7 @@ pub fn metadata_partition(topic_id: TopicId, index: PartitionIndex, count: u32) 
     let fold = |half: u64| (half ^ half >> 32) as u32;
     let parts = [fold(low), fold(high), index.0.cast_unsigned()];
     let hash = parts.into_iter().fold(1, |hash: u32, part| hash.wrapping_mul(31).wrapping_add(part));
-    PartitionIndex(((murmur2(hash.to_be_bytes()) & 0x7fff_ffff) % count.max(1)).cast_signed())
-}
-
-/// `Utils.murmur2` of a single word.
-fn murmur2(word: [u8; 4]) -> u32 {
-    let times = |number: u32| number.wrapping_mul(0x5bd1_e995);
-    let word = times(u32::from_le_bytes(word));
-    let hash = times(0x9747_b28c ^ 4) ^ times(word ^ word >> 24);
-    let hash = times(hash ^ hash >> 13);
-    hash ^ hash >> 15
+    PartitionIndex(chronik_types::java::partition_of(&hash.to_be_bytes(), count.max(1).cast_signed()))
 }
 
 impl Record {

@@ -231,7 +231,7 @@ impl Log {
     /// Rolls the active segment if the next batch requires it. Returns whether it rolled.
     fn make_room(&mut self, extent: Extent, now: Millis) -> Result<bool, AppendError> {
         let segment_bytes = self.options.segment_bytes;
-        if extent.size > segment_bytes as usize {
+        if extent.size > segment_bytes as usize && !self.options.is_schedule {
             return Err(AppendError::TooLarge { size: extent.size, segment_bytes });
         }
         if self.segments.is_empty() && !self.begin_first_buffered(extent, now) {
@@ -248,7 +248,7 @@ impl Log {
             self.roll_at(if near { self.end } else { extent.first }, now)?;
         }
         let size = self.active().size as usize + extent.size;
-        assert!(size <= segment_bytes as usize, "an append never grows a segment beyond segment.bytes");
+        assert!(size <= extent.size.max(segment_bytes as usize), "only a single batch exceeds segment.bytes");
         Ok(rolled)
     }
 }

@@ -116,13 +116,15 @@ struct RareOffsets {
     cleaned_to: Option<Offset>,
     /// The offset of a pending truncation. The reported recovery point must not exceed it.
     held_at: Option<Offset>,
+    /// See [`Log::needed_from`].
+    needed_from: Option<Offset>,
 }
 
 impl Emptiable for RareOffsets {
-    const EMPTY: &'static Self = &RareOffsets { cleaned_to: None, held_at: None };
+    const EMPTY: &'static Self = &RareOffsets { cleaned_to: None, held_at: None, needed_from: None };
 
     fn is_empty(&self) -> bool {
-        self.cleaned_to.is_none() && self.held_at.is_none()
+        self.cleaned_to.is_none() && self.held_at.is_none() && self.needed_from.is_none()
     }
 }
 

@@ -137,7 +137,7 @@ impl Log {
             producers: Producers::default(),
             sync: SyncState::default(),
             checkpoint: CheckpointState::default(),
-            rare: super::RareOffsets { cleaned_to: open.cleaned_to, held_at: None }.into(),
+            rare: super::RareOffsets { cleaned_to: open.cleaned_to, ..Default::default() }.into(),
             generation: 0,
         }
     }

@@ -86,6 +86,17 @@ pub(super) fn largest_timestamp(segment: &mut Segment, files: &Files) -> Result<
 }
 
 impl Log {
+    /// Returns the offset from which on retention deletes nothing. For a schedule that is its start, unless its leader
+    /// has said otherwise; the other replicas follow the leader's start.
+    pub fn needed_from(&self) -> Offset {
+        if self.options.is_schedule { self.rare.needed_from.unwrap_or(self.start) } else { Offset(i64::MAX) }
+    }
+
+    /// Sets or withdraws what [`Log::needed_from`] returns for a schedule. It is not stored.
+    pub fn set_needed_from(&mut self, needed_from: Option<Offset>) {
+        self.rare = super::RareOffsets { needed_from, ..*self.rare }.into();
+    }
+
     /// Whether local segments are deleted by `retention.ms`.
     fn expires(&self) -> bool {
         self.options.delete && self.options.retention_ms >= 0 && !self.is_offloaded()
@@ -209,6 +220,7 @@ impl Log {
         let options = self.options.clone();
         let by_policy = by_policy && options.delete;
         let files = self.files.clone();
+        let needed_from = self.needed_from();
         let mut excess = match options.retention_bytes {
             bytes if bytes >= 0 && by_policy => self.size_bytes().saturating_sub(bytes as u64),
             _ => 0,
@@ -223,6 +235,9 @@ impl Log {
                 return Ok(at);
             }
             let below_start = next.is_some_and(|next| next <= start);
+            if end > needed_from && !below_start {
+                return Ok(at);
+            }
             let too_much = excess >= size && excess > 0;
             let mut too_old = false;
             if !below_start && !too_much && by_policy && options.retention_ms >= 0 {

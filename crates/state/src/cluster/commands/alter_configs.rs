@@ -113,6 +113,7 @@ pub(super) fn accept(
     check_supported(kind, set).map_err(refused)?;
     if kind == Resource::Topic {
         compacted_tiering::check_topic(context, &resource.name, Some(&before), &overrides)?;
+        super::guard_schedules::check_topic(context, &resource.name, Some(&before), &overrides)?;
         policy.check(&resource.name, TopicChange::Settings { before: &before, after: &overrides })?;
     }
     let cordons = |(key, value): &(Name, Option<Name>)| {

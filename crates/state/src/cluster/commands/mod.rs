@@ -26,6 +26,7 @@ mod elect_unclean_leaders;
 mod fence_brokers;
 mod guard_internal_topics;
 mod guard_mirrors;
+mod guard_schedules;
 mod heartbeat;
 mod maintain_internal_topics;
 mod next_step;

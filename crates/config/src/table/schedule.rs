@@ -1,0 +1,15 @@
+//! Keys of schedules.
+
+use super::rows::*;
+
+keys! { SCHEDULE, Topic;
+    "chronik.schedule.target", String = null, Any, Medium, ClusterWide, internal, Acts,
+        "Makes the topic a schedule: each of its records is appended to this topic when it is due.";
+    "chronik.schedule.max.delay.ms", Long = "34560000000", Min(0), Low, ClusterWide, internal, Acts,
+        "How far ahead a record may be scheduled. The default is 400 days.";
+}
+
+keys! { SCHEDULES, Broker;
+    "chronik.schedule.buffer.bytes", Long = "50331648", Min(0), Low, ClusterWide, public, Acts,
+        "Memory for the pending records of all schedules that a broker leads. The rest is read from their logs.";
+}
