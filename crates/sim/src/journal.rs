@@ -1,10 +1,10 @@
-//! The recent history of a run, for violation reports: the nodes' log lines and the simulation's own actions.
+//! The history of a run, for violation reports: the nodes' log lines and the simulation's own actions.
 //!
 //! The journal is thread-local, since each seed runs on one thread. Log lines that must never appear are recorded
 //! separately.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 use crate::world::Life;
 
-/// How many lines are kept.
+/// How many lines a violation is reported with.
 const LINES_MAX: usize = 60;
 /// Lines that operators search for, since they mean that leadership does not settle.
 const FORBIDDEN: [&str; 3] = ["Failed to propose", "Failed to elect leader", "Cannot propose"];
@@ -27,7 +27,7 @@ struct Journal {
     names: BTreeMap<Life, String>,
     life: Option<Life>,
     now: Duration,
-    lines: VecDeque<String>,
+    lines: Vec<String>,
     forbidden: Option<String>,
     end: Option<String>,
     disk_waits: u64,
@@ -45,10 +45,7 @@ impl Journal {
         if self.is_echoing {
             eprintln!("{line}");
         }
-        if self.lines.len() == LINES_MAX {
-            self.lines.pop_front();
-        }
-        self.lines.push_back(line);
+        self.lines.push(line);
     }
 }
 
@@ -101,7 +98,12 @@ pub fn disk_waits() -> u64 {
 
 /// The latest lines.
 pub fn lines() -> Vec<String> {
-    JOURNAL.with_borrow(|journal| journal.lines.iter().cloned().collect())
+    JOURNAL.with_borrow(|journal| journal.lines[journal.lines.len().saturating_sub(LINES_MAX)..].to_vec())
+}
+
+/// Takes all lines of the run.
+pub fn take_lines() -> Vec<String> {
+    JOURNAL.with_borrow_mut(|journal| std::mem::take(&mut journal.lines))
 }
 
 /// Routes the nodes' log lines to their thread's journal. Needed once per process.

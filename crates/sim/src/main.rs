@@ -289,9 +289,11 @@ fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Arguments) -> (
         std::panic::catch_unwind(run).unwrap_or_else(|panic| broken(&panic))
     };
     let mut outcome = once();
+    let lines = journal::take_lines();
     if let Some(again) = seed.is_multiple_of(TWICE).then(once).filter(|again| *again != outcome) {
         let [first, second] = [&outcome, &again].map(|it| format!("{:016x} with {}", it.trace, it.tally));
-        outcome.violations.push(format!("run twice, two different runs: {first}; and {second}"));
+        let place = first_difference(&lines, &journal::take_lines());
+        outcome.violations.push(format!("run twice, two different runs: {first}; and {second}; {place}"));
     }
     if !outcome.violations.is_empty() {
         eprintln!("{}", outcome.history.join("\n"));
@@ -303,6 +305,16 @@ fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Arguments) -> (
         let _ = writeln!(std::io::stdout(), "{name} {seed} {:016x}", outcome.trace);
     }
     (outcome.tally, outcome.violations.is_empty())
+}
+
+/// Says where the journals of two runs part.
+fn first_difference(first: &[String], second: &[String]) -> String {
+    let Some(at) = (0..first.len().max(second.len())).find(|at| first.get(*at) != second.get(*at)) else {
+        return "their journals are equal".to_owned();
+    };
+    let [one, other] = [first, second].map(|lines| lines.get(at).map_or("(the end)", String::as_str));
+    let common = first[at.saturating_sub(5)..at].join("\n  ");
+    format!("their journals part at line {}:\n  {common}\n< {one}\n> {other}", at + 1)
 }
 
 /// Turns a panic in a node, or the unwinding of a tool, into a violation.

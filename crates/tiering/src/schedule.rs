@@ -13,6 +13,7 @@ use chronik_host::jobs::{Assignment, Cause, Failed, Lane, Policy, Role, Schedule
 use chronik_host::replicas::replication::Key;
 use chronik_replica::partition::{Partition, persist_starts};
 use chronik_replica::schedule::{Next, Work};
+use chronik_replica::settings::Settings;
 use chronik_runtime::env::Urgency;
 use chronik_tier::TopicMetrics;
 use chronik_types::{Millis, Offset, PartitionIndex};
@@ -31,20 +32,18 @@ pub(super) type Jobs = Scheduler<Notes, Box<Memory>>;
 /// What was found at the last visit of a replica.
 pub(super) struct Notes {
     /// `None` if something else has changed since.
-    seen: Option<Outline>,
+    seen: Option<(Outline, Arc<Settings>)>,
     amounts: Amounts,
     metrics: Arc<TopicMetrics>,
 }
 
-/// What a job depends on, as far as an append does not change it.
+/// What a job depends on of the log, as far as an append does not change it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Outline {
     start: Offset,
     local_start: Offset,
     exportable_end: Offset,
     active_start: Option<Offset>,
-    /// The address of the settings.
-    settings: usize,
 }
 
 impl Drop for Notes {
@@ -145,7 +144,6 @@ impl Tiering {
                 local_start: log.local_start_offset(),
                 exportable_end: log.exportable_end(high_watermark),
                 active_start: log.active_start(),
-                settings: Arc::as_ptr(&settings).addr(),
             };
             (outline, log.end_offset())
         };
@@ -156,7 +154,9 @@ impl Tiering {
         let role = Role { partition: Arc::clone(partition), leads };
         let has_changed = {
             let mut jobs = self.jobs.lock();
-            !jobs.has(&role) || jobs.notes(key).is_none_or(|notes| notes.seen != Some(outline))
+            let is_known = jobs.has(&role);
+            let seen = jobs.notes(key).filter(|_| is_known).and_then(|notes| notes.seen.as_ref());
+            seen.is_none_or(|(was, under)| *was != outline || !Arc::ptr_eq(under, &settings))
         };
         // Until the catalog is loaded there is nothing to plan with.
         let measured = if has_changed { self.measure(partition, leads.is_some()) } else { None };
@@ -173,7 +173,7 @@ impl Tiering {
         if let Some(amounts) = measured {
             notes.amounts.replace(amounts, &notes.metrics);
         }
-        notes.seen = Some(outline);
+        notes.seen = Some((outline, settings));
         let interval_ms = self.setting(|tier| tier.task_interval_ms);
         jobs.visit(key, Visit { now, has_changed, end, interval_ms }, self.env())
     }

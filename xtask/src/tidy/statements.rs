@@ -1,7 +1,8 @@
-//! Bans ignored tests, unfinished code, and unbiased `select!` in a node.
+//! Bans ignored tests, unfinished code, unbiased `select!` in a node, and addresses as numbers.
 //!
 //! In the simulation, a node runs on a seeded executor. An unbiased `select!` picks a ready branch at random, so the
-//! seed would no longer determine the run.
+//! seed would no longer determine the run. Neither would it if an address outlived its value: the allocator decides
+//! whether the next value gets the same one.
 
 use anyhow::Result;
 
@@ -17,6 +18,12 @@ const BANNED: &[(&str, &str)] = &[
 
 /// The crates that make up a node's shell.
 const SIMULATED: [&str; 6] = ["broker", "host", "mirror", "registry-service", "shares", "tiering"];
+/// The files that keep an address as a number. Each says why no other value can take that address meanwhile.
+const ADDRESS_KEEPERS: [&str; 3] = [
+    "crates/host/src/coordinators/writes.rs",
+    "crates/registry/src/validation.rs",
+    "crates/replica/src/partition/changes.rs",
+];
 
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
@@ -30,6 +37,13 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
         for (at, _) in code.match_indices("let (").filter(|(at, _)| binds_tuple(&code[at + "let ".len()..])) {
             let remedy = "write one binding a line";
             findings.push(Finding::new(file, line_of(&code, at), "`let (a, b) = (x, y);`", remedy));
+        }
+        if file.starts_with("crates/") && !ADDRESS_KEEPERS.iter().any(|keeper| file.ends_with(keeper)) {
+            for (at, _) in code.match_indices(".addr()").chain(code.match_indices("as_ptr() as usize")) {
+                let remedy =
+                    "keep the `Arc` or a `Weak` and compare with `ptr_eq`: a freed address is used again";
+                findings.push(Finding::new(file, line_of(&code, at), "an address as a number", remedy));
+            }
         }
         if SIMULATED.iter().any(|name| file.starts_with(&format!("crates/{name}/"))) {
             for (at, _) in code.match_indices("select!").filter(|(at, _)| !is_biased(&code[*at..])) {

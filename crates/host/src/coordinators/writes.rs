@@ -60,7 +60,7 @@ impl Writes {
 #[derive(Default)]
 struct Dirty {
     partitions: Vec<Arc<Partition>>,
-    /// The addresses of the partitions after the first [`Dirty::SCANNED`].
+    /// The addresses of the partitions after the first [`Dirty::SCANNED`], which `partitions` keeps allocated.
     addresses: IndexSet<usize, FixedState>,
 }
 

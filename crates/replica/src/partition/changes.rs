@@ -62,7 +62,7 @@ struct Stamp {
     generation: Option<u64>,
     /// The log end offset, the durable offset and the number of segments.
     log: Option<(Offset, Offset, usize)>,
-    /// The address of the settings.
+    /// The address of the settings. They are replaced at most once under a lock, by settings that exist beside them.
     settings: usize,
     role: (bool, LeaderEpoch),
     is_moving: bool,
