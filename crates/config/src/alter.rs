@@ -15,7 +15,7 @@ use super::shares::{DEAD_LETTER_TOPIC, DeadLetterConfig};
 use super::synonyms::effective;
 use super::tier::topic_rules;
 use super::{
-    ConfigError, Key, Kind, Layers, Lookup, NoOverrides, Resource, Scope, UpdateMode, find, nearest,
+    ConfigError, Key, Kind, Layers, Lookup, NoOverrides, Resource, Scope, UpdateMode, Valid, find, nearest,
 };
 
 /// What IncrementalAlterConfigs does to one key.
@@ -353,14 +353,26 @@ fn check_group_bounds(
     overrides: &Overrides<'_>,
     layers: &Layers<'_>,
 ) -> Result<(), ConfigError> {
-    let parsed = overrides.get(name).and_then(|text| text.trim().parse::<i64>().ok());
+    let Some(value) = overrides.get(name).and_then(|text| text.trim().parse::<i64>().ok()) else {
+        return Ok(());
+    };
     let bound =
         |name| effective(Scope::Broker, name, &NoOverrides, layers).and_then(|value| value.as_integer());
-    Err(ConfigError::Conflict(match parsed {
-        Some(value) if bound(low).is_some_and(|low| value < low) => format!("{name} is below {low}"),
-        Some(value) if bound(high).is_some_and(|high| value > high) => format!("{name} is above {high}"),
+    let (side, key, limit, change) = match (bound(low), bound(high)) {
+        (Some(min), _) if value < min => ("below", low, min, "lower"),
+        (_, Some(max)) if value > max => ("above", high, max, "raise"),
         _ => return Ok(()),
-    }))
+    };
+    let row = find(Scope::Broker, key).expect("a bound that has a value is a key");
+    let place =
+        if row.is_dynamic() { "for all brokers" } else { "in the file of each node, and restart them" };
+    let remedy = match row.valid {
+        Valid::Range(min, max) if !(min..=max).contains(&value) => {
+            format!("that key takes {min} to {max}: {change} it {place}")
+        }
+        _ => format!("{change} that key {place}"),
+    };
+    Err(ConfigError::Conflict(format!("{name}={value} is {side} {key}={limit}; {remedy}")))
 }
 
 pub(super) fn unknown(resource: Resource, name: &str) -> ConfigError {
@@ -567,8 +579,14 @@ mod tests {
             (code, text.as_str()),
             (
                 ErrorCode::InvalidConfig,
-                "consumer.session.timeout.ms is below group.consumer.min.session.timeout.ms"
+                "consumer.session.timeout.ms=1 is below group.consumer.min.session.timeout.ms=45000; lower that key \
+                 in the file of each node, and restart them"
             )
+        );
+        assert_eq!(
+            refused(Resource::Group, &[("share.delivery.count.limit", "30")]).1,
+            "share.delivery.count.limit=30 is above group.share.max.delivery.count.limit=10; that key takes 5 to \
+             25: raise it in the file of each node, and restart them"
         );
         let (code, text) = refused(Resource::ClientMetrics, &[("match", "bad")]);
         assert_eq!(

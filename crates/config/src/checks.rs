@@ -216,13 +216,13 @@ fn check_bounds(layers: &Layers<'_>, kind: &str, what: &str) -> Result<(), Confi
     let min = of(layers, &low);
     let max = of(layers, &high);
     if max < min {
-        return refuse(format!("{high} is below {low}"));
+        return refuse(format!("{high}={max} is below {low}={min}"));
     }
     if value < min {
-        return refuse(format!("{name} is below {low}"));
+        return refuse(format!("{name}={value} is below {low}={min}; lower that key too"));
     }
     if value > max {
-        return refuse(format!("{name} is above {high}"));
+        return refuse(format!("{name}={value} is above {high}={max}; raise that key too"));
     }
     Ok(())
 }

@@ -81,7 +81,7 @@ pub fn describe_new_topic(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<De
         .collect()
 }
 
-/// Describes the configuration of a group.
+/// Describes the configuration of a group. The keys that Kafka lacks are listed only if they are set or asked for.
 pub fn describe_group(overrides: &dyn Lookup, layers: &Layers<'_>, names: Option<&[&str]>) -> Vec<Described> {
     selected(Scope::Group, overrides, names)
         .map(|key| {
@@ -184,7 +184,10 @@ fn selected<'a>(
 ) -> impl Iterator<Item = &'static Key> + 'a {
     keys(scope).filter(move |key| match names {
         Some(names) => names.contains(&key.name),
-        None => !key.internal || overrides.get(key.name).is_some(),
+        None => {
+            !(key.internal || crate::ShareGroupConfig::is_own_key(key.name))
+                || overrides.get(key.name).is_some()
+        }
     })
 }
 

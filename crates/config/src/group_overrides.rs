@@ -2,6 +2,7 @@
 
 use chronik_types::Name;
 
+use super::Value;
 use super::setting::Known;
 
 /// Reads the [`Bounded`] number that groups of a type may override.
@@ -45,6 +46,16 @@ impl GroupReader<'_> {
 
     pub(crate) fn is(&self, key: Known, word: &str) -> bool {
         self.text(key).is_some_and(|text| text.trim().eq_ignore_ascii_case(word))
+    }
+
+    /// Reads a number that no broker's key bounds, or its default.
+    pub(crate) fn number(&self, key: Known) -> f64 {
+        match self.text(key).and_then(|text| key.row.parse_stored(&text)).or_else(|| key.row.default_value())
+        {
+            Some(Value::Int(number)) => number.into(),
+            Some(Value::Double(number)) => number,
+            _ => unreachable!("{} is a number with a default", key.name),
+        }
     }
 
     pub(crate) fn within(&self, key: Known, bounds: Bounded) -> i32 {

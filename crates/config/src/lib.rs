@@ -74,7 +74,9 @@ pub use security::{
     BearerConfig, ClientAuth, KerberosConfig, ListenerSecurity, OwnTokenConfig, SaslConfig, Secret,
     SecurityConfig, StoreSource, TlsConfig, TokenConfig, jaas_section_key,
 };
-pub use shares::{DeadLetterConfig, OffsetReset, ShareConfig, ShareGroupConfig, ShareStateConfig};
+pub use shares::{
+    DeadLetterConfig, OffsetReset, RetryBackoff, ShareConfig, ShareGroupConfig, ShareStateConfig,
+};
 pub use streams::{STREAMS_ASSIGNOR, StreamsConfig, StreamsGroupConfig};
 pub use table::{find, keys, nearest};
 pub use telemetry::{OtlpConfig, Selector, Subscription, TelemetryConfig};

@@ -64,19 +64,21 @@ pub(crate) use {key, settings};
 pub(crate) struct Known {
     scope: Scope,
     pub(crate) name: &'static str,
+    pub(crate) row: &'static Key,
 }
 
 impl Known {
     /// Panics unless the table has this key, with one of `kinds` if there are any.
     pub(crate) const fn new(scope: Scope, name: &'static str, mut kinds: &[Kind]) -> Known {
-        let kind = row(scope, name).kind as u8;
+        let row = row(scope, name);
+        let kind = row.kind as u8;
         while let [first, others @ ..] = kinds
             && *first as u8 != kind
         {
             assert!(!others.is_empty(), "the field's type does not fit the type of its key");
             kinds = others;
         }
-        Known { scope, name }
+        Known { scope, name, row }
     }
 }
 

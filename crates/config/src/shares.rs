@@ -1,5 +1,7 @@
 //! The typed configuration of share groups (KIP-932), their coordinator, and their dead-letter queues (KIP-1191).
 
+use std::time::Duration;
+
 use chronik_types::{Name, check_topic_name};
 
 use super::Layers;
@@ -54,7 +56,7 @@ settings! { Reader, Broker;
 
 settings! { GroupReader, Group;
     /// The effective settings of one share group.
-    #[derive(Clone, Debug, PartialEq, Eq)]
+    #[derive(Clone, Debug, PartialEq)]
     pub struct ShareGroupConfig(own, broker: &ShareConfig) {
         pub session_timeout_ms: i32 = own.within(key!(Group, "share.session.timeout.ms"), broker.session_timeout_ms),
         pub heartbeat_interval_ms: i32 =
@@ -76,6 +78,45 @@ settings! { GroupReader, Group;
             .map(|text| if text.trim().len() == text.len() { text } else { text.trim().into() })
             .filter(|name| !name.is_empty()),
         pub dead_letter_copies: bool = own.is(key!(Group, "errors.deadletterqueue.copy.record.enable"), "true"),
+        pub backoff: Option<RetryBackoff> = RetryBackoff::read(own),
+        pub is_ordered_by_key: bool = own.is(key!(Group, "chronik.share.order"), "key"),
+        pub deferred_records_max: u32 = own.number(key!(Group, "chronik.share.partition.max.deferred.records")) as u32,
+    }
+}
+
+/// The pauses between the attempts of a record: `chronik.share.retry.backoff.*`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RetryBackoff {
+    pub first: Duration,
+    pub multiplier: f64,
+    /// Not below `first`.
+    pub max: Duration,
+    pub jitter: f64,
+}
+
+impl ShareGroupConfig {
+    /// Whether a group key is one of those that Kafka lacks.
+    pub fn is_own_key(key: &str) -> bool {
+        key.starts_with("chronik.share.")
+    }
+}
+
+impl RetryBackoff {
+    fn read(own: &GroupReader<'_>) -> Option<RetryBackoff> {
+        let duration = |key| Duration::from_millis(own.number(key) as u64);
+        let first = duration(key!(Group, "chronik.share.retry.backoff.ms"));
+        (!first.is_zero()).then(|| RetryBackoff {
+            first,
+            multiplier: own.number(key!(Group, "chronik.share.retry.backoff.multiplier")),
+            max: duration(key!(Group, "chronik.share.retry.backoff.max.ms")).max(first),
+            jitter: own.number(key!(Group, "chronik.share.retry.backoff.jitter")),
+        })
+    }
+
+    /// Returns the pause after this many failed attempts. `chance`, from 0 to 1, chooses the jitter.
+    pub fn pause(&self, attempts: i16, chance: f64) -> Duration {
+        let grown = self.first.as_secs_f64() * self.multiplier.powi(i32::from(attempts.max(1)) - 1);
+        Duration::from_secs_f64(grown.min(self.max.as_secs_f64()) * (1.0 + self.jitter * chance))
     }
 }
 
@@ -182,6 +223,9 @@ mod tests {
             renew_enabled: true,
             dead_letter_topic: None,
             dead_letter_copies: false,
+            backoff: None,
+            is_ordered_by_key: false,
+            deferred_records_max: 10_000,
         };
         assert_eq!(of_group(&[]), expected);
         assert_eq!(of_group(&[(DEAD_LETTER_TOPIC, " "), ("share.delivery.count.limit", "many")]), expected);
@@ -200,6 +244,18 @@ mod tests {
         assert_eq!((group.record_lock_duration_ms, group.delivery_count_limit), (15_000, 10));
         assert_eq!((group.record_locks_max, group.read_committed, group.renew_enabled), (300, true, false));
         assert_eq!(group.dead_letter_topic.as_deref(), Some("dlq.a"));
+    }
+
+    #[test]
+    fn pauses_grow_up_to_their_maximum_and_jitter_only_lengthens_them() {
+        let own =
+            [("chronik.share.retry.backoff.ms", "1000"), ("chronik.share.retry.backoff.max.ms", "5000")];
+        let backoff = of_group(&own).backoff.unwrap();
+        assert_eq!(
+            [1, 2, 3, 4, i16::MAX].map(|attempts| backoff.pause(attempts, 0.0).as_secs()),
+            [1, 2, 4, 5, 5]
+        );
+        assert_eq!(backoff.pause(4, 1.0), Duration::from_secs(6));
     }
 
     #[test]

@@ -86,6 +86,14 @@ faults! {
     AcknowledgeBeforeDurable,
     /// A share partition delivers a record that another member holds.
     DeliverTwice,
+    /// A share partition delivers a record again after half of its pause.
+    RetryEarly,
+    /// A share partition's new leader ignores the stored pauses.
+    ForgetPauses,
+    /// A share partition delivers a key's next record while the one before is paused.
+    OvertakePausedRecord,
+    /// A share partition's new leader delivers at once the keys that members may hold from the former.
+    ForgetHeldKeys,
     /// A share fetch that is throttled acquires records and does not send them, as in Kafka.
     SpendAttemptWhenThrottled,
     /// Whatever was uploaded once counts as remote, even after switching tiering off has deleted it, as in Kafka.

@@ -300,7 +300,7 @@ impl ClusterState {
         copied.filter_map(|record| Some((Acl::from_record(record)?, record.id))).collect()
     }
 
-    /// Returns a registered node that does not run Chronik, and so keeps topics from being mirrored.
+    /// Returns a registered node that does not run Chronik.
     pub fn kafka_node(&self) -> Option<NodeId> {
         let broker = self.brokers().find(|broker| !broker.is_chronik()).map(|broker| broker.id);
         broker.or_else(|| self.controllers().find(|one| !has_tier_feature(&one.features)).map(|one| one.id))

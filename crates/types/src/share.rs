@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Name, Offset, PartitionIndex, TopicId, uuid_from_text};
+use crate::{Millis, Name, Offset, PartitionIndex, TopicId, uuid_from_text};
 
 /// Identifies a share partition: one share group's view of one partition. Displayed as the key by which its
 /// coordinator is found, `group:topic id:partition`.
@@ -62,6 +62,8 @@ pub struct StateBatch {
     pub last: Offset,
     pub state: DeliveryState,
     pub delivery_count: i16,
+    /// When the pause of available records ends; `Millis::NONE` if they have none. Kafka has no such field.
+    pub retry_at: Millis,
 }
 
 /// The header of a dead letter that lacks the copy which its group asks for. Its value is the reason: `too_large`,

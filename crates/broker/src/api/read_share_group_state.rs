@@ -25,6 +25,7 @@ fn fill(stored: StoredState, result: PartitionResult) -> PartitionResult {
         last_offset: batch.last,
         delivery_state: batch.state as i8,
         delivery_count: batch.delivery_count,
+        retry_at: batch.retry_at,
     });
     PartitionResult { state_epoch, start_offset, state_batches: batches.collect(), log_epoch, ..result }
 }

@@ -27,6 +27,7 @@ fn call(data: &PartitionData) -> Option<Write> {
             last: batch.last_offset,
             state,
             delivery_count: batch.delivery_count,
+            retry_at: batch.retry_at,
         })
     };
     Some(Write {

@@ -3,6 +3,21 @@
 use super::rows::*;
 
 keys! { GROUP, Group;
+    "chronik.share.order", String = "none", OneOf(&["none", "key"]), Medium, ClusterWide, public, Acts,
+        "With key, a share group gets a record only when the one before it with the same key is finished.";
+    "chronik.share.partition.max.deferred.records", Int = "10000", Range(100, 50_000), Low, ClusterWide, public,
+        Acts,
+        "Records of a partition that may wait for a retry or for their key without holding up the records behind them.";
+    "chronik.share.retry.backoff.jitter", Double = "0.2", RangeF(0.0, 1.0), Low, ClusterWide, public, Acts,
+        "Each pause is lengthened at random by up to this fraction.";
+    "chronik.share.retry.backoff.max.ms", Int = "3600000", Range(1, 604_800_000), Medium, ClusterWide, public,
+        Acts,
+        "The length at which pauses stop growing, before jitter.";
+    "chronik.share.retry.backoff.ms", Int = "0", Range(0, 604_800_000), Medium, ClusterWide, public, Acts,
+        "Pause before a record that was released or timed out is delivered for the second time; 0 for no pauses.";
+    "chronik.share.retry.backoff.multiplier", Double = "2.0", RangeF(1.0, 100.0), Medium, ClusterWide, public,
+        Acts,
+        "The factor by which each pause of a record is longer than the one before.";
     "consumer.assignment.interval.ms", Int = "1000", Min(0), Medium, ClusterWide, public,
         Acts,
         "Minimum time between two assignments of this group.";

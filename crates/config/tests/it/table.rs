@@ -21,6 +21,7 @@ const OTHER_DEFAULTS: &[(&str, &str)] = &[
 const OTHER_PREFIXES: &[&str] = &[
     "chronik.mirror",
     "chronik.registry.",
+    "chronik.share.",
     "chronik.key.",
     "chronik.value.",
     "chronik.validation.",

@@ -1,8 +1,9 @@
 //! Combines state batches. Where two overlap, the higher delivery count wins, and then the higher state, whichever was
-//! written later. Kafka replays the same records, so this rule is part of the topic's format.
+//! written later. Kafka replays the same records, so this rule is part of the topic's format. Between equals, the
+//! later end of a pause wins.
 
-use chronik_types::Offset;
-use chronik_types::share::StateBatch;
+use chronik_types::share::{DeliveryState, StateBatch};
+use chronik_types::{Millis, Offset};
 
 /// Returns the combination of `stored` and `added` from `start` on: ascending, disjoint, and with equal neighbours
 /// joined. `stored` is such a result itself; `added` may be in any order and overlap.
@@ -19,6 +20,10 @@ pub(super) fn combine(stored: &[StateBatch], added: &[StateBatch], start: Offset
     merge([&combine(stored, left, start), &combine(&[], right, start)], start)
 }
 
+fn rank(batch: &StateBatch) -> (i16, DeliveryState, Millis) {
+    (batch.delivery_count, batch.state, batch.retry_at)
+}
+
 /// Merges two lists that are each ascending and disjoint.
 fn merge(mut lists: [&[StateBatch]; 2], start: Offset) -> Vec<StateBatch> {
     let mut merged: Vec<StateBatch> = Vec::with_capacity(lists[0].len() + lists[1].len());
@@ -32,7 +37,7 @@ fn merge(mut lists: [&[StateBatch]; 2], start: Offset) -> Vec<StateBatch> {
         let heads = || lists.iter().filter_map(|list| list.first());
         let Some(first) = heads().map(|head| head.first.max(next)).min() else { return merged };
         let covering = heads().filter(|head| head.first <= first);
-        let winner = covering.max_by_key(|head| (head.delivery_count, head.state)).expect("one begins there");
+        let winner = covering.max_by_key(|head| rank(head)).expect("one begins there");
         // The winner holds until it ends or the other head begins.
         let before_other = heads().filter(|head| head.first > first).map(|head| head.first.plus(-1));
         let other_ends = heads().map(|head| head.last);
@@ -42,10 +47,7 @@ fn merge(mut lists: [&[StateBatch]; 2], start: Offset) -> Vec<StateBatch> {
             "combined batches ascend and do not overlap"
         );
         match merged.last_mut() {
-            Some(previous)
-                if previous.last.next() == first
-                    && (previous.state, previous.delivery_count) == (winner.state, winner.delivery_count) =>
-            {
+            Some(previous) if previous.last.next() == first && rank(previous) == rank(winner) => {
                 previous.last = last;
             }
             _ => merged.push(StateBatch { first, last, ..*winner }),
@@ -57,23 +59,29 @@ fn merge(mut lists: [&[StateBatch]; 2], start: Offset) -> Vec<StateBatch> {
 
 #[cfg(test)]
 mod tests {
-    use chronik_types::share::DeliveryState;
     use proptest::prelude::*;
 
     use super::*;
 
     fn batches() -> impl Strategy<Value = Vec<StateBatch>> {
-        let batch =
-            (0..30i64, -2..10i64, 0..5i8, 1..3i16).prop_map(|(first, more, state, delivery_count)| {
+        let batch = (0..30i64, -2..10i64, 0..5i8, 1..3i16, -1..1i64).prop_map(
+            |(first, more, state, delivery_count, at)| {
                 let state = DeliveryState::from_code(state).unwrap();
-                StateBatch { first: Offset(first), last: Offset(first + more), state, delivery_count }
-            });
+                StateBatch {
+                    first: Offset(first),
+                    last: Offset(first + more),
+                    state,
+                    delivery_count,
+                    retry_at: Millis(at),
+                }
+            },
+        );
         prop::collection::vec(batch, 0..8)
     }
 
-    fn best(batches: &[StateBatch], offset: i64) -> Option<(i16, DeliveryState)> {
+    fn best(batches: &[StateBatch], offset: i64) -> Option<(i16, DeliveryState, Millis)> {
         let covering = batches.iter().filter(|batch| (batch.first.0..=batch.last.0).contains(&offset));
-        covering.map(|batch| (batch.delivery_count, batch.state)).max()
+        covering.map(|batch| (batch.delivery_count, batch.state, batch.retry_at)).max()
     }
 
     proptest! {
@@ -85,7 +93,7 @@ mod tests {
                 prop_assert_eq!(best(&combined, offset), best(&all, offset).filter(|_| offset >= start));
             }
             for pair in combined.windows(2) {
-                let differ = (pair[0].state, pair[0].delivery_count) != (pair[1].state, pair[1].delivery_count);
+                let differ = rank(&pair[0]) != rank(&pair[1]);
                 prop_assert!(pair[0].last.next() < pair[1].first || pair[0].last < pair[1].first && differ);
             }
         }
@@ -94,7 +102,13 @@ mod tests {
     #[test]
     fn the_highest_offset_ends_the_list() {
         let state = DeliveryState::Archived;
-        let all = StateBatch { first: Offset(0), last: Offset(i64::MAX), state, delivery_count: 1 };
+        let all = StateBatch {
+            first: Offset(0),
+            last: Offset(i64::MAX),
+            state,
+            delivery_count: 1,
+            retry_at: Millis::NONE,
+        };
         assert_eq!(combine(&[all], &[all, all], Offset(0)), [all]);
     }
 }

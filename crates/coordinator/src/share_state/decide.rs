@@ -46,7 +46,7 @@ impl Context<'_> {
         let stored_epoch = self.stored.map(|stored| stored.state_epoch);
         require(stored_epoch <= Some(state_epoch), ErrorCode::FencedStateEpoch)?;
         self.check_exists()?;
-        require(bytes_max(self.key, 0) <= self.batch_bytes_max, ErrorCode::UnknownServerError)?;
+        require(bytes_max(self.key, &[]) <= self.batch_bytes_max, ErrorCode::UnknownServerError)?;
         let initial_start = self.stored.and_then(|stored| stored.initial_start);
         if stored_epoch == Some(state_epoch)
             && (start_offset == Offset::NONE || initial_start == Some(start_offset))
@@ -99,7 +99,7 @@ impl Context<'_> {
             Ordering::Greater => write.delivery_complete_count,
         };
         let batches = combine(&[], &write.batches, start_offset);
-        require(bytes_max(self.key, batches.len()) <= self.batch_bytes_max, ErrorCode::UnknownServerError)?;
+        require(bytes_max(self.key, &batches) <= self.batch_bytes_max, ErrorCode::UnknownServerError)?;
         let snapshot_epoch = stored.snapshot_epoch;
         let leader_epoch = write.leader_epoch;
         let log_epoch = Some(write.log_epoch).filter(|epoch| epoch.0 >= 0);
@@ -134,7 +134,7 @@ impl Context<'_> {
             let mut snapshot =
                 Snapshot { snapshot_epoch: stored.snapshot_epoch.wrapping_add(1), ..stored.clone() };
             snapshot.apply(&update);
-            if bytes_max(self.key, snapshot.batches.len()) <= self.batch_bytes_max {
+            if bytes_max(self.key, &snapshot.batches) <= self.batch_bytes_max {
                 return self.taken_now(snapshot);
             }
         }

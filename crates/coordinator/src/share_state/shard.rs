@@ -61,7 +61,7 @@ impl ShareStates {
         let partitions = &self.state().partitions;
         if self.ledger.end().0 - self.oldest_needed().0 > 2 * partitions.len() as i64 {
             let cold = partitions.iter().filter(|(key, stored)| {
-                stored.at < self.cold_below && bytes_max(key, stored.batches.len()) <= self.batch_bytes_max
+                stored.at < self.cold_below && bytes_max(key, &stored.batches) <= self.batch_bytes_max
             });
             let cold: Vec<_> = cold.map(|(key, stored)| (key.clone(), stored.clone())).collect();
             for (key, stored) in cold {

@@ -122,16 +122,18 @@ impl State for ShareState {
     }
 }
 
-/// Returns an upper bound on the size of a record batch that holds one record with this many state batches.
-pub(super) fn bytes_max(key: &SharePartitionKey, batches: usize) -> usize {
+/// Returns an upper bound on the size of a record batch that holds one record with these state batches.
+pub(super) fn bytes_max(key: &SharePartitionKey, batches: &[StateBatch]) -> usize {
     /// The record batch's header, the record's framing, and the fields of fixed size.
     const FIXED: usize = 256;
     const STATE_BATCH: usize = 20;
-    FIXED + key.group.len() + batches * STATE_BATCH
+    const RETRY_AT: usize = 11;
+    let paused = batches.iter().filter(|batch| batch.retry_at != Millis::NONE).count();
+    FIXED + key.group.len() + batches.len() * STATE_BATCH + paused * RETRY_AT
 }
 
-fn write_batch(&StateBatch { first, last, state, delivery_count }: &StateBatch) -> StoredBatch {
-    StoredBatch { first, last, state: state as i8, delivery_count }
+fn write_batch(&StateBatch { first, last, state, delivery_count, retry_at }: &StateBatch) -> StoredBatch {
+    StoredBatch { first, last, state: state as i8, delivery_count, retry_at }
 }
 
 fn write_snapshot(snapshot: &Snapshot) -> SnapshotValue {
@@ -160,10 +162,10 @@ fn write_update(update: &Update) -> UpdateValue {
 }
 
 fn read_batches(batches: &[StoredBatch]) -> Result<Vec<StateBatch>, DecodeError> {
-    let read = |&StoredBatch { first, last, state, delivery_count }| {
+    let read = |&StoredBatch { first, last, state, delivery_count, retry_at }| {
         let state = DeliveryState::from_code(state)
             .ok_or(DecodeError::Malformed { what: "delivery state", at: 0 })?;
-        Ok(StateBatch { first, last, state, delivery_count })
+        Ok(StateBatch { first, last, state, delivery_count, retry_at })
     };
     batches.iter().map(read).collect()
 }

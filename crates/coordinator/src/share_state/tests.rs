@@ -63,7 +63,7 @@ fn key(partition: i32) -> SharePartitionKey {
 }
 
 fn batch(first: i64, last: i64, state: DeliveryState, delivery_count: i16) -> StateBatch {
-    StateBatch { first: Offset(first), last: Offset(last), state, delivery_count }
+    StateBatch { first: Offset(first), last: Offset(last), state, delivery_count, retry_at: Millis::NONE }
 }
 
 fn initialize(state_epoch: i32, start: i64) -> Initialize {

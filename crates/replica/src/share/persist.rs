@@ -51,7 +51,13 @@ impl SharePartition {
             };
             let last = range.end.plus(-1);
             let delivery_count = run.delivery_count;
-            batches.push(StateBatch { first: range.start, last, state, delivery_count });
+            batches.push(StateBatch {
+                first: range.start,
+                last,
+                state,
+                delivery_count,
+                retry_at: chronik_types::Millis::NONE,
+            });
         }
         self.move_storage(Storage::Unwritten, Storage::Writing);
         (self.is_writing, self.is_write_urgent) = (true, false);

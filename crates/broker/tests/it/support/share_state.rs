@@ -30,6 +30,7 @@ pub fn write(topic_id: TopicId, start: i64, batches: &[(i64, i64, i8)]) -> Write
         last_offset: Offset(last),
         delivery_state,
         delivery_count: 1,
+        ..Default::default()
     };
     let state_batches = batches.iter().map(batch).collect();
     let partitions = vec![PartitionData {

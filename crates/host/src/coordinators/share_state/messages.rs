@@ -121,6 +121,7 @@ fn write_data(partition: PartitionIndex, call: &Write) -> write::PartitionData {
         last_offset: batch.last,
         delivery_state: batch.state as i8,
         delivery_count: batch.delivery_count,
+        retry_at: batch.retry_at,
     });
     write::PartitionData {
         partition,
@@ -142,6 +143,7 @@ fn stored_state(result: &read_response::PartitionResult) -> Outcome {
             last: batch.last_offset,
             state,
             delivery_count: batch.delivery_count,
+            retry_at: batch.retry_at,
         })
     });
     let batches: Vec<StateBatch> = batches.collect::<Result<_, ErrorCode>>()?;

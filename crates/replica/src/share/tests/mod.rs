@@ -196,7 +196,7 @@ fn offsets_in(batches: &[Bytes]) -> Vec<i64> {
 }
 
 fn stored(first: i64, last: i64, state: DeliveryState, delivery_count: i16) -> StateBatch {
-    StateBatch { first: Offset(first), last: Offset(last), state, delivery_count }
+    StateBatch { first: Offset(first), last: Offset(last), state, delivery_count, retry_at: Millis::NONE }
 }
 
 #[test]

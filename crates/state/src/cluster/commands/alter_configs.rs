@@ -6,7 +6,8 @@
 //! partition without a leader keeps it.
 
 use chronik_config::{
-    AlterOp, Altered, ConfigError, Resource, TopicChange, alter, check_change, check_supported,
+    AlterOp, Altered, ConfigError, Resource, ShareGroupConfig, TopicChange, alter, check_change,
+    check_supported,
 };
 use chronik_types::{ErrorCode, NodeId};
 
@@ -110,7 +111,14 @@ pub(super) fn accept(
     let pairs = overrides.iter().map(|(key, value)| (&**key, &**value));
     check_change(kind, &before, pairs, &configuration::layers(context)).map_err(refused)?;
     let set = altered.iter().filter_map(|(key, value)| Some((&**key, &**value.as_ref()?)));
-    check_supported(kind, set).map_err(refused)?;
+    check_supported(kind, set.clone()).map_err(refused)?;
+    if let Some((key, _)) = set.clone().find(|(key, _)| ShareGroupConfig::is_own_key(key))
+        && let Some(id) = context.state.kafka_node()
+    {
+        let message =
+            format!("Node {id} runs Kafka, which does not know {key}. Replace it, or unregister it.");
+        return Err(CommandError::new(ErrorCode::InvalidConfig, message));
+    }
     if kind == Resource::Topic {
         compacted_tiering::check_topic(context, &resource.name, Some(&before), &overrides)?;
         super::guard_schedules::check_topic(context, &resource.name, Some(&before), &overrides)?;
