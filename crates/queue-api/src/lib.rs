@@ -6,6 +6,7 @@
 
 pub mod headers;
 pub mod schedule;
+pub mod share;
 
 use bytes::Bytes;
 use chronik_types::ErrorCode;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
     Schedule(schedule::Query),
+    Share(share::Query),
 }
 
 /// Why a [`Query`] has no answer.

@@ -10,6 +10,7 @@ use crate::context::RequestContext;
 pub(super) async fn answer(_context: &RequestContext, query: &[u8]) -> Bytes {
     match decode(query) {
         Ok(Query::Schedule(_)) => encode(&Err::<(), Refusal>(ErrorCode::NotLeaderOrFollower.into())),
+        Ok(Query::Share(_)) => encode(&Err::<(), Refusal>(ErrorCode::GroupIdNotFound.into())),
         Err(refusal) => encode(&Err::<(), _>(refusal)),
     }
 }
