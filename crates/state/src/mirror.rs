@@ -126,7 +126,7 @@ pub struct Status {
     pub mirror: String,
     /// What fails at present, by area: `source`, `topics`, `cutover`, `writes`, `groups`, `acls`.
     pub problems: BTreeMap<String, String>,
-    /// The read-only partitions that the broker leads.
+    /// The partitions that the broker leads: the read-only ones, or those of the topics that the query names.
     pub partitions: Vec<PartitionStatus>,
     /// Who has written to a forwarding topic at the source within the last minute.
     pub unmoved: Vec<UnmovedProducer>,
@@ -139,7 +139,7 @@ pub struct Status {
 pub struct PartitionStatus {
     pub topic: String,
     pub partition: i32,
-    /// The high watermark here.
+    /// The high watermark here. In a topic that is writable again: where the copy has ended.
     pub end: i64,
     /// The source's high watermark, when it was last seen.
     pub source_end: Option<i64>,
@@ -147,7 +147,7 @@ pub struct PartitionStatus {
     pub lag_ms: Option<i64>,
     /// Whether the log is known to continue in the source's, and is being fetched.
     pub is_verified: bool,
-    /// Whether the topic is recovering, and this partition has done its part.
+    /// Whether no truncation is to come: this partition has done its part of a recovery, or is writable again.
     pub is_compared: bool,
     /// Whether it is known that no forwarded batch is on its way, and no more are sent.
     pub is_drained: bool,
