@@ -17,6 +17,7 @@ pub mod quorum;
 pub mod records;
 mod requests;
 pub mod restore;
+pub mod schedule;
 pub mod schemas;
 pub mod scram;
 pub mod sizes;

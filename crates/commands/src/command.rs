@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::{
     Printer, acl, apply, cluster, completions, config, consume, debug, doctor, group, health, metadata,
-    mirror, produce, quota, recover, schema, strimzi, tier, top, topic, transaction, user,
+    mirror, produce, quota, recover, schedule, schema, strimzi, tier, top, topic, transaction, user,
 };
 
 /// A command with its arguments.
@@ -23,6 +23,8 @@ pub enum Command {
     /// List, describe, configure, reset and delete consumer, share and streams groups; show their lag; put dead
     /// letters back
     Group(group::Arguments),
+    /// Show the records that wait for delivery at a given time; cancel them, or deliver them now
+    Schedule(schedule::Arguments),
     /// Show the cluster's nodes and quorum, change voters, move replicas, and explain the state of a
     /// partition
     Cluster(cluster::Arguments),
@@ -74,6 +76,7 @@ impl Command {
             Command::Consume(arguments) => consume::run(arguments, printer),
             Command::Schema(arguments) => schema::run(arguments, printer),
             Command::Group(arguments) => group::run(arguments, printer),
+            Command::Schedule(arguments) => schedule::run(arguments, printer),
             Command::Cluster(arguments) => cluster::run(arguments, printer),
             Command::Transaction(arguments) => transaction::run(arguments, printer),
             Command::Tier(arguments) => tier::run(arguments, printer),

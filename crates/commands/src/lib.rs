@@ -29,6 +29,7 @@ pub mod preflight;
 pub mod produce;
 pub mod quota;
 pub mod recover;
+pub mod schedule;
 pub mod schema;
 pub mod strimzi;
 mod terminal;

@@ -28,6 +28,7 @@ mod rates;
 mod records;
 mod registry;
 pub mod response;
+mod schedules;
 mod schemas;
 mod session;
 mod settings;
@@ -95,7 +96,11 @@ const PAGES: &[(&str, Page)] = &[
     ("/group", groups::show::show),
     ("/group/reset", groups::reset::ask),
     ("/group/redrive", groups::redrive::ask),
+    ("/group/waiting", groups::waiting::ask),
     ("/group/delete", groups::delete::ask),
+    ("/schedules", schedules::show::list),
+    ("/schedule", schedules::show::show),
+    ("/schedule/change", schedules::change::ask),
     ("/transactions", transactions::list),
     ("/mirrors", mirrors::show::list),
     ("/mirror", mirrors::show::show),
@@ -122,7 +127,9 @@ const ACTIONS: &[(&str, Page)] = &[
     ("/records/write", records::write::write),
     ("/group/reset", groups::reset::reset),
     ("/group/redrive", groups::redrive::redrive),
+    ("/group/waiting", groups::waiting::change),
     ("/group/delete", groups::delete::delete),
+    ("/schedule/change", schedules::change::change),
     ("/mirror/change", mirrors::change::change),
     ("/schemas/new", schemas::register::submit),
     ("/users", access::users::add),

@@ -14,6 +14,7 @@ const SECTIONS: &[(&str, &str, &[&str])] = &[
     ("/", "Cluster", &["/", "/broker"]),
     ("/topics", "Topics", &["/topic", "/record"]),
     ("/groups", "Groups", &["/group"]),
+    ("/schedules", "Schedules", &["/schedule"]),
     ("/transactions", "Transactions", &["/transactions"]),
     ("/schemas", "Schemas", &["/schema"]),
     ("/mirrors", "Mirrors", &["/mirror"]),

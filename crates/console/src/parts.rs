@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use chronik_admin::health::Finding;
 use chronik_admin::text::{plural, size};
 use chronik_types::NodeId;
 use maud::{Markup, html};
@@ -62,6 +63,24 @@ pub(crate) fn badge(state: State, text: &str) -> Markup {
         State::Bad => "badge bad",
     };
     html! { span class=(class) { (text) } }
+}
+
+/// Renders the worst of the findings about one thing as a badge.
+pub(crate) fn status(findings: &[Finding]) -> Markup {
+    if findings.iter().any(Finding::is_wrong) {
+        badge(State::Bad, "failing")
+    } else if findings.is_empty() {
+        badge(State::Good, "healthy")
+    } else {
+        badge(State::Warning, "warning")
+    }
+}
+
+/// Renders findings with their remedies.
+pub(crate) fn explained(findings: &[Finding]) -> Markup {
+    html! { @for one in findings {
+        p { (status(std::slice::from_ref(one))) " " (one) br; span.quiet { (one.remedy) } }
+    } }
 }
 
 /// Renders the command line that is equivalent to the page.

@@ -5,15 +5,21 @@
 
 mod cluster;
 mod dead_letters;
+mod deferred;
 mod finding;
 mod mirrors;
+mod schedules;
 mod tier;
 mod transactions;
+mod way_back;
 
 pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
+pub use deferred::deferred;
 pub use finding::{Finding, Severity};
 pub use mirrors::{colliding_producers, mirror, try_source};
+pub use schedules::schedule;
 pub use tier::try_stores;
+pub use way_back::way_back;
 
 use crate::Client;
 use crate::facts::Facts;
@@ -27,6 +33,9 @@ pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     findings.extend(transactions::check(client, facts));
     findings.extend(tier::check(client, facts));
     findings.extend(mirrors::check(client));
+    let brokers = answering(facts);
+    findings.extend(schedules::check(client, facts, &brokers));
+    findings.extend(deferred::check(client, &brokers));
     findings.extend(dead_letters::check(client, is_in_trouble));
     findings
 }
@@ -34,4 +43,9 @@ pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
 /// Returns what [`judge`] finds to be wrong.
 pub fn problems(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     judge(client, facts).into_iter().filter(Finding::is_wrong).collect()
+}
+
+/// Returns the brokers that have answered for `facts`. Any other may cost a timeout.
+fn answering(facts: &Facts) -> Vec<chronik_types::NodeId> {
+    facts.dirs.iter().filter(|(_, dirs)| dirs.is_ok()).map(|(id, _)| *id).collect()
 }

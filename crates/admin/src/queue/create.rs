@@ -23,7 +23,7 @@ pub struct Missing {
 
 /// Whether a group's setting has a meaning only for a share group.
 pub fn is_queue_key(key: &str) -> bool {
-    key.starts_with("share.") || key.starts_with("errors.deadletterqueue.")
+    ["share.", "chronik.share.", "errors.deadletterqueue."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Finds out what `group` lacks to be a queue of `topics`.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use chronik_types::Millis;
 
+use super::Deferred;
 use super::letters::{Letters, dead_letter_topic};
 use crate::group::share::{self, Start};
 use crate::records::{Position, first_timestamp};
@@ -26,6 +27,8 @@ pub struct Status {
     pub dead: Dead,
     /// A sentence for each reason for which dead letters cannot be written.
     pub blocked: Vec<String>,
+    /// Those of the waiting records that no worker can have yet.
+    pub deferred: Deferred,
 }
 
 /// What [`Counts::dead`] counts.
@@ -132,7 +135,10 @@ pub fn status(client: &mut Client, group: &str) -> Result<Status, Error> {
         rows.push(Row { topic: key.0, partition: key.1, start, end, counts, blocked: live.blocked });
     }
     find_oldest(client, &mut rows, &wanted)?;
-    Ok(Status { rows, dead, blocked })
+    let is_told = rows.iter().any(|row| row.counts.in_flight.is_some());
+    let deferred =
+        is_told.then(|| Deferred::within(client, group, &wanted).ok()).flatten().unwrap_or_default();
+    Ok(Status { rows, dead, blocked, deferred })
 }
 
 /// Combines what the coordinator has stored with what the leader has in memory, which is newer.

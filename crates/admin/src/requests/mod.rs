@@ -14,6 +14,7 @@ mod metadata;
 mod mirrors;
 mod offsets;
 mod partitions;
+mod queues;
 mod quotas;
 mod retry;
 mod security;

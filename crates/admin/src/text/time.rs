@@ -82,6 +82,16 @@ pub fn age(then: Millis, now: Millis) -> String {
     }
 }
 
+/// Formats how far ahead a time is: `in 3m 20s`, or `now` if it has come.
+pub fn until(time_ms: i64) -> String {
+    let now = platform::now();
+    if time_ms <= now.0 {
+        "now".to_owned()
+    } else {
+        format!("in {}", age(now, Millis(time_ms.saturating_add(999))))
+    }
+}
+
 /// Formats a lag: in tenths of a second below a minute, rounded up.
 pub fn lag(lag_ms: Option<i64>) -> String {
     match lag_ms {

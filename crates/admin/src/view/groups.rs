@@ -1,11 +1,15 @@
 //! The views of a group: its members, its lag, the queue of a share group, and the moves of a reset.
 
+use chronik_queue_api::share::{self, Key, KeyState, Paused};
 use serde_json::Value;
 
+use super::schedules::beginning;
 use super::{Cell, View};
 use crate::group::{self, Described, Kind, Member, Move};
 use crate::platform;
 use crate::queue::{self, Dead};
+use crate::queue::{Deferred, InPartition};
+use crate::text::time;
 
 pub fn members(group: &Described) -> View<'_, Member> {
     let view = View::of(&group.members)
@@ -70,6 +74,59 @@ pub fn queue<'a>(group: &'a str, rows: &'a [queue::Row], dead: &'a Dead) -> View
         .json("deadIsLowerBound", move |_| !is_complete)
         .json("deadLetterTopic", move |_| topic)
         .json("deadLettersBlocked", |row| &row.blocked)
+}
+
+/// Shows the counts of the records that are paused or blocked.
+pub fn deferred(deferred: &Deferred) -> View<'_, share::Status> {
+    View::of(&deferred.partitions)
+        .field("topic", "Topic", Cell::Topic, |one| &one.topic)
+        .field("partition", "Partition", Cell::Id, |one| one.partition)
+        .field("paused", "Paused", Cell::Count, |one| one.paused)
+        .json("nextRetryMs", |one| one.next_retry_ms)
+        .column("Next retry", Cell::Text, |one| one.next_retry_ms.map(time::until))
+        .field("blocked", "Blocked", Cell::Count, |one| one.blocked)
+        .json("blockedKeys", |one| one.blocked_keys)
+        .field("stuckKeys", "Stuck keys", Cell::Count, |one| one.stuck_keys)
+        .json("deferredMax", |one| one.deferred_max)
+        .json("full", |one| one.is_full)
+}
+
+pub fn paused<'a>(all: &'a [InPartition<'a, Paused>]) -> View<'a, InPartition<'a, Paused>> {
+    View::of(all)
+        .field("topic", "Topic", Cell::Topic, |one| &one.of.topic)
+        .field("partition", "Partition", Cell::Id, |one| one.of.partition)
+        .field("offset", "Offset", Cell::Id, |one| one.item.offset)
+        .field("attempts", "Attempts", Cell::Count, |one| one.item.delivery_count)
+        .field("untilMs", "Paused until", Cell::Time, |one| one.item.until_ms)
+}
+
+/// Shows keys, each with its first unfinished record.
+pub fn keys<'a>(all: &'a [InPartition<'a, Key>]) -> View<'a, InPartition<'a, Key>> {
+    View::of(all)
+        .json("key", |one| one.item.key.as_deref().map(String::from_utf8_lossy))
+        .column("Key", Cell::Text, |one| one.item.key.as_deref().map(beginning))
+        .field("topic", "Topic", Cell::Topic, |one| &one.of.topic)
+        .field("partition", "Partition", Cell::Id, |one| one.of.partition)
+        .field("offset", "Offset", Cell::Id, |one| one.item.offset)
+        .field("attempts", "Attempts", Cell::Count, |one| one.item.delivery_count)
+        .field("blocked", "Blocked", Cell::Count, |one| one.item.blocked)
+        .json("stuck", |one| one.item.is_stuck)
+        .json("state", |one| match one.item.state {
+            KeyState::Available => "available",
+            KeyState::Paused { .. } => "paused",
+            KeyState::Acquired { .. } => "acquired",
+            KeyState::Archiving => "archiving",
+        })
+        .json("untilMs", |one| match one.item.state {
+            KeyState::Paused { until_ms } | KeyState::Acquired { until_ms, .. } => Some(until_ms),
+            KeyState::Available | KeyState::Archiving => None,
+        })
+        .column("Waits for", Cell::Text, |one| match &one.item.state {
+            KeyState::Available => "a worker".to_owned(),
+            KeyState::Paused { until_ms } => format!("its retry {}", time::until(*until_ms)),
+            KeyState::Acquired { member, .. } => format!("member {member}"),
+            KeyState::Archiving => "its dead letter".to_owned(),
+        })
 }
 
 pub fn reset(moves: &[Move]) -> View<'_, Move> {

@@ -8,6 +8,7 @@ pub mod access;
 pub mod cluster;
 pub mod groups;
 pub mod mirrors;
+pub mod schedules;
 pub mod topics;
 
 use std::ops::Deref;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 use chronik_admin::group::share;
 use chronik_admin::queue::{TOPIC_KEY, dead_letter_topic, missing};
+use chronik_admin::schedule::TARGET_KEY;
 use chronik_admin::{NewTopic, Owner, Topic, authorizer, mirror, note};
 
 use super::change::Change;
@@ -83,7 +84,7 @@ fn is_filled(planner: &mut Planner<'_>, topic: &Topic) -> Result<bool> {
     Ok(found.iter().any(|one| one.of.state.is_read_only()))
 }
 
-/// Spares the registry's topic, those of declared queues and mirrors, those that any mirror fills, and names that begin
+/// Spares the registry's topic, those of declared queues, schedules and mirrors, those that any mirror fills, and names that begin
 /// with `_`, as internal ones do.
 fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
     let mut kept: BTreeSet<String> = planner.declared.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -91,6 +92,10 @@ fn prune(planner: &mut Planner<'_>, existing: &[Topic]) -> Result<()> {
     for one in mirror::mirrored(&mut planner.client, existing)?.0 {
         let is_declared = planner.declared.mirrors.iter().any(|mirror| *mirror.name == *one.of.mirror);
         kept.extend((is_declared || one.of.state.is_read_only()).then_some(one.topic.name));
+    }
+    for topic in &planner.declared.topics {
+        let settings = topic.config.pairs(&format!("topic {}", topic.name))?;
+        kept.extend(settings.into_iter().filter(|(key, _)| key == TARGET_KEY).map(|(_, target)| target));
     }
     for queue in &planner.declared.queues {
         kept.extend(queue.topics.iter().cloned());

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use chronik_admin::group::{self, Kind, Offsets};
 use chronik_admin::records::{Expression, From, Position, Span, fetch, positions};
+use chronik_admin::schedule::StateRecords;
 use chronik_admin::text::time;
 use chronik_admin::{Client, Isolation, Topic, note, platform};
 use chronik_records::batch::Record;
@@ -80,7 +81,8 @@ pub struct Arguments {
     /// Skip records of open and aborted transactions
     #[arg(long)]
     read_committed: bool,
-    /// Print keys and values as they are stored [default: as JSON, if they name a schema of the registry]
+    /// Print keys and values as they are stored, and a schedule's state records too [default: as JSON, if they name a
+    /// schema of the registry]
     #[arg(long)]
     raw: bool,
     /// Print Avro in its own JSON encoding [default: with decimals, dates and times, and plain unions]
@@ -127,7 +129,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         if let Some(note) = empty_note(name, &positions).filter(|_| reads_all_there_is) {
             note!("{note}");
         }
-        sources.push(Source { topic, positions });
+        sources.push(Source { topic, positions, hidden: StateRecords::default() });
     }
     let progress = if arguments.is_search() {
         let positions = sources.iter().flat_map(|source| &source.positions);
@@ -172,6 +174,7 @@ struct Source {
     topic: Topic,
     /// Sorted by partition.
     positions: Vec<Position>,
+    hidden: StateRecords,
 }
 
 fn find(positions: &[Position], partition: i32) -> Option<usize> {
@@ -241,6 +244,9 @@ impl Reader<'_> {
             fetched.read(position, |timestamp_type, record| {
                 if self.left == 0 || (!self.arguments.follows() && record.offset.0 >= end) {
                     return Ok(false);
+                }
+                if !self.arguments.raw && source.hidden.contains(&mut self.client, &source.topic, record) {
+                    return Ok(true);
                 }
                 let place = Place {
                     topic: &source.topic.name,

@@ -1,5 +1,5 @@
 //! `chronik group`: lists, describes, configures and deletes groups of every type, shows their lag, resets their
-//! offsets, and puts dead letters back.
+//! offsets, acts on the records that wait in a queue, and puts dead letters back.
 
 mod alter;
 mod delete;
@@ -10,6 +10,7 @@ mod offsets;
 mod queue;
 mod redrive;
 mod reset;
+mod waiting;
 
 use crate::options::connect::Connect;
 
@@ -22,6 +23,12 @@ crate::subcommands! {
     Describe(describe::Arguments) => describe::run,
     /// Show the lag of groups, by partition; for share groups also what is in flight and dead
     Lag(lag::Arguments) => lag::run,
+    /// Show the records of a share group that are paused until their next attempt, and the keys that are stuck
+    Waiting(waiting::Arguments) => waiting::run,
+    /// End the pause of a share group's records, so that workers get them now
+    Deliver(waiting::Selection) => waiting::deliver,
+    /// Give up paused or blocked records of a share group, without a dead letter; their keys go on
+    Cancel(waiting::Cancel) => waiting::cancel,
     /// Change the settings of a group, which need not exist yet; those of a queue create its share group
     Alter(alter::Arguments) => alter::run,
     /// Put the dead letters of a share group back into their topics; all groups that read those topics get them again

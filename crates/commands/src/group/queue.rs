@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use chronik_admin::queue::{Row, Status};
+use chronik_admin::text::quoted;
 use chronik_admin::view;
 
 use crate::Printer;
@@ -21,5 +22,12 @@ pub fn print(group: &str, status: &Status, printer: &mut Printer) -> Result<()> 
         lines.push(line);
     }
     printer.table(&headings(&view), lines)?;
-    status.blocked.iter().chain(&status.notes()).try_for_each(|note| printer.line(printable(note)))
+    let see = |summary| format!("Waiting: {summary}; see `chronik group waiting {}`.", quoted(group));
+    let deferred = status.deferred.summary().map(see);
+    status
+        .blocked
+        .iter()
+        .chain(&deferred)
+        .chain(&status.notes())
+        .try_for_each(|note| printer.line(printable(note)))
 }

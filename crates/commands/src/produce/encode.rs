@@ -23,26 +23,32 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// Returns the encoders that the options ask for.
-    pub fn all(arguments: &Arguments) -> Result<Vec<Encoder>> {
+    /// Returns the encoders that the options ask for, with the subjects of `topic`. For delayed records, that is the target.
+    pub fn all(arguments: &Arguments, topic: &str) -> Result<Vec<Encoder>> {
         let wanted = [(Part::Key, &arguments.key_schema), (Part::Value, &arguments.value_schema)];
         let open = |(part, named): (Part, &Option<String>)| {
             let named = named.as_deref()?;
-            let new = |mut registry| Encoder::new(arguments, &mut registry, part, named);
+            let new = |mut registry| Encoder::new(arguments, topic, &mut registry, part, named);
             let encoder = arguments.location.open(&arguments.connect).and_then(new);
             Some(encoder.with_context(|| format!("--{}-schema {named}", part.name())))
         };
         wanted.into_iter().filter_map(open).collect()
     }
 
-    fn new(arguments: &Arguments, registry: &mut Registry, part: Part, named: &str) -> Result<Encoder> {
-        let subject = part.subject(&arguments.topic);
+    fn new(
+        arguments: &Arguments,
+        topic: &str,
+        registry: &mut Registry,
+        part: Part,
+        named: &str,
+    ) -> Result<Encoder> {
+        let subject = part.subject(topic);
         let id = match named.parse() {
             Ok(id) => SchemaId(id),
             Err(_) if named == "latest" => registry.version(&subject, named)?.id,
             Err(_) => register(registry, &subject, &SchemaFile::at(Path::new(named)).read()?, false)?.id,
         };
-        let stored = registry.of_record(&arguments.topic, part, Identifier::Id(id))?;
+        let stored = registry.of_record(topic, part, Identifier::Id(id))?;
         let stored = stored.with_context(|| format!("the registry has no schema with id {id}"))?;
         let schema = registry.parse(&stored.subject, &stored.content)?;
         let message = match arguments.message.as_ref().filter(|_| part == Part::Value) {

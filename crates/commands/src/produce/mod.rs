@@ -1,5 +1,6 @@
 //! `chronik produce`: writes lines from stdin or a file to a topic.
 
+mod delivery;
 mod encode;
 mod exported;
 mod input;
@@ -14,6 +15,7 @@ use chronik_admin::{Error, platform};
 use chronik_records::batch::{Codec, Compression, NewRecord};
 use serde_json::json;
 
+use delivery::Delivery;
 use encode::Encoder;
 use input::{Format, Lines};
 
@@ -59,6 +61,8 @@ pub struct Arguments {
     /// A header to add to every record (may be repeated)
     #[arg(long, short = 'H', value_name = "KEY=VALUE", value_parser = header)]
     header: Vec<(String, String)>,
+    #[command(flatten)]
+    delivery: Delivery,
     /// Write to this partition only [default: by key hash, or round-robin without a key]
     #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
@@ -125,7 +129,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         batch_bytes_max: arguments.batch_bytes,
         timeout_ms: i32::try_from(connect.timeout.as_millis()).unwrap_or(i32::MAX),
     };
-    let encoders = Encoder::all(arguments)?;
+    let target = arguments.delivery.target(&arguments.connect, &arguments.topic)?;
+    let encoders = Encoder::all(arguments, target.as_ref().unwrap_or(&arguments.topic))?;
     let mut sender = Sender::open(arguments.connect.client(), &arguments.topic, options)?;
     let mut progress = Progress::new(bytes_total);
     let result = produce(arguments, &encoders, &mut lines, &mut sender, &mut progress);
@@ -143,8 +148,11 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.document(&summary(&sender, &progress))?;
     let amount = size(progress.bytes());
     let seconds = took.as_secs_f64();
+    let due = target
+        .map(|target| format!("; delivery to {target} {}", arguments.delivery.when()))
+        .unwrap_or_default();
     printer.line(format!(
-        "wrote {} ({amount}) to {} in {seconds:.2} s",
+        "wrote {} ({amount}) to {} in {seconds:.2} s{due}",
         chronik_admin::text::counted(progress.records() as usize, "record"),
         arguments.topic
     ))
@@ -161,13 +169,21 @@ fn produce(
         key_separator: arguments.key_separator.as_ref().map(|text| unescape(text).into_bytes()),
         null: arguments.null.as_ref().map(|text| text.clone().into_bytes()),
     };
+    let delivery = arguments.delivery.headers();
+    let own = arguments.header.iter().map(|(key, value)| (key.as_str(), value));
+    let all = own.chain(delivery.iter().map(|(key, value)| (*key, value)));
     let headers: Vec<(&[u8], Option<&[u8]>)> =
-        arguments.header.iter().map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
+        all.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
+    // An id replaces only within its partition, so without a key it chooses that.
+    let id = arguments.delivery.id();
     let count = i32::try_from(sender.topic().partitions.len()).unwrap_or(i32::MAX);
     let mut partitioner = Partitioner::new(count.max(1), arguments.partition);
     let mut check = exported::Check::new(arguments);
     loop {
         let Some((number, line)) = lines.next()? else { break };
+        if id.is_some() && progress.records() > 0 {
+            bail!("line {number}: --deliver-id names one record, and this one would replace it");
+        }
         let is_full = if arguments.json || !encoders.is_empty() {
             let parts = if arguments.json {
                 json::parts(line)
@@ -184,7 +200,10 @@ fn produce(
             let key = parts.key.as_deref();
             let value = parts.value.as_deref();
             let timestamp = parts.timestamp.unwrap_or_else(platform::now);
-            sender.push(partitioner.partition(key), NewRecord { timestamp, key, value, headers: &headers })
+            sender.push(
+                partitioner.partition(key.or(id)),
+                NewRecord { timestamp, key, value, headers: &headers },
+            )
         } else {
             let record = format.record(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;
             let new = NewRecord {
@@ -193,7 +212,7 @@ fn produce(
                 value: record.value,
                 headers: &headers,
             };
-            sender.push(partitioner.partition(record.key), new)
+            sender.push(partitioner.partition(record.key.or(id)), new)
         };
         progress.add(1, line.len() as u64 + 1);
         if is_full || lines.may_wait() {

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use chronik_admin::schedule::Schedule;
 use chronik_admin::text::named;
 use chronik_admin::view::View;
 use chronik_admin::{Client, Error, note};
@@ -42,6 +43,12 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let mut names = arguments.names.clone();
     if names.iter().any(is_pattern) {
         names = matching(&names, &client.retry(Client::all_topics)?)?;
+    }
+    let listed: Vec<&str> = names.iter().map(String::as_str).collect();
+    for warning in
+        Schedule::concerning(&client, &listed).iter().filter_map(|one| one.deletion_warning(&listed))
+    {
+        note!("warning: {warning}");
     }
     if arguments.dry_run || !arguments.execute && arguments.names.iter().any(is_pattern) {
         let hint = if arguments.dry_run { "" } else { "; use --execute to do it" };

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use chronik_admin::mirror::{self, MirrorConfig, MirroredTopic};
+use chronik_admin::schedule::Schedule;
 use chronik_admin::view;
 use chronik_admin::{
     At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions, note,
@@ -29,6 +30,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
     let settings = client.settings_of(&owners, None)?;
     let [starts, ends] = offsets(&mut client, &topics)?;
+    let schedules =
+        Schedule::concerning(&client, &topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>());
     let mut documents = Vec::new();
     for (at, (topic, mut configs)) in topics.iter().zip(settings).enumerate() {
         configs.retain(|setting| setting.source == Source::Topic);
@@ -53,12 +56,25 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         if let Some(MirroredTopic { mirror, state, .. }) = mirrored {
             printer.line(format!("mirror   {mirror}, {state}; see `chronik mirror describe {mirror}`"))?;
         }
+        for line in schedules.iter().filter_map(|schedule| role(schedule, &topic.name)) {
+            printer.line(line)?;
+        }
         for (at, (key, value)) in configs.filter(|(key, _)| !MirrorConfig::owns(key)).enumerate() {
             printer.line(format!("{}  {key}={value}", if at == 0 { "configs" } else { "       " }))?;
         }
         printer.rows(&partitions)?;
     }
     printer.document(&documents)
+}
+
+/// Returns the line that says what the topic `name` is to a schedule, if anything.
+fn role(schedule: &Schedule, name: &str) -> Option<String> {
+    let role = if schedule.name() == name {
+        format!("schedule of {}", schedule.target)
+    } else {
+        (schedule.target == name).then(|| format!("target   of {}", schedule.name()))?
+    };
+    Some(format!("{role}, {}; see `chronik schedule describe {}`", schedule.undelivered(), schedule.name()))
 }
 
 /// Returns the first and the end offsets. A partition whose leader is missing or unreachable has none.

@@ -9,6 +9,7 @@ pub(crate) mod redrive;
 pub(crate) mod reset;
 pub(crate) mod show;
 mod streams;
+pub(crate) mod waiting;
 
 pub(crate) use lag::{GroupLag, Lag, table};
 

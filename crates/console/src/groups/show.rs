@@ -11,7 +11,7 @@ use chronik_types::Millis;
 use maud::{Markup, html};
 
 use super::lag::{Lag, state};
-use super::{offset_link, queue, reset_link, streams};
+use super::{offset_link, queue, reset_link, streams, waiting};
 use crate::page;
 use crate::parts::{State, badge, command, count, live, quiet, quoted};
 use crate::table::Table;
@@ -27,7 +27,10 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         let status = status(&mut client, id)?;
         let each =
             status.rows.iter().map(|row| (row.topic.clone(), Total::of_partition(row.start, row.counts.lag)));
-        (sum_by_topic(each), queue::facts(&status), queue::partitions(visit, id, &status))
+        let partitions = html! {
+            (queue::partitions(visit, id, &status)) (waiting::tables(visit, &mut client, id, &status.deferred))
+        };
+        (sum_by_topic(each), queue::facts(&status), partitions)
     } else {
         let mut rows = group::rows_of(&mut client, &group)?;
         group::find_oldest(&mut client, &mut rows);

@@ -1,7 +1,7 @@
 //! `/mirrors` and `/mirror`: each mirror's lag, and of one its topics, failures, groups and unmoved producers.
 
 use anyhow::Result;
-use chronik_admin::health::{self, Finding};
+use chronik_admin::health;
 use chronik_admin::mirror::{Mirror, Progress};
 use chronik_admin::text::time;
 use chronik_admin::view::{Cell, mirrors as view};
@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::change::Step;
 use crate::page;
-use crate::parts::{State, badge, command, live, quoted};
+use crate::parts::{command, explained, live, quoted, status};
 use crate::table::Table;
 use crate::visit::{Answer, Visit, link};
 
@@ -52,9 +52,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                 a.button href=(link("/mirror/change", &[("name", name), ("step", step.verb)])) { (step.label) "…" }
             }
         }
-        @for one in &findings {
-            p { (status(std::slice::from_ref(one))) " " (one) br; span.quiet { (one.remedy) } }
-        }
+        (explained(&findings))
         dl.facts {
             div { dt { "Source" } dd { code { (mirror.config.servers.join(", ")) } } }
             div { dt { "Topics" } dd { (mirror.states()) } }
@@ -88,14 +86,4 @@ fn tables(visit: &Visit, name: &str, progress: &Progress) -> Markup {
     html! { @for (title, table) in tables.iter().filter(|(_, table)| table.unfiltered > 0) {
         section { h2 { (title) } (table.filter("Name or state")) (table.render()) }
     } }
-}
-
-fn status(findings: &[Finding]) -> Markup {
-    if findings.iter().any(Finding::is_wrong) {
-        badge(State::Bad, "failing")
-    } else if findings.is_empty() {
-        badge(State::Good, "healthy")
-    } else {
-        badge(State::Warning, "warning")
-    }
 }

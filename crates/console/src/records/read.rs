@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use chronik_admin::records::{Outcome, Outcomes, Position, fetch};
+use chronik_admin::schedule::StateRecords;
 use chronik_admin::{Client, Isolation, Topic};
 use chronik_records::batch::{Header, Record, TimestampType};
 use chronik_types::Millis;
@@ -90,13 +91,16 @@ impl Reading<'_> {
             let end = at.end;
             let mut stopped = None;
             let outcomes = Outcomes::find(client, topic, *at, &data)?;
+            let mut hidden = StateRecords::default();
             data.read_with_headers(at, &mut |batch, record| {
                 if record.offset.0 >= end || self.is_enough(found) || Instant::now() >= until {
                     stopped = Some(record.offset.0);
                     return Ok(false);
                 }
                 *seen += 1;
-                if self.filter.takes(&self.decoder, partition, record)? {
+                if !hidden.contains(client, topic, record)
+                    && self.filter.takes(&self.decoder, partition, record)?
+                {
                     found.push(self.keep(partition, batch, record, &outcomes));
                     if self.keeps_last && found.len() >= 2 * self.each {
                         found.drain(..self.each);

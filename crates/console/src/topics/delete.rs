@@ -1,6 +1,7 @@
 //! `/topic/delete`: shows what would be lost, and deletes only after the topic's name was typed.
 
 use anyhow::Result;
+use chronik_admin::schedule::Schedule;
 use maud::html;
 
 use super::show::{find, offsets, sizes};
@@ -21,6 +22,9 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
             p {
                 "This deletes its " (counted(topic.partitions.len(), "partition")) " with about " strong { (count(records)) " records" }
                 " (" (bytes(size)) " per replica), its settings, and the offsets that groups have committed for it. This cannot be undone."
+            }
+            @for warning in Schedule::concerning(&client, &[name]).iter().filter_map(|one| one.deletion_warning(&[name])) {
+                p.bad { (warning) "." }
             }
             (confirm_by_name(visit, "/topic/delete", name, "Delete topic"))
             p { a href=(link("/topic", &[("name", name)])) { "Cancel" } }

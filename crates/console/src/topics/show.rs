@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_admin::mirror::{self, MirroredTopic};
+use chronik_admin::mirror;
+use chronik_admin::schedule::Schedule;
 use chronik_admin::sizes::of_partitions;
 use chronik_admin::text::joined;
 use chronik_admin::view::{self, Cell};
@@ -17,7 +18,7 @@ use crate::registry::{Registry, latest};
 use crate::table::Table;
 use crate::trends::rate;
 use crate::visit::{Answer, Visit, link};
-use crate::{mirrors, page, settings};
+use crate::{mirrors, page, schedules, settings};
 
 /// Fetches a topic's metadata.
 ///
@@ -79,8 +80,12 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         .column("Size", Cell::Bytes, |partition| sizes.get(&partition.index).copied())
         .page("partition");
     let mirrored = mirror::of_settings(settings.as_deref().unwrap_or_default());
+    let marks = html! {
+        @if let Some(of) = &mirrored { (mirrors::mark(of)) }
+        (schedules::marks(&Schedule::concerning(&client, &[name]), name))
+    };
     let content = html! {
-        (title(&topic, mirrored.as_ref(), &schema_links(visit, &mut client, &topic).unwrap_or_default()))
+        (title(&topic, &marks, &schema_links(visit, &mut client, &topic).unwrap_or_default()))
         (facts(visit, &topic, &offsets, sizes.values().sum()))
         (traffic::consumers(visit, &mut client, &topic))
         (traffic::producers(visit, &mut client, &topic))
@@ -114,13 +119,13 @@ fn schema_links(visit: &Visit, client: &mut Client, topic: &Topic) -> Result<Mar
     } })
 }
 
-fn title(topic: &Topic, mirrored: Option<&MirroredTopic>, schema_links: &Markup) -> Markup {
+fn title(topic: &Topic, marks: &Markup, schema_links: &Markup) -> Markup {
     let name = &*topic.name;
     let (how, words) = state(topic);
     html! { div.title {
         h1 { (name) } (badge(how, &words))
         @if topic.is_internal { (badge(State::Neutral, "internal")) }
-        @if let Some(of) = mirrored { (mirrors::mark(of)) }
+        (marks)
         a.button.main href=(link("/records", &[("topic", name)])) { "Browse records" }
         (schema_links)
         @if !topic.is_internal {

@@ -1,0 +1,41 @@
+//! Share groups with pauses or order by key: stuck keys, and partitions that have no room for more waiting records.
+
+use chronik_types::NodeId;
+
+use super::Finding;
+use crate::Client;
+use crate::queue::Deferred;
+use crate::text::{counted, named, quoted};
+
+const ABOUT: &str = "queue";
+const LIMIT_KEY: &str = "chronik.share.partition.max.deferred.records";
+
+/// Judges the share partitions that `brokers` lead.
+pub(super) fn check(client: &mut Client, brokers: &[NodeId]) -> Vec<Finding> {
+    Deferred::by_group(client, brokers).iter().flat_map(|(group, found)| deferred(group, found)).collect()
+}
+
+/// Returns what is worth a warning about the records that wait in `group`.
+pub fn deferred(group: &str, deferred: &Deferred) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let stuck = deferred.sum(|one| one.stuck_keys);
+    if stuck > 0 {
+        let text = format!(
+            "group {group}: {} stuck behind a record that has failed",
+            counted(stuck as usize, "key")
+        );
+        let remedy = format!(
+            "`chronik group waiting {}` names them; `group deliver` retries a record now, `group cancel` gives it up",
+            quoted(group)
+        );
+        findings.push(Finding::warning(ABOUT, text, remedy));
+    }
+    let full = deferred.partitions.iter().filter(|one| one.is_full);
+    let full: Vec<String> = full.map(|one| format!("{}-{}", one.topic, one.partition)).collect();
+    if !full.is_empty() {
+        let text = format!("group {group}: so many records wait that they hold up those behind them");
+        let remedy = format!("mend what makes them fail or wait, or raise the group's {LIMIT_KEY}");
+        findings.push(Finding::warning(ABOUT, text, remedy).because(named(&full)));
+    }
+    findings
+}

@@ -1,0 +1,36 @@
+//! Names the waiting records and the settings that Kafka would ignore if it took the cluster back.
+
+use super::{Finding, answering};
+use crate::facts::Facts;
+use crate::schedule::Schedule;
+use crate::text::named;
+use crate::{Client, Owner, Source};
+
+const ABOUT: &str = "way back";
+/// The prefix of the group settings for pauses and for order by key.
+const GROUP_PREFIX: &str = "chronik.share.";
+
+/// Returns remarks, since nothing is wrong until somebody goes back. There are none if these features are not in use.
+pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+    let schedules = Schedule::among(client, &facts.topics, &answering(facts));
+    let schedules = schedules.iter().map(|one| format!("{} ({})", one.name(), one.undelivered())).collect();
+    let remarks: [(&str, Vec<String>); 2] = [
+        ("before going back to Kafka, drain and delete the schedules", schedules),
+        (
+            "Kafka would retry at once, and in no order, in the groups with chronik.share settings",
+            groups(client),
+        ),
+    ];
+    let remarks = remarks.into_iter().filter(|(_, names)| !names.is_empty());
+    remarks.map(|(text, names)| Finding::fine(ABOUT, text).because(named(&names))).collect()
+}
+
+fn groups(client: &mut Client) -> Vec<String> {
+    let groups = client.configured_groups().unwrap_or_default();
+    let owners: Vec<Owner> = groups.iter().cloned().map(Owner::Group).collect();
+    let settings = client.settings_of(&owners, None).unwrap_or_default();
+    let with_own = groups.into_iter().zip(settings).filter(|(_, settings)| {
+        settings.iter().any(|one| one.source == Source::Group && one.name.starts_with(GROUP_PREFIX))
+    });
+    with_own.map(|(group, _)| group).collect()
+}

@@ -1,0 +1,61 @@
+//! The options of `chronik produce` that say when a schedule delivers the records.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use chronik_admin::schedule::{Schedule, headers};
+use chronik_admin::text::time;
+use chronik_types::Millis;
+
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Delivery {
+    /// Deliver the records this much later, such as 30s, 5m or 7d; the topic must be a schedule
+    #[arg(long, group = "due", value_name = "DURATION", value_parser = time::duration)]
+    delay: Option<Duration>,
+    /// Deliver the records at this time: 2026-03-01T12:00 (UTC) or @MILLIS; the topic must be a schedule
+    #[arg(long, group = "due", value_name = "TIME", value_parser = time::moment)]
+    deliver_at: Option<Millis>,
+    /// An id for the one record of the input, by which it can be cancelled; it replaces the pending record with the
+    /// same id and key
+    #[arg(long, requires = "due", value_name = "ID")]
+    deliver_id: Option<String>,
+}
+
+impl Delivery {
+    /// Returns the headers for these options.
+    pub fn headers(&self) -> Vec<(&'static str, String)> {
+        let after =
+            self.delay.map(|delay| (headers::AFTER, format!("{}ms", delay.as_nanos().div_ceil(1_000_000))));
+        let at = self.deliver_at.map(|at| (headers::AT, at.0.to_string()));
+        [after, at, self.deliver_id.clone().map(|id| (headers::ID, id))].into_iter().flatten().collect()
+    }
+
+    pub fn id(&self) -> Option<&[u8]> {
+        self.deliver_id.as_deref().map(str::as_bytes)
+    }
+
+    /// Returns the target of `topic`, if the records have a time.
+    ///
+    /// # Errors
+    /// The topic is no schedule. It would ignore the headers, and its consumers would get the records at once.
+    pub fn target(&self, connect: &Connect, topic: &str) -> Result<Option<String>> {
+        if self.headers().is_empty() {
+            return Ok(None);
+        }
+        let schedule = Schedule::named(&mut connect.client(), topic).context("cannot delay the records")?;
+        Ok(Some(schedule.target))
+    }
+
+    /// Says when the records are due: `in 5m 0s`.
+    pub fn when(&self) -> String {
+        match self.deliver_at {
+            Some(at) => format!("at {}", time::format(at)),
+            None => format!(
+                "in {}",
+                time::age(Millis(0), Millis(self.delay.unwrap_or_default().as_millis() as i64))
+            ),
+        }
+    }
+}

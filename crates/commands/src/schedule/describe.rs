@@ -1,0 +1,98 @@
+//! `chronik schedule list` and `describe`.
+
+use anyhow::Result;
+use chronik_admin::schedule::{LISTED_MAX, NEVER, Schedule, Scheduled, TARGET_KEY};
+use chronik_admin::text::time;
+use chronik_admin::view::schedules as view;
+use chronik_admin::{Client, Error, health, note};
+use chronik_types::Millis;
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::candidates::topics;
+use crate::options::connect::Connect;
+use crate::output::findings;
+
+#[derive(clap::Args)]
+pub struct List {}
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The schedule
+    #[arg(add = topics())]
+    topic: String,
+    /// Show the records that are set aside, because the target refuses them
+    #[arg(long, conflicts_with_all = ["id", "from"])]
+    aside: bool,
+    /// Show the pending record with this deliver-id
+    #[arg(long, conflicts_with = "from")]
+    id: Option<String>,
+    /// Show the records that are due from this time on: 2026-03-01T12:00 (UTC) or @MILLIS
+    #[arg(long, value_name = "TIME", value_parser = time::moment)]
+    from: Option<Millis>,
+    /// Show the records of this partition only
+    #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
+    partition: Option<i32>,
+    /// The most records to show
+    #[arg(long, short = 'n', value_name = "N", default_value_t = 20,
+        value_parser = clap::value_parser!(u16).range(1..=LISTED_MAX as i64))]
+    max_messages: u16,
+}
+
+pub fn list(_: &List, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let all = Schedule::all(&mut connect.client())?;
+    let if_empty =
+        format!("no schedules; create one with `chronik topic create NAME --config {TARGET_KEY}=TOPIC`");
+    printer.list(&view::schedules(&all), &if_empty)
+}
+
+pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let mut client = connect.client();
+    let schedule = Schedule::named(&mut client, &arguments.topic)?;
+    let records = match arguments.records(&mut client, &schedule) {
+        Ok(records) => Some(records),
+        Err(error @ Error::MissingPartition { .. }) => return Err(error.into()),
+        Err(error) => {
+            note!("the records are not shown: {error}");
+            None
+        }
+    };
+    let records = records.as_deref().map(view::records);
+    let partitions = view::partitions(&schedule);
+    let found = health::schedule(&schedule);
+    let mut document = view::schedules(std::slice::from_ref(&schedule)).objects().remove(0);
+    document["partitions"] = json!(partitions);
+    document["records"] = json!(records);
+    document["findings"] = json!(findings::view(&found));
+    printer.document(&document)?;
+    printer.line(format!("schedule  {}\ntarget    {}\n", schedule.name(), schedule.target))?;
+    printer.rows(&partitions)?;
+    if let Some(records) = records {
+        printer.line("")?;
+        if records.len == 0 { printer.line(arguments.if_empty())? } else { printer.rows(&records)? }
+    }
+    if !found.is_empty() {
+        printer.line("")?;
+    }
+    findings::print(&found, printer)
+}
+
+impl Arguments {
+    fn records(&self, client: &mut Client, schedule: &Schedule) -> Result<Vec<Scheduled>, Error> {
+        if let Some(id) = &self.id {
+            return schedule.with_id(client, self.partition, id);
+        }
+        let from_ms = if self.aside { NEVER } else { self.from.map_or(i64::MIN, |from| from.0) };
+        schedule.next(client, self.partition, from_ms, self.max_messages.into())
+    }
+
+    fn if_empty(&self) -> &'static str {
+        if self.aside {
+            "no record is set aside"
+        } else if self.id.is_some() || self.from.is_some() || self.partition.is_some() {
+            "no such record is pending"
+        } else {
+            "no record is pending"
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! The console's Schedules section: the list, the records that wait in a schedule, and cancelling or delivering them.
+
+pub(crate) mod change;
+pub(crate) mod show;
+
+use chronik_admin::schedule::Schedule;
+use maud::{Markup, html};
+
+use super::parts::{State, badge};
+use super::visit::link;
+
+/// Renders what the topic `name` is to each of `schedules`, as links to them.
+pub(crate) fn marks(schedules: &[Schedule], name: &str) -> Markup {
+    html! { @for one in schedules {
+        @let role = if one.name() == name { format!("schedule of {}", one.target) } else { format!("target of {}", one.name()) };
+        a href=(link("/schedule", &[("name", one.name())])) { (badge(State::Neutral, &role)) }
+    } }
+}
