@@ -7,6 +7,7 @@
 //! Locks are taken in the order session, registry of queues, queue, inbox. No partition's lock is taken under a queue's.
 
 mod dead_letters;
+mod deferred;
 mod inbox;
 mod load;
 pub mod queue;
@@ -69,6 +70,9 @@ pub fn rules(cluster: &Cluster, group: &str) -> Rules {
         read_committed: config.read_committed,
         renew_enabled: config.renew_enabled,
         has_dead_letters: config.dead_letter_topic.is_some(),
+        backoff: config.backoff,
+        is_ordered_by_key: config.is_ordered_by_key,
+        deferred_max: config.deferred_records_max,
         #[cfg(debug_assertions)]
         planted: cluster.env.planted_fault(),
     }
@@ -103,14 +107,8 @@ impl Shares {
     /// Lets the locks of a group, or of all groups, time out now. Returns the number of records that were held.
     pub fn expire_locks(&self, group: Option<&str>) -> u64 {
         let queues: Vec<Arc<Queue>> = self.queues.lock().values().cloned().collect();
-        let expire = |queue: &Arc<Queue>| {
-            queue.change(|state, _| {
-                let machine = state.machine.as_mut()?;
-                let held = machine.counts().acquired;
-                machine.expire(Duration::MAX);
-                Some(held)
-            })
-        };
+        let expire =
+            |queue: &Arc<Queue>| queue.change(|state, now| Some(state.machine.as_mut()?.time_out(now)));
         let of_group = queues.iter().filter(|queue| group.is_none_or(|group| *queue.key.group == *group));
         of_group.filter_map(expire).sum()
     }
@@ -168,15 +166,16 @@ impl Service for Shares {
         metrics.partitions.set(count as i64);
         let usage = named.iter().filter_map(|queue| {
             let Counts { waiting, acquired, redelivered, archiving, dead, .. } = queue.counts()?;
+            let status = queue.status().unwrap_or_default();
             Some(SharePartitionUsage {
                 group: queue.key.group.clone(),
                 partition: queue.source.name.clone(),
                 waiting,
-                paused: 0,
-                blocked: 0,
-                blocked_keys: 0,
-                stuck_keys: 0,
-                deferred_max: 0,
+                paused: status.paused,
+                blocked: status.blocked,
+                blocked_keys: status.blocked_keys,
+                stuck_keys: status.stuck_keys,
+                deferred_max: status.deferred_max,
                 in_flight: acquired,
                 redelivered,
                 archiving,

@@ -66,7 +66,7 @@ impl Queue {
         };
         let log = self.log_offsets().map_err(Closure::Refused)?;
         let rules = rules(&self.coordinators.cluster, &self.key.group);
-        let machine = SharePartition::load(stored.start_offset, &stored.batches, rules);
+        let machine = SharePartition::load(stored.start_offset, &stored.batches, rules, self.clocks());
         self.change(|state, now| {
             assert!(
                 state.machine.is_none(),

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use chronik_host::coordinators::Coordinators;
 use chronik_replica::partition::Partition;
-use chronik_replica::share::{Counts, LogOffsets, Refusal, SharePartition, Tally};
+use chronik_replica::share::{Clocks, Counts, LogOffsets, Refusal, SharePartition, Tally};
 use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Env;
 use chronik_runtime::wait::Wait;
@@ -134,7 +134,7 @@ impl Queue {
             state.waiters.remove(session.number);
             if let (Some(machine), Some(rules)) = (&mut state.machine, rules) {
                 machine.set_rules(rules);
-                machine.release(&session.member);
+                machine.release(&session.member, now);
             }
             if state.waiters.is_empty() {
                 state.unused = Some(Unused { since: now, review_at: now });
@@ -189,6 +189,12 @@ impl Queue {
 
     pub(super) fn env(&self) -> &dyn Env {
         &*self.coordinators.cluster.env
+    }
+
+    /// Reads the wall clock last, so that a delay between the two makes no stored pause shorter.
+    pub(super) fn clocks(&self) -> Clocks {
+        let monotonic = self.env().elapsed();
+        Clocks { monotonic, wall: self.env().now() }
     }
 
     pub(super) fn epoch(&self) -> LeaderEpoch {

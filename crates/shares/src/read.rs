@@ -193,7 +193,7 @@ impl Queue {
             match readers.take(&source, request, wake) {
                 Taken::Batches(mut batches) => {
                     let read = shares.buffers.hold(batches.send());
-                    return Ok(self.split(shares, read, from, batches.aborted).await);
+                    return Ok(self.split(shares, read, from, batches.aborted, rules).await);
                 }
                 Taken::Local(offset) => readable = self.plan_read(epoch, offset, bytes_max, rules)?,
                 Taken::Failed(code) => return Ok(Supply::Later(Some(code))),
@@ -215,15 +215,32 @@ impl Queue {
             }
             None => Vec::new(),
         };
-        Ok(self.split(shares, read, from, aborted).await)
+        Ok(self.split(shares, read, from, aborted, rules).await)
     }
 
-    async fn split(&self, shares: &Shares, read: Bytes, from: Offset, aborted: Vec<AbortedTxn>) -> Supply {
+    async fn split(
+        &self,
+        shares: &Shares,
+        read: Bytes,
+        from: Offset,
+        aborted: Vec<AbortedTxn>,
+        rules: Rules,
+    ) -> Supply {
         // Old messages have to be converted, and precede all batches in a log.
         let is_quick = !matches!(Entry::parse(&read), Ok(Entry::Message(_)));
         let buffers = shares.buffers.clone();
         let split = move || LogBatch::split(&read, from, &aborted, |bytes| buffers.hold(bytes));
-        Supply::Batches(self.run(is_quick, split).await)
+        let mut batches = self.run(is_quick, split).await;
+        if !rules.is_ordered_by_key {
+            return Supply::Batches(batches);
+        }
+        let is_quick = LogBatch::are_quick(&batches);
+        let buffers = shares.buffers.clone();
+        let unpack = move || {
+            LogBatch::unpack_all(&mut batches, |bytes| buffers.hold(bytes));
+            batches
+        };
+        Supply::Batches(self.run(is_quick, unpack).await)
     }
 
     fn plan_read(

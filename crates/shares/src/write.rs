@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronik_coordinator::share_state::Write;
 use chronik_host::coordinators::writes::Writes;
-use chronik_replica::share::{Acknowledgements, Refusal, Rules, StateChange};
+use chronik_replica::share::{Acknowledgements, Clocks, Refusal, Rules, StateChange};
 use chronik_runtime::wait::Wait;
 use chronik_types::ErrorCode;
 
@@ -104,7 +104,7 @@ impl Queue {
             Ok(machine.acknowledge(&session.member, acknowledgements, now)?.then(|| {
                 let wait = Wait::new();
                 state.in_next_write.push(Arc::clone(&wait));
-                (wait, state.begin_write())
+                (wait, state.begin_write(self.clocks()))
             }))
         })?;
         let Some((wait, write)) = applied else { return Ok(None) };
@@ -145,7 +145,7 @@ impl Queue {
                 is_failing = false;
                 next = self.change(|state, _| {
                     state.end_write(true);
-                    state.begin_write()
+                    state.begin_write(self.clocks())
                 });
                 continue;
             };
@@ -182,7 +182,7 @@ impl Queue {
             Writer::Left { writing, until, .. } if until <= self.env().elapsed() => Some(Due::Begun(writing)),
             writer => {
                 state.writer = writer;
-                state.begin_write().map(|(state_epoch, change)| Due::New(state_epoch, change))
+                state.begin_write(self.clocks()).map(|(state_epoch, change)| Due::New(state_epoch, change))
             }
         })
         .await
@@ -191,9 +191,9 @@ impl Queue {
 
 impl State {
     /// Begins the next write, if one is due and none is in flight. Returns it with its state epoch.
-    fn begin_write(&mut self) -> Option<(i32, StateChange)> {
+    fn begin_write(&mut self, now: Clocks) -> Option<(i32, StateChange)> {
         let machine = self.machine.as_mut().filter(|_| matches!(self.writer, Writer::Idle))?;
-        let change = machine.begin_write()?;
+        let change = machine.begin_write(now)?;
         assert!(self.in_this_write.is_empty(), "one write is in flight at a time");
         std::mem::swap(&mut self.in_this_write, &mut self.in_next_write);
         self.writer = Writer::Busy;

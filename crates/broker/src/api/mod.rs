@@ -80,6 +80,7 @@ mod share_acknowledge;
 mod share_fetch;
 mod share_group_describe;
 mod share_group_heartbeat;
+mod share_query;
 mod share_state;
 mod shares;
 mod streams_group_describe;

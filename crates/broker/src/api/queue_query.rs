@@ -7,10 +7,10 @@ use chronik_types::ErrorCode;
 use crate::context::RequestContext;
 
 /// Returns the encoded reply.
-pub(super) async fn answer(_context: &RequestContext, query: &[u8]) -> Bytes {
+pub(super) async fn answer(context: &RequestContext, query: &[u8]) -> Bytes {
     match decode(query) {
         Ok(Query::Schedule(_)) => encode(&Err::<(), Refusal>(ErrorCode::NotLeaderOrFollower.into())),
-        Ok(Query::Share(_)) => encode(&Err::<(), Refusal>(ErrorCode::GroupIdNotFound.into())),
+        Ok(Query::Share(query)) => super::share_query::answer(context, query).await,
         Err(refusal) => encode(&Err::<(), _>(refusal)),
     }
 }

@@ -110,7 +110,7 @@ impl SharePartition {
                     self.tally.accepted += offsets;
                 }
                 AcknowledgeType::Release => {
-                    self.dead += offsets * u64::from(self.rules.give_back(run));
+                    self.dead += offsets * u64::from(self.rules.give_back(run, now));
                     self.tally.released += offsets;
                 }
                 AcknowledgeType::Reject => {
@@ -137,17 +137,26 @@ impl SharePartition {
     }
 
     /// Releases all records that `member` holds.
-    pub fn release(&mut self, member: &str) {
-        self.end_locks(|run| run.is_held_by(member));
+    pub fn release(&mut self, member: &str, now: Duration) {
+        self.end_locks(now, |run| run.is_held_by(member));
     }
 
-    /// Returns a time before which no lock ends. It may be earlier than needed, so that it rarely changes.
+    /// Lets all locks time out. Returns the number of offsets that were held.
+    pub fn time_out(&mut self, now: Duration) -> u64 {
+        let held = self.end_locks(now, |run| matches!(run.state, State::Acquired { .. }));
+        self.tally.timed_out += held;
+        held
+    }
+
+    /// Returns a time before which no lock and no pause ends. It may be earlier than needed, so that it rarely changes.
     pub fn next_expiry(&self) -> Option<Duration> {
-        self.next_expiry
+        let pause_end = self.runs.paused().next().map(|(until, ..)| until);
+        self.next_expiry.into_iter().chain(pause_end).min()
     }
 
-    /// Releases the records whose locks have ended by `now`.
+    /// Releases the records whose locks have ended by `now`, and ends the pauses that are over.
     pub fn expire(&mut self, now: Duration) {
+        self.end_pauses(now);
         if self.next_expiry.is_none_or(|expiry| now < expiry) {
             return;
         }
@@ -155,7 +164,7 @@ impl SharePartition {
             State::Acquired { until, .. } => Some(until),
             _ => None,
         };
-        self.tally.timed_out += self.end_locks(|run| lock_end(run).is_some_and(|until| until <= now));
+        self.tally.timed_out += self.end_locks(now, |run| lock_end(run).is_some_and(|until| until <= now));
         self.next_expiry = self.runs.iter().filter_map(|(_, run)| lock_end(run)).min();
     }
 
@@ -171,11 +180,11 @@ impl SharePartition {
     }
 
     /// Returns how many offsets had such a lock.
-    fn end_locks(&mut self, has_ended: impl Fn(&Run) -> bool) -> u64 {
+    fn end_locks(&mut self, now: Duration, has_ended: impl Fn(&Run) -> bool) -> u64 {
         let mut ended = 0;
         self.runs.update_all(|offsets, run| {
             if has_ended(run) {
-                self.dead += offsets * u64::from(self.rules.give_back(run));
+                self.dead += offsets * u64::from(self.rules.give_back(run, now));
                 ended += offsets;
             }
         });
@@ -193,13 +202,14 @@ impl SharePartition {
 
 impl Rules {
     /// Ends an unsuccessful attempt. Returns whether it was the last one.
-    fn give_back(&self, run: &mut Run) -> bool {
+    fn give_back(&self, run: &mut Run, now: Duration) -> bool {
         assert!(matches!(run.state, State::Acquired { .. }), "only a held record comes back");
         let is_exhausted = run.delivery_count >= self.delivery_count_limit;
         if is_exhausted {
             self.give_up(run, Cause::Exhausted);
         } else {
             run.decide(State::Available);
+            run.paused_until = self.pause(run, now).map(|pause| now + pause);
         }
         is_exhausted
     }

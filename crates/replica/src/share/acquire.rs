@@ -16,13 +16,13 @@ use chronik_types::{Millis, Name, Offset};
 use smallvec::SmallVec;
 
 use super::batches::{Content, LogBatch, Packed, Unpacked};
-use super::runs::{Run, State, len};
+use super::runs::{State, len};
 use super::{Rules, SharePartition};
 
 /// How far the rest of a batch may reach beyond the window. It bounds the number of runs, and so the size of a write.
 const OVERSHOOT_MAX: i64 = 10_000;
 /// The size of a read if the size of the records is unknown, and the least that is read.
-const READ_BYTES_MIN: usize = 32 << 10;
+pub(super) const READ_BYTES_MIN: usize = 32 << 10;
 
 /// What a fetch may take.
 #[derive(Clone, Debug)]
@@ -96,9 +96,11 @@ enum Portion {
 }
 
 impl SharePartition {
-    /// Returns the lowest offset that a fetch could acquire.
+    /// Returns the lowest offset that a fetch could acquire, or else the one whose key it would read.
     pub fn first_acquirable(&self) -> Option<Offset> {
-        self.next_stretch(self.runs.start(), self.window_end()).map(|stretch| stretch.offsets.start)
+        let stretch =
+            self.next_stretch(self.runs.start(), self.window_end()).filter(|_| self.locks_left() > 0);
+        stretch.map(|stretch| stretch.offsets.start).or_else(|| self.first_wanted_key())
     }
 
     /// Acquires records. Offsets that turn out to have no record are finished on the way, so the delivery may be empty
@@ -108,6 +110,7 @@ impl SharePartition {
     /// gets what is at hand.
     pub fn acquire(&mut self, demand: &Demand, now: Duration, may_need: bool) -> Result<Delivery, Need> {
         self.expire(now);
+        let keys_need = self.read_keys(demand, now).err();
         let mut plan = self.plan(demand);
         for (gap, batch) in std::mem::take(&mut plan.gaps) {
             self.runs.update(gap, |_, run| {
@@ -120,9 +123,10 @@ impl SharePartition {
             self.drop_if_spent(batch);
         }
         // The window follows the durable start, so a long gap must not wait for the next acknowledgement.
-        self.is_write_urgent |= self.runs.totals().unwritten > 0
-            && len(&(self.runs.start()..self.first_unfinished())) >= u64::from(self.rules.window);
-        match plan.need.take().filter(|_| may_need) {
+        let unwritten = self.runs.totals().unwritten;
+        let behind = if self.rules.defers() { unwritten } else { self.first_unfinished().0 - self.start().0 };
+        self.is_write_urgent |= unwritten > 0 && (behind >= self.rules.window.into() || self.order.is_some());
+        match plan.need.take().or(keys_need).filter(|_| may_need) {
             Some(need) => Err(need),
             None => Ok(self.carry_out(&plan, demand, now)),
         }
@@ -156,29 +160,51 @@ impl SharePartition {
     ///
     /// The window moves with an acknowledgement and not with its write, so that other members read while that is made
     /// durable. It stays within two windows of the durable start, which stops delivery while writes fail.
-    fn window_end(&self) -> Offset {
+    ///
+    /// For a group that defers records, the window is a number of unfinished records and not a distance.
+    pub(super) fn window_end(&self) -> Offset {
         let window = i64::from(self.rules.window);
+        if self.rules.defers() {
+            let totals = self.runs.totals();
+            let room = self.room().min(self.room() + window - totals.unwritten - totals.writing);
+            return Offset(self.runs.end().0.saturating_add(room));
+        }
         let ahead = |from: Offset, by: i64| Offset(from.max(self.log.start).0.saturating_add(by));
         ahead(self.first_unfinished(), window).min(ahead(self.runs.start(), 2 * window))
     }
 
+    /// How many more unfinished records fit into the window of a group that defers records. It can be negative.
+    pub(super) fn room(&self) -> i64 {
+        let totals = self.runs.totals();
+        let unfinished = self.runs.end().0 - self.runs.start().0 - totals.finished;
+        i64::from(self.rules.window) + totals.deferred.min(self.rules.deferred_max.into()) - unfinished
+    }
+
+    /// Deferred records may all become due at once. This keeps the write that ends their locks within two windows.
+    fn locks_left(&self) -> u64 {
+        if !self.rules.defers() {
+            return u64::MAX;
+        }
+        let totals = self.runs.totals();
+        let used = totals.acquired + totals.unwritten + totals.writing;
+        u64::try_from(2 * i64::from(self.rules.window) - used).unwrap_or(0)
+    }
+
     fn next_stretch(&self, from: Offset, window_end: Offset) -> Option<Stretch> {
-        let has_acquirable = self.runs.totals().acquirable > 0;
-        let is_acquirable = |run: &Run| run.is_acquirable();
+        let found = self.runs.first_acquirable(from..self.readable_end());
         #[cfg(debug_assertions)]
-        let (has_acquirable, is_acquirable) = {
-            let twice = self.rules.planted == Some(chronik_runtime::PlantedFault::DeliverTwice);
-            let is_fresh = |run: &Run| matches!(run.state, State::Acquired { .. }) && run.delivery_count == 1;
-            (has_acquirable || twice, move |run: &Run| is_acquirable(run) || twice && is_fresh(run))
+        let found = if self.rules.planted == Some(chronik_runtime::PlantedFault::DeliverTwice) {
+            self.runs.within(from..self.readable_end()).find(|(_, run)| {
+                run.is_acquirable() || matches!(run.state, State::Acquired { .. }) && run.delivery_count == 1
+            })
+        } else {
+            found
         };
-        if has_acquirable
-            && let Some((offsets, run)) =
-                self.runs.within(from..self.readable_end()).find(|(_, run)| is_acquirable(run))
-        {
+        if let Some((offsets, run)) = found {
             return Some(Stretch { offsets, delivery_count: run.delivery_count, cohort: run.cohort });
         }
         let offsets = from.max(self.runs.end())..self.readable_end();
-        let is_open = !offsets.is_empty() && offsets.start < window_end;
+        let is_open = self.order.is_none() && !offsets.is_empty() && offsets.start < window_end;
         is_open.then_some(Stretch { offsets, delivery_count: 0, cohort: 0 })
     }
 
@@ -188,7 +214,7 @@ impl SharePartition {
         let window_end = self.window_end();
         // Once a throttled record is taken: where its stretch ends, and how many records may be taken in all.
         let mut throttle: Option<(Offset, u64)> = None;
-        while plan.records < demand.records_max
+        while plan.records < demand.records_max.min(self.locks_left())
             && let Some(stretch) = self.next_stretch(cursor, window_end)
         {
             cursor = stretch.offsets.start;
@@ -220,8 +246,7 @@ impl SharePartition {
                     cursor = end;
                 }
                 Portion::Packed => {
-                    plan.need =
-                        Some(Need::Unpack(Packed { end: batch.offsets.end, bytes: batch.bytes.clone() }));
+                    plan.need = Some(Need::Unpack(batch.packed()));
                     break;
                 }
                 Portion::Records { bytes, .. } if bytes > bytes_left && !may_exceed => break,
@@ -298,10 +323,15 @@ impl SharePartition {
             return batch.offsets.end > self.runs.start();
         }
         let mut runs = self.runs.within(batch.gap_from..batch.offsets.end);
-        batch.offsets.end > self.runs.end() || runs.any(|(_, run)| run.state == State::Available)
+        batch.offsets.end > self.runs.end()
+            || runs.any(|(offsets, run)| {
+                let lacks_keys = self.order.as_ref().is_some_and(|order| order.read_end < offsets.end);
+                run.state == State::Available && run.paused_until.is_none()
+                    || lacks_keys && !run.is_durably_finished()
+            })
     }
 
-    fn drop_if_spent(&mut self, end: Offset) {
+    pub(super) fn drop_if_spent(&mut self, end: Offset) {
         if self.batches.get(end).is_some_and(|batch| !self.has_undelivered(batch)) {
             self.batches.remove(end);
         }

@@ -41,6 +41,19 @@ pub(super) enum Content {
     Opaque,
 }
 
+/// What the log has at an offset.
+pub(super) enum Slot<'a> {
+    /// No record for members, up to `end`.
+    Gap {
+        end: Offset,
+    },
+    Record {
+        key: Option<&'a [u8]>,
+    },
+    Packed,
+    Opaque,
+}
+
 /// The uncompressed records of a batch, with the offset delta and the position of each.
 #[derive(Clone, Debug)]
 pub(super) struct Index {
@@ -51,8 +64,8 @@ pub(super) struct Index {
 /// A batch that has to be indexed before a part of it can be delivered.
 #[derive(Debug)]
 pub struct Packed {
-    pub(super) end: Offset,
-    pub(super) bytes: Bytes,
+    end: Offset,
+    bytes: Bytes,
 }
 
 /// The result of [`Packed::unpack`].
@@ -104,6 +117,51 @@ impl LogBatch {
             }
         }
         batches
+    }
+
+    /// Whether [`LogBatch::unpack_all`] is quick enough for a thread that serves connections.
+    pub fn are_quick(batches: &[LogBatch]) -> bool {
+        batches.iter().all(|batch| batch.packed().is_quick())
+            && batches.iter().map(|batch| batch.bytes.len()).sum::<usize>() <= QUICK_BYTES_MAX
+    }
+
+    /// Indexes the first batches of a read, for a group that needs the key of every record.
+    pub fn unpack_all(batches: &mut [LogBatch], hold: impl Fn(Vec<u8>) -> Bytes) {
+        let mut bytes = 0;
+        for batch in batches.iter_mut().filter(|batch| batch.records > 0) {
+            if matches!(batch.content, Content::Packed) {
+                batch.content = batch.packed().unpack(&hold).content;
+            }
+            let Content::Indexed(index) = &batch.content else { return };
+            bytes += index.body.len();
+            if bytes > QUICK_BYTES_MAX {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn packed(&self) -> Packed {
+        Packed { end: self.offsets.end, bytes: self.bytes.clone() }
+    }
+
+    /// Returns what the batch, or the gap before it, has at `offset`.
+    pub(super) fn slot(&self, offset: Offset) -> Slot<'_> {
+        let base = self.offsets.start;
+        match &self.content {
+            _ if self.records == 0 => Slot::Gap { end: self.offsets.end },
+            _ if offset < base => Slot::Gap { end: base },
+            Content::Packed => Slot::Packed,
+            Content::Opaque => Slot::Opaque,
+            Content::Indexed(index) => {
+                let header = Header::parse(&self.bytes).expect("an indexed batch has a header");
+                let number = index.span(base, &(offset..offset)).start;
+                let rest = &index.body[index.position(number)..];
+                match Records::new(header, rest).next().and_then(Result::ok) {
+                    Some(record) if record.offset == offset => Slot::Record { key: record.key },
+                    next => Slot::Gap { end: next.map_or(self.offsets.end, |record| record.offset) },
+                }
+            }
+        }
     }
 
     /// Returns a batch with at least the records in `ranges`, which ascend.

@@ -10,11 +10,16 @@
 //!
 //! Invariants: a record has at most one holder. A record that came back is not delivered again, and its dead letter is
 //! not written, until that state is durable. The start offset moves only over records that are durably finished. A
-//! record is finished without a member's word only if it has used up its attempts or is not in the log.
+//! record is finished without a member's word only if it has used up its attempts or is not in the log, or if an
+//! administrator cancels it.
+//!
+//! An available record is *deferred* while it is paused before a retry, or blocked behind another record of its key.
 
 mod acknowledge;
 mod acquire;
 mod batches;
+mod deferred;
+mod order;
 mod persist;
 mod runs;
 #[cfg(test)]
@@ -22,6 +27,7 @@ mod tests;
 
 use std::time::Duration;
 
+use chronik_config::RetryBackoff;
 use chronik_types::share::{DeliveryState, StateBatch};
 use chronik_types::{Millis, Offset};
 
@@ -31,10 +37,11 @@ pub use batches::{LogBatch, Packed, Unpacked};
 pub use persist::StateChange;
 
 use batches::Batches;
+use order::{Handover, Order};
 use runs::{Runs, State, len};
 
 /// The group's settings that a share partition follows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Rules {
     /// `share.record.lock.duration.ms`.
     pub lock_duration: Duration,
@@ -48,8 +55,35 @@ pub struct Rules {
     pub renew_enabled: bool,
     /// Whether the group has a dead-letter topic (KIP-1191).
     pub has_dead_letters: bool,
+    pub backoff: Option<RetryBackoff>,
+    /// Whether `chronik.share.order` is `key`.
+    pub is_ordered_by_key: bool,
+    /// `chronik.share.partition.max.deferred.records`: how many deferred records do not count against the window.
+    pub deferred_max: u32,
     #[cfg(debug_assertions)]
     pub planted: Option<chronik_runtime::PlantedFault>,
+}
+
+impl Rules {
+    /// Whether the group defers records, so that its unfinished records can be far apart.
+    fn defers(&self) -> bool {
+        self.backoff.is_some() || self.is_ordered_by_key
+    }
+}
+
+/// One moment on both clocks. Locks and pauses run on the monotonic clock, and are stored and shown by the wall clock.
+#[derive(Clone, Copy, Debug)]
+pub struct Clocks {
+    pub monotonic: Duration,
+    pub wall: Millis,
+}
+
+impl Clocks {
+    /// Converts a monotonic time. It rounds up, also for the fraction that `wall` lacks, so that no pause gets shorter.
+    fn wall_time(self, time: Duration) -> Millis {
+        let ahead = time.saturating_sub(self.monotonic).as_micros().div_ceil(1000);
+        Millis(self.wall.0.saturating_add(ahead as i64 + 1))
+    }
 }
 
 /// The offsets of the partition's log that bound delivery.
@@ -118,6 +152,9 @@ pub struct SharePartition {
     runs: Runs,
     log: LogOffsets,
     batches: Batches,
+    /// The keys of the unfinished records, if the group is ordered by key.
+    order: Option<Order>,
+    handover: Option<Handover>,
     /// No lock ends before this time.
     next_expiry: Option<Duration>,
     is_writing: bool,
@@ -132,7 +169,7 @@ pub struct SharePartition {
 impl SharePartition {
     /// Restores a share partition from its stored state. `stored` need not line up with the log's batches, and offsets
     /// that it leaves out were never delivered.
-    pub fn load(start: Offset, stored: &[StateBatch], rules: Rules) -> SharePartition {
+    pub fn load(start: Offset, stored: &[StateBatch], rules: Rules, now: Clocks) -> SharePartition {
         let mut runs = Runs::new(start);
         for batch in stored {
             let range = batch.first.max(runs.end())..Offset(batch.last.0.saturating_add(1));
@@ -146,14 +183,17 @@ impl SharePartition {
             };
             runs.update(range, |offsets, run| {
                 (run.state, run.delivery_count) = (state.clone(), batch.delivery_count.max(0));
-                if state == State::Available {
+                if state == State::Available && run.delivery_count > 0 {
                     run.cohort = u32::try_from(offsets).unwrap_or(u32::MAX);
+                    run.paused_until = rules.rest_of_pause(batch.retry_at, now);
                 }
             });
         }
         runs.advance();
-        SharePartition {
+        let mut partition = SharePartition {
             rules,
+            order: None,
+            handover: Some(Handover { end: runs.end(), until: now.monotonic + rules.lock_duration }),
             runs,
             log: LogOffsets::default(),
             batches: Batches::default(),
@@ -163,15 +203,20 @@ impl SharePartition {
             unread_since: None,
             dead: 0,
             tally: Tally::default(),
-        }
+        };
+        partition.set_rules(rules);
+        partition
     }
 
-    /// Applies changed settings. Existing locks keep their end.
+    /// Applies changed settings. Existing locks and pauses keep their end.
     pub fn set_rules(&mut self, rules: Rules) {
         if rules.read_committed != self.rules.read_committed {
             self.drop_batches();
         }
         self.rules = rules;
+        if rules.is_ordered_by_key != self.order.is_some() {
+            self.switch_order();
+        }
     }
 
     /// Takes note of the log's offsets, which never move back. Returns whether more has become readable.

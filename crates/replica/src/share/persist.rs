@@ -4,11 +4,15 @@
 //! still have taken effect, so its changes are not undone but written again. That is safe because the coordinator keeps
 //! the higher delivery count and then the higher state of an offset, and every change here raises one of the two.
 
-use chronik_types::Offset;
 use chronik_types::share::{DeliveryState, StateBatch};
+use chronik_types::{Millis, Offset};
 
-use super::runs::{State, Storage, len};
-use super::{DeadRange, SharePartition};
+use super::runs::{Run, State, Storage, len};
+use super::{Clocks, DeadRange, SharePartition};
+
+/// A group that defers records stores all that it has finished as archived with this count, which beats every other.
+/// What lies between two unfinished records is then one run and one state batch, however far apart they are.
+pub(super) const FINISHED_COUNT: i16 = i16::MAX;
 
 /// The content of one WriteShareGroupState.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,38 +32,26 @@ impl SharePartition {
     }
 
     /// Returns the next write, unless one is in flight. [`SharePartition::end_write`] must follow.
-    pub fn begin_write(&mut self) -> Option<StateChange> {
+    pub fn begin_write(&mut self, now: Clocks) -> Option<StateChange> {
         if !self.wants_write() {
             return None;
         }
         let start_offset = self.first_unfinished();
         assert!(start_offset >= self.start(), "a write never lowers the start offset");
-        let mut finished = 0;
+        assert_eq!(self.runs.totals().writing, 0, "one write is in flight at a time");
+        let finished = self.runs.totals().finished - (start_offset.0 - self.start().0);
         let mut batches = Vec::<StateBatch>::new();
-        for (range, run) in self.runs.within(start_offset..self.runs.end()) {
-            finished += if run.is_finished() { len(&range) } else { 0 };
-            assert_ne!(run.storage, Storage::Writing, "one write is in flight at a time");
-            if run.storage != Storage::Unwritten {
-                continue;
-            }
-            let state = match run.state {
-                State::Available => DeliveryState::Available,
-                State::Acquired { .. } => unreachable!("acquiring is never stored"),
-                State::Acknowledged => DeliveryState::Acknowledged,
-                State::Archiving(_) => DeliveryState::Archiving,
-                State::Archived => DeliveryState::Archived,
-            };
-            let last = range.end.plus(-1);
-            let delivery_count = run.delivery_count;
-            batches.push(StateBatch {
-                first: range.start,
-                last,
-                state,
-                delivery_count,
-                retry_at: chronik_types::Millis::NONE,
+        while let Some(range) = self.runs.first_unwritten() {
+            self.runs.update(range.clone(), |_, run| {
+                run.storage = Storage::Writing;
+                if run.is_finished() && self.rules.defers() {
+                    (run.state, run.delivery_count) = (State::Archived, FINISHED_COUNT);
+                }
+                if range.start >= start_offset {
+                    push_batch(&mut batches, range.start, run, now);
+                }
             });
         }
-        self.move_storage(Storage::Unwritten, Storage::Writing);
         (self.is_writing, self.is_write_urgent) = (true, false);
         let delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
         Some(StateChange { start_offset, delivery_complete_count, batches })
@@ -70,7 +62,21 @@ impl SharePartition {
         assert!(self.is_writing, "only a write that has begun ends");
         self.is_writing = false;
         self.is_write_urgent |= !is_durable;
-        self.move_storage(Storage::Writing, if is_durable { Storage::Durable } else { Storage::Unwritten });
+        let storage = if is_durable { Storage::Durable } else { Storage::Unwritten };
+        while let Some(range) = self.runs.first_writing() {
+            let mut frees_keys = false;
+            self.runs.update(range.clone(), |_, run| {
+                run.storage = storage;
+                frees_keys = run.is_durably_finished();
+                #[cfg(debug_assertions)]
+                if self.rules.planted == Some(chronik_runtime::PlantedFault::OvertakePausedRecord) {
+                    frees_keys |= run.paused_until.is_some();
+                }
+            });
+            if frees_keys {
+                self.free_keys(range);
+            }
+        }
         let start = self.start();
         self.runs.advance();
         assert!(is_durable || self.start() == start, "the start offset moves only with a durable write");
@@ -78,8 +84,7 @@ impl SharePartition {
 
     /// Returns the start offset plus the number of durably finished offsets above it. No write lowers that sum.
     pub fn durable_progress(&self) -> u64 {
-        let finished =
-            self.runs.iter().filter(|(_, run)| run.is_finished() && run.storage == Storage::Durable);
+        let finished = self.runs.iter().filter(|(_, run)| run.is_durably_finished());
         len(&(Offset::ZERO..self.start())) + finished.map(|(range, _)| len(&range)).sum::<u64>()
     }
 
@@ -130,12 +135,24 @@ impl SharePartition {
             }
         });
     }
+}
 
-    fn move_storage(&mut self, from: Storage, to: Storage) {
-        self.runs.update_all(|_, run| {
-            if run.storage == from {
-                run.storage = to;
-            }
-        });
+/// Adds the run that begins at `first` to a write.
+fn push_batch(batches: &mut Vec<StateBatch>, first: Offset, run: &Run, now: Clocks) {
+    let state = match run.state {
+        State::Available => DeliveryState::Available,
+        State::Acquired { .. } => unreachable!("acquiring is never stored"),
+        State::Acknowledged => DeliveryState::Acknowledged,
+        State::Archiving(_) => DeliveryState::Archiving,
+        State::Archived => DeliveryState::Archived,
+    };
+    let last = run.end.plus(-1);
+    let retry_at = run.paused_until.map_or(Millis::NONE, |until| now.wall_time(until));
+    let batch = StateBatch { first, last, state, delivery_count: run.delivery_count, retry_at };
+    match batches.last_mut() {
+        Some(before) if *before == (StateBatch { first: before.first, last: first.plus(-1), ..batch }) => {
+            before.last = last;
+        }
+        _ => batches.push(batch),
     }
 }

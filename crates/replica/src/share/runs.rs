@@ -3,7 +3,7 @@
 //! The runs cover `start..end` without gaps, and neighbours differ. A batch that is acquired and accepted as a whole is
 //! one run throughout, so work and memory follow the number of decisions and not the number of records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ pub(super) enum Storage {
 
 #[derive(Clone, Debug)]
 pub(super) struct Run {
-    end: Offset,
+    pub(super) end: Offset,
     pub(super) state: State,
     pub(super) storage: Storage,
     pub(super) delivery_count: i16,
@@ -44,6 +44,10 @@ pub(super) struct Run {
     pub(super) cohort: u32,
     /// The timestamp of a batch at or before the first offset; `Millis::NONE` until one was read.
     pub(super) timestamp: Millis,
+    /// The monotonic time at which the pause of available offsets ends.
+    pub(super) paused_until: Option<Duration>,
+    /// Whether an earlier record of the same key is unfinished, or the key is not known yet.
+    pub(super) is_blocked: bool,
 }
 
 impl Run {
@@ -51,8 +55,17 @@ impl Run {
         matches!(self.state, State::Acknowledged | State::Archived)
     }
 
+    pub(super) fn is_durably_finished(&self) -> bool {
+        self.is_finished() && self.storage == Storage::Durable
+    }
+
+    /// Whether the offsets are available, but wait for their time or for their key.
+    pub(super) fn is_deferred(&self) -> bool {
+        self.state == State::Available && (self.paused_until.is_some() || self.is_blocked)
+    }
+
     pub(super) fn is_acquirable(&self) -> bool {
-        self.state == State::Available && self.storage == Storage::Durable
+        self.state == State::Available && self.storage == Storage::Durable && !self.is_deferred()
     }
 
     pub(super) fn is_held_by(&self, holder: &str) -> bool {
@@ -64,13 +77,13 @@ impl Run {
         assert!(!self.is_finished(), "a finished record stays finished");
         (self.state, self.storage) = (state, Storage::Unwritten);
         if self.state != State::Available {
-            self.cohort = 0;
+            (self.cohort, self.paused_until, self.is_blocked) = (0, None, false);
         }
     }
 
     fn is_like(&self, other: &Run) -> bool {
-        (self.storage, self.delivery_count, self.cohort)
-            == (other.storage, other.delivery_count, other.cohort)
+        (self.storage, self.delivery_count, self.cohort, self.paused_until, self.is_blocked)
+            == (other.storage, other.delivery_count, other.cohort, other.paused_until, other.is_blocked)
             && self.state == other.state
     }
 }
@@ -78,22 +91,71 @@ impl Run {
 /// How many offsets are in the states that call for action, so that asking needs no scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Totals {
-    pub(super) acquirable: i64,
+    /// Offsets that are acquirable, or will be when they are durable.
+    pub(super) eligible: i64,
+    pub(super) deferred: i64,
     pub(super) acquired: i64,
+    pub(super) finished: i64,
     pub(super) unwritten: i64,
+    pub(super) writing: i64,
     /// Offsets that are durably `Archiving`.
     pub(super) dead_letters: i64,
 }
 
 impl Totals {
     fn add(&mut self, run: &Run, offsets: i64) {
-        match (&run.state, run.storage) {
-            (_, Storage::Unwritten) => self.unwritten += offsets,
-            (State::Available, Storage::Durable) => self.acquirable += offsets,
-            (State::Acquired { .. }, Storage::Durable) => self.acquired += offsets,
-            (State::Acquired { .. }, Storage::Writing) => unreachable!("acquiring is never stored"),
-            (State::Archiving(_), Storage::Durable) => self.dead_letters += offsets,
-            _ => {}
+        match run.state {
+            State::Available if run.is_deferred() => self.deferred += offsets,
+            State::Available => self.eligible += offsets,
+            State::Acquired { .. } => {
+                assert_eq!(run.storage, Storage::Durable, "acquiring is never stored");
+                self.acquired += offsets;
+            }
+            State::Archiving(_) if run.storage == Storage::Durable => self.dead_letters += offsets,
+            State::Archiving(_) => {}
+            State::Acknowledged | State::Archived => self.finished += offsets,
+        }
+        match run.storage {
+            Storage::Durable => {}
+            Storage::Unwritten => self.unwritten += offsets,
+            Storage::Writing => self.writing += offsets,
+        }
+    }
+}
+
+/// The first offsets of the runs that call for action, so that finding one needs no scan either.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Index {
+    acquirable: BTreeSet<Offset>,
+    unwritten: BTreeSet<Offset>,
+    writing: BTreeSet<Offset>,
+    paused: BTreeSet<(Duration, Offset)>,
+}
+
+impl Index {
+    fn set_of(&mut self, run: &Run) -> Option<&mut BTreeSet<Offset>> {
+        match run.storage {
+            Storage::Durable => run.is_acquirable().then_some(&mut self.acquirable),
+            Storage::Unwritten => Some(&mut self.unwritten),
+            Storage::Writing => Some(&mut self.writing),
+        }
+    }
+
+    fn insert(&mut self, first: Offset, run: &Run) {
+        if let Some(set) = self.set_of(run) {
+            set.insert(first);
+        }
+        if let Some(until) = run.paused_until {
+            self.paused.insert((until, first));
+        }
+    }
+
+    fn remove(&mut self, first: Offset, run: &Run) {
+        if let Some(set) = self.set_of(run) {
+            set.remove(&first);
+        }
+        if let Some(until) = run.paused_until {
+            self.paused.remove(&(until, first));
         }
     }
 }
@@ -103,6 +165,7 @@ pub(super) struct Runs {
     end: Offset,
     by_first: BTreeMap<Offset, Run>,
     totals: Totals,
+    index: Index,
 }
 
 /// The number of offsets in a range.
@@ -112,7 +175,13 @@ pub(super) fn len(range: &Range<Offset>) -> u64 {
 
 impl Runs {
     pub(super) fn new(start: Offset) -> Runs {
-        Runs { start, end: start, by_first: BTreeMap::new(), totals: Totals::default() }
+        Runs {
+            start,
+            end: start,
+            by_first: BTreeMap::new(),
+            totals: Totals::default(),
+            index: Index::default(),
+        }
     }
 
     /// Every offset below this one is durably finished.
@@ -141,6 +210,38 @@ impl Runs {
             .filter(|(range, _)| !range.is_empty())
     }
 
+    /// Returns the run that has `offset`.
+    pub(super) fn at(&self, offset: Offset) -> Option<&Run> {
+        self.by_first.range(..=offset).next_back().map(|(_, run)| run).filter(|run| run.end > offset)
+    }
+
+    /// Returns the first acquirable run in `range`, cut to it.
+    pub(super) fn first_acquirable(&self, range: Range<Offset>) -> Option<(Range<Offset>, &Run)> {
+        let set = &self.index.acquirable;
+        let candidates =
+            set.range(..range.start).next_back().into_iter().chain(set.range(range.start..).next());
+        let cut = |(of, run): (Range<Offset>, _)| (of.start.max(range.start)..of.end.min(range.end), run);
+        candidates.map(|first| cut(self.run(*first))).find(|(offsets, _)| !offsets.is_empty())
+    }
+
+    /// Returns the paused runs with the ends of their pauses, the earliest first.
+    pub(super) fn paused(&self) -> impl Iterator<Item = (Duration, Range<Offset>, &Run)> {
+        self.index.paused.iter().map(|(until, first)| {
+            let (offsets, run) = self.run(*first);
+            (*until, offsets, run)
+        })
+    }
+
+    /// Returns the offsets of the first run that the next write carries.
+    pub(super) fn first_unwritten(&self) -> Option<Range<Offset>> {
+        self.index.unwritten.first().map(|first| self.run(*first).0)
+    }
+
+    /// Returns the offsets of the first run that the write in flight carries.
+    pub(super) fn first_writing(&self) -> Option<Range<Offset>> {
+        self.index.writing.first().map(|first| self.run(*first).0)
+    }
+
     /// Calls `change` for each run in `range`. Offsets from the end on are first added as never delivered.
     pub(super) fn update(&mut self, range: Range<Offset>, mut change: impl FnMut(u64, &mut Run)) {
         if range.is_empty() {
@@ -154,6 +255,7 @@ impl Runs {
         for (first, run) in self.by_first.range_mut(range.clone()) {
             let offsets = run.end.0 - first.0;
             self.totals.add(run, -offsets);
+            self.index.remove(*first, run);
             let delivery_count = run.delivery_count;
             change(offsets as u64, run);
             debug_assert!(
@@ -161,12 +263,8 @@ impl Runs {
                 "a delivery count never decreases, so a repeated write is harmless"
             );
             self.totals.add(run, offsets);
+            self.index.insert(*first, run);
         }
-        let Totals { acquirable, acquired, unwritten, dead_letters } = self.totals;
-        debug_assert!(
-            acquirable + acquired + unwritten + dead_letters <= self.end.0 - self.start.0,
-            "an offset is in one state at a time"
-        );
         self.merge(merge_from, range.end);
     }
 
@@ -177,20 +275,34 @@ impl Runs {
     /// Moves the start over the runs that are durably finished.
     pub(super) fn advance(&mut self) {
         while let Some(first) = self.by_first.first_entry()
-            && first.get().is_finished()
-            && first.get().storage == Storage::Durable
+            && first.get().is_durably_finished()
         {
             assert_eq!(*first.key(), self.start, "the runs begin at the start offset");
-            self.start = first.remove().end;
+            let run = first.remove();
+            self.totals.add(&run, self.start.0 - run.end.0);
+            self.start = run.end;
         }
+    }
+
+    fn run(&self, first: Offset) -> (Range<Offset>, &Run) {
+        let run = &self.by_first[&first];
+        (first..run.end, run)
     }
 
     fn extend_to(&mut self, end: Offset) {
         if end > self.end {
-            let state = State::Available;
-            let storage = Storage::Durable;
-            let run = Run { end, state, storage, delivery_count: 0, cohort: 0, timestamp: Millis::NONE };
+            let run = Run {
+                end,
+                state: State::Available,
+                storage: Storage::Durable,
+                delivery_count: 0,
+                cohort: 0,
+                timestamp: Millis::NONE,
+                paused_until: None,
+                is_blocked: false,
+            };
             self.totals.add(&run, end.0 - self.end.0);
+            self.index.insert(self.end, &run);
             self.by_first.insert(std::mem::replace(&mut self.end, end), run);
         }
     }
@@ -199,6 +311,7 @@ impl Runs {
         if let Some((_, run)) = self.by_first.range_mut(..at).next_back().filter(|(_, run)| run.end > at) {
             let rest = run.clone();
             run.end = at;
+            self.index.insert(at, &rest);
             self.by_first.insert(at, rest);
         }
     }
@@ -212,6 +325,7 @@ impl Runs {
             match &mut kept {
                 Some(kept) if kept.is_like(run) => {
                     kept.end = run.end;
+                    self.index.remove(*first, run);
                     absorbed.push(*first);
                 }
                 _ => kept = Some(run),
@@ -226,13 +340,15 @@ impl Runs {
     pub(super) fn assert_consistent(&self) {
         let mut next = self.start;
         let mut totals = Totals::default();
+        let mut index = Index::default();
         let mut before = None::<&Run>;
         for (range, run) in self.iter() {
             assert!(range.start == next && !range.is_empty(), "the runs have no gaps");
             assert!(before.is_none_or(|before| !before.is_like(run)), "neighbours differ");
             totals.add(run, len(&range) as i64);
+            index.insert(range.start, run);
             (next, before) = (range.end, Some(run));
         }
-        assert_eq!((next, totals), (self.end, self.totals));
+        assert_eq!((next, totals, &index), (self.end, self.totals, &self.index));
     }
 }

@@ -1,5 +1,6 @@
 //! Scripts for the share partition, over a log in memory. [`model`] checks random scripts offset by offset.
 
+mod deferred;
 mod model;
 
 use std::fmt::Write;
@@ -22,8 +23,19 @@ const RULES: Rules = Rules {
     read_committed: false,
     renew_enabled: true,
     has_dead_letters: false,
+    backoff: None,
+    is_ordered_by_key: false,
+    deferred_max: 1000,
     #[cfg(debug_assertions)]
     planted: None,
+};
+
+/// Pauses of 10, 20, 40 and 40 seconds.
+const BACKOFF: RetryBackoff = RetryBackoff {
+    first: Duration::from_secs(10),
+    multiplier: 2.0,
+    max: Duration::from_secs(40),
+    jitter: 0.0,
 };
 
 /// A piece of a log, with its number of offsets.
@@ -50,6 +62,8 @@ struct World {
     aborted: Vec<AbortedTxn>,
     offsets: LogOffsets,
     now: Duration,
+    /// The key of the record at an offset.
+    key: fn(i64) -> Option<u8>,
     reads: usize,
     unpacks: usize,
 }
@@ -57,8 +71,17 @@ struct World {
 impl World {
     fn new(rules: Rules, pieces: &[Piece]) -> World {
         let (log, aborted, offsets) = Default::default();
-        let machine = SharePartition::load(Offset::ZERO, &[], rules);
-        let mut world = World { machine, log, aborted, offsets, now: Duration::ZERO, reads: 0, unpacks: 0 };
+        let machine = SharePartition::load(Offset::ZERO, &[], rules, clocks(Duration::ZERO));
+        let mut world = World {
+            machine,
+            log,
+            aborted,
+            offsets,
+            now: Duration::ZERO,
+            key: |_| None,
+            reads: 0,
+            unpacks: 0,
+        };
         for piece in pieces {
             world.append(*piece);
         }
@@ -67,10 +90,16 @@ impl World {
 
     fn append(&mut self, piece: Piece) {
         let base = self.offsets.high_watermark;
+        let key = self.key;
         let fill = |builder: BatchBuilder, base: Offset, count: i64| {
             let mut builder = builder.base_offset(base);
             for at in 0..count {
-                builder.push(NewRecord { value: Some(&value(base.plus(at))), ..NewRecord::default() });
+                let key = key(base.0 + at);
+                builder.push(NewRecord {
+                    key: key.as_ref().map(std::slice::from_ref),
+                    value: Some(&value(base.plus(at))),
+                    ..NewRecord::default()
+                });
             }
             builder.build()
         };
@@ -111,7 +140,7 @@ impl World {
     }
 
     fn load(&mut self, start: i64, stored: &[StateBatch]) {
-        self.machine = SharePartition::load(Offset(start), stored, self.machine.rules);
+        self.machine = SharePartition::load(Offset(start), stored, self.machine.rules, clocks(self.now));
         self.machine.observe(self.offsets, Millis(0));
     }
 
@@ -161,10 +190,14 @@ impl World {
     }
 
     fn write(&mut self) -> StateChange {
-        let change = self.machine.begin_write().unwrap();
+        let change = self.machine.begin_write(clocks(self.now)).unwrap();
         self.machine.end_write(true);
         change
     }
+}
+
+fn clocks(now: Duration) -> Clocks {
+    Clocks { monotonic: now, wall: Millis(1_000_000 + now.as_millis() as i64) }
 }
 
 fn demand(member: &str, records_max: u64, is_record_limit: bool) -> Demand {
@@ -222,7 +255,7 @@ fn released_records_come_back_in_ever_smaller_portions() {
     let mut sizes = Vec::new();
     while world.machine.start() < Offset(8) {
         sizes.push(world.acquire(&demand("a", 500, false)).records);
-        world.machine.release("a");
+        world.machine.release("a", world.now);
         assert!(sizes.len() > 1 || world.fetch("b", 500).is_empty(), "not before the release is durable");
         world.write();
     }

@@ -1,13 +1,14 @@
 //! Random scripts against a model that keeps each record by itself, and a coordinator that combines writes as Kafka's.
 //!
 //! The model does not say which records a fetch gets, only which it may get. Writes fail before or after they took
-//! effect, and the leader is replaced at any moment.
+//! effect, and the leader is replaced at any moment. Groups may have pauses and be ordered by key.
 
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
 use super::*;
+use crate::share::persist::FINISHED_COUNT;
 use crate::share::runs::Storage;
 
 const MEMBERS: [&str; 3] = ["a", "b", "c"];
@@ -41,6 +42,11 @@ enum Step {
     DeleteRecords {
         count: i64,
     },
+    DeliverNow,
+    /// Cancels a record, counted from the start offset.
+    Cancel {
+        nth: i64,
+    },
     DropBatches,
     Reload,
 }
@@ -59,7 +65,16 @@ struct Model {
     records: BTreeMap<i64, Record>,
     writing: Option<StateChange>,
     stored_start: i64,
-    stored: BTreeMap<i64, (i16, DeliveryState)>,
+    stored: BTreeMap<i64, (i16, DeliveryState, Millis)>,
+    /// The earliest time for the next delivery of the records that came back.
+    retries: BTreeMap<i64, Duration>,
+    /// The ends of the locks that former leaders gave, by offset.
+    lost_locks: BTreeMap<i64, Duration>,
+}
+
+/// One key is hot, and every seventh record has none.
+fn key(offset: i64) -> Option<u8> {
+    (offset % 7 != 3).then_some([0, 1, 0, 2, 3][offset as usize % 5])
 }
 
 fn is_finished(state: &State) -> bool {
@@ -85,6 +100,22 @@ impl Record {
 
 impl Model {
     fn step(&mut self, step: Step) {
+        let before = self.records.clone();
+        self.apply(step);
+        let removed = self.records.range_mut(..self.world.offsets.start.0).map(|(_, record)| record);
+        removed.filter(|record| record.state == State::Available).for_each(|it| it.decide(State::Archived));
+        for (offset, old) in before {
+            let new = &self.records[&offset];
+            if let (State::Acquired { .. }, State::Available, Storage::Unwritten, Some(backoff)) =
+                (old.state, &new.state, new.storage, self.rules.backoff)
+            {
+                self.retries.insert(offset, self.world.now + backoff.pause(new.count, 0.0));
+            }
+        }
+        self.compare();
+    }
+
+    fn apply(&mut self, step: Step) {
         match step {
             Step::Append(piece) => {
                 let known = self.world.log.len();
@@ -99,7 +130,7 @@ impl Model {
             }
             Step::Acknowledge { member, types } => self.acknowledge(MEMBERS[member], &types),
             Step::Close { member } => {
-                self.world.machine.release(MEMBERS[member]);
+                self.world.machine.release(MEMBERS[member], self.world.now);
                 self.end_locks(|holder, _| holder == MEMBERS[member]);
             }
             Step::Pass { seconds } => {
@@ -109,8 +140,13 @@ impl Model {
                 self.end_locks(|_, until| until <= now);
             }
             Step::BeginWrite => {
-                if let Some(change) = self.world.machine.begin_write() {
+                if let Some(change) = self.world.machine.begin_write(clocks(self.world.now)) {
                     assert!(self.writing.replace(change).is_none());
+                    for record in self.records.values_mut().filter(|_| self.rules.defers()) {
+                        if is_finished(&record.state) && record.storage == Storage::Unwritten {
+                            (record.state, record.count) = (State::Archived, FINISHED_COUNT);
+                        }
+                    }
                     self.move_storage(Storage::Unwritten, Storage::Writing);
                 }
             }
@@ -142,16 +178,59 @@ impl Model {
                 offsets.start = offsets.start.plus(count).min(offsets.high_watermark);
                 self.world.machine.observe(*offsets, Millis(0));
             }
+            Step::DeliverNow => {
+                self.world.machine.deliver_now(None);
+                self.retries.clear();
+                self.lost_locks.clear();
+            }
+            Step::Cancel { nth } => {
+                let offset = self.world.machine.start().plus(nth);
+                if self.world.machine.cancel(Some(&[offset])) > 0
+                    && let Some(record) = self.records.get_mut(&offset.0)
+                {
+                    assert_eq!(record.state, State::Available);
+                    record.decide(State::Archived);
+                    self.lost_locks.remove(&offset.0);
+                }
+            }
             Step::DropBatches => self.world.machine.drop_batches(),
             Step::Reload => self.reload(),
         }
-        let removed = self.records.range_mut(..self.world.offsets.start.0).map(|(_, record)| record);
-        removed.filter(|record| record.state == State::Available).for_each(|it| it.decide(State::Archived));
-        self.compare();
+    }
+
+    /// Whether a record must wait for its time or for its key.
+    fn is_deferred(&self, offset: i64) -> bool {
+        let is_ahead = |time: &Duration| *time > self.world.now;
+        let has_its_key = |other: &i64| {
+            self.rules.is_ordered_by_key && key(offset).is_some_and(|own| key(*other) == Some(own))
+        };
+        let is_open = |record: &Record| !is_finished(&record.state) || record.storage != Storage::Durable;
+        // What the log start has passed holds no key, unless a member holds it.
+        let counts = |at: i64, record: &Record| {
+            at >= self.world.offsets.start.0 || matches!(record.state, State::Acquired { .. })
+        };
+        self.retries.get(&offset).is_some_and(is_ahead)
+            || self
+                .records
+                .range(..offset)
+                .any(|(at, record)| has_its_key(at) && is_open(record) && counts(*at, record))
+            || self
+                .lost_locks
+                .iter()
+                .any(|(at, until)| has_its_key(at) && is_ahead(until) && *at >= self.world.offsets.start.0)
     }
 
     fn fetch(&mut self, demand: &Demand) {
+        let known = self.world.machine.runs.end();
         let delivery = self.world.acquire(demand);
+        let mut acquired =
+            delivery.ranges.iter().flat_map(|range| range.offsets.start.0..range.offsets.end.0);
+        assert!(!acquired.any(|offset| self.records.contains_key(&offset) && self.is_deferred(offset)));
+        if self.rules.is_ordered_by_key {
+            for (_, record) in self.records.range_mut(known.0..self.world.machine.runs.end().0) {
+                record.storage = Storage::Unwritten;
+            }
+        }
         let sent = offsets_in(&delivery.batches);
         assert!(sent.is_sorted_by(|a, b| a < b), "no record is sent twice");
         let mut count = 0;
@@ -170,9 +249,16 @@ impl Model {
         assert_eq!(count, delivery.records);
         assert!(!demand.is_record_limit || count <= demand.records_max);
         let end = delivery.ranges.last().map_or(0, |range| range.offsets.end.0);
-        let is_left =
-            |record: &Record| record.state == State::Available && record.storage == Storage::Durable;
-        assert!(!self.records.range(..end).any(|(_, record)| is_left(record)), "lower offsets go first");
+        // A stored pause is rounded up, and a new leader pauses more keys than were held.
+        let is_paused =
+            |at: i64| self.world.machine.runs.at(Offset(at)).is_some_and(|run| run.paused_until.is_some());
+        let has_key = |at: i64| self.rules.is_ordered_by_key && key(at).is_some();
+        let is_left = |(at, record): (&i64, &Record)| {
+            (&record.state, record.storage) == (&State::Available, Storage::Durable)
+                && !is_paused(*at)
+                && !has_key(*at)
+        };
+        assert!(!self.records.range(..end).any(is_left), "lower offsets go first");
     }
 
     fn acknowledge(&mut self, member: &str, types: &[i8]) {
@@ -214,14 +300,16 @@ impl Model {
         self.stored_start = change.start_offset.0;
         for batch in &change.batches {
             for offset in batch.first.0..=batch.last.0 {
-                let new = (batch.delivery_count, batch.state);
-                let old = self.stored.insert(offset, new);
-                assert!(old <= Some(new), "the coordinator would keep the older state");
+                let new = (batch.delivery_count, batch.state, batch.retry_at);
+                let old = self.stored.entry(offset).or_insert(new);
+                assert!((old.0, old.1) <= (new.0, new.1), "the coordinator would keep the older state");
+                *old = new.max(*old);
             }
         }
         let kept = self.stored.range(self.stored_start..);
-        let finished = kept
-            .filter(|(_, (_, state))| matches!(state, DeliveryState::Acknowledged | DeliveryState::Archived));
+        let finished = kept.filter(|(_, (_, state, _))| {
+            matches!(state, DeliveryState::Acknowledged | DeliveryState::Archived)
+        });
         assert_eq!(finished.count(), change.delivery_complete_count as usize);
     }
 
@@ -229,14 +317,21 @@ impl Model {
         let batches = self
             .stored
             .range(self.stored_start..)
-            .map(|(at, (count, state))| stored(*at, *at, *state, *count));
+            .map(|(at, &(count, state, retry_at))| StateBatch { retry_at, ..stored(*at, *at, state, count) });
         let batches = batches.collect::<Vec<_>>();
         let machine = &self.world.machine;
         assert!(machine.could_have_stored(Offset(self.stored_start), &batches, machine.durable_progress()));
         self.world.load(self.stored_start, &batches);
         self.writing = None;
         for (offset, record) in &mut self.records {
-            let (count, state) = self.stored.get(offset).copied().unwrap_or((0, DeliveryState::Available));
+            let never = (0, DeliveryState::Available, Millis::NONE);
+            let (count, state, _) = self.stored.get(offset).copied().unwrap_or(never);
+            if let State::Acquired { until, .. } = record.state {
+                self.lost_locks.insert(*offset, until);
+            }
+            if count < record.count {
+                self.retries.remove(offset);
+            }
             let is_exhausted = count >= self.rules.delivery_count_limit;
             let state = match state {
                 _ if *offset < self.stored_start => State::Archived,
@@ -258,6 +353,10 @@ impl Model {
         let runs = &self.world.machine.runs;
         runs.assert_consistent();
         assert!(runs.start().0 <= self.stored_start, "the start offset moves only when that is durable");
+        if self.rules.is_ordered_by_key {
+            let open = self.records.range(..runs.end().0).filter(|(_, record)| !is_finished(&record.state));
+            assert!(open.count() <= (self.rules.window + self.rules.deferred_max) as usize);
+        }
         for (offset, record) in &self.records {
             match runs.within(Offset(*offset)..Offset(offset + 1)).next() {
                 Some((_, run)) => {
@@ -291,6 +390,8 @@ fn step() -> impl Strategy<Value = Step> {
         10 => outcome.prop_map(|(takes_effect, is_answered)| Step::EndWrite { takes_effect, is_answered }),
         2 => Just(Step::WriteDeadLetters),
         1 => (1..12i64).prop_map(|count| Step::DeleteRecords { count }),
+        1 => Just(Step::DeliverNow),
+        1 => (0..12i64).prop_map(|nth| Step::Cancel { nth }),
         1 => Just(Step::DropBatches),
         1 => Just(Step::Reload),
     ]
@@ -301,16 +402,21 @@ proptest! {
     fn every_record_follows_the_model_and_is_finished_in_the_end(
         (delivery_count_limit, window) in (3..6i16, 4..40u32),
         (read_committed, has_dead_letters) in any::<(bool, bool)>(),
+        (has_backoff, is_ordered_by_key, deferred_max) in (any::<bool>(), any::<bool>(), 1..20u32),
         steps in prop::collection::vec(step(), 1..150),
     ) {
+        let backoff = has_backoff.then_some(RetryBackoff { jitter: 0.2, ..BACKOFF });
         let rules = Rules { delivery_count_limit, window, read_committed, has_dead_letters, ..RULES };
-        let (records, stored) = Default::default();
-        let mut model = Model { world: World::new(rules, &[]), rules, records, writing: None, stored_start: 0, stored };
+        let rules = Rules { backoff, is_ordered_by_key, deferred_max, ..rules };
+        let world = World { key, ..World::new(rules, &[]) };
+        let (records, stored, retries, lost_locks) = Default::default();
+        let mut model = Model { world, rules, records, writing: None, stored_start: 0, stored, retries, lost_locks };
         for step in steps {
             model.step(step);
         }
         let end = model.world.offsets.high_watermark.0;
         model.step(Step::Pass { seconds: 30 });
+        model.step(Step::Pass { seconds: 48 });
         for _ in 0..2 * end + 4 {
             if model.stored_start < end {
                 model.step(Step::Fetch { member: 0, records_max: 99, is_record_limit: false, bytes_max: 1 << 20 });

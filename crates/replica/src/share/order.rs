@@ -1,0 +1,198 @@
+//! Order by key: of the unfinished records of a key, all but the first are blocked.
+//!
+//! Fetches read the keys a little ahead of what they acquire, each record once. A key passes to its next record when
+//! the one before is durably finished. No key is stored: a new leader reads those of the unfinished records again.
+//!
+//! A record is stored as available before its first delivery. The stored state thus ends behind every record that a
+//! member may hold, and a new leader pauses the keys before that end until its predecessor's locks have run out.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{DefaultHasher, Hasher};
+use std::ops::Range;
+use std::time::Duration;
+
+use chronik_types::{Millis, Offset};
+
+use super::acquire::READ_BYTES_MIN;
+use super::batches::Slot;
+use super::runs::{Run, State, Storage};
+use super::{Demand, Need, SharePartition};
+
+/// Keys are read when fewer records than this, or than a fetch asks for, are ready, and until twice as many are.
+const READY_MIN: u64 = 32;
+/// The most that is read for keys at a time.
+const READ_BYTES_MAX: usize = 1 << 20;
+/// How much of a key is kept for showing it.
+const NAME_BYTES_MAX: usize = 128;
+
+/// The keys that have unfinished records.
+#[derive(Default)]
+pub(super) struct Order {
+    /// The keys of the unfinished records before this offset are known.
+    pub(super) read_end: Offset,
+    /// By their hash. Keys that collide are ordered as one.
+    pub(super) keys: BTreeMap<u64, Key>,
+    /// The first record of each key.
+    heads: BTreeMap<Offset, u64>,
+    /// Whether `keys` stands for records that cannot be read. They may have any key, so they mix with no others.
+    is_opaque: bool,
+    /// Whether reading waits for that reason, until `keys` is empty.
+    is_stalled: bool,
+}
+
+pub(super) struct Key {
+    pub(super) name: Box<[u8]>,
+    /// Its records, from the first that is not durably finished.
+    pub(super) offsets: VecDeque<Offset>,
+}
+
+/// Members may hold records before `end` from the former leader, at most until `until`.
+#[derive(Clone, Copy)]
+pub(super) struct Handover {
+    pub(super) end: Offset,
+    pub(super) until: Duration,
+}
+
+impl Order {
+    /// Puts a record in the line of its key. Returns whether it is the first there.
+    fn push(&mut self, key: &[u8], offset: Offset) -> bool {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(key);
+        let hash = hasher.finish();
+        let name = &key[..key.len().min(NAME_BYTES_MAX)];
+        let key =
+            self.keys.entry(hash).or_insert_with(|| Key { name: name.into(), offsets: VecDeque::new() });
+        assert!(key.offsets.back().is_none_or(|last| *last < offset), "keys are read once, in order");
+        key.offsets.push_back(offset);
+        if key.offsets.len() == 1 {
+            self.heads.insert(offset, hash);
+        }
+        key.offsets.len() == 1
+    }
+}
+
+impl SharePartition {
+    /// Begins or ends the order. At its beginning no key is known.
+    pub(super) fn switch_order(&mut self) {
+        let is_ordered = self.rules.is_ordered_by_key;
+        self.order = is_ordered.then(Order::default);
+        self.runs.update_all(|_, run| run.is_blocked = is_ordered && !run.is_finished());
+    }
+
+    /// Returns the offset whose key any fetch would read.
+    pub(super) fn first_wanted_key(&self) -> Option<Offset> {
+        self.without_keys().filter(|_| self.ready() < READY_MIN).map(|offsets| offsets.start)
+    }
+
+    /// Reads keys until enough records are ready.
+    ///
+    /// Errors: what is needed to go on.
+    pub(super) fn read_keys(&mut self, demand: &Demand, now: Duration) -> Result<(), Need> {
+        let ready_min = demand.records_max.max(READY_MIN);
+        if self.ready() >= ready_min {
+            return Ok(());
+        }
+        while self.ready() < 2 * ready_min
+            && let Some(offsets) = self.without_keys()
+            && let Some(order) = &mut self.order
+        {
+            let offset = offsets.start;
+            let Some(batch) = self.batches.covering(offset) else {
+                let records = if offset < self.runs.end() { 1 } else { 2 * ready_min };
+                let bytes =
+                    self.batches.bytes_for(records).unwrap_or(0).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
+                return Err(Need::Read { from: offset, bytes });
+            };
+            let batch_end = batch.offsets.end;
+            let timestamp = batch.timestamp;
+            let (key, is_opaque) = match batch.slot(offset) {
+                Slot::Packed => return Err(Need::Unpack(batch.packed())),
+                Slot::Gap { end } => {
+                    order.read_end = end.min(offsets.end);
+                    self.pass_gap(offset..end.min(offsets.end));
+                    self.drop_if_spent(batch_end);
+                    continue;
+                }
+                Slot::Record { key } => (key, false),
+                Slot::Opaque => (Some(&[][..]), true),
+            };
+            order.is_stalled = key.is_some() && is_opaque != order.is_opaque && !order.keys.is_empty();
+            if order.is_stalled {
+                break;
+            }
+            order.read_end = offset.plus(1);
+            let is_first = key.map(|key| {
+                order.is_opaque = is_opaque;
+                order.push(key, offset)
+            });
+            self.admit(offset, is_first, timestamp, now);
+            if offset < self.runs.end().plus(-1) {
+                self.drop_if_spent(batch_end);
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes on the keys whose first records are in `offsets`, which are durably finished.
+    pub(super) fn free_keys(&mut self, offsets: Range<Offset>) {
+        let Some(order) = &mut self.order else { return };
+        while let Some((&head, &hash)) = order.heads.range(offsets.clone()).next() {
+            order.heads.remove(&head);
+            let line = &mut order.keys.get_mut(&hash).expect("a head has a key").offsets;
+            assert_eq!(line.pop_front(), Some(head), "a head is the first of its key");
+            // Blocked records may have been cancelled, or removed from the log.
+            while line.front().is_some_and(|next| self.runs.at(*next).is_none_or(Run::is_durably_finished)) {
+                line.pop_front();
+            }
+            if let Some(&next) = line.front() {
+                order.heads.insert(next, hash);
+                self.runs.update(next..next.plus(1), |_, run| run.is_blocked = false);
+            } else {
+                order.keys.remove(&hash);
+            }
+        }
+        order.is_stalled &= !order.keys.is_empty();
+    }
+
+    fn ready(&self) -> u64 {
+        self.runs.totals().eligible.unsigned_abs()
+    }
+
+    /// Returns the next offsets whose keys are not known and may be read.
+    fn without_keys(&self) -> Option<Range<Offset>> {
+        let order = self.order.as_ref().filter(|order| !order.is_stalled)?;
+        let from = order.read_end.max(self.log.start);
+        let known = self.runs.within(from..self.readable_end()).find(|(_, run)| !run.is_durably_finished());
+        let unread = self.runs.end()..self.readable_end();
+        let is_open = !unread.is_empty() && unread.start < self.window_end();
+        known.map(|(offsets, _)| offsets).or(is_open.then_some(unread))
+    }
+
+    fn pass_gap(&mut self, gap: Range<Offset>) {
+        self.runs.update(gap, |_, run| {
+            run.is_blocked = false;
+            if run.state == State::Available {
+                run.decide(State::Archived);
+            }
+        });
+    }
+
+    /// Takes note of whether a record is the first of its key; `None` if it has no key.
+    fn admit(&mut self, offset: Offset, is_first: Option<bool>, timestamp: Millis, now: Duration) {
+        let is_new = offset >= self.runs.end();
+        let handover = self.handover.filter(|it| is_first == Some(true) && offset < it.end && now < it.until);
+        #[cfg(debug_assertions)]
+        let handover =
+            handover.filter(|_| self.rules.planted != Some(chronik_runtime::PlantedFault::ForgetHeldKeys));
+        self.runs.update(offset..offset.plus(1), |_, run| {
+            if is_new {
+                run.storage = Storage::Unwritten;
+            }
+            run.timestamp = timestamp;
+            run.is_blocked = is_first == Some(false) && !run.is_finished();
+            if run.state == State::Available {
+                run.paused_until = run.paused_until.max(handover.map(|handover| handover.until));
+            }
+        });
+    }
+}
