@@ -15,7 +15,8 @@ NUMBERS = {"bool": "?", "i8": "b", "i16": "h", "u16": "H", "i32": "i", "u32": "I
            "NodeId": "i"}
 # Rust types that matter here only for their encoding.
 ENCODED_AS = {"ErrorCode": "i16", "ProducerEpoch": "i16", "PartitionIndex": "i32", "LeaderEpoch": "i32",
-              "PartitionEpoch": "i32", "Offset": "i64", "BrokerEpoch": "i64", "ProducerId": "i64", "TopicId": "uuid"}
+              "PartitionEpoch": "i32", "Offset": "i64", "BrokerEpoch": "i64", "ProducerId": "i64", "TopicId": "uuid",
+              "Millis": "i64"}
 STRINGS = {"string", "TopicName"}
 ALL_VERSIONS, NO_VERSIONS = range(1 << 15), range(0)
 
