@@ -17,6 +17,9 @@ pub enum Error {
     /// The broker responded with an error.
     #[error("{code}")]
     Refused { code: ErrorCode, message: Option<Name> },
+    /// The broker refused a batch for some of its records, each given by its index and with the reason (KIP-467).
+    #[error("{code}")]
+    InvalidRecords { code: ErrorCode, message: Option<Name>, records: Vec<(i32, Option<Name>)> },
     /// The route knows no leader.
     #[error("the partition has no leader")]
     NoLeader,
@@ -36,7 +39,7 @@ impl Error {
     pub fn code(&self) -> ErrorCode {
         match self {
             Error::Call { error, .. } => error.code(),
-            Error::Refused { code, .. } => *code,
+            Error::Refused { code, .. } | Error::InvalidRecords { code, .. } => *code,
             Error::NoLeader | Error::Missing => ErrorCode::LeaderNotAvailable,
         }
     }

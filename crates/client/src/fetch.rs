@@ -24,7 +24,7 @@ use crate::topic_client::{Attempt, Led, Results, Retry, TopicClient, only};
 /// From this version on, Fetch names topics by id (KIP-516).
 const BY_ID: i16 = 13;
 /// The most that a node decompresses a batch to.
-const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of a response, however many partitions it has.
 const RESPONSE_BYTES_MAX: i32 = 50 << 20;
 
@@ -238,7 +238,12 @@ impl Fetched {
     }
 }
 
-impl FetchedBatch<'_> {
+impl<'a> FetchedBatch<'a> {
+    /// Returns the batch as it is stored.
+    pub fn entry(&self) -> Entry<'a> {
+        self.entry
+    }
+
     /// Calls `each` with the records in offset order.
     ///
     /// # Errors

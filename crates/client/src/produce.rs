@@ -148,6 +148,16 @@ impl TopicClient {
             let answers: BTreeMap<_, _> = answers.map(|answer| (answer.index, answer)).collect();
             let result = |index| {
                 let answer = answers.get(index).ok_or(ErrorCode::UnknownServerError)?;
+                if !answer.record_errors.is_empty() {
+                    let records = answer.record_errors.iter();
+                    return Err(Error::InvalidRecords {
+                        code: answer.error_code,
+                        message: answer.error_message.clone(),
+                        records: records
+                            .map(|one| (one.batch_index, one.batch_index_error_message.clone()))
+                            .collect(),
+                    });
+                }
                 // A duplicate means that an earlier attempt succeeded, and only its response was lost.
                 if answer.error_code != ErrorCode::DuplicateSequenceNumber {
                     Error::check(answer.error_code, answer.error_message.as_ref())?;

@@ -152,7 +152,7 @@ pub(crate) fn explain(error: &Error) -> String {
         }
         Error::Refused { code, message: Some(message) } => format!("the source answers {code}: {message}"),
         Error::Refused { code, message: None } => format!("the source answers {code}"),
-        Error::Call { .. } => error.to_string(),
+        Error::Call { .. } | Error::InvalidRecords { .. } => error.to_string(),
         Error::NoLeader => "the partition has no leader at the source".to_owned(),
         Error::Missing => "the source has no such partition".to_owned(),
     }

@@ -123,7 +123,8 @@ impl Client {
         let subject = subject.to_owned();
         let (address, error) = match error {
             chronik_client::Error::Call { address, error } => (address, error),
-            chronik_client::Error::Refused { code, message } => {
+            chronik_client::Error::Refused { code, message }
+            | chronik_client::Error::InvalidRecords { code, message, .. } => {
                 let message = message.as_deref().filter(|text| !text.is_empty()).map(String::from);
                 return Error::Refused { subject, code, message };
             }

@@ -23,6 +23,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         let configs = resources[at].configs.iter();
         let set = configs.clone().map(|config| (&*config.name, config.value.as_deref()));
         super::configs::authorize_mirrors(&context, kind, set.clone().map(|(key, _)| key))?;
+        super::configs::authorize_target(&context, kind, name, set.clone())?;
         authorize_dead_letters(&context, kind, name, set)?;
         Ok(configs.map(|config| (config.name.clone(), config.value.clone())).collect())
     };

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_config::Schedule;
 use chronik_host::cluster::Cluster;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{
@@ -85,6 +86,33 @@ pub(super) fn authorize_dead_letters<'a>(
             format!("The dead letters of this group would go to {topic}: that needs Write on it."),
         )
     })
+}
+
+/// Authorizes the writes that a topic's settings have the brokers make: whoever names the target of a schedule needs
+/// Write on that target. `set` has the keys that the request sets, with their values.
+///
+/// Errors: `TOPIC_AUTHORIZATION_FAILED`.
+pub(super) fn authorize_target<'a>(
+    context: &RequestContext,
+    kind: i8,
+    topic: &str,
+    set: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Result<(), CommandError> {
+    let is_target = |(key, _): &(&str, _)| {
+        *key == Schedule::TARGET && ResourceKind::from_code(kind) == ResourceKind::Topic
+    };
+    // Whether the target changes is not asked: this broker's image may be older than the controller's.
+    for target in
+        set.filter(is_target).filter_map(|(_, value)| value).map(str::trim).filter(|name| !name.is_empty())
+    {
+        context.authorize_topic(Operation::Write, target).map_err(|code| {
+            CommandError::new(
+                code,
+                format!("The records of {topic} would go to {target}: that needs Write on it."),
+            )
+        })?;
+    }
+    Ok(())
 }
 
 /// Authorizes a change of these keys. Whoever defines a mirror has the brokers connect to a host of his choice with the

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_host::controller::create_topics::{answer, create};
+use chronik_state::cluster::ResourceKind;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::create_topics_request::CreatableTopic;
@@ -41,6 +42,8 @@ async fn handle(context: RequestContext, mut request: Request) -> Response {
 fn refuse(context: &RequestContext, request: &mut Request) -> Vec<CreatableTopicResult> {
     let check = |topic: &CreatableTopic| {
         context.authorize_creation(&topic.name)?;
+        let set = topic.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
+        super::configs::authorize_target(context, ResourceKind::Topic.code(), &topic.name, set)?;
         // As in Kafka, a validate-only request is charged to the quota too.
         let default = context.cluster().config.load().topics.num_partitions.unwrap_or(1) as usize;
         context.charge_mutations(match topic.assignments.len() {

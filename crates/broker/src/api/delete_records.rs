@@ -2,8 +2,8 @@
 //!
 //! v2 is flexible. Advances the log start offset to the given offset (-1 means the high watermark). An offset above the
 //! high watermark gets `OFFSET_OUT_OF_RANGE`; a topic whose `cleanup.policy` is only `compact` gets `POLICY_VIOLATION`,
-//! as does a mirrored one. The response waits until the new start offset is on disk and every live replica has adopted it (else
-//! `REQUEST_TIMED_OUT`). Segments are deleted by the next retention check.
+//! as do a mirrored one and a schedule. The response waits until the new start offset is on disk and every live replica
+//! has adopted it (else `REQUEST_TIMED_OUT`). Segments are deleted by the next retention check.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,7 +127,8 @@ fn delete(
     #[cfg(debug_assertions)]
     let is_mirrored =
         is_mirrored && settings.planted != Some(chronik_runtime::PlantedFault::DeleteMirroredRecords);
-    if is_compacted || is_mirrored || replicas.cluster.internal_topic(topic).is_some() {
+    let is_schedule = settings.topic.schedule.is_some();
+    if is_compacted || is_mirrored || is_schedule || replicas.cluster.internal_topic(topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     let offsets = partition.offsets()?;

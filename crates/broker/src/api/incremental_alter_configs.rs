@@ -83,6 +83,7 @@ fn changes(
     super::configs::authorize_mirrors(context, wanted.resource_type, changes.iter().map(|(key, ..)| &**key))?;
     let set = changes.iter().filter(|(_, operation, _)| *operation != AlterOp::Delete);
     let set = set.map(|(key, _, value)| (&**key, value.as_deref()));
+    super::configs::authorize_target(context, wanted.resource_type, &wanted.resource_name, set.clone())?;
     authorize_dead_letters(context, wanted.resource_type, &wanted.resource_name, set)?;
     Ok(changes)
 }

@@ -11,6 +11,8 @@
 //! The records of a topic with `chronik.value.validation` are checked against the schema registry in the same way.
 //! Batches that are left when the request's budget for such work is spent get REQUEST_TIMED_OUT, and are not appended.
 //!
+//! A schedule refuses a record that does not say when it is due.
+//!
 //! A mirrored topic refuses producers, unless it forwards their batches to its source. Such a batch is answered when it
 //! has come back and is committed. During the last step of a cut-over, the request waits before it is validated.
 
@@ -26,7 +28,7 @@ use chronik_config::Writer;
 use chronik_coordinator::Producer;
 use chronik_host::coordinators::membership;
 use chronik_records::batch::{
-    BatchError, Codec, Header, ValidateOptions, Validated, validate, validate_if_quick,
+    BatchError, Codec, Header, TimestampType, ValidateOptions, Validated, validate, validate_if_quick,
 };
 use chronik_registry_service::validate::{self, Produced};
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};
@@ -298,8 +300,21 @@ impl Stage {
         matches!(self, Stage::Long(..))
     }
 
-    fn of(partition: Arc<Partition>, batch: Result<Validated, BatchError>) -> Stage {
-        match batch {
+    fn of(
+        partition: Arc<Partition>,
+        batch: Result<Validated, BatchError>,
+        options: &ValidateOptions,
+    ) -> Stage {
+        let scheduled = |batch: Validated| {
+            // Only a topic with the leader's time can be a schedule, which spares the others a lock.
+            if options.timestamp_type == TimestampType::LogAppendTime
+                && let Some(schedule) = &partition.settings().topic.schedule
+            {
+                chronik_schedule::check(&batch, options.now, schedule.delay_ms_max)?;
+            }
+            Ok(batch)
+        };
+        match batch.and_then(scheduled) {
             Err(error) => Stage::Refused(Failure::Batch(error)),
             Ok(batch) => Stage::Valid(partition, batch, None),
         }
@@ -310,7 +325,7 @@ impl Stage {
             *self = if meter.is_over() {
                 Stage::Refused(Failure::Code(ErrorCode::RequestTimedOut))
             } else {
-                Stage::of(Arc::clone(partition), validate(std::mem::take(records), options))
+                Stage::of(Arc::clone(partition), validate(std::mem::take(records), options), options)
             };
         }
     }
@@ -409,7 +424,7 @@ impl Check<'_> {
         }
         let batch = validate_if_quick(&records, &options).map_err(Failure::Batch)?;
         Ok(match batch {
-            Some(batch) => Stage::of(partition, Ok(batch)),
+            Some(batch) => Stage::of(partition, Ok(batch), &options),
             None => Stage::Long(partition, records, options),
         })
     }

@@ -1,15 +1,29 @@
 //! Authorizes and answers the queries about records that wait, which travel in a tagged field of DescribeLogDirs.
 
 use bytes::Bytes;
-use chronik_queue_api::{Query, Refusal, decode, encode};
-use chronik_types::ErrorCode;
+use chronik_queue_api::{Query, Refusal, decode, encode, schedule};
+use chronik_types::TopicPartition;
+use chronik_types::acl::{Operation, ResourceType};
 
 use crate::context::RequestContext;
 
 /// Returns the encoded reply.
 pub(super) async fn answer(context: &RequestContext, query: &[u8]) -> Bytes {
+    let schedules = &context.shared.schedules;
     match decode(query) {
-        Ok(Query::Schedule(_)) => encode(&Err::<(), Refusal>(ErrorCode::NotLeaderOrFollower.into())),
+        Ok(Query::Schedule(schedule::Query::Status { topic })) => {
+            let is_wanted = |name: &str| {
+                topic.as_ref().is_none_or(|topic| topic == name)
+                    && context.may(Operation::Describe, ResourceType::Topic, name)
+            };
+            encode(&Ok::<_, Refusal>(schedules.status(is_wanted).await))
+        }
+        Ok(Query::Schedule(schedule::Query::Pending { topic, partition, select, limit })) => {
+            encode(&match context.authorize_topic(Operation::Read, &topic) {
+                Ok(()) => schedules.pending(&TopicPartition::new(topic, partition), select, limit).await,
+                Err(code) => Err(code.into()),
+            })
+        }
         Ok(Query::Share(query)) => super::share_query::answer(context, query).await,
         Err(refusal) => encode(&Err::<(), _>(refusal)),
     }

@@ -107,7 +107,10 @@ impl RequestContext {
 
     /// Checks the API's cluster permission, if it has one, then dispatches the request to its handler.
     pub(crate) fn start(self, request: Request) -> Started {
-        if let Some(right) = self.header.api.info().right
+        // A query about records that wait needs rights on their topic or group instead.
+        let is_query =
+            matches!(&request, Request::DescribeLogDirs(request) if !request.queue_query.is_empty());
+        if let Some(right) = self.header.api.info().right.filter(|_| !is_query)
             && let Err(code) = self.authorize_cluster(right)
         {
             return Response::refused(&self.header, code).into();

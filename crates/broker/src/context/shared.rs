@@ -34,6 +34,7 @@ pub(crate) struct Shared {
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) mirrors: Arc<chronik_mirror::Mirrors>,
+    pub(crate) schedules: Arc<chronik_schedule::Schedules>,
     pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) tiering: Option<Arc<Tiering>>,
 }

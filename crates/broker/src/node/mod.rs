@@ -80,7 +80,7 @@ impl Node {
     pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let open_files_max = options.open_files_max;
         let host = Host::boot(env, options)?;
-        let Services { all, shares, registry, tiering, mirrors } = Services::new(&host);
+        let Services { all, shares, registry, tiering, mirrors, schedules } = Services::new(&host);
         let metrics = Arc::clone(&host.replicas.metrics);
         let bytes_max = host.cluster.config().network.queued_request_bytes_max;
         let shared = Arc::new(Shared {
@@ -91,6 +91,7 @@ impl Node {
             registry,
             tiering,
             mirrors,
+            schedules,
             liveness_probes: LivenessProbes::new(&host.cluster),
             telemetry: Telemetry::new(&host.cluster, &metrics),
             metrics: Arc::clone(&metrics),

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use chronik_host::{Host, Service};
 use chronik_mirror::Mirrors;
 use chronik_registry_service::Registry;
+use chronik_schedule::Schedules;
 use chronik_shares::Shares;
 use chronik_tiering::Tiering;
 
@@ -17,6 +18,7 @@ pub(super) struct Services {
     pub(super) registry: Option<Arc<Registry>>,
     pub(super) tiering: Option<Arc<Tiering>>,
     pub(super) mirrors: Arc<Mirrors>,
+    pub(super) schedules: Arc<Schedules>,
 }
 
 impl Services {
@@ -25,6 +27,7 @@ impl Services {
         let registry = Registry::new(&host.coordinators);
         let shares = Shares::new(&host.coordinators, registry.clone().map(|registry| registry as _));
         let mirrors = Mirrors::new(&host.coordinators);
+        let schedules = Schedules::new(&host.coordinators);
         let rows = [
             row(Some(&host.replicas)),
             row(Some(&host.coordinators)),
@@ -32,8 +35,9 @@ impl Services {
             row(tiering.as_ref()),
             row(registry.as_ref()),
             row(Some(&mirrors)),
+            row(Some(&schedules)),
         ];
-        Services { all: rows.into_iter().flatten().collect(), shares, registry, tiering, mirrors }
+        Services { all: rows.into_iter().flatten().collect(), shares, registry, tiering, mirrors, schedules }
     }
 }
 

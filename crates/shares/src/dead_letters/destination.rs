@@ -52,7 +52,7 @@ impl Destination {
         if config.writer != chronik_config::Writer::Clients {
             return Err(Obstacle::ReadOnly);
         }
-        if !config.dead_letter_enabled {
+        if !config.dead_letter_enabled || config.schedule.is_some() {
             return Err(Obstacle::NotEnabled);
         }
         let index = PartitionIndex(source.0 % topic.partitions.len().max(1) as i32);

@@ -75,6 +75,7 @@ pub enum Place {
 pub enum Client {
     Connection(u64),
     ShareGroup(Name),
+    Schedule(TopicId, PartitionIndex),
 }
 
 /// The settings that may change at any time.

@@ -1,0 +1,37 @@
+//! Checks the headers of the records that are produced to a schedule.
+
+use chronik_client::fetch::DECOMPRESSED_BYTES_MAX;
+use chronik_queue_api::headers::{self, Request};
+use chronik_records::batch::{BatchError, RecordError, Records, Validated, decompress_body};
+use chronik_types::{ErrorCode, Millis};
+
+/// The most records that an error lists.
+const ERRORS_MAX: usize = 1000;
+
+/// Checks that each record of a batch that is appended at `now` says when it is due, or which one it cancels.
+///
+/// # Errors
+/// `INVALID_RECORD`, with the reason for each such record; `MESSAGE_TOO_LARGE` beyond 64 MiB of uncompressed records.
+pub fn check(batch: &Validated, now: Millis, delay_ms_max: u64) -> Result<(), BatchError> {
+    let body = decompress_body(batch.header().codec()?, batch.body(), DECOMPRESSED_BYTES_MAX)?;
+    let latest = now.0.saturating_add_unsigned(delay_ms_max);
+    let mut errors = Vec::new();
+    for (record, batch_index) in Records::new(batch.header(), &body).zip(0..) {
+        let reason = match headers::read(record?.headers.iter().map(|header| (header.key, header.value)), now)
+        {
+            Ok(Request::Deliver { due, .. }) if due.0 > latest => format!(
+                "it is due in {} ms, but the topic's chronik.schedule.max.delay.ms is {delay_ms_max}",
+                due.0.saturating_sub(now.0)
+            ),
+            Ok(_) => continue,
+            Err(reason) => reason,
+        };
+        errors
+            .push(RecordError { batch_index, message: format!("The record cannot be scheduled: {reason}.") });
+        if errors.len() == ERRORS_MAX {
+            break;
+        }
+    }
+    let Some(first) = errors.first() else { return Ok(()) };
+    Err(BatchError::Records { code: ErrorCode::InvalidRecord, message: first.message.clone(), errors })
+}
