@@ -134,7 +134,7 @@ impl Store {
                     self.add(entry);
                 }
                 Change::SetAside(range) => {
-                    Entry::all(&decoded.entries[range]).for_each(|entry| self.add(entry))
+                    Entry::all(&decoded.entries[range]).for_each(|entry| self.add(entry));
                 }
                 Change::CancelId(name) => self.cancel_id(log, name).await?,
                 Change::Cancel(position) => drop(self.take_out(log, position).await?),

@@ -268,11 +268,11 @@ impl Table {
         }
         let offset = self.offset_of(self.blocks.saturating_add(bucket_of(name, self.buckets)));
         let bucket = Kind::Page.read(log, offset).await?.unwrap_or_default();
-        let found = bucket.chunks_exact(NAME_LEN).filter_map(|mut fields| {
-            (fields.get_u128() == name).then(|| Named {
-                position: Position { due_ms: fields.get_i64(), offset: fields.get_i64() },
-                is_tombstone: fields.get_u8() == 1,
-            })
+        let found =
+            bucket.chunks_exact(NAME_LEN).filter_map(|fields| fields.strip_prefix(&name.to_be_bytes()));
+        let found = found.map(|mut fields| Named {
+            position: Position { due_ms: fields.get_i64(), offset: fields.get_i64() },
+            is_tombstone: fields.get_u8() == 1,
         });
         Ok(found.filter(|named| named.position >= self.next).max_by_key(|named| named.rank()))
     }
