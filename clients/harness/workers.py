@@ -1,9 +1,10 @@
 """Share consumers as separate processes, one program for each client library, and the check of what they did.
 
-    PROGRAM BOOTSTRAP GROUP TOPIC [limit=RECORDS] [hold=1] [user=NAME]
+    PROGRAM BOOTSTRAP GROUP TOPIC [limit=RECORDS] [hold=1] [user=NAME] [work=MS] [needs=FILE]
 
 With `limit`, a fetch asks for that many records, strictly (`record_limit`) if the library can. With `hold`, the program
-never acknowledges its first records. `user` logs in with SCRAM-SHA-512 and the password "secret".
+never acknowledges its first records. `user` logs in with SCRAM-SHA-512 and the password "secret". With `work`, a
+record that is accepted takes that long. With `needs`, all records are released while that file does not exist.
 
 A record's value begins with its fate. `accept`, `release` and `reject` are acknowledged so at each delivery; `retry` is
 released at its first delivery and accepted later. A program closes its consumer on SIGTERM, and prints these lines:

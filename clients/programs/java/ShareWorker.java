@@ -25,7 +25,7 @@ public class ShareWorker {
         var text = new StringDeserializer();
         try (var consumer = new KafkaShareConsumer<>(config(args, options), text, text)) {
             consumer.subscribe(List.of(args[2]));
-            loop(consumer, options.containsKey("hold"));
+            loop(consumer, options);
         }
     }
 
@@ -47,7 +47,9 @@ public class ShareWorker {
         return p;
     }
 
-    static void loop(KafkaShareConsumer<String, String> consumer, boolean hold) throws InterruptedException {
+    static void loop(KafkaShareConsumer<String, String> consumer, Map<String, String> options)
+            throws InterruptedException {
+        boolean hold = options.containsKey("hold");
         long began = System.currentTimeMillis();
         while (!stopped) {
             long previous = began;
@@ -56,12 +58,14 @@ public class ShareWorker {
             if (records.isEmpty()) {
                 continue;
             }
+            boolean away = options.containsKey("needs") && !new java.io.File(options.get("needs")).exists();
             StringBuilder lines = new StringBuilder();
             for (var record : records) {
                 CRC32 crc = new CRC32();
                 crc.update(record.value().getBytes(StandardCharsets.UTF_8));
                 lines.append("got " + record.partition() + " " + record.offset() + " " + record.deliveryCount().get()
-                    + " " + (hold ? "hold" : acknowledgement(record)) + " " + crc.getValue() + " " + previous + "\n");
+                    + " " + (hold ? "hold" : acknowledgement(record, away)) + " " + crc.getValue() + " " + previous
+                    + "\n");
             }
             System.out.print(lines);
             System.out.flush();
@@ -69,7 +73,11 @@ public class ShareWorker {
                 Thread.sleep(Long.MAX_VALUE);
             }
             for (var record : records) {
-                consumer.acknowledge(record, AcknowledgeType.valueOf(acknowledgement(record).toUpperCase(Locale.ROOT)));
+                String verdict = acknowledgement(record, away);
+                if (verdict.equals("accept") && options.containsKey("work")) {
+                    Thread.sleep(Long.parseLong(options.get("work")));
+                }
+                consumer.acknowledge(record, AcknowledgeType.valueOf(verdict.toUpperCase(Locale.ROOT)));
             }
             consumer.commitSync().forEach((partition, error) -> {
                 if (error.isEmpty()) {
@@ -79,8 +87,8 @@ public class ShareWorker {
         }
     }
 
-    static String acknowledgement(ConsumerRecord<String, String> record) {
-        String fate = record.value().split(" ")[0];
+    static String acknowledgement(ConsumerRecord<String, String> record, boolean away) {
+        String fate = away ? "release" : record.value().split(" ")[0];
         if (fate.equals("retry")) {
             return record.deliveryCount().get() == 1 ? "release" : "accept";
         }

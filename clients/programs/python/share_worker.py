@@ -1,4 +1,5 @@
 """A share consumer on librdkafka. Arguments and lines: see `clients/harness/workers.py`."""
+import os
 import signal
 import sys
 import time
@@ -11,8 +12,8 @@ def now_ms():
     return time.time_ns() // 1_000_000
 
 
-def acknowledgement(message):
-    fate = message.value().split()[0].decode()
+def acknowledgement(message, is_away):
+    fate = "release" if is_away else message.value().split()[0].decode()
     if fate == "retry":
         return "release" if message.delivery_count() == 1 else "accept"
     return fate
@@ -45,16 +46,20 @@ def main():
         while not stopped:
             previous, began = began, max(now_ms(), began + 1)
             messages = poll(consumer)
+            is_away = "needs" in options and not os.path.exists(options["needs"])
             for message in messages:
                 assert message.error() is None, message.error()
-                verdict = "hold" if "hold" in options else acknowledgement(message)
+                verdict = "hold" if "hold" in options else acknowledgement(message, is_away)
                 print("got", message.partition(), message.offset(), message.delivery_count(), verdict,
                       zlib.crc32(message.value()), previous)
             sys.stdout.flush()
             if messages and "hold" in options:
                 signal.pause()
             for message in messages:
-                consumer.acknowledge(message, AcknowledgeType[acknowledgement(message).upper()])
+                verdict = acknowledgement(message, is_away)
+                if verdict == "accept" and "work" in options:
+                    time.sleep(int(options["work"]) / 1000)
+                consumer.acknowledge(message, AcknowledgeType[verdict.upper()])
             for partition, error in consumer.commit_sync().items() if messages else ():
                 if error is None:
                     print("confirmed", partition.partition, now_ms(), flush=True)

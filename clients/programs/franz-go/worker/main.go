@@ -68,10 +68,12 @@ func main() {
 	defer client.Close()
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer cancel()
-	loop(ctx, client, acks, options["hold"] != "")
+	loop(ctx, client, acks, options)
 }
 
-func loop(ctx context.Context, client *kgo.Client, acks *outcomes, hold bool) {
+func loop(ctx context.Context, client *kgo.Client, acks *outcomes, options map[string]string) {
+	hold := options["hold"] != ""
+	work, _ := strconv.Atoi(options["work"])
 	for began := time.Now().UnixMilli(); ctx.Err() == nil; {
 		previous := began
 		began = max(time.Now().UnixMilli(), began+1)
@@ -80,9 +82,10 @@ func loop(ctx context.Context, client *kgo.Client, acks *outcomes, hold bool) {
 			fmt.Fprintln(os.Stderr, "franz-go:", failed.Err)
 		}
 		records := fetches.Records()
+		away := options["needs"] != "" && !exists(options["needs"])
 		var lines strings.Builder
 		for _, record := range records {
-			verdict := acknowledgement(record)
+			verdict := acknowledgement(record, away)
 			if hold {
 				verdict = "hold"
 			}
@@ -95,7 +98,11 @@ func loop(ctx context.Context, client *kgo.Client, acks *outcomes, hold bool) {
 		}
 		acks.take()
 		for _, record := range records {
-			record.Ack(statuses[acknowledgement(record)])
+			verdict := acknowledgement(record, away)
+			if verdict == "accept" {
+				time.Sleep(time.Duration(work) * time.Millisecond)
+			}
+			record.Ack(statuses[verdict])
 		}
 		if client.FlushAcks(ctx) != nil {
 			return
@@ -108,9 +115,16 @@ func loop(ctx context.Context, client *kgo.Client, acks *outcomes, hold bool) {
 	}
 }
 
-func acknowledgement(record *kgo.Record) string {
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+func acknowledgement(record *kgo.Record, away bool) string {
 	fate, _, _ := strings.Cut(string(record.Value), " ")
 	switch {
+	case away:
+		return "release"
 	case fate != "retry":
 		return fate
 	case record.DeliveryCount() == 1:
