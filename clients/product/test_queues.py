@@ -1,7 +1,8 @@
 """Runs the commands and the workers of docs/use/queues.md unchanged, but for the broker's address.
 
 The first line of a program names its file. A block of commands that is followed by a block of text must print that
-text. The long form also runs the commands for queues with transactions, with ACLs, and while a leader is killed.
+text, in which … stands for anything in a line. The long form also runs the commands for queues with transactions, with
+ACLs, and while a leader is killed.
 """
 
 import json
@@ -25,7 +26,9 @@ BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.M | re.S)
 @pytest.mark.parametrize("language", ["Java", "Python"])
 def test_worker_retries_and_gets_the_dead_letters_back(servers, language):
     def run(text, expected=""):
-        assert_contains(proc.run(["bash", "-ec", text], cwd=home, env=env), expected)
+        printed = proc.run(["bash", "-ec", text], cwd=home, env=env)
+        pattern = r"\s+".join(re.escape(word).replace("…", ".*") for word in expected.split())
+        assert re.search(pattern, printed), f"expected:\n{expected}\nprinted:\n{printed}"
 
     def blocks(title):
         return [text.replace("localhost:9092", broker.bootstrap) for _, text in BLOCK.findall(sections[title])]
@@ -47,11 +50,16 @@ def test_worker_retries_and_gets_the_dead_letters_back(servers, language):
     worker.wait_for_output(printed)
     proc.eventually(lambda: run(*blocks("Watch the queue")))
 
+    waiting, paused, mend = blocks("Retries with a pause")
+    proc.eventually(lambda: run(waiting, paused))
+    run(mend)
+    worker.wait_for_output("late.txt: 81")
+    run(*blocks("Order by key"))
+
     look, letters, redrive, result = blocks("Put dead letters back")
     run(look, letters)
     run(redrive, result)
     worker.wait_for_output("bad.txt: 64")
-    worker.wait_for_output("late.txt: 81")
     run(redrive, "put no dead letters")
 
 
