@@ -8,7 +8,8 @@ import time
 
 import pytest
 
-from harness import client, install, proc, protocol, shares, tools, workers
+from harness import client, install, proc, shares, tools, workers
+from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER, NODES, REPLICATED
 from harness.marks import short_form
 from harness.options import options, sized
@@ -18,7 +19,7 @@ BACKOFF, ORDER, LOCK = "chronik.share.retry.backoff.ms", "chronik.share.order", 
 # The settings of docs/use/queues.md. The short form runs a hundred times faster.
 RETRIES = {BACKOFF: sized(10, 1000), "share.delivery.count.limit": 10}
 KEYS = 1000
-INVALID_CONFIG, TOPIC_AUTHORIZATION_FAILED, GROUP_AUTHORIZATION_FAILED = 40, 29, 30
+INVALID_CONFIG = 40
 
 
 @pytest.fixture(scope="module")
@@ -168,12 +169,14 @@ def test_fifty_workers_on_one_partition_outrun_a_consumer_group(servers, broker,
     assert shared >= 30 * alone
 
 
-def ask(queue, kind, **fields):
-    """Sends a query about the queue's partition. Returns the reply, or the error code."""
-    query = {"Share": {kind: {"group": queue.group, "topic": queue.topic, "partition": 0, **fields}}}
-    response = protocol.Connection(queue.bootstrap).call("DescribeLogDirs", 4, queue_query=json.dumps(query).encode())
-    reply = json.loads(response["queue_reply"])
-    return reply["Ok"] if "Ok" in reply else reply["Err"]["code"]
+def command(queue, line, **process):
+    """Runs `chronik group` for the queue."""
+    verb, *rest = line.split()
+    return tools.chronik("group", verb, queue.group, *rest, "-b", queue.bootstrap, **process)
+
+
+def waiting(queue):
+    return json.loads(command(queue, "waiting -o json"))
 
 
 def stall(bootstrap):
@@ -190,19 +193,18 @@ def stall(bootstrap):
 def test_a_pause_outlives_the_broker_until_it_is_ended_or_cancelled(servers):
     broker = servers.broker(shares.PROPERTIES).start()
     queue = stall(broker.bootstrap)
-    [before] = ask(queue, "Waiting", limit=9)["paused"]
+    [before] = waiting(queue)["paused"]
     broker.restart()
     broker.wait_ready()
     member = shares.Member(queue).join()
-    proc.wait_until("the key is known", lambda: member.fetch().acquired or ask(queue, "Status") and (
-        ask(queue, "Status")[0]["blocked_keys"]))
-    waiting = ask(queue, "Waiting", limit=9)
-    assert [(key["key"], key["offset"], key["blocked"]) for key in waiting["keys"]] == [([*b"a"], 0, 1)]
-    assert abs(waiting["paused"][0]["until_ms"] - before["until_ms"]) < 1000
-    assert ask(queue, "Act", action="DeliverNow", offsets=None) == 1
+    proc.wait_until("the key is known", lambda: member.fetch().acquired or waiting(queue)["keys"])
+    after = waiting(queue)
+    assert [(key["key"], key["offset"], key["blocked"]) for key in after["keys"]] == [("a", 0, 1)]
+    assert abs(after["paused"][0]["untilMs"] - before["untilMs"]) < 1000
+    assert_contains(command(queue, "deliver --all"), "1 record")
     assert member.take().acquired == {0: 2}
     member.acknowledge((0, 0, shares.RELEASE))
-    assert ask(queue, "Act", action="Cancel", offsets=[0, 1]) == 1
+    assert_contains(command(queue, f"cancel -t {queue.topic} -p 0 --offset 0"), "1 record")
     assert member.take().acquired == {2: 1}
 
 
@@ -214,12 +216,11 @@ def test_keys_and_actions_need_read(servers):
     broker = servers.broker(shares.PROPERTIES | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}).start()
     queue = stall(broker.bootstrap)
     allow("describe", f"topic:{queue.topic}")
-    proc.wait_until("keys are hidden", lambda: ask(queue, "Waiting", limit=9)["keys"][0]["key"] is None)
-    assert ask(queue, "Act", action="Cancel", offsets=None) == TOPIC_AUTHORIZATION_FAILED
+    proc.wait_until("keys are hidden", lambda: waiting(queue)["keys"][0]["key"] is None)
+    assert_contains(command(queue, "deliver --all", expect="failure"), "TOPIC_AUTHORIZATION_FAILED")
     allow("describe", f"group:{queue.group}")
-    proc.wait_until("the group is guarded",
-                    lambda: ask(queue, "Act", action="Cancel", offsets=None) == GROUP_AUTHORIZATION_FAILED)
-    assert ask(queue, "Status")[0]["paused"] == 1
+    proc.eventually(lambda: assert_contains(command(queue, "deliver --all", expect="failure"), "GROUP_AUTHORIZATION"))
+    assert len(waiting(queue)["paused"]) == 1
 
 
 @pytest.mark.long
