@@ -181,10 +181,12 @@ impl Table {
                 tracing::error!(%offset, "a schedule has lost pending records, as its log no longer has them");
                 Bytes::new()
             });
-            match Entry::all(&block).find(|entry| entry.position() >= self.next) {
+            let consumed = Entry::all(&block).take_while(|entry| entry.position() < self.next);
+            let skipped: usize = consumed.map(|entry| entry.as_bytes().len()).sum();
+            match Entry::first(&block[skipped..]) {
                 Some(entry) => {
                     self.next = entry.position();
-                    self.head = block.slice(entry.as_bytes().as_ptr().addr() - block.as_ptr().addr()..);
+                    self.head = block.slice(skipped..);
                     self.head_bytes = block.len();
                 }
                 None => self.block += 1,
