@@ -15,8 +15,7 @@ from tiered import tiering
 
 pytestmark = pytest.mark.chronik_only
 # A few records then fill the buffer, so that they are delivered from tables.
-SMALL = {"chronik.schedule.buffer.bytes": 100_000, "log.retention.check.interval.ms": 100,
-         "log.initial.task.delay.ms": 0}
+SMALL = {"chronik.schedule.buffer.bytes": 100_000, "log.retention.check.interval.ms": 100}
 FAR = "365d"
 
 
@@ -120,7 +119,7 @@ def test_retention_spares_a_far_record_and_deletes_the_log_behind_it(servers, li
         end = tiering.offset(broker.bootstrap, later, -1)
         proc.wait_until("the log's start moves", lambda end=end: has_moved(end), every=0.2)
     broker.restart()
-    proc.eventually(lambda: schedule_command(broker.bootstrap, "deliver", later, "--id", "far", "--yes"))
+    proc.eventually(lambda: schedule_command(broker.bootstrap, "deliver", later, "--id", "far"))
     proc.wait_until("it arrives", lambda: values(delivered(broker.bootstrap, target, 1)).count("far") == 1)
 
 
@@ -144,7 +143,7 @@ def test_each_record_arrives_once_while_leaders_are_killed(servers, rng):
 
 def deliver_all(bootstrap, later, target, count):
     client.produce(bootstrap, later, [after("0s", "again", f"id-{at}") for at in range(count - 1)])
-    proc.eventually(lambda: schedule_command(bootstrap, "deliver", later, "--id", f"id-{count - 1}", "--yes"))
+    proc.eventually(lambda: schedule_command(bootstrap, "deliver", later, "--id", f"id-{count - 1}"))
     assert values(delivered(bootstrap, target, count)) == ["again"] * (count - 1) + ["pending"]
     assert "id-" not in schedule_command(bootstrap, "describe", later)
 
@@ -162,10 +161,10 @@ def test_a_tiered_schedule_delivers_from_the_store_also_after_a_restore(servers)
     proc.eventually(lambda: assert_contains(tiering.tier(first, "restore", "--dry-run"), later, "can be restored"))
     first.kill()
     second = servers.broker(properties).start()
-    tiering.tier(second, "restore", "--yes", "-b", second.bootstrap)
+    tiering.tier(second, "restore")
     fresh = client.create_topic(second.bootstrap, "fresh")
     assert_contains(chronik("topic", "describe", later, "-b", second.bootstrap), target)
-    chronik("topic", "alter", later, "--config", f"chronik.schedule.target={fresh}", "-b", second.bootstrap)
+    chronik("topic", "alter", later, "--set", f"chronik.schedule.target={fresh}", "-b", second.bootstrap)
     deliver_all(second.bootstrap, later, fresh, 1000)
 
 
