@@ -156,6 +156,8 @@ def test_a_tiered_schedule_delivers_from_the_store_also_after_a_restore(servers)
     assert_contains(schedule_command(first.bootstrap, "describe", later), "id-0")
     client.produce(first.bootstrap, target, [{"value": "old"}])
     tiering.wait_offloaded(first.bootstrap, later)
+    off = ["--set", "remote.storage.enable=false", "--set", "remote.log.delete.on.disable=true"]
+    assert_contains(chronik("topic", "alter", later, *off, "-b", first.bootstrap, expect="failure"), "pending records")
     first.restart()
     proc.eventually(lambda: assert_contains(schedule_command(first.bootstrap, "describe", later), "id-0"))
     proc.eventually(lambda: assert_contains(tiering.tier(first, "restore", "--dry-run"), later, "can be restored"))
@@ -174,8 +176,16 @@ def test_a_mirror_delivers_only_after_its_failover(servers):
     client.produce(first.bootstrap, later, [after(FAR, "pending", f"id-{at}") for at in range(1000)])
     assert_contains(schedule_command(first.bootstrap, "describe", later), "id-0")
     mirror = sites.Mirror(second, "dr", first.bootstrap)
-    mirror.start(later, target)
+    # The source can neither keep a schedule that it has ended, nor aim one at a topic of the second site.
+    ended, _ = topics(first.bootstrap)
+    local = client.create_topic(second.bootstrap, "local")
+    aimed = client.create_topic(first.bootstrap, "aimed", config={"chronik.schedule.target": local})
+    mirror.start(later, target, ended, aimed)
     mirror.wait_copied(first, [later])
+    chronik("topic", "alter", ended, "--unset", "chronik.schedule.target", "-b", first.bootstrap)
+    proc.wait_until("neither is a schedule", lambda: not any(
+        "chronik.schedule.target" in chronik("topic", "describe", topic, "-b", second.bootstrap)
+        for topic in (ended, aimed)), every=0.3)
     first.kill()
     mirror("stop", "--yes")
     deliver_all(second.bootstrap, later, target, 1000)
@@ -185,9 +195,10 @@ def test_a_mirror_delivers_only_after_its_failover(servers):
 def test_the_quota_of_the_target_applies(broker):
     later, target = topics(broker.bootstrap)
     chronik("quota", "set", "--client-id", f"chronik-schedule-{target}", "producer_byte_rate=100000", "-b", broker.bootstrap)
+    began = time.monotonic()
     client.produce(broker.bootstrap, later, [after("0s", bytes(10_000))] * 300)
-    times = [message.timestamp()[1] for message in delivered(broker.bootstrap, target, 300)]
-    assert max(times) - min(times) > 5000
+    delivered(broker.bootstrap, target, 300)
+    assert time.monotonic() - began > 5
 
 
 @pytest.mark.long

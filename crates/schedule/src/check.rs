@@ -1,19 +1,43 @@
 //! Checks the headers of the records that are produced to a schedule.
 
 use chronik_client::fetch::DECOMPRESSED_BYTES_MAX;
+use chronik_config::TopicConfig;
 use chronik_queue_api::headers::{self, Request};
 use chronik_records::batch::{BatchError, RecordError, Records, Validated, decompress_body};
 use chronik_types::{ErrorCode, Millis};
 
+use crate::store::Kind;
+
+/// The most that a batch may decompress to, unless `max.message.bytes` is higher. The leader stores its records again,
+/// uncompressed.
+const PLAIN_BYTES_MAX: usize = 8 << 20;
 /// The most records that an error lists.
 const ERRORS_MAX: usize = 1000;
 
-/// Checks that each record of a batch that is appended at `now` says when it is due, or which one it cancels.
+/// Refuses a batch that is marked like one of a schedule's leader. This holds for every topic, as any may become a
+/// schedule.
 ///
 /// # Errors
-/// `INVALID_RECORD`, with the reason for each such record; `MESSAGE_TOO_LARGE` beyond 64 MiB of uncompressed records.
-pub fn check(batch: &Validated, now: Millis, delay_ms_max: u64) -> Result<(), BatchError> {
-    let body = decompress_body(batch.header().codec()?, batch.body(), DECOMPRESSED_BYTES_MAX)?;
+/// It has such a mark.
+#[inline]
+pub fn check_origin(batch: &Validated) -> Result<(), BatchError> {
+    match Kind::of(batch.header()) {
+        Some(_) => Err(BatchError::Header("it has a producer epoch that is reserved, and no producer id")),
+        None => Ok(()),
+    }
+}
+
+/// If the topic is a schedule, checks that each record of a batch that is appended at `now` says when it is due, or
+/// which one it cancels.
+///
+/// # Errors
+/// `INVALID_RECORD`, with the reason for each such record; `MESSAGE_TOO_LARGE` beyond 8 MiB of uncompressed records.
+pub fn check_records(batch: &Validated, topic: &TopicConfig, now: Millis) -> Result<(), BatchError> {
+    let Some(delay_ms_max) = topic.schedule.as_ref().map(|schedule| schedule.delay_ms_max) else {
+        return Ok(());
+    };
+    let bytes_max = (topic.max_message_bytes as usize).clamp(PLAIN_BYTES_MAX, DECOMPRESSED_BYTES_MAX);
+    let body = decompress_body(batch.header().codec()?, batch.body(), bytes_max)?;
     let latest = now.0.saturating_add_unsigned(delay_ms_max);
     let mut errors = Vec::new();
     for (record, batch_index) in Records::new(batch.header(), &body).zip(0..) {

@@ -1,7 +1,7 @@
 //! Delivery at a given time: the leader of a schedule's partition appends each of its records to the target when it is
 //! due, exactly once (docs/design/schedules.md).
 //!
-//! - [`check()`] refuses a produced record that does not say when it is due.
+//! - [`check`] refuses a produced record that does not say when it is due.
 //! - [`store`] keeps the pending records, in the partition's own log. It does no I/O but through [`source`].
 //! - [`task`] drives one store, and [`target`] sends its rounds. [`status`] has what they tell others.
 //!
@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use check::check;
+pub use check::{check_origin, check_records};
 use chronik_config::{Schedule, Writer};
 use chronik_host::Service;
 use chronik_host::coordinators::Coordinators;
@@ -29,7 +29,7 @@ use chronik_runtime::metrics::Counter;
 use chronik_runtime::wait::unless;
 use chronik_state::cluster::ResourceKind;
 use chronik_state::image::MetadataImage;
-use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, TopicPartition};
+use chronik_types::{ErrorCode, Name, PartitionIndex, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::status::Handle;
@@ -71,7 +71,7 @@ impl Service for Schedules {
     }
 
     fn metrics(&self) -> String {
-        status::page(&self.all(), self.now())
+        status::page(&self.all(), &self.coordinators.cluster)
     }
 }
 
@@ -91,7 +91,7 @@ impl Schedules {
             }
         };
         unless(answered, self.coordinators.cluster.env.sleep(STATUS_WAIT)).await;
-        handles.iter().map(|handle| handle.status(self.now())).collect()
+        handles.iter().map(|handle| handle.status(&self.coordinators.cluster)).collect()
     }
 
     /// Returns at most `limit` pending records of a partition.
@@ -124,11 +124,6 @@ impl Schedules {
 
     fn all(&self) -> Vec<Arc<Handle>> {
         self.led.lock().values().cloned().collect()
-    }
-
-    fn now(&self) -> Millis {
-        let cluster = &self.coordinators.cluster;
-        cluster.clocks.now(&*cluster.env)
     }
 
     /// Returns the target of each schedule. One that a mirror or a restore fills is left to its source.

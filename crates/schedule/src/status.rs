@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_host::cluster::Cluster;
 use chronik_queue_api::Refusal;
 use chronik_queue_api::schedule::{Pending, Select, Status};
 use chronik_replica::watch::{PartitionEvent, Watch};
@@ -19,6 +20,9 @@ use crate::target::Connections;
 const QUERIES_MAX: usize = 16;
 /// The least time between two warnings of records that are set aside.
 const WARNING_PAUSE: Duration = Duration::from_mins(1);
+const STALLED_AFTER: Duration = Duration::from_secs(10);
+const STALLED: &str =
+    "the schedule's leader waits for its in-sync replicas, or is still reading its log; see `chronik doctor`";
 
 /// A partition of a schedule that this broker leads.
 pub(crate) struct Handle {
@@ -42,6 +46,8 @@ pub(crate) struct Progress {
     pub(crate) next_due: Option<Millis>,
     /// The last time at which no record was due. One that was produced with a time in the past is late only from here.
     pub(crate) idle_at: Millis,
+    /// The elapsed time at which the task began to load, or began its current pass.
+    pub(crate) busy_since: Option<Duration>,
     problem: Option<String>,
     warned_at: Option<Duration>,
 }
@@ -109,9 +115,12 @@ impl Handle {
         }
     }
 
-    pub(crate) fn status(&self, now: Millis) -> Status {
+    pub(crate) fn status(&self, cluster: &Cluster) -> Status {
+        let now = cluster.clocks.now(&*cluster.env);
         let progress = self.progress.lock();
         let late_from = progress.next_due.map(|due| due.max(progress.idle_at));
+        let is_stalled =
+            progress.busy_since.is_some_and(|since| cluster.env.elapsed() > since + STALLED_AFTER);
         Status {
             topic: self.name.topic.to_string(),
             partition: self.name.partition.0,
@@ -121,13 +130,13 @@ impl Handle {
             aside: progress.aside,
             next_due_ms: progress.next_due.map(|due| due.0),
             late_ms: late_from.map_or(0, |from| now.0.saturating_sub(from.0).max(0)),
-            problem: progress.problem.clone(),
+            problem: progress.problem.clone().or_else(|| is_stalled.then(|| STALLED.to_owned())),
         }
     }
 }
 
 /// Returns the schedules' lines of the metrics page. The partitions of one topic are adjacent in `handles`.
-pub(crate) fn page(handles: &[Arc<Handle>], now: Millis) -> String {
+pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> String {
     type OfTopic = fn(&[(Status, u64)]) -> f64;
     const METRICS: [(&str, &str, OfTopic); 5] = [
         (
@@ -151,7 +160,7 @@ pub(crate) fn page(handles: &[Arc<Handle>], now: Millis) -> String {
         }),
     ];
     let mut page = String::new();
-    let all: Vec<_> = handles.iter().map(|handle| (handle.status(now), handle.delivered.get())).collect();
+    let all: Vec<_> = handles.iter().map(|handle| (handle.status(cluster), handle.delivered.get())).collect();
     for (name, help, read) in METRICS.into_iter().filter(|_| !all.is_empty()) {
         let mut family = Family::new(&mut page, name, help);
         for same in all.chunk_by(|(one, _), (next, _)| one.topic == next.topic) {

@@ -44,7 +44,7 @@ struct Task<'a> {
     sending: Option<Settled>,
     /// The producer id and epoch of the last round that this task began.
     producer: Option<(ProducerId, ProducerEpoch)>,
-    /// When the log is to learn that the last round is settled.
+    /// When a checkpoint is to record the end of the last round, unless a new round does so earlier.
     save_at: Option<Millis>,
     /// The last time at which no record was due.
     idle_at: Millis,
@@ -52,12 +52,13 @@ struct Task<'a> {
     has_backlog: bool,
     /// No table is carried forward before this time.
     carry_at: Millis,
-    /// What retention has been told, and what it is told next.
+    /// Retention may delete the offsets below this one.
     released: Offset,
+    /// The next value of `released`, while it waits for its checkpoint to be copied.
     release: Option<Release>,
 }
 
-/// The part of the log that a checkpoint needs.
+/// A checkpoint, the first offset that it needs, and the elapsed time at which it was noted.
 #[derive(Clone, Copy)]
 struct Release {
     checkpoint: Offset,
@@ -87,6 +88,7 @@ pub(crate) async fn run(schedules: Arc<Schedules>, handle: Arc<Handle>) {
     loop {
         let began = replicas.cluster.env.elapsed();
         handle.progress.lock().is_loading = true;
+        handle.progress.lock().busy_since.get_or_insert(began);
         let fault =
             match replicas.led_by_id(&replicas.cluster.image(), handle.topic_id, handle.name.partition) {
                 Ok(partition) => {
@@ -137,7 +139,10 @@ async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> R
     loop {
         let began = cluster.env.elapsed();
         handle.watch.take();
-        let wake_at = match task.pass().await {
+        handle.progress.lock().busy_since = Some(began);
+        let passed = task.pass().await;
+        handle.progress.lock().busy_since = None;
+        let wake_at = match passed {
             Err(fault @ Fault::Read { .. }) => {
                 source.offsets()?;
                 task.publish(Some(fault.to_string()));
@@ -180,7 +185,7 @@ impl Task<'_> {
         now
     }
 
-    /// Returns when time alone calls for the next pass.
+    /// Makes one pass. Returns the time of the next, if one is needed although nothing is committed or asked.
     async fn pass(&mut self) -> Result<Option<Millis>, Fault> {
         let settings = self.source.partition.settings();
         let topic = &settings.topic;
@@ -219,12 +224,12 @@ impl Task<'_> {
             self.has_backlog = false;
             return Ok(None);
         }
-        let upkeep_at = Box::pin(self.keep_up(topic, now)).await?;
+        let maintain_at = Box::pin(self.maintain(topic, now)).await?;
         let due_at = match self.store.next_due() {
             _ if is_waiting => Some(Millis(now.0 + 250)),
             due_at => due_at.filter(|_| self.sending.is_none()),
         };
-        Ok([due_at, upkeep_at, self.save_at].into_iter().flatten().min())
+        Ok([due_at, maintain_at, self.save_at].into_iter().flatten().min())
     }
 
     /// Applies the outcome of the round, if it has one.
@@ -250,8 +255,8 @@ impl Task<'_> {
         }
         self.has_backlog = false;
         if self.store.outbox.round().is_none() {
-            let takes = target.as_ref().ok().filter(|_| self.store.outbox.is_empty());
-            let taken = self.store.take_due(self.source, now, takes.map_or(0, Target::round_bytes_max)).await;
+            let open = target.as_ref().ok().filter(|_| self.store.outbox.is_empty());
+            let taken = self.store.take_due(self.source, now, open.map_or(0, Target::round_bytes_max)).await;
             if self.store.outbox.is_empty() {
                 taken?;
             }
@@ -305,7 +310,7 @@ impl Task<'_> {
     }
 
     /// Carries old tables forward, flushes, and lets retention follow. Returns when there is more of that to do.
-    async fn keep_up(&mut self, topic: &TopicConfig, now: Millis) -> Result<Option<Millis>, Fault> {
+    async fn maintain(&mut self, topic: &TopicConfig, now: Millis) -> Result<Option<Millis>, Fault> {
         let limits = Retention { ms: topic.retention_ms, bytes: topic.retention_bytes };
         let retention = if topic.cleanup_delete { limits } else { Retention::default() };
         let is_due = |at: Option<Millis>| at.is_some_and(|at| at <= now);
@@ -325,8 +330,8 @@ impl Task<'_> {
         Ok([carry_at, self.store.flush_time(retention), release_at].into_iter().flatten().min())
     }
 
-    /// Tells retention what is no longer needed, once the copies of the log have the checkpoint that says so: an
-    /// object store for certain, and a mirror unless it lags by more than a retention check. Returns when to look again.
+    /// Lets retention delete what a checkpoint no longer needs. That waits for one retention check, so that a mirror
+    /// has the checkpoint first, and in a tiered topic for its upload. Returns when to look again.
     fn release(&mut self, topic: &TopicConfig) -> Option<Duration> {
         let since = self.cluster.env.elapsed();
         let current =

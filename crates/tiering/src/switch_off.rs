@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_client::offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL, Lookup};
+use chronik_client::offsets::{DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, Lookup};
 use chronik_client::peers::Purpose;
 use chronik_client::route::Routed;
 use chronik_config::TopicConfig;
@@ -54,8 +54,17 @@ async fn survey(replicas: &Replicas, name: &Name) -> Result<(), CommandError> {
     if !config.remote_storage {
         return Ok(());
     }
-    let compared =
-        async { Survey { cluster, name, config }.compare(replicas_to_ask(replicas, &image, topic)?).await };
+    let survey = Survey { cluster, name, config };
+    if survey.config.schedule.is_some() {
+        survey.find_remote(topic).await.map_err(|reason| {
+            let message = format!(
+                "Tiering of the schedule {name} stays on, because pending records could be lost: {reason}. `chronik \
+                 tier recall {name} --disable` switches it off and keeps them."
+            );
+            CommandError::new(ErrorCode::PolicyViolation, message)
+        })?;
+    }
+    let compared = async { survey.compare(replicas_to_ask(replicas, &image, topic)?).await };
     compared.await.map_err(|reason| {
         let message = format!(
             "Tiering of {name} stays on, because records that are on a disk could be lost: {reason}. `chronik tier \
@@ -97,6 +106,25 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
+    /// Returns an error if an in-sync replica lacks some of the log on its disk.
+    async fn find_remote(&self, topic: &Topic) -> Result<(), String> {
+        let mut replicas = ByBroker::new();
+        for (index, partition) in topic.partitions.iter() {
+            partition.isr.iter().for_each(|broker| replicas.entry(*broker).or_default().push(*index));
+        }
+        for (broker, partitions) in replicas {
+            let starts = self.offsets(broker, &partitions, EARLIEST).await?;
+            for (index, local) in self.offsets(broker, &partitions, EARLIEST_LOCAL).await? {
+                if starts.get(&index).is_none_or(|start| *start < local) {
+                    return Err(format!(
+                        "broker {broker} has partition {index} on disk only from offset {local}"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns an error if a replica lacks a record that another has, and that local retention would have kept.
     async fn compare(&self, replicas: ByBroker) -> Result<(), String> {
         let mut starts = BTreeMap::<PartitionIndex, Vec<LocalStart>>::new();

@@ -11,6 +11,7 @@ use chronik_state::cluster::{
 };
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::ApiKey;
 
 use crate::context::RequestContext;
 
@@ -89,7 +90,8 @@ pub(super) fn authorize_dead_letters<'a>(
 }
 
 /// Authorizes the writes that a topic's settings have the brokers make: whoever names the target of a schedule needs
-/// Write on that target. `set` has the keys that the request sets, with their values.
+/// Write on that target. If the topic exists he also needs Read on it, or he could send its records to himself.
+/// `set` has the keys that the request sets, with their values.
 ///
 /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
 pub(super) fn authorize_target<'a>(
@@ -111,6 +113,14 @@ pub(super) fn authorize_target<'a>(
                 format!("The records of {topic} would go to {target}: that needs Write on it."),
             )
         })?;
+        if context.header.api != ApiKey::CreateTopics {
+            context.authorize_topic(Operation::Read, topic).map_err(|code| {
+                CommandError::new(
+                    code,
+                    format!("The records of {topic} would go to {target}: that needs Read on {topic}."),
+                )
+            })?;
+        }
     }
     Ok(())
 }

@@ -127,7 +127,9 @@ fn delete(
     #[cfg(debug_assertions)]
     let is_mirrored =
         is_mirrored && settings.planted != Some(chronik_runtime::PlantedFault::DeleteMirroredRecords);
-    let is_schedule = settings.topic.schedule.is_some();
+    // A restore follows the start of the original.
+    let is_schedule =
+        settings.topic.schedule.is_some() && settings.topic.writer == chronik_config::Writer::Clients;
     if is_compacted || is_mirrored || is_schedule || replicas.cluster.internal_topic(topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }

@@ -32,15 +32,16 @@ use crate::context::RequestContext;
 super::serve!(DescribeLogDirsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
+    // This comes first, since a request that has it is let in without a right on the cluster.
+    if !request.queue_query.is_empty() {
+        let queue_reply = Box::pin(super::queue_query::answer(&context, &request.queue_query)).await;
+        return Response { queue_reply, ..Default::default() };
+    }
     let may_try = || context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME);
     if !request.mirror_query.is_empty() {
         let may_dial = context.may_act_as_broker() || may_try();
         let mirror_reply = context.shared.mirrors.answer(&request.mirror_query, may_dial).await;
         return Response { mirror_reply, ..Default::default() };
-    }
-    if !request.queue_query.is_empty() {
-        let queue_reply = Box::pin(super::queue_query::answer(&context, &request.queue_query)).await;
-        return Response { queue_reply, ..Default::default() };
     }
     let failure = match &context.shared.tiering {
         Some(tiering) if request.tries_store && may_try() => Box::pin(tiering.try_store()).await.err(),

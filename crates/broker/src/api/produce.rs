@@ -306,11 +306,10 @@ impl Stage {
         options: &ValidateOptions,
     ) -> Stage {
         let scheduled = |batch: Validated| {
+            chronik_schedule::check_origin(&batch)?;
             // Only a topic with the leader's time can be a schedule, which spares the others a lock.
-            if options.timestamp_type == TimestampType::LogAppendTime
-                && let Some(schedule) = &partition.settings().topic.schedule
-            {
-                chronik_schedule::check(&batch, options.now, schedule.delay_ms_max)?;
+            if options.timestamp_type == TimestampType::LogAppendTime {
+                chronik_schedule::check_records(&batch, &partition.settings().topic, options.now)?;
             }
             Ok(batch)
         };
@@ -415,7 +414,11 @@ impl Check<'_> {
             (Writer::Mirror, _) => return Err(Failure::Policy(MIRRORED)),
         }
         self.has_schemas.set(self.has_schemas.get() || settings.topic.validation.is_some());
-        let options = settings.validate_options(self.now);
+        // A delay counts from this time, so it is read from the clock by which the record is delivered.
+        let cluster = self.context.cluster();
+        let now =
+            if settings.topic.schedule.is_some() { cluster.clocks.now(&*cluster.env) } else { self.now };
+        let options = settings.validate_options(now);
         if codec.is_ok_and(|codec| codec != Codec::None) {
             self.compressed.set(self.compressed.get() + 1);
             if self.compressed.get() > INLINE_COMPRESSED_MAX {

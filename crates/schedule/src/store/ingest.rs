@@ -45,7 +45,8 @@ impl Decoded {
         let mut decoded = Decoded { next: fetched.next.min(until), ..Decoded::default() };
         for batch in fetched.batches() {
             let entry = batch.entry();
-            let offset = entry.describe().view().base_offset();
+            let header = entry.describe();
+            let offset = header.view().base_offset();
             if offset >= until || decoded.entries.len() >= DECODED_BYTES_MAX {
                 decoded.next = offset.min(until);
                 break;
@@ -56,10 +57,7 @@ impl Decoded {
                 decoded.entries.extend_from_slice(aside);
                 decoded.changes.push((offset, Change::SetAside(start..decoded.entries.len())));
             }
-            if [Kind::Checkpoint, Kind::Manifest, Kind::Page]
-                .iter()
-                .any(|kind| kind.values(entry).next().is_some())
-            {
+            if Kind::of(header.view()).is_some() {
                 continue;
             }
             decoded.produced_bytes += entry.as_bytes().len() as u64;
@@ -193,7 +191,8 @@ impl Store {
         let Some((content, headers)) = found.as_deref().and_then(Entry::first).map(Entry::content) else {
             return Ok(());
         };
-        // The copy comes before the original. So a new leader that no longer finds the original needs no copy either.
+        // The copy must sort before the original. A new leader that ingests this request again and finds the original
+        // behind the progress makes no copy, which is right only if the copy has been delivered too.
         let due_ms = now.0.min(position.due_ms.saturating_sub(1));
         let content =
             Content { id: content.id.filter(|_| content.refusal.is_none()), refusal: None, ..content };

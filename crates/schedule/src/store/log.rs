@@ -1,12 +1,14 @@
 //! The schedule's log as the store sees it, and the batches in which the leader keeps its state there.
 //!
-//! Such a batch has no producer, and its [`Kind`] in place of the producer's epoch. Its records have the header
-//! [`STATE`], which producers cannot set. To Kafka it is a batch like any other.
+//! Such a batch has no producer, and its [`Kind`] in place of the producer's epoch. No producer may send such a
+//! batch. Its records have the header [`STATE`], by which consumers can tell them. To Kafka it is a batch like any other.
 
 use bytes::Bytes;
 use chronik_client::fetch::Fetched;
 use chronik_queue_api::headers::STATE;
-use chronik_records::batch::{Batch, BatchBuilder, Compression, Entry, NewRecord, Records, Validated};
+use chronik_records::batch::{
+    Batch, BatchBuilder, Compression, Entry, Header, NewRecord, Records, Validated,
+};
 use chronik_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId};
 
 /// The partition's log, in one epoch of its leader.
@@ -58,6 +60,13 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// Returns the kind that a batch is marked with.
+    #[inline]
+    pub(crate) fn of(header: Header<'_>) -> Option<Kind> {
+        let mut all = [Kind::Checkpoint, Kind::Manifest, Kind::Page].into_iter();
+        all.find(|kind| header.producer_epoch().0 == *kind as i16).filter(|_| !header.has_producer())
+    }
+
     fn name(self) -> &'static [u8] {
         match self {
             Kind::Checkpoint => b"checkpoint",
@@ -79,18 +88,10 @@ impl Kind {
 
     /// Returns the values of a batch if it is of this kind, and otherwise none.
     pub(crate) fn values(self, entry: Entry<'_>) -> impl Iterator<Item = &[u8]> {
-        let is_marked = |batch: &Batch<'_>| {
-            let header = batch.header();
-            !header.has_producer()
-                && header.producer_epoch().0 == self as i16
-                && header.codec() == Ok(Compression::None.codec())
-        };
+        let is_marked = |batch: &Batch<'_>| Kind::of(batch.header()) == Some(self);
         let batch = if let Entry::Batch(batch) = entry { Some(batch).filter(is_marked) } else { None };
         let records = batch.into_iter().flat_map(|batch| Records::new(batch.header(), batch.body()));
-        records.map_while(|record| {
-            let record = record.ok()?;
-            record.value.filter(|_| record.headers.iter().any(|header| header.key == STATE.as_bytes()))
-        })
+        records.map_while(|record| record.ok()?.value)
     }
 
     /// Reads the value at `offset`. Returns `None` if the log no longer has it.

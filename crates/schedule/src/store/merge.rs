@@ -36,21 +36,21 @@ impl Merge<'_> {
         mut take: impl FnMut(Entry<'_>) -> bool + Send,
     ) -> Result<(), Fault> {
         let due_ms_max = self.due_ms_max;
-        let turn = |at: usize, table: &Table| {
+        let heap_entry = |at: usize, table: &Table| {
             (!table.is_exhausted() && table.next.due_ms <= due_ms_max).then_some(Reverse((table.next, at)))
         };
-        let mut turns: BinaryHeap<_> =
-            self.tables.iter().enumerate().filter_map(|(at, table)| turn(at, table)).collect();
+        let mut heap: BinaryHeap<_> =
+            self.tables.iter().enumerate().filter_map(|(at, table)| heap_entry(at, table)).collect();
         let mut buffered = self.buffer.range(self.from..).peekable();
         let mut held: usize = self.tables.iter().map(|table| table.head_bytes).sum();
         let mut visited = Vec::new();
         for _ in 0..self.count_max {
-            let firsts = [turns.peek().map(|turn| turn.0.0), buffered.peek().map(|(position, _)| **position)];
+            let firsts = [heap.peek().map(|top| top.0.0), buffered.peek().map(|(position, _)| **position)];
             let first = firsts.into_iter().flatten().min();
             let Some(position) = first.filter(|first| first.due_ms <= due_ms_max) else { break };
             // A record and its tombstone have the same position. A table that is not loaded may begin later.
-            while let Some(&Reverse((_, at))) = turns.peek().filter(|turn| turn.0.0 == position) {
-                turns.pop();
+            while let Some(&Reverse((_, at))) = heap.peek().filter(|top| top.0.0 == position) {
+                heap.pop();
                 held -= self.tables[at].head_bytes;
                 self.tables[at].load(log).await?;
                 visited.push(at);
@@ -74,7 +74,7 @@ impl Merge<'_> {
                     table.unload();
                 }
                 held += table.head_bytes;
-                turns.extend(turn(at, table));
+                heap.extend(heap_entry(at, table));
             }
         }
         Ok(())

@@ -26,7 +26,7 @@ use chronik_queue_api::schedule::{NEVER, Pending, SHOWN_BYTES_MAX, Select};
 use chronik_types::{Millis, Offset};
 
 use self::entry::{Entry, NameHash};
-pub(crate) use self::log::{Fault, Log};
+pub(crate) use self::log::{Fault, Kind, Log};
 use self::merge::{Buffer, Merge};
 pub(crate) use self::outbox::{Outbox, Outcome, Round};
 use self::table::{Named, Table};
@@ -97,8 +97,8 @@ impl Counts {
     }
 }
 
-/// The records below the offset `ingested` have left the store up to the position `last`. One step does not suffice,
-/// because a later record may be due earlier, and a clock may go back.
+/// Progress: a record is delivered or cancelled if its offset is below `ingested` and its position is at most `last`.
+/// One step does not suffice, because a later record may be due earlier, and a clock may go back.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     ingested: Offset,
@@ -252,17 +252,19 @@ impl Store {
     }
 
     /// Returns when the oldest table is to be carried forward: if it keeps retention from deleting what is behind it,
-    /// or if there are many small tables. Except by age, no more is written again than the schedule's own traffic.
+    /// or if there are many small tables. Retention gets its way at once only if the traffic since that table exceeds
+    /// the size of all tables, which bounds the cost of rewriting them.
     pub(crate) fn carry_time(&self, retention: Retention) -> Option<Millis> {
         let oldest = self.tables.first()?;
-        let behind = Some(self.counts.traffic.saturating_sub(oldest.traffic)).filter(|behind| *behind > 0)?;
+        let traffic =
+            Some(self.counts.traffic.saturating_sub(oldest.traffic)).filter(|traffic| *traffic > 0)?;
         let live = self.tables.iter().map(Table::weight_left).fold(0, u64::saturating_add);
-        let is_cheap = behind >= live;
-        let is_crowded = self.tables.len() as u64 > TABLES_FEW + 4 * (live / self.limits.buffer as u64);
-        if is_crowded || is_cheap && retention.bytes.is_some_and(|bytes| behind > bytes / 2) {
+        let is_amortized = traffic >= live;
+        let has_many_small = self.tables.len() as u64 > TABLES_FEW + 4 * (live / self.limits.buffer as u64);
+        if has_many_small || is_amortized && retention.bytes.is_some_and(|bytes| traffic > bytes / 2) {
             return Some(Millis(0));
         }
-        let age_ms = retention.ms?.max(if is_cheap { 0 } else { DAY_MS });
+        let age_ms = retention.ms?.max(if is_amortized { 0 } else { DAY_MS });
         Some(Millis(oldest.written.0.saturating_add_unsigned(age_ms)))
     }
 
@@ -333,7 +335,7 @@ impl Store {
             found = (entry.position() == position).then(|| entry.as_bytes().to_vec());
             false
         };
-        // The first turn may only load the tables.
+        // A table that is not loaded yet counts as one more position.
         self.scan(log, tables, position, 2, take).await?;
         Ok(found)
     }

@@ -14,7 +14,7 @@ use chronik_types::{Millis, Offset};
 
 use super::log::{Fault, Kind, Log};
 use super::outbox::Outbox;
-use super::table::{Origin, Table};
+use super::table::{FlushState, Table};
 use super::{Counts, Flushed, Limits, Step, Store, entry};
 
 const VERSION: u8 = 0;
@@ -110,6 +110,8 @@ impl Store {
             (store.flushed, store.tables) =
                 read_manifest(manifest, &bytes).map_err(|_| Fault::Format(manifest))?;
             store.note_needed();
+        } else if manifest != Offset::NONE {
+            tracing::warn!(%manifest, "a schedule's log was cut while the target was unset, so records may no longer be pending");
         }
         store.ingested = store.flushed.until;
         store.steps = checkpoint.steps;
@@ -154,10 +156,10 @@ impl Store {
         let weight = std::mem::take(&mut self.buffer_bytes) as u64;
         self.names.clear();
         if !buffer.is_empty() {
-            let origin = Origin { until: self.ingested, weight, traffic: self.counts.traffic, now };
+            let state = FlushState { until: self.ingested, weight, traffic: self.counts.traffic, now };
             let block_bytes = self.limits.block;
             let (mut table, pages) =
-                log.compute(move || Table::build(buffer.into_values(), block_bytes, origin)).await;
+                log.compute(move || Table::build(buffer.into_values(), block_bytes, state)).await;
             table.place(&log.append(pages).await?);
             self.tables.push(table);
         }

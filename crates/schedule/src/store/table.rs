@@ -1,6 +1,6 @@
 //! A table: entries in the order of delivery, written once into the schedule's log, and read from the front.
 //!
-//! Its pages are one batch each. First come the *blocks* with the entries. If some of those have names, the *buckets*
+//! Its pages are one batch each. First come the *blocks* with the entries. If some have a [`NameHash`], the *buckets*
 //! of a hash table follow, and then a Bloom filter of the names.
 
 use std::sync::Arc;
@@ -46,16 +46,16 @@ pub(crate) struct Table {
     filter: Option<Bytes>,
 }
 
-/// An entry of some name.
+/// An entry that a lookup by name has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Named {
     pub(crate) position: Position,
     pub(crate) is_tombstone: bool,
 }
 
-/// When a table is written.
+/// The state of the store at the flush that writes a table.
 #[derive(Clone, Copy)]
-pub(crate) struct Origin {
+pub(crate) struct FlushState {
     pub(crate) until: Offset,
     pub(crate) weight: u64,
     pub(crate) traffic: u64,
@@ -84,7 +84,7 @@ impl Table {
     pub(crate) fn build(
         entries: impl Iterator<Item = Box<[u8]>>,
         block_bytes: usize,
-        Origin { until, weight, traffic, now }: Origin,
+        FlushState { until, weight, traffic, now }: FlushState,
     ) -> (Table, Vec<Validated>) {
         let mut pages = Vec::new();
         let mut page = Vec::new();
@@ -177,10 +177,16 @@ impl Table {
     pub(crate) async fn load(&mut self, log: &impl Log) -> Result<(), Fault> {
         while self.head.is_empty() && !self.is_exhausted() {
             let offset = self.offset_of(self.block);
-            let block = Kind::Page.read(log, offset).await?.unwrap_or_else(|| {
-                tracing::error!(%offset, "a schedule has lost pending records, as its log no longer has them");
-                Bytes::new()
-            });
+            let Some(block) = Kind::Page.read(log, offset).await? else {
+                tracing::error!(%offset, "a schedule has lost pending records: its log was cut while the target was unset");
+                let start = log.read(offset, 1, false).await?.next;
+                let lost = self
+                    .extents
+                    .iter()
+                    .map(|(first, count)| start.0.saturating_sub(first.0).clamp(0, (*count).into()));
+                self.block = u32::try_from(lost.sum::<i64>()).unwrap_or(u32::MAX).max(self.block + 1);
+                continue;
+            };
             let consumed = Entry::all(&block).take_while(|entry| entry.position() < self.next);
             let skipped: usize = consumed.map(|entry| entry.as_bytes().len()).sum();
             match Entry::first(&block[skipped..]) {

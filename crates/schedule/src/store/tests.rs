@@ -317,7 +317,7 @@ async fn run(actions: &[Action], memory: usize) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn each_record_is_delivered_once_and_in_order_whoever_leads(

@@ -9,7 +9,7 @@ use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
 use chronik_config::{
-    MirrorConfig, MirroredTopic, Resource, TopicChange, TransactionConfig, matches_pattern,
+    MirrorConfig, MirroredTopic, Resource, Schedule, TopicChange, TransactionConfig, matches_pattern,
 };
 use chronik_types::acl::ResourceType;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
@@ -472,7 +472,18 @@ impl<'a> Planner<'a> {
         };
         let followed = source.settings.iter().filter(|(key, _)| follows(key));
         let place = |key: &str| if key == LIMIT { MirroredTopic::LIMIT } else { key }.to_owned();
-        followed.map(|(key, value)| (place(key), Some(value.clone()))).collect()
+        let mut keys: Keys = followed.map(|(key, value)| (place(key), Some(value.clone()))).collect();
+        // The source must not choose a topic of this cluster's own as the target of a schedule.
+        let is_local = |topic| self.context.state.topic_named(topic).is_some() && self.own(topic).is_err();
+        match Schedule::target_in(&source.settings) {
+            Some(target) if is_local(target) => drop(keys.remove(Schedule::TARGET)),
+            // This key has no default that the source would list. Settings that cannot be read are empty.
+            None if follows(Schedule::TARGET) && !source.settings.is_empty() => {
+                keys.insert(Schedule::TARGET.to_owned(), None);
+            }
+            _ => {}
+        }
+        keys
     }
 
     /// Validates new values of a topic's keys, and returns the records of those that change.
