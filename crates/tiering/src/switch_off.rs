@@ -109,7 +109,7 @@ impl Survey<'_> {
     /// Returns an error if an in-sync replica lacks some of the log on its disk.
     async fn find_remote(&self, topic: &Topic) -> Result<(), String> {
         let mut replicas = ByBroker::new();
-        for (index, partition) in topic.partitions.iter() {
+        for (index, partition) in &topic.partitions {
             partition.isr.iter().for_each(|broker| replicas.entry(*broker).or_default().push(*index));
         }
         for (broker, partitions) in replicas {
