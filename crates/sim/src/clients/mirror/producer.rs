@@ -67,9 +67,15 @@ impl Producer {
             Kind::Transactional => self.transact(apps, wire, side, &mut session, partition..partitions).await,
             _ => self.write(apps, wire, side, &mut session, partition).await,
         };
+        let may_be_skipped = || {
+            let history = apps.history.lock();
+            history.starts_late && history.may_lose[1 - side]
+        };
         let goes_on = match &outcome {
             Ok(()) => true,
             Err(Failure::Lost(_)) => self.kind != Kind::Plain,
+            // A source that has lost records may have put the batch below the start of a copy. It never comes back.
+            Err(Failure::Refused(_, ErrorCode::NotEnoughReplicasAfterAppend)) if may_be_skipped() => false,
             Err(Failure::Refused(_, code)) => self.kind != Kind::Plain && code.is_retriable(),
         };
         self.session = goes_on.then_some(session);
@@ -215,7 +221,7 @@ impl Producer {
         }
         for serial in first..first + count {
             // Each key is written a few times, and then never again.
-            let key = format!("k{}", serial / 24 + serial % 4);
+            let key = format!("k{}", serial / 8 + serial % 4);
             let number = serial.to_string();
             batch.push(NewRecord {
                 timestamp: wire.env.now(),

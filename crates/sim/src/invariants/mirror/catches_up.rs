@@ -18,10 +18,16 @@ impl History {
         for status in statuses {
             let Some(failure) = &status.failure else { continue };
             let [own, theirs] = [side, 1 - side].map(|side| self.tip(side, PartitionIndex(status.partition)));
-            let differs =
-                own.end > theirs.end || own.batch.is_some_and(|last| !self.lineages.has(theirs.batch, last));
+            // A log that was trimmed and then truncated has no batch left to compare.
+            let is_split = self
+                .lineages
+                .back_from(theirs.batch)
+                .any(|(_, one)| one.base < own.end && own.end < one.next);
+            let differs = is_split
+                || own.end > theirs.end
+                || own.batch.is_some_and(|last| !self.lineages.has(theirs.batch, last));
             let is_true = match failure.remedy {
-                Remedy::Truncate => differs,
+                Remedy::Truncate => differs && !is_another,
                 Remedy::CopyAnew => differs || is_another || theirs.start > own.end,
                 Remedy::AcceptGaps => self.was_compacted,
                 Remedy::Other => is_another,
@@ -33,7 +39,8 @@ impl History {
         for index in source.partitions.keys() {
             let status = statuses.iter().find(|status| status.partition == index.0);
             let [own, theirs] = [side, 1 - side].map(|side| self.tip(side, *index));
-            let is_same = own.end == theirs.end && (own.batch == theirs.batch || own.start == own.end);
+            let is_empty = own.start.max(self.first(side, *index)) == own.end;
+            let is_same = own.end == theirs.end && (own.batch == theirs.batch || is_empty);
             ensure!(
                 is_same && status.is_some_and(|status| status.is_verified),
                 "partition {index} ends at {}, and at the source at {}: {status:?}",

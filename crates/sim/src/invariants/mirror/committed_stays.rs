@@ -41,6 +41,8 @@ pub(super) fn check(
             );
             return Err(Violation::new("committed stays", what));
         }
+        let mut all_lost = lineages.back_from(Some(lost)).take_while(|(id, _)| is_lost(id));
+        history.has_lost_marker |= !term.recovers && all_lost.any(|(_, one)| one.commits.is_some());
         history.cases.count(Case::Truncation, usize::from(term.recovers));
         history.has_forked = true;
         tip.batch = committed;

@@ -72,6 +72,8 @@ pub struct History {
     pub starts_late: bool,
     /// Whether he has accepted that a copy lacks tombstones and markers.
     pub accepts_gaps: bool,
+    /// Whether a cluster has lost a committed marker. Nothing ends its transaction then, as in Kafka.
+    pub has_lost_marker: bool,
     /// The most by which any clock has been wrong.
     pub skew: Duration,
     pub cases: Cases,
@@ -86,6 +88,8 @@ pub struct History {
     terms: BTreeMap<(Key, LeaderEpoch), Term>,
     logs: BTreeMap<(NodeId, Key), Log>,
     tips: BTreeMap<Key, Tip>,
+    /// The end of the filler before a copy's first batch. The log's start follows, unless the mirror ends first.
+    filled: BTreeMap<Key, Offset>,
     /// The highest start that a log had while it took writes.
     trimmed: BTreeMap<Origin, Offset>,
     deleted: BTreeSet<(Side, TopicId)>,
@@ -157,6 +161,20 @@ impl History {
     /// Returns the offset up to which one of its partitions is committed.
     pub fn end(&self, side: Side, partition: PartitionIndex) -> Offset {
         self.tip(side, partition).end
+    }
+
+    /// Returns the offset up to which that partition is the source's.
+    pub fn copied_end(&self, side: Side, partition: PartitionIndex) -> Offset {
+        let tip = self.tip(side, partition);
+        let Some(of) = self.mirrored(side).filter(|of| !of.state.is_read_only()) else { return tip.end };
+        let own = self.lineages.back_from(tip.batch).take_while(|(_, one)| one.epoch >= of.first_own_epoch);
+        own.last().map_or(tip.end, |(_, first)| first.base)
+    }
+
+    /// Returns the offset of the first record that a partition has ever had in this cluster.
+    fn first(&self, side: Side, partition: PartitionIndex) -> Offset {
+        let filled = self.topic(side).and_then(|topic| self.filled.get(&(side, topic.id, partition)));
+        filled.copied().unwrap_or_default()
     }
 
     fn tip(&self, side: Side, partition: PartitionIndex) -> Tip {
@@ -311,6 +329,7 @@ impl History {
         }
         if batch.is_filler() {
             self.cases.count(Case::Filler, 1);
+            self.filled.extend((batch.base == Offset::ZERO).then_some((key, batch.next)));
             return Ok(None);
         }
         read_only::check_append(self, id, key, &batch)?;

@@ -21,6 +21,7 @@ impl History {
         start: Offset,
         read: &[Found],
     ) -> Result<(), Violation> {
+        let start = start.max(self.first(side, index));
         let mut outcomes = BTreeMap::new();
         let mut expected = Vec::new();
         for (_, batch) in self.lineages.back_from(self.tip(side, index).batch) {

@@ -51,6 +51,7 @@ const ACTIONS: &[(u64, When, &str)] = &[
         ALWAYS,
         "{source|copy} chronik topic trim orders --before {offset} --partition {partition} --execute",
     ),
+    (2, COPYING, "copy chronik topic trim orders --before {offset} --partition 0 --execute"),
     (1, ALWAYS, "{source|copy} chronik topic alter orders {compacted}"),
     (1, ALWAYS, "{source|copy|copy} chronik topic alter orders {tiered}"),
     (
@@ -63,7 +64,11 @@ const ACTIONS: &[(u64, When, &str)] = &[
     (1, STEADY, "{source|copy} chronik topic alter orders --set max.message.bytes=5000"),
     (1, ALWAYS, "copy chronik mirror {list|describe m --partitions|check m}"),
     (2, COPYING, "copy chronik mirror pause m"),
-    (1, STEADY, "copy chronik mirror pause m; copy wait {2000|6000}; copy chronik mirror resume m"),
+    (
+        5,
+        STEADY,
+        "copy wait 1500; copy chronik mirror pause m; copy wait {absence}; copy chronik mirror resume m",
+    ),
     (2, COPYING, "copy chronik mirror resume m"),
     (1, COPYING, "copy chronik mirror alter m --throttle {300|2000}"),
     (1, COPYING, "copy chronik mirror recover m --yes"),
@@ -86,7 +91,7 @@ const ACTIONS: &[(u64, When, &str)] = &[
         "source lose-writes; copy chronik mirror pause m; copy wait 4000; copy chronik mirror resume m",
     ),
     (
-        1,
+        2,
         STEADY,
         "source chronik topic delete orders --execute; source chronik topic create orders {features}",
     ),
@@ -196,6 +201,9 @@ impl Operator {
                 brokers.rotate_left(world.below(count as u64) as usize);
                 joined(&brokers[..=world.below(count as u64) as usize], ",")
             }
+            // The cleaner needs this long to remove a tombstone.
+            "absence" if self.features.contains("compact") => "12000".to_owned(),
+            "absence" => "2000".to_owned(),
             "features" => self.features.clone(),
             "compacted" => set(COMPACTED, "--set"),
             "tiered" => set(TIERED, "--set"),
@@ -209,7 +217,7 @@ impl Operator {
                 joined(servers(&self.sites.clusters()[1 - side], port), ",")
                     + if has_login { login } else { "" }
             }
-            "from" if world.chance(85) => "earliest".to_owned(),
+            "from" if world.chance(75) => "earliest".to_owned(),
             "from" if world.chance(50) => "latest".to_owned(),
             "from" => format!("@{}", EPOCH_MS + world.below(world.now().as_millis() as u64) as i64),
             _ => bail!("an action has the unknown placeholder {name}"),

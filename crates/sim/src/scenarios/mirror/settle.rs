@@ -94,7 +94,8 @@ impl Operator {
     /// Waits until the mirror has ended or has caught up, and applies the remedies that it asks for.
     fn catch_up(&mut self) -> Result<()> {
         let mut applied = Vec::new();
-        while let Some(remedy) = self.within("catches up", Operator::look_at_copy)? {
+        let began = self.world.now();
+        while let Some(remedy) = self.within("catches up", |operator| operator.look_at_copy(began))? {
             ensure!(applied.len() < REMEDIES_MAX, "catches up: the copy fails again after {applied:?}");
             self.sites.history.lock().cases.count(Case::Failure, 1);
             let has_recovered = applied.contains(&Remedy::Truncate);
@@ -113,7 +114,7 @@ impl Operator {
         Ok(())
     }
 
-    fn look_at_copy(&mut self) -> Result<Option<Remedy>> {
+    fn look_at_copy(&mut self, began: Duration) -> Result<Option<Remedy>> {
         match self.state() {
             Some(MirrorState::Moved | MirrorState::Stopped) => return Ok(None),
             Some(MirrorState::Mirroring | MirrorState::Forwarding) => self.create_topic()?,
@@ -134,13 +135,18 @@ impl Operator {
         for broker in brokers {
             statuses.extend(self.sites.block_on(watch::statuses(&mut wire, broker)).map_err(failed)?);
         }
-        self.sites.history.lock().caught_up(self.copy, &statuses)
+        let remedy = self.sites.history.lock().caught_up(self.copy, &statuses)?;
+        // A fetch that a fault has swallowed takes long to time out, and the source may compact meanwhile.
+        let waited = self.world.now().saturating_sub(began).as_millis() as i64;
+        let is_current = statuses.iter().all(|status| status.lag_ms.is_some_and(|lag| lag < waited));
+        ensure!(remedy.is_some() || is_current, "the source has not answered since the faults: {statuses:?}");
+        Ok(remedy)
     }
 
     /// Reads all that a cluster has. That needs every transaction to end.
     fn check_records(&mut self, side: Side) -> Result<()> {
         let history = self.sites.history.lock();
-        if history.topic(side).is_none() || history.accepts_gaps {
+        if history.topic(side).is_none() || history.accepts_gaps || history.has_lost_marker {
             return Ok(());
         }
         drop(history);
@@ -172,7 +178,7 @@ impl Operator {
             });
             let own = own?;
             for (index, (offset, _)) in theirs? {
-                let due = offset.min(operator.sites.history.lock().end(operator.copy, index));
+                let due = offset.min(operator.sites.history.lock().copied_end(operator.copy, index));
                 let found = own.get(&index).map_or(Offset::ZERO, |(offset, _)| *offset);
                 ensure!(
                     (due..=offset).contains(&found),
