@@ -2,6 +2,10 @@
 
 A producer keeps each transaction open for `open_ms` after its records are acknowledged, and aborts every third one.
 Transactions are numbered from `first`, so that a producer can continue the history of another.
+
+After an error a producer is `replaced`. One that has a `gate`, which is a path, first tries to abort and go on. While
+that file exists, the producers in seats 0, 1 and 2 are `waiting` after none, one and all of a transaction's records.
+Each of the `errors` begins with the seat.
 """
 
 import collections
@@ -21,11 +25,11 @@ from .load import SHORT_BACKOFFS, Background
 class _ProgramProducers(Background):
     """`count` producers in the program `command(bootstrap, *arguments)`. Their keys start with `KEY`."""
 
-    def __init__(self, servers, bootstrap, topic, count=1, open_ms=5, first=0):
-        command = self.command(bootstrap, topic, count, open_ms, first)
+    def __init__(self, servers, bootstrap, topic, count=1, open_ms=5, first=0, gate=None):
+        command = self.command(bootstrap, topic, count, open_ms, first, *[gate] if gate else [])
         self.program = servers.program(unique(f"{self.KEY}-transactions"), command, split_stderr=True,
                                        stdin=subprocess.PIPE)
-        self.history, self.errors = {}, []
+        self.history, self.errors, self.replaced, self.waiting = {}, [], 0, 0
         super().__init__(servers, range(count))
 
     def step(self):
@@ -43,6 +47,8 @@ class _ProgramProducers(Background):
                     self.progressed(producer, nanos / 1e9)
             elif outcome == "error":
                 self.errors.append(rest)
+            self.replaced += outcome == "replaced"
+            self.waiting += outcome == "waiting"
 
     def finish(self):
         if not self.aborted:
@@ -70,13 +76,14 @@ class GoProducers(_ProgramProducers):
 
 
 class Producer(Background):
-    """A librdkafka producer, which uses the older protocol. It is replaced after an error."""
+    """A librdkafka producer, which uses the older protocol."""
 
-    def __init__(self, servers, bootstrap, topic, config=None, key="librdkafka", open_ms=5, first=0):
+    def __init__(self, servers, bootstrap, topic, config=None, key="librdkafka", open_ms=5, first=0, gate=None, seat=0):
         self.config = {"bootstrap.servers": bootstrap, "transactional.id": f"{topic}-{key}", "log_level": 0,
                        **SHORT_BACKOFFS, **(config or {})}
         self.topic, self.key, self.open_ms, self.first = topic, key, open_ms, first
         self.producer, self.history, self.errors = None, {}, []
+        self.gate, self.seat, self.replaced, self.waiting = gate, seat, 0, 0
         super().__init__(servers)
 
     def step(self):
@@ -88,13 +95,26 @@ class Producer(Background):
                 retry(self.producer.init_transactions)
             self._transact(number)
         except KafkaException as error:
-            self.errors.append(str(error))
-            self.producer = None
+            self.errors.append(f"{self.seat} {error}")
+            if self.gate and error.args[0].txn_requires_abort():
+                retry(self.producer.abort_transaction)
+                self.history[self.key, number] = Transaction("aborted", 0)
+            else:
+                self.producer, self.replaced = None, self.replaced + 1
+
+    def _pass_gate(self, sent):
+        if self.gate and sent == [0, 1, PARTITIONS][self.seat] and self.gate.exists():
+            self.producer.flush(60)
+            self.waiting += 1
+            while self.gate.exists() and not self.stopping.wait(0.01):
+                pass
 
     def _transact(self, number):
         self.producer.begin_transaction()
         for index in range(PARTITIONS):
+            self._pass_gate(index)
             self.producer.produce(self.topic, b"%d" % number, self.key, partition=index)
+        self._pass_gate(PARTITIONS)
         # An abort before any delivery can be fatal for librdkafka: see findings/librdkafka-abort-after-commit.sh.
         self.producer.flush(60)
         self.stopping.wait(self.open_ms / 1000)

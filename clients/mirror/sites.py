@@ -61,7 +61,7 @@ def kafka_site(servers, release, nodes=1, **more):
     install.kafka_release(release)
     _, connect = servers.zookeeper()
     properties = {**PROPERTIES, **(TWO_REPLICAS if nodes > 1 else {}), **connect, "zookeeper.session.timeout.ms": 6000}
-    cluster = servers.cluster(properties, kinds="kafka", release=release, controllers=(), brokers=NODES[:nodes])
+    cluster = servers.cluster(properties, kinds="kafka", release=release, controllers=(), brokers=NODES[:nodes], **more)
     for id_, node in cluster.nodes.items():
         node.format_options = None
         node.properties = {key: value for key, value in node.properties.items()

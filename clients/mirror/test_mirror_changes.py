@@ -72,6 +72,34 @@ def lose_tail(broker, partition, kept):
         path.unlink()
 
 
+def test_a_copy_that_has_missed_a_tombstone_goes_on_only_if_gaps_are_accepted(servers):
+    def keys(cluster):
+        return {message.key() for message in client.read_messages(cluster.bootstrap, "prices")}
+
+    def put(key, value):
+        client.produce(source.bootstrap, "prices", [{"key": key, "value": value}])
+
+    source, target = sites.site(servers).start(), sites.site(servers).start()
+    target.nodes[1].expected_errors = [sites.FAILED]
+    sites.create_topic(source, "prices", config={"cleanup.policy": "compact", "delete.retention.ms": 500,
+                                                 "segment.ms": 100, "min.cleanable.dirty.ratio": 0.01})
+    put("deleted", "1")
+    mirror = sites.Mirror(target, "old", source.bootstrap)
+    mirror.start("prices")
+    mirror.wait_copied(source, ["prices"])
+    mirror("pause")
+    put("deleted", None)
+    proc.wait_until("the tombstone is gone", lambda: put("kept", "2") or keys(source) == {b"kept"})
+    mirror("resume")
+    mirror.wait_until("the partition has failed", lambda: mirror.partitions()["prices", 0]["failure"])
+    assert_contains(mirror("describe"), "--accept-gaps")
+    assert keys(target) == {b"deleted"}
+
+    mirror("recover", "--accept-gaps", "--yes")
+    mirror.wait_copied(source, ["prices"])
+    assert keys(target) == {b"deleted", b"kept"}
+
+
 def test_kafka_serves_a_stopped_mirror(servers):
     source, target = sites.site(servers).start(), sites.site(servers).start()
     orders = sites.create_topic(source, "orders", PARTITIONS)

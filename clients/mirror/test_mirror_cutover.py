@@ -5,12 +5,14 @@ Streams counts words exactly once. They are either started again with the new ad
 address is switched. Transactional producers and Streams have an address of their own, since they move last.
 """
 
+import datetime
+import re
 import subprocess
 import time
 
 import pytest
 
-from harness import client, install, load, readers, transactions
+from harness import client, install, load, proc, readers, transactions
 from harness.load import PARTITIONS
 from harness.options import options
 from mirror import sites
@@ -21,6 +23,8 @@ LISTENERS = {"EARLY": "PLAINTEXT", "LATE": "PLAINTEXT"}
 RATE, OPEN_MS = 200, 50
 # The longest wait of a producer, in seconds.
 WAIT_MAX = 2
+# How each client words the refusal of the source's fence.
+TOO_LARGE = re.compile("TOO_LARGE|RecordTooLarge")
 READERS = [(kind, protocol) for kind in (readers.JavaReader, readers.LibrdkafkaReader, readers.GoReader)
            for protocol in ("classic", "consumer")]
 TRANSACTIONAL = [transactions.JavaProducers, transactions.Producer, transactions.GoProducers]
@@ -61,8 +65,8 @@ class Move:
         self.streams = self.start_streams(self.late.address)
         self.writers = [self.start_writer(number, self.early.address) for number in range(3)]
         self.readers = [kind(servers, self.early.address, self.orders, protocol) for kind, protocol in READERS]
-        self.transactional = [kind(servers, self.late.address, self.transfers, open_ms=OPEN_MS)
-                              for kind in TRANSACTIONAL]
+        self.transactional = [kind(servers, self.late.address, self.transfers, open_ms=OPEN_MS,
+                                   gate=servers.directory / "gate") for kind in TRANSACTIONAL]
         self.stopped_writers, self.stopped_transactional = [], []
         self.judge.wait_for_output("counting")
         self.wait_for_progress()
@@ -106,6 +110,12 @@ class Move:
     def cut_over(self):
         print(self.mirror("cutover", "--yes"))
 
+    def time_of(self, state):
+        """Returns when the topics got this state, on the clock of `time.time`."""
+        [line] = [line for node in self.target.nodes.values() for line in node.output().splitlines()
+                  if f"the topics are {state}" in line]
+        return datetime.datetime.fromisoformat(line.split()[0]).timestamp()
+
     def verify(self):
         # Such a transaction would stay open at the source.
         assert "while sending txn marker" not in self.source.nodes[1].output()
@@ -122,7 +132,8 @@ class Move:
             reader.stop()
             print(f"{type(reader).__name__} ({reader.group_protocol}) has read {reader.repeated} records again")
         for one in self.transactional:
-            print(f"{type(one).__name__} has had {len(one.errors)} errors", *one.errors[-1:], sep="\n    ")
+            print(f"{type(one).__name__} has had {len(one.errors)} errors", *sorted(set(one.errors))[:3], sep="\n    ")
+        assert [one.replaced for one in self.transactional] == [0] * len(TRANSACTIONAL)
         print("Streams:", self.judge.finish().splitlines()[-1],
               f"; {self.streams.output().count('a thread is replaced')} threads were replaced")
 
@@ -159,16 +170,75 @@ def test_applications_are_started_again_one_by_one(servers, source, switches):
 
 @pytest.mark.parametrize("moment", ["before", "after"])
 def test_applications_keep_running_while_their_address_is_switched(servers, source, switches, moment):
+    def switch():
+        move.late.lead_to(node)
+        switched.append(time.time())
+
     def cut_over():
-        steps = [lambda: move.late.lead_to(node), move.cut_over]
-        for step in steps if moment == "before" else reversed(steps):
+        for step in [switch, move.cut_over] if moment == "before" else [move.cut_over, switch]:
             step()
 
-    move = Move(servers, source, switches)
+    move, switched = Move(servers, source, switches), []
     node = move.target.nodes[1]
     waits = move.measure("the switch", move.writers, lambda: move.early.lead_to(node))
     move.wait_until_moved()
     waits += move.measure("the cut-over", [*move.writers, *move.transactional], cut_over)
+    # A transactional producer also waits for the operator's second step, and before the fence for open transactions.
+    beyond = move.time_of("fencing") - switched[0] if moment == "before" else switched[0] - move.time_of("moved")
+    print(f"of those, {beyond:.2f} s lay between the switch and the fence, or between the move and the switch")
     move.verify()
-    # A producer that is switched in a transaction leaves that open at the source, until it times out.
-    assert max(waits if moment == "after" else waits[:-len(TRANSACTIONAL)]) < WAIT_MAX
+    for one in move.transactional:
+        assert len([error for error in one.errors if moment == "before" or not TOO_LARGE.search(error)]) <= 1
+    assert moment == "after" or "a thread is replaced" not in move.streams.output()
+    count = len(TRANSACTIONAL)
+    assert max(waits[:-count]) < WAIT_MAX and max(waits[-count:]) - beyond < WAIT_MAX and beyond < 30
+
+
+@pytest.mark.parametrize("release", ["3.9.1", install.KAFKA_VERSION])
+def test_only_a_transaction_that_the_switch_divides_is_aborted(servers, release):
+    switch, gate, listeners = Switch(servers, "LATE"), servers.directory / "gate", {"LATE": "PLAINTEXT"}
+    source, target = sites.kafka_site(servers, release, listeners=listeners), sites.site(servers, listeners=listeners)
+    for cluster in [source, target]:
+        switch.advertise(cluster.nodes[1])
+        cluster.start()
+    switch.lead_to(source.nodes[1])
+    topic = sites.create_topic(source, "transfers", transactions.PARTITIONS)
+    gated = {"open_ms": OPEN_MS, "gate": gate}
+    producers = [kind(servers, switch.address, topic, count=3, **gated)
+                 for kind in (transactions.JavaProducers, transactions.GoProducers)]
+    producers += [transactions.Producer(servers, switch.address, topic, key=f"librdkafka-{seat}", seat=seat, **gated)
+                  for seat in range(3)]
+    load.wait_for_progress(producers)
+    mirror = sites.Mirror(target, "old", source.bootstrap)
+    mirror.start(topic)
+    mirror.wait_copied(source, [topic])
+    mirror("forward")
+    gate.touch()
+    proc.wait_until("all wait at the gate", lambda: sum(one.waiting for one in producers) == 9)
+    switch.lead_to(target.nodes[1])
+    gate.unlink()
+    # The transactions time out after a minute.
+    mirror("cutover", "--yes", "--timeout", "30s")
+    for _ in range(3):
+        load.wait_for_progress(producers)
+    for one in producers:
+        one.stop()
+    transactions.verify(target.bootstrap, topic, producers)
+    errors = [error for one in producers for error in one.errors]
+    print(*errors, sep="\n")
+    assert [one.replaced for one in producers] == [0] * len(producers)
+    assert all(error.startswith("1 ") for error in errors) and len(errors) <= 3
+    here, there = (producer_ids(cluster, topic) for cluster in (target, source))
+    kept = {key for key in there if here[key] == there[key]}
+    # A producer that finds the newer protocol here may ask for a new id.
+    kinds = ["go", "librdkafka", "java"] if release >= "4" else ["librdkafka"]
+    assert kept >= {f"{kind}-{seat}" for kind in kinds for seat in (0, 2)}, kept
+
+
+def producer_ids(cluster, topic):
+    """Returns a record key -> the producer ids of its batches in the first partition."""
+    found = {}
+    for batch in sites.batches(cluster, topic, 0).values():
+        for key in re.findall(rb"(?:java|go|librdkafka)-\d", batch):
+            found.setdefault(key.decode(), set()).add(batch[43:51])
+    return found

@@ -121,6 +121,53 @@ def test_a_failback_rewinds_and_follows_former_groups(servers):
     assert offsets(first, "local") == {"orders": 100}
 
 
+def test_a_stop_during_a_recovery_rewinds_groups(servers):
+    first, second = sites.site(servers).start(), sites.site(servers, 3).start()
+    sites.create_topic(first, "orders", 2)
+    client.produce(first.bootstrap, "orders", [{"value": "both", "partition": 0}] * 10)
+    there = sites.Mirror(second, "first", first.bootstrap, "--replication-factor", "1")
+    there.start("orders")
+    there.wait_copied(first, ["orders"])
+    there("stop", "--yes")
+    client.produce(first.bootstrap, "orders", [{"value": "first", "partition": 0}] * 10)
+    commit(first, "app", "orders", 20)
+    back = sites.Mirror(first, "second", second.bootstrap, "--groups", "")
+    # The recovery cannot end while a partition is offline at the source.
+    second.nodes[sites.leaders(second, "orders")[1]].stop()
+    back("start", "--topic", "orders", "--failback", "--timeout", "3s", expect=None)
+    back.wait_until("the other partition is truncated", lambda: sites.offset(first, "orders", 0, -1) == 10)
+    assert offsets(first, "app") == {"orders": 20}
+    back("stop", "--yes")
+    back.wait_until("the group is moved back", lambda: offsets(first, "app") == {"orders": 10})
+
+
+def test_what_a_source_appends_after_a_cutover_is_not_followed(servers):
+    source, target = sites.site(servers).start(), sites.site(servers).start()
+    write(source, sites.create_topic(source, "orders"), 10)
+    mirror = sites.Mirror(target, "old", source.bootstrap)
+    mirror.start("orders")
+    mirror.wait_copied(source, ["orders"])
+    mirror("cutover", "--yes", "--force")
+    write(target, "orders", 10)
+    late = Producer({"bootstrap.servers": source.bootstrap, "transactional.id": "late", "log_level": 0})
+    late.init_transactions()
+    late.begin_transaction()
+    late.produce("orders", "refused")
+    with pytest.raises(KafkaException, match="MSG_SIZE_TOO_LARGE"):
+        late.commit_transaction()
+    late.abort_transaction()
+    proc.wait_until("the source has a marker", lambda: sites.ends(source, "orders") == [11])
+    commit(source, "app", "orders", 11)
+    mirror.wait_until("the group follows", lambda: offsets(target, "app"))
+    assert offsets(target, "app") == {"orders": 10}
+
+    back = sites.Mirror(source, "new", target.bootstrap)
+    back.start("orders", options=["--failback"])
+    back.wait_copied(target, ["orders"])
+    mirror.wait_until("the first mirror lets go", lambda: mirror.describe()["topics"][0]["state"] == "stopped")
+    assert "has grown" not in target.nodes[1].output()
+
+
 def test_share_groups_acls_and_schemas_follow(servers):
     def chronik(cluster, *arguments):
         return tools.chronik(*arguments, "-b", cluster.bootstrap)

@@ -1,3 +1,5 @@
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -31,11 +33,14 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public final class Transactions {
     static final int PARTITIONS = 3;
     static String boot;
+    /** See `gate` in harness/transactions.py. */
+    static Path gate;
 
     public static void main(String[] args) throws Exception {
         boot = args[0];
         String name = args[2];
         int count = Integer.parseInt(args[3]);
+        if (args[1].equals("load") && args.length > 6) gate = Path.of(args[6]);
         switch (args[1]) {
             case "commit" -> commit(name, count);
             case "copy" -> copy(name, count);
@@ -200,7 +205,7 @@ public final class Transactions {
 
     /**
      * Transactions over all partitions, every third of them aborted. Prints what became of each, and when its end was asked for: `unknown` if a
-     * commit failed. After any failure a new producer continues.
+     * commit failed. After any failure a new producer continues, unless there is a gate and the old one can abort.
      */
     static Void loadOf(String topic, int seat, int openMs, int first, Future<?> input) throws Exception {
         KafkaProducer<String, String> producer = null;
@@ -209,12 +214,17 @@ public final class Transactions {
             long ending = 0;
             try {
                 if (producer == null) {
-                    producer = producer(topic + "-java-" + seat, "request.timeout.ms", 8000, "socket.connection.setup.timeout.ms", 2000);
+                    producer = producer(topic + "-java-" + seat, "request.timeout.ms", 8000, "socket.connection.setup.timeout.ms", 2000,
+                        "retry.backoff.max.ms", 200, "reconnect.backoff.max.ms", 100);
                     producer.initTransactions();
                 }
                 producer.beginTransaction();
-                for (int at = 0; at < PARTITIONS; at++) producer.send(new ProducerRecord<>(topic, at, "java-" + seat, "" + number));
+                for (int at = 0; at < PARTITIONS; at++) {
+                    if (at == seat && at < 2) passGate(producer);
+                    producer.send(new ProducerRecord<>(topic, at, "java-" + seat, "" + number));
+                }
                 producer.flush();
+                if (seat == 2) passGate(producer);
                 Thread.sleep(openMs);
                 ending = System.nanoTime();
                 if (number % 3 == 2) {
@@ -225,14 +235,35 @@ public final class Transactions {
                     outcome = "committed";
                 }
             } catch (KafkaException error) {
-                System.out.println("error " + error + ", cause: " + error.getCause());
-                if (producer != null) producer.close(Duration.ZERO);
-                producer = null;
+                System.out.println("error " + seat + " " + error + ", cause: " + error.getCause());
+                if (gate != null && aborts(producer)) {
+                    outcome = "aborted";
+                } else {
+                    System.out.println("replaced");
+                    if (producer != null) producer.close(Duration.ZERO);
+                    producer = null;
+                }
             }
             System.out.println(outcome + " " + seat + " " + number + " " + ending);
         }
         if (producer != null) producer.close();
         return null;
+    }
+
+    static void passGate(KafkaProducer<String, String> producer) throws InterruptedException {
+        if (gate == null || !Files.exists(gate)) return;
+        producer.flush();
+        System.out.println("waiting");
+        while (Files.exists(gate)) Thread.sleep(10);
+    }
+
+    static boolean aborts(KafkaProducer<String, String> producer) {
+        try {
+            producer.abortTransaction();
+            return true;
+        } catch (RuntimeException error) {
+            return false;
+        }
     }
 
     /** Whoever comes later fences who was there. */

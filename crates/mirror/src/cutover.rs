@@ -153,7 +153,9 @@ async fn watch(mirror: &Mirror, closed: &parking_lot::Mutex<Ends>) {
         let topics = mirror.until(|view| Some(watched(view)).filter(|topics| !topics.is_empty())).await;
         // The source may have been shut down.
         let cutover = Cutover { mirror, topics: &topics };
-        if let Ok(ends) = cutover.ends(Lookup::at(LATEST)).await {
+        if let Ok(ends) = cutover.ends(Lookup::at(LATEST)).await
+            && cutover.stop_taken_back().await == Ok(false)
+        {
             let mut known = closed.lock().clone();
             let grown = cutover.grown(&mut known, &ends).await;
             closed.lock().extend(known.clone());
@@ -220,6 +222,24 @@ impl Cutover<'_> {
             Err(error) => Err(format!("{}: {}", name_of(&partition), explain(&error))),
         };
         partitions.into_iter().zip(offsets).map(end).collect()
+    }
+
+    /// Stops the moved topics that a failback has made copies of these, which only that gives a higher leader epoch than
+    /// theirs. Returns whether there were any.
+    async fn stop_taken_back(&self) -> Result<bool, String> {
+        let metadata =
+            self.mirror.source.metadata(Some(self.topics)).await.map_err(|error| explain(&error))?;
+        let view = self.mirror.view();
+        let taken = metadata.topics.into_iter().filter_map(|topic| {
+            let name = topic.name?;
+            let own = view.topics.get(&name)?.first_own_epoch;
+            topic.partitions.iter().any(|one| one.leader_epoch > own).then_some(name)
+        });
+        let taken: Vec<Name> = taken.collect();
+        if !taken.is_empty() {
+            self.mirror.step(&taken, MirrorState::Stopped).await?;
+        }
+        Ok(!taken.is_empty())
     }
 
     /// Returns the ends of the source's logs, with the records that only their leaders have.

@@ -1,6 +1,6 @@
 //! The memory of `follow`. It may be lost at any time: what must outlast a change of coordinator is in their records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ pub(crate) struct Followed {
     pub(crate) arrivals: BTreeMap<(Name, Client), Arrival>,
     /// The ids that are looked up at the source, each with the time at which that ended.
     pub(crate) lookups: BTreeMap<Name, Option<Duration>>,
+    /// The ids of held producers whose transactions have just been looked for at the source.
+    pub(crate) interrupted: BTreeSet<Name>,
     /// When the oldest request began that the source has not answered.
     pub(crate) silent_since: Option<Duration>,
 }

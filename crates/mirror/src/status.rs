@@ -62,10 +62,11 @@ impl Mirror {
         let view = self.view();
         let now = self.env().now();
         let names = topics.map_or_else(|| view.topics.keys().cloned().collect(), names);
-        let read_only =
-            names.iter().filter(|name| view.topics.get(*name).is_some_and(|of| of.state.is_read_only()));
+        let wanted = names.iter().filter(|name| {
+            view.topics.get(*name).is_some_and(|of| of.state.is_read_only() || topics.is_some())
+        });
         let mut partitions = Vec::new();
-        for topic in read_only.filter_map(|name| view.image.state.topic_named(name)) {
+        for topic in wanted.filter_map(|name| view.image.state.topic_named(name)) {
             let led = topic.partitions.iter().filter(|(_, one)| one.leader == self.cluster().node_id());
             for partition in
                 led.filter_map(|(index, _)| self.coordinators.replicas.partitions.get(topic.id, *index))
@@ -74,7 +75,11 @@ impl Mirror {
                 let is_drained =
                     holds && self.forwarded.lock().is_drained((topic.id, partition.name.partition));
                 let Ok(offsets) = partition.offsets() else { continue };
-                let status = self.copies.lock().status(&partition, offsets.high_watermark, now);
+                let mut status = self.copies.lock().status(&partition, offsets.high_watermark, now);
+                if let Some(end) = partition.end_of_copy() {
+                    status.end = end.0;
+                    status.is_compared = true;
+                }
                 #[cfg(debug_assertions)]
                 let status = match status
                     .lag_ms

@@ -1,7 +1,7 @@
 // The loads of the harness, from franz-go. Each has the arguments and the output of its counterpart in Java:
 //
 //	write BOOTSTRAP NUMBER TOPIC PARTITIONS RATE FILE   as Load.java
-//	transact BOOTSTRAP TOPIC COUNT OPEN_MS FIRST        as the load of Transactions.java
+//	transact BOOTSTRAP TOPIC COUNT OPEN_MS FIRST [GATE] as the load of Transactions.java
 //	read BOOTSTRAP TOPIC GROUP classic|consumer         as kafka-verifiable-consumer
 package main
 
@@ -86,8 +86,42 @@ func write() {
 	check(client.Flush(background))
 }
 
+func hasGate() bool {
+	return len(os.Args) > 7
+}
+
+func isGateClosed() bool {
+	if !hasGate() {
+		return false
+	}
+	_, err := os.Stat(os.Args[7])
+	return err == nil
+}
+
+// send writes the records of a transaction. A closed gate stops the first three seats after none, one and all of them.
+func send(client *kgo.Client, seat int, records []*kgo.Record) error {
+	if seat < 3 && isGateClosed() {
+		before := []int{0, 1, len(records)}[seat]
+		if err := client.ProduceSync(background, records[:before]...).FirstErr(); err != nil {
+			return err
+		}
+		records = records[before:]
+		fmt.Println("waiting")
+		for isGateClosed() {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	return client.ProduceSync(background, records...).FirstErr()
+}
+
+// aborts tells whether the client can go on after an error.
+func aborts(client *kgo.Client) bool {
+	return client.EndTransaction(background, kgo.TryAbort) == nil && client.BeginTransaction() == nil &&
+		client.EndTransaction(background, kgo.TryAbort) == nil
+}
+
 // transaction returns its outcome, and when its end was asked for.
-func transaction(client *kgo.Client, key string, count int) (string, int64, error) {
+func transaction(client *kgo.Client, seat int, key string, count int) (string, int64, error) {
 	if err := client.BeginTransaction(); err != nil {
 		return "aborted", 0, err
 	}
@@ -95,7 +129,7 @@ func transaction(client *kgo.Client, key string, count int) (string, int64, erro
 	for at := range int32(transactionPartitions) {
 		records = append(records, &kgo.Record{Partition: at, Key: []byte(key), Value: fmt.Append(nil, count)})
 	}
-	if err := client.ProduceSync(background, records...).FirstErr(); err != nil {
+	if err := send(client, seat, records); err != nil {
 		return "aborted", 0, err
 	}
 	time.Sleep(time.Duration(number(5)) * time.Millisecond)
@@ -116,11 +150,14 @@ func transact(open context.Context, seat int) {
 		if client == nil {
 			client = connect(kgo.DefaultProduceTopic(os.Args[3]), kgo.TransactionalID(os.Args[3]+"-"+key))
 		}
-		outcome, ending, err := transaction(client, key, count)
+		outcome, ending, err := transaction(client, seat, key, count)
 		if err != nil {
-			fmt.Println("error", err)
-			client.Close()
-			client = nil
+			fmt.Println("error", seat, err)
+			if !hasGate() || !aborts(client) {
+				fmt.Println("replaced")
+				client.Close()
+				client = nil
+			}
 		}
 		fmt.Println(outcome, seat, count, ending)
 	}

@@ -36,8 +36,13 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     let commit = request.committed;
     let asked = |fresh| EndTransaction { id: id.clone(), producer, commit, raises_epoch, fresh };
     let permitted = context.authorize(Operation::Write, ResourceType::TransactionalId, &id);
-    let ended = match permitted.and_then(|()| context.shared.mirrors.admit_producer(&id, producer, &[])) {
-        Ok(()) => context.coordinators().ask_producer(&context.client.writes, &id, asked).await,
+    let admitted = match permitted {
+        Ok(()) => context.shared.mirrors.admit_ending(&id, producer, commit, raises_epoch).await,
+        Err(code) => Err(code),
+    };
+    let ended = match admitted {
+        Ok(Some(next)) => Ok(next),
+        Ok(None) => context.coordinators().ask_producer(&context.client.writes, &id, asked).await,
         Err(code) => Err(code),
     };
     match ended {

@@ -124,15 +124,15 @@ fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duratio
     let check = Check {
         context,
         acks_valid: (-1..=1).contains(&request.acks),
-
+        transactional_id: transactional_id.as_ref(),
         may_be_zstd: header.version >= 7,
         compressed: Cell::new(0),
         has_schemas: Cell::new(false),
         now: context.cluster().env.now(),
     };
-    let mut produce =
-        Produce { acks: request.acks, timeout, transactional_id, topics: check.all(request.topics) };
+    let topics = check.all(request.topics);
     let proceed = if check.has_schemas.get() { check_schemas } else { join_transaction };
+    let mut produce = Produce { acks: request.acks, timeout, transactional_id, topics };
     if !produce.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.stage.is_long()) {
         return proceed(context, produce);
     }
@@ -330,6 +330,10 @@ impl Stage {
     }
 }
 
+/// The log start that goes with `UNKNOWN_PRODUCER_ID`, which only the producer of an interrupted transaction gets
+/// (docs/design/mirror-following.md). Java's retries if the start is -1, or above the last offset that it knows.
+const NO_RETRY: Offset = Offset(-2);
+
 /// Why a batch was not appended.
 enum Failure {
     Code(ErrorCode),
@@ -344,7 +348,8 @@ enum Failure {
 struct Check<'a> {
     context: &'a RequestContext,
     acks_valid: bool,
-
+    /// The request's, if the client may write with it.
+    transactional_id: Option<&'a Name>,
     /// Whether the request version allows zstd (v7 and later, KIP-110). Clients older than that cannot read it.
     may_be_zstd: bool,
     /// How many compressed batches the request has had so far.
@@ -406,7 +411,12 @@ impl Check<'_> {
                 return Err(Failure::Policy(MIRRORED_SCHEMAS));
             }
             (_, Some(state)) if state.forwards() || state.holds() => {
-                if Header::parse(&records).is_ok_and(Header::is_transactional) {
+                if let Some(header) = Header::parse(&records).ok().filter(|header| header.is_transactional())
+                {
+                    if let Some(id) = self.transactional_id {
+                        let producer = Producer { id: header.producer_id(), epoch: header.producer_epoch() };
+                        self.context.shared.mirrors.interrupt_producer(id, producer);
+                    }
                     return Err(Failure::Source(chronik_mirror::Refused::transactional()));
                 }
                 *is_forwarded = true;
@@ -671,7 +681,11 @@ impl Append<'_> {
         PartitionProduceResponse {
             base_offset: Offset::NONE,
             log_append_time_ms: -1,
-            log_start_offset: Offset::NONE,
+            log_start_offset: if answer.error_code == ErrorCode::UnknownProducerId {
+                NO_RETRY
+            } else {
+                Offset::NONE
+            },
             ..answer
         }
     }

@@ -78,7 +78,18 @@ async fn commit(
     body: OffsetCommitRequest,
 ) -> Result<Vec<ErrorCode>, ErrorCode> {
     let version = context.header.version;
-    let verification = verify(context, &body.group_id, id, producer, version).await?;
+    let verification =
+        verify(context, &body.group_id, id, producer, version).await.map_err(|code| match code {
+            // A move from a mirror's source has interrupted the transaction. Here that code would be fatal, and Kafka Streams
+            // survives only an error of the group.
+            ErrorCode::UnknownProducerId if body.generation_id_or_member_epoch >= 0 => {
+                ErrorCode::IllegalGeneration
+            }
+            ErrorCode::UnknownProducerId => {
+                membership::for_producer(ErrorCode::TransactionAbortable, version >= 4)
+            }
+            code => code,
+        })?;
     if version < 5 {
         *context.coordinators().last_txn_offset_commit.lock() = Some(context.cluster().env.elapsed());
     }

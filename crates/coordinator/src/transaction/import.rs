@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use chronik_config::{MirrorState, MirroredTopic};
 use chronik_types::{ErrorCode, Millis, ProducerEpoch};
 
-use super::requests::{Import, Inclusion, TransactionReply, TransactionRequest};
+use super::requests::{Import, TransactionReply, TransactionRequest};
 use super::shard::Transactions;
 use super::state::{Change, IMPORTED_VERSION, NO_ID, Status, Transaction, is_exhausted};
 use crate::machine::Producer;
@@ -65,18 +65,16 @@ impl<T> Transactions<T> {
             };
             (was_aborted(known, producer) || producer == known.producer && is_unusable()).then_some(known)
         };
-        // Producers of the older protocol answer UNKNOWN_PRODUCER_ID with an abort and InitProducerId.
-        let abortable =
-            |is_newer| if is_newer { ErrorCode::TransactionAbortable } else { ErrorCode::UnknownProducerId };
+        // Producers answer UNKNOWN_PRODUCER_ID with an abort, and those of the older protocol with InitProducerId.
+        let unknown = ErrorCode::UnknownProducerId;
         match request {
-            TransactionRequest::Partitions(request) => imported(&request.id, request.producer).map(|_| {
-                let code = abortable(request.inclusion != Inclusion::Add);
-                TransactionReply::Partitions(vec![code; request.partitions.len()])
-            }),
+            TransactionRequest::Partitions(request) => imported(&request.id, request.producer)
+                .map(|_| TransactionReply::Partitions(vec![unknown; request.partitions.len()])),
             TransactionRequest::EndTransaction(request) => {
                 let known = imported(&request.id, request.producer)?;
                 if request.commit {
-                    return Some(TransactionReply::Refused(abortable(request.raises_epoch)));
+                    let code = if request.raises_epoch { ErrorCode::TransactionAbortable } else { unknown };
+                    return Some(TransactionReply::Refused(code));
                 }
                 (!request.raises_epoch).then_some(TransactionReply::Producer(Some(known.producer)))
             }

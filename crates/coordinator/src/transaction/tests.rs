@@ -484,8 +484,8 @@ fn a_transaction_that_was_open_at_the_source_can_only_abort() {
         {
             let mut world = World::new(2);
             assert!(world.import(at_source, status, 0));
-            assert_eq!(world.add(FOREIGN, 0, is_newer), code);
-            assert_eq!(world.verify(FOREIGN, 0), ErrorCode::TransactionAbortable);
+            assert_eq!(world.add(FOREIGN, 0, is_newer), ErrorCode::UnknownProducerId);
+            assert_eq!(world.verify(FOREIGN, 0), ErrorCode::UnknownProducerId);
             assert_eq!(world.end(FOREIGN, true, is_newer), Err(code));
             assert_eq!(world.end(FOREIGN, false, is_newer), Ok(timed_out));
             let expected = Some(if is_newer { timed_out } else { FOREIGN });

@@ -427,7 +427,7 @@ impl Copies {
 
     fn prepared(&mut self, mirror: &Mirror, tickets: Vec<Ticket>, results: Vec<Result<Prepared, Setback>>) {
         for (ticket, result) in tickets.into_iter().zip(results) {
-            let Prepared { leader, position, is_empty } = match result {
+            let Prepared { leader, position, is_empty, filled } = match result {
                 Ok(prepared) => prepared,
                 Err(setback) => {
                     self.set_back(mirror, ticket, setback);
@@ -440,6 +440,7 @@ impl Copies {
             let may_be_truncated = copy.assigned.of.state == MirrorState::Recovering;
             copy.last_record = last.or(copy.last_record.filter(|_| !may_be_truncated));
             copy.was_empty = is_empty.then(|| mirror.env().now()).or(copy.was_empty);
+            copy.start = copy.start.max(filled.unwrap_or(Offset::ZERO));
             if position.next > position.end {
                 copy.start = position.next;
             }

@@ -2,6 +2,7 @@
 //! and its position is read from the log. Nothing is remembered from before but the reason to doubt it.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,6 +47,8 @@ pub(super) struct Prepared {
     pub(super) position: Position,
     /// Whether the log has neither records nor open transactions.
     pub(super) is_empty: bool,
+    /// The end of the filler with which the log starts, if a former leader has not moved the start past that.
+    pub(super) filled: Option<Offset>,
 }
 
 impl Assigned {
@@ -168,9 +171,10 @@ pub(crate) fn batch_at(
 fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Prepared, Setback> {
     let log = one.partition.with_log(|log, _| {
         let is_empty = log.start_offset() == log.end_offset() && !log.has_unstable_records();
-        (log.end_offset(), log.latest_epoch(), is_empty)
+        (log.start_offset()..log.end_offset(), log.latest_epoch(), is_empty)
     });
-    let (end, epoch, is_empty) = log.ok_or_else(|| Setback::Error("the log is closed".to_owned()))?;
+    let (Range { start, end }, epoch, is_empty) =
+        log.ok_or_else(|| Setback::Error("the log is closed".to_owned()))?;
     let last = batch_at(&one.partition, one.epoch, end.plus(-1)).map_err(Setback::Error)?;
     let ends_in_filler = last.as_ref().is_some_and(|last| is_filler(last.view()));
     let anchor = last.filter(|last| !ends_in_filler && last.view().next_offset() == end);
@@ -182,7 +186,9 @@ fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Pre
     let epoch = epoch.unwrap_or(LeaderEpoch(0));
     let position =
         Position { end, next: end, epoch, sends_epoch, anchor, doubt: history.doubt, is_confirmed: false };
-    Ok(Prepared { leader, position, is_empty })
+    let first = one.of.from.and_then(|_| batch_at(&one.partition, one.epoch, start).ok()?);
+    let filled = first.filter(|first| is_filler(first.view())).map(|first| first.view().next_offset());
+    Ok(Prepared { leader, position, is_empty, filled })
 }
 
 /// Asks the source for the offsets of the partitions that are new, or may be out of its range.

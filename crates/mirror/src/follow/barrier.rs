@@ -13,7 +13,7 @@ use chronik_client::topic_client::Retry;
 use chronik_config::MirrorState;
 use chronik_runtime::backoff::Backoff;
 use chronik_state::mirror::PartitionStatus;
-use chronik_types::{ErrorCode, Name, Offset, TopicPartition};
+use chronik_types::{Name, Offset, TopicPartition};
 
 use super::{Problem, RETRY_PAUSE, may_pass};
 use crate::mirror::Mirror;
@@ -129,7 +129,7 @@ pub(super) async fn pass(
         backoff.sleep(mirror.env()).await;
     }
     moved.retain(|one| needed.contains(&one.topic));
-    passed.extend(own_ends(mirror, moved).await?);
+    passed.extend(cuts(mirror, moved).await?);
     Ok(passed)
 }
 
@@ -187,22 +187,19 @@ async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Problem
     Ok(())
 }
 
-/// Returns the high watermarks of writable partitions.
-async fn own_ends(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Problem> {
-    let image = mirror.view().image;
-    let key = |one: &TopicPartition| Some((image.state.topic_id(&one.topic)?, one.partition));
-    let found = mirror.coordinators.end_offsets(partitions.iter().filter_map(key).collect()).await;
-    let end = |one: TopicPartition| match key(&one)
-        .and_then(|key| found.get(&key))
-        .copied()
-        .unwrap_or(Err(ErrorCode::LeaderNotAvailable))
+/// Returns where the copies of moved partitions have ended. The source's logs go on with the markers of the transactions
+/// that meet its fence, and the offsets of those belong to other records here.
+async fn cuts(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Problem> {
+    let names: BTreeSet<Name> = partitions.iter().map(|one| one.topic.clone()).collect();
+    let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
+    let cut = |one: TopicPartition| match statuses
+        .get(&one.topic)
+        .and_then(|all| all.get(one.partition.0 as usize)?.as_ref())
     {
-        Ok(end) => Ok((one, end)),
-        Err(code) => {
-            Err(Problem { text: format!("the end of {one} is unknown here: {code}"), may_pass: true })
-        }
+        Some(status) => Ok((one, Offset(status.end))),
+        None => Err(Problem { text: format!("the leader of {one} does not answer here"), may_pass: true }),
     };
-    partitions.into_iter().map(end).collect()
+    partitions.into_iter().map(cut).collect()
 }
 
 #[cfg(test)]

@@ -340,7 +340,8 @@ pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name]) -> Result<(), Strin
     for (topic, all) in mirror.partitions(topics).await? {
         for (index, status) in (0..).zip(all) {
             let partition = TopicPartition::new(topic.clone(), index);
-            let end = status.ok_or_else(|| format!("{partition} has no leader"))?.end;
+            let status = status.filter(|status| status.is_compared);
+            let end = status.ok_or_else(|| format!("{partition} may yet be truncated"))?.end;
             ends.insert(partition, Offset(end));
         }
     }

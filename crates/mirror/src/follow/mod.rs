@@ -1,12 +1,14 @@
 //! What follows a source besides its batches (docs/design/mirror-following.md).
 //!
 //! Each broker copies what it coordinates: the offsets of [`groups`], which first pass the [`barrier`], and
-//! [`transactions`]. A group's [`arrival`] ends its copy. The steward copies [`acls`]. [`remote`] has the requests.
+//! [`transactions`]. A group's [`arrival`] ends its copy, and a [`held`] producer its transaction at the source. The
+//! steward copies [`acls`]. [`remote`] has the requests.
 
 pub(crate) mod acls;
 mod arrival;
 mod barrier;
 mod groups;
+mod held;
 pub(crate) mod remote;
 mod transactions;
 
@@ -18,7 +20,7 @@ use chronik_config::{MirrorConfig, MirrorState, matches_pattern};
 use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_runtime::wait::unless;
 use chronik_types::{ErrorCode, Name, NodeId};
-use futures_util::future::{join, try_join};
+use futures_util::future::{join3, try_join};
 
 use crate::mirror::{Mirror, View};
 use crate::source::explain;
@@ -72,7 +74,24 @@ impl View {
 }
 
 pub(crate) async fn run(mirror: Arc<Mirror>) {
-    join(follow_groups(&mirror), transactions::run(&mirror)).await;
+    join3(follow_groups(&mirror), transactions::run(&mirror), end_stopped_recoveries(&mirror)).await;
+}
+
+/// Takes the last step of the recoveries that a `stop` has cut short. Their logs may have been truncated.
+async fn end_stopped_recoveries(mirror: &Mirror) {
+    let mut recovering = Vec::new();
+    loop {
+        let present = |view: &View| view.topics_in(|state| state == MirrorState::Recovering);
+        let next = mirror.until(|view| Some(present(view)).filter(|next| *next != recovering)).await;
+        let mut ended = std::mem::replace(&mut recovering, next);
+        loop {
+            ended.retain(|topic| mirror.view().state_of(topic) == Some(MirrorState::Stopped));
+            if ended.is_empty() || rewind(mirror, &ended).await.is_ok() {
+                break;
+            }
+            mirror.env().sleep(4 * RETRY_PAUSE).await;
+        }
+    }
 }
 
 async fn follow_groups(mirror: &Mirror) {

@@ -20,8 +20,8 @@ use chronik_wire::messages::list_groups_response::ListedGroup;
 use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::{
     DescribeAclsRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest,
-    DescribeTransactionsRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest,
-    OffsetFetchRequest,
+    DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest,
 };
 use futures_util::future::join_all;
 
@@ -32,6 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const KEYS_MAX: usize = 100;
 /// The first version of OffsetFetch with several groups, and the last one that names topics.
 const BATCHED: (i16, i16) = (8, 9);
+/// The version of EndTxn that raises the producer's epoch (KIP-890).
+const RAISES_EPOCH: i16 = 5;
 /// The code that matches everything in a filter of ACLs.
 const ANY: i8 = 1;
 
@@ -252,6 +254,63 @@ pub(super) async fn transactions(
         }
     }
     Ok(all)
+}
+
+/// How a transaction is ended.
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    pub(super) commit: bool,
+    pub(super) raises_epoch: bool,
+}
+
+/// Ends a transaction as its producer would. Returns the producer's next id and epoch.
+pub(super) async fn end_transaction(
+    broker: &Arc<Channel>,
+    id: &Name,
+    producer: Producer,
+    Ending { commit, raises_epoch }: Ending,
+) -> Result<Producer, Error> {
+    broker.connect(TIMEOUT).await?;
+    if raises_epoch && !serves(broker, ApiKey::EndTxn, (RAISES_EPOCH, RAISES_EPOCH)) {
+        return Err(ErrorCode::UnsupportedVersion.into());
+    }
+    let request = EndTxnRequest {
+        transactional_id: id.clone(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        committed: commit,
+    };
+    let response = broker.request(RAISES_EPOCH - i16::from(!raises_epoch), TIMEOUT, request).await?;
+    Error::check(response.error_code, None)?;
+    Ok(if raises_epoch {
+        Producer { id: response.producer_id, epoch: response.producer_epoch }
+    } else {
+        producer
+    })
+}
+
+/// Aborts an open transaction, and raises its producer's epoch by one.
+pub(super) async fn abort_transaction(
+    broker: &Arc<Channel>,
+    id: &Name,
+    producer: Producer,
+    timeout_ms: i32,
+) -> Result<(), Error> {
+    match end_transaction(broker, id, producer, Ending { commit: false, raises_epoch: true }).await {
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => {}
+        ended => return ended.map(drop),
+    }
+    // Before Kafka 4.0 only this does both. It begins the abort and asks for a retry, which would raise the epoch again.
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id.clone()),
+        transaction_timeout_ms: timeout_ms,
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+    };
+    match broker.request(i16::MAX, TIMEOUT, request).await?.error_code {
+        ErrorCode::ConcurrentTransactions => Ok(()),
+        code => Error::check(code, None),
+    }
 }
 
 /// Reads all ACLs of kinds that this release knows.

@@ -81,9 +81,23 @@ impl Mirrors {
         producer: Producer,
         partitions: &[TopicPartition],
     ) -> Result<(), ErrorCode> {
+        if !self.holds_producer(id, producer, partitions)? {
+            return Ok(());
+        }
+        self.interrupt_producer(id, producer);
+        Err(ErrorCode::CoordinatorLoadInProgress)
+    }
+
+    /// Whether a producer may be a source's, and its state there is not known to be final.
+    pub(super) fn holds_producer(
+        &self,
+        id: &Name,
+        producer: Producer,
+        partitions: &[TopicPartition],
+    ) -> Result<bool, ErrorCode> {
         let mirrors = self.in_use();
         if mirrors.is_empty() || !mirrors[0].coordinates(TRANSACTIONS, id) {
-            return Ok(());
+            return Ok(false);
         }
         let cluster = &self.coordinators.cluster;
         let own_ids = cluster.config().transactions.producer_id_min..cluster.image().state.next_producer_id();
@@ -100,7 +114,7 @@ impl Mirrors {
         let wait = ErrorCode::CoordinatorLoadInProgress;
         let shard = self.coordinators.transaction_shard(id)?;
         let Some(known) = shard.inspect(|shard| classify(shard.state().get(id))).ok_or(wait)? else {
-            return Ok(());
+            return Ok(false);
         };
         let exists = |state: MirrorState| mirrors.iter().any(|mirror| mirror.view().has(|its| its == state));
         let is_admitted = |mirror: &Arc<Mirror>| {
@@ -116,7 +130,7 @@ impl Mirrors {
                 Admission::LookUp => mirror.has_looked_up(id, producer),
             }
         };
-        mirrors.iter().all(is_admitted).then_some(()).ok_or(wait)
+        Ok(!mirrors.iter().all(is_admitted))
     }
 }
 

@@ -148,6 +148,15 @@ impl Partition {
         Ok(log.end_offset_for_epoch(epoch))
     }
 
+    /// Returns the offset of the first batch that is not the source's, if the topic's mirror has ended.
+    pub fn end_of_copy(&self) -> Option<Offset> {
+        let state = self.state.lock();
+        let of = state.settings.topic.mirrored.as_ref().filter(|of| !of.state.is_read_only())?;
+        let log = state.log.as_ref()?;
+        let own = log.epochs().iter().find(|(epoch, _)| *epoch >= of.first_own_epoch);
+        Some(own.map_or(log.end_offset(), |(_, first)| *first))
+    }
+
     /// Returns the epoch that goes with an offset at the end of the log. A mirror's is that of the batch before it,
     /// since librdkafka stops committing when epochs fall.
     pub fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {

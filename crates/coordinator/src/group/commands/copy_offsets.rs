@@ -104,8 +104,12 @@ impl<T> GroupShard<T> {
         for (name, _) in self.state().groups_with_offsets() {
             for (partition, before) in self.offsets_of(name) {
                 let Some(&end) = ends.get(&partition) else { continue };
-                let is_older = |of: chronik_config::MirroredTopic| before.commit_timestamp < of.failback.0;
-                let is_copied = before.is_copied || at.view.mirrored(&partition.topic).is_some_and(is_older);
+                let Some(of) = at.view.mirrored(&partition.topic) else { continue };
+                // After a stop, clients may already have read beyond the copy's end.
+                if !of.state.is_read_only() && !before.is_copied && before.commit_timestamp >= of.since.0 {
+                    continue;
+                }
+                let is_copied = before.is_copied || before.commit_timestamp < of.failback.0;
                 let mut value = OffsetValue { is_copied, ..before.clone() };
                 if value.offset > end {
                     (value.offset, value.leader_epoch) = (end, LeaderEpoch::NONE);
