@@ -98,8 +98,8 @@ def test_every_metric_in_the_rules_and_the_dashboard_is_served(broker):
     command(broker, "consume", "orders", "--group", "shop")
     command(broker, "group", "reset", "audit", "--topic", "orders:0", "--to-earliest", "--execute")
     command(broker, "topic", "create", "orders", expect="failure")
-    # The suite `mirror-tools` has a mirror, and checks its metrics.
-    named = set(re.findall(r"(?:chronik|process)_(?!mirror_)\w+", RULES.read_text() + DASHBOARD.read_text()))
+    # The suites `mirror-tools` and `schedule-tools` check the metrics of mirrors and of schedules.
+    named = set(re.findall(r"(?:chronik|process)_(?!mirror_|schedule_)\w+", RULES.read_text() + DASHBOARD.read_text()))
     proc.eventually(check)
 
 

@@ -360,6 +360,30 @@ def test_queue_shows_its_records_and_puts_its_dead_letters_back(broker, page):
     assert values[10:] == values[:3]
 
 
+def test_cancel_and_deliver_records_that_wait(broker, page):
+    def run(line, **process):
+        return chronik(*line.split(), "--bootstrap-server", broker.bootstrap, **process)
+
+    run("topic create mails")
+    run("topic create mails.later --config chronik.schedule.target=mails")
+    run("group alter senders --topic mails --set chronik.share.order=key --set chronik.share.retry.backoff.ms=1h")
+    run("produce mails.later --delay 7d --key-separator :", stdin="alice:unwanted\nbob:urgent\n")
+    reload_until(page, "/topic?name=mails", ".title", "target of mails.later")
+    page.click("nav >> text=Schedules")
+    page.click("main >> text=mails.later")
+    page.click("tr:has-text('unwanted') >> text=Cancel…")
+    page.click("button:has-text('Cancel the record')")
+    page.click("tr:has-text('urgent') >> text=Deliver now…")
+    page.click("button:has-text('Deliver now')")
+    reload_until(page, "/schedule?name=mails.later", ".facts", "Pending\n0")
+
+    assert run("consume mails --share senders --release -n 1") == "urgent\n"
+    reload_until(page, "/group?id=senders", "main", "1 key stuck")
+    page.click("tr:has-text('bob') >> text=Cancel…")
+    page.click("button:has-text('Cancel the record')")
+    reload_until(page, "/group?id=senders", ".facts", "Lag\n0")
+
+
 def test_create_and_delete_a_topic_and_see_it_in_the_history(page):
     page.goto("/topics/new")
     page.fill("input[name=name]", "short-lived")

@@ -91,6 +91,30 @@ tests:
             exp_annotations:
               summary: "3 dead letters of group workers cannot be written to dlq.jobs: its queue will stop"
               todo: "chronik doctor"
+  - name: one schedule is late for a moment, another for long, and two leaders have set records aside
+    interval: 1m
+    input_series:
+      - { series: 'chronik_schedule_lateness_seconds{instance="a",topic="burst"}', values: "0 90 0x10" }
+      - { series: 'chronik_schedule_lateness_seconds{instance="a",topic="later"}', values: "0+60x10" }
+      - { series: 'chronik_schedule_lateness_seconds{instance="b",topic="later"}', values: "0x10" }
+      - { series: 'chronik_schedule_aside_records{instance="a",topic="later"}', values: "1x10" }
+      - { series: 'chronik_schedule_aside_records{instance="b",topic="later"}', values: "2x10" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: ChronikScheduleLate }
+      - eval_time: 5m
+        alertname: ChronikScheduleLate
+        exp_alerts:
+          - exp_labels: { severity: page, topic: later }
+            exp_annotations:
+              summary: "Records of the schedule later are 5m 0s late"
+              todo: "chronik schedule describe later"
+      - eval_time: 5m
+        alertname: ChronikScheduleSetAside
+        exp_alerts:
+          - exp_labels: { severity: ticket, topic: later }
+            exp_annotations:
+              summary: "3 records of the schedule later are set aside: its target refuses them"
+              todo: "chronik schedule describe later --aside"
   - name: the object store fails once for one broker, and for good for another
     interval: 1m
     input_series:

@@ -4,7 +4,7 @@ use anyhow::Result;
 use chronik_admin::schedule::{LISTED_MAX, NEVER, Schedule, Scheduled, TARGET_KEY};
 use chronik_admin::text::time;
 use chronik_admin::view::schedules as view;
-use chronik_admin::{Client, Error, health, note};
+use chronik_admin::{Client, Error, health};
 use chronik_types::Millis;
 use serde_json::json;
 
@@ -50,26 +50,25 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let mut client = connect.client();
     let schedule = Schedule::named(&mut client, &arguments.topic)?;
     let records = match arguments.records(&mut client, &schedule) {
-        Ok(records) => Some(records),
         Err(error @ Error::MissingPartition { .. }) => return Err(error.into()),
-        Err(error) => {
-            note!("the records are not shown: {error}");
-            None
-        }
+        records => records,
     };
     let records = records.as_deref().map(view::records);
     let partitions = view::partitions(&schedule);
     let found = health::schedule(&schedule);
     let mut document = view::schedules(std::slice::from_ref(&schedule)).objects().remove(0);
     document["partitions"] = json!(partitions);
-    document["records"] = json!(records);
+    document["records"] = json!(records.as_ref().ok());
+    document["recordsError"] = json!(records.as_ref().err().map(ToString::to_string));
     document["findings"] = json!(findings::view(&found));
     printer.document(&document)?;
     printer.line(format!("schedule  {}\ntarget    {}\n", schedule.name(), schedule.target))?;
     printer.rows(&partitions)?;
-    if let Some(records) = records {
-        printer.line("")?;
-        if records.len == 0 { printer.line(arguments.if_empty())? } else { printer.rows(&records)? }
+    printer.line("")?;
+    match records {
+        Ok(records) if records.len > 0 => printer.rows(&records)?,
+        Ok(_) => printer.line(arguments.if_empty())?,
+        Err(error) => printer.line(format!("the records are not shown: {error}"))?,
     }
     if !found.is_empty() {
         printer.line("")?;

@@ -163,6 +163,20 @@ groups:
         annotations:
           summary: "{{ $value }} dead letters of group {{ $labels.group }} cannot be written to {{ $labels.topic }}: its queue will stop"
           todo: "chronik doctor"
+      - alert: ChronikScheduleLate
+        expr: max by (cluster, namespace, job, topic) (chronik_schedule_lateness_seconds) > 60
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "Records of the schedule {{ $labels.topic }} are {{ $value | humanizeDuration }} late"
+          todo: "chronik schedule describe {{ $labels.topic }}"
+      - alert: ChronikScheduleSetAside
+        expr: sum by (cluster, namespace, job, topic) (chronik_schedule_aside_records) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} records of the schedule {{ $labels.topic }} are set aside: its target refuses them"
+          todo: "chronik schedule describe {{ $labels.topic }} --aside"
       - alert: ChronikBrokerFenced
         expr: max by (cluster, namespace, job) (chronik_brokers_fenced) > 0
         for: 10m
