@@ -5,6 +5,7 @@ A block of commands that is followed by a block of text must print that text, bu
 """
 
 import base64
+import functools
 import json
 import os
 import re
@@ -60,7 +61,7 @@ def test_guide(broker, tmp_path):
     def shape(text):
         return re.sub(r" +", " ", re.sub(r"\d+ +\S+Z|in \d+d \d+h", "", text))
 
-    def check():
+    def check(text, printed):
         assert_contains(shape(proc.run(["bash", "-ec", text], cwd=tmp_path, env=env)), shape(printed))
 
     (tmp_path / "chronik").symlink_to(install.chronik_binary())
@@ -70,9 +71,9 @@ def test_guide(broker, tmp_path):
         if language == "python":
             (tmp_path / text.split()[1]).write_text(text)
         elif re.match("chronik schedule (list|describe)", text):
-            proc.eventually(check)
+            proc.eventually(functools.partial(check, text, printed))
         else:
-            check()
+            check(text, printed)
 
 
 def test_delay_is_refused_where_it_would_do_nothing(run):
