@@ -32,6 +32,8 @@ pub enum Select {
     From(i64),
     /// The one with this `deliver-id`.
     Id(String),
+    /// The one at this [`crate::headers::Position`].
+    At { due_ms: i64, offset: i64 },
 }
 
 /// The state of one partition of a schedule. Times are milliseconds since 1970.

@@ -15,19 +15,14 @@ const LATE_MS_MAX: i64 = 60_000;
 
 /// Judges all schedules that the user may describe, by what `brokers` report.
 pub(super) fn check(client: &mut Client, facts: &Facts, brokers: &[NodeId]) -> Vec<Finding> {
-    let all = Schedule::among(client, &facts.topics, brokers);
     let mut findings = Vec::new();
-    for one in &all {
-        let Schedule { topic, target, .. } = one;
-        let mut found = schedule(one);
-        let lacks_target = facts.is_all_allowed && facts.topics.iter().all(|topic| topic.name != *target);
-        if lacks_target && one.problems().is_empty() {
-            let text =
-                format!("{}: its target {target} does not exist, so due records will wait", topic.name);
-            found.push(Finding::warning(ABOUT, text, format!("`chronik topic create {target}`")));
-        }
+    for one in Schedule::among(client, &facts.topics, brokers) {
+        let found = schedule(&one);
         if found.is_empty() {
-            found.push(Finding::fine(ABOUT, format!("{}: {} for {target}", topic.name, one.undelivered())));
+            findings.push(Finding::fine(
+                ABOUT,
+                format!("{}: {} for {}", one.name(), one.undelivered(), one.target),
+            ));
         }
         findings.extend(found);
     }
@@ -39,8 +34,13 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
     let name = schedule.name();
     let mut findings = Vec::new();
     for problem in schedule.problems() {
-        let text = format!("{name}: due records wait");
-        findings.push(Finding::wrong(ABOUT, text, "they are delivered once this is mended").because(problem));
+        let remedy = "no record is lost: they are delivered once this is mended";
+        let finding = if schedule.late_ms() > Some(0) {
+            Finding::wrong(ABOUT, format!("{name}: due records wait"), remedy)
+        } else {
+            Finding::warning(ABOUT, format!("{name}: records will wait when they are due"), remedy)
+        };
+        findings.push(finding.because(problem));
     }
     if findings.is_empty() && schedule.late_ms() > Some(LATE_MS_MAX) {
         let text = format!("{name}: records are {} late", lag(schedule.late_ms()));
@@ -59,7 +59,8 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
     }
     if schedule.unreported() > 0 {
         let text = format!("{name}: no leader reports {}", counted(schedule.unreported(), "partition"));
-        let remedy = "a new leader reads its state first; if this lasts, see `chronik cluster status`";
+        let remedy = "a new leader reads its state first, and none does while a mirror or a restore fills the topic; \
+                      otherwise see `chronik cluster status`";
         findings.push(Finding::warning(ABOUT, text, remedy));
     }
     findings

@@ -15,6 +15,9 @@ impl Client {
         subject: &str,
         query: &Query,
     ) -> Result<T, Error> {
+        if self.route.channel_to(node).is_none() {
+            self.brokers()?;
+        }
         let request = DescribeLogDirsRequest {
             topics: Some(Vec::new()),
             queue_query: encode(query),

@@ -2,9 +2,9 @@
 //!
 //! A change is itself a record in the schedule, so it needs Write on the topic and is as durable as a produce.
 
-use anyhow::{Context, Result};
+use anyhow::{Result, bail, ensure};
 use chronik_queue_api::headers::{self, Position, Request};
-use chronik_queue_api::schedule::{LISTED_MAX, NEVER, Pending, Query, Select};
+use chronik_queue_api::schedule::{NEVER, Pending, Query, Select};
 use chronik_records::batch::NewRecord;
 
 use super::Schedule;
@@ -74,22 +74,33 @@ impl Schedule {
         self.select(client, partition, &Select::Id(id.to_owned()), 1)
     }
 
-    /// Returns the pending record at an offset.
+    /// Returns the pending record at an offset. The leader finds it by its time: `due_ms`, or else the one in the log.
     ///
     /// # Errors
     /// None is pending there, or as for [`Schedule::next`].
-    pub fn at(&self, client: &mut Client, partition: i32, offset: i64) -> Result<Scheduled> {
-        // The leader finds records by their time, which is the one in the log unless a record was moved or set aside.
-        for from_ms in self.logged_due_ms(client, partition, offset).into_iter().chain([NEVER, i64::MIN]) {
-            let found = self.select(client, Some(partition), &Select::From(from_ms), LISTED_MAX)?;
-            if let Some(found) = found.into_iter().find(|one| one.record.offset == offset) {
+    pub fn at(
+        &self,
+        client: &mut Client,
+        partition: i32,
+        offset: i64,
+        due_ms: Option<i64>,
+    ) -> Result<Scheduled> {
+        let due_ms = due_ms.or_else(|| self.logged_due_ms(client, partition, offset));
+        for due_ms in due_ms.into_iter().chain([NEVER]) {
+            if let Some(found) =
+                self.select(client, Some(partition), &Select::At { due_ms, offset }, 1)?.pop()
+            {
                 return Ok(found);
             }
         }
         let name = self.name();
-        None.with_context(|| {
-            format!("no record is pending at offset {offset} of {name}-{partition}; see `chronik schedule describe {name}`")
-        })
+        let place = format!("offset {offset} of {name}-{partition}");
+        ensure!(
+            due_ms.is_some(),
+            "the log has no scheduled record at {place}; if `chronik schedule describe {name}` shows one, add its time \
+             with --due"
+        );
+        bail!("no record is pending at {place}; see `chronik schedule describe {name}`")
     }
 
     fn logged_due_ms(&self, client: &mut Client, partition: i32, offset: i64) -> Option<i64> {
@@ -99,7 +110,7 @@ impl Schedule {
         let read = fetched.read(&mut position, |_, record| {
             let own = record.headers.iter().map(|header| (header.key, header.value));
             if let Ok(Request::Deliver { due, .. }) = headers::read(own, record.timestamp) {
-                due_ms = Some(due.0);
+                due_ms = (record.offset.0 == offset).then_some(due.0);
             }
             Ok(false)
         });

@@ -28,7 +28,7 @@ crate::subcommands! {
     /// End the pause of a share group's records, so that workers get them now
     Deliver(waiting::Selection) => waiting::deliver,
     /// Give up paused or blocked records of a share group, without a dead letter; their keys go on
-    Cancel(waiting::Cancel) => waiting::cancel,
+    Cancel(waiting::Cancellation) => waiting::cancel,
     /// Change the settings of a group, which need not exist yet; those of a queue create its share group
     Alter(alter::Arguments) => alter::run,
     /// Put the dead letters of a share group back into their topics; all groups that read those topics get them again

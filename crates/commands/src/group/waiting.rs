@@ -53,7 +53,7 @@ pub struct Selection {
 }
 
 #[derive(clap::Args)]
-pub struct Cancel {
+pub struct Cancellation {
     #[command(flatten)]
     selection: Selection,
     /// With --all: do not ask
@@ -92,7 +92,11 @@ pub fn deliver(selection: &Selection, connect: &Connect, printer: &mut Printer) 
     selection.run(Action::Deliver, false, connect, printer)
 }
 
-pub fn cancel(Cancel { selection, yes }: &Cancel, connect: &Connect, printer: &mut Printer) -> Result<()> {
+pub fn cancel(
+    Cancellation { selection, yes }: &Cancellation,
+    connect: &Connect,
+    printer: &mut Printer,
+) -> Result<()> {
     selection.run(Action::Cancel, selection.all && !yes, connect, printer)
 }
 

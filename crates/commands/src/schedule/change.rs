@@ -2,9 +2,10 @@
 
 use anyhow::{Result, ensure};
 use chronik_admin::schedule::{Action, LISTED_MAX, NEVER, Schedule, Scheduled};
-use chronik_admin::text::counted;
+use chronik_admin::text::{counted, time};
 use chronik_admin::view::schedules as view;
 use chronik_admin::{Client, note, platform};
+use chronik_types::Millis;
 use serde_json::json;
 
 use crate::Printer;
@@ -24,6 +25,10 @@ pub struct Selection {
     /// The record at this offset of --partition, as `schedule describe` shows it
     #[arg(long, group = "which", requires = "partition", value_parser = clap::value_parser!(i64).range(0..))]
     offset: Option<i64>,
+    /// With --offset: when the record is due, as `schedule describe` shows it; needed only once retention has removed
+    /// that offset from the log
+    #[arg(long, requires = "offset", conflicts_with_all = ["id", "aside"], value_name = "TIME", value_parser = time::moment)]
+    due: Option<Millis>,
     /// The records that are set aside, up to 1000
     #[arg(long, group = "which")]
     aside: bool,
@@ -36,7 +41,7 @@ pub struct Selection {
 }
 
 #[derive(clap::Args)]
-pub struct Cancel {
+pub struct Cancellation {
     #[command(flatten)]
     selection: Selection,
     /// Do not ask before cancelling more than one record
@@ -44,7 +49,11 @@ pub struct Cancel {
     yes: bool,
 }
 
-pub fn cancel(Cancel { selection, yes }: &Cancel, connect: &Connect, printer: &mut Printer) -> Result<()> {
+pub fn cancel(
+    Cancellation { selection, yes }: &Cancellation,
+    connect: &Connect,
+    printer: &mut Printer,
+) -> Result<()> {
     selection.run(Action::Cancel, !yes, connect, printer)
 }
 
@@ -89,7 +98,7 @@ impl Selection {
     fn find(&self, client: &mut Client, schedule: &Schedule) -> Result<Vec<Scheduled>> {
         let name = &self.topic;
         if let Some((partition, offset)) = self.partition.zip(self.offset) {
-            return Ok(vec![schedule.at(client, partition, offset)?]);
+            return Ok(vec![schedule.at(client, partition, offset, self.due.map(|due| due.0))?]);
         }
         let (found, wanted) = match &self.id {
             Some(id) => {

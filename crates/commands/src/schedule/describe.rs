@@ -14,7 +14,7 @@ use crate::options::connect::Connect;
 use crate::output::findings;
 
 #[derive(clap::Args)]
-pub struct List {}
+pub struct All {}
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -39,7 +39,7 @@ pub struct Arguments {
     max_messages: u16,
 }
 
-pub fn list(_: &List, connect: &Connect, printer: &mut Printer) -> Result<()> {
+pub fn list(_: &All, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let all = Schedule::all(&mut connect.client())?;
     let if_empty =
         format!("no schedules; create one with `chronik topic create NAME --config {TARGET_KEY}=TOPIC`");

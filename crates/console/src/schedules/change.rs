@@ -15,12 +15,9 @@ use crate::visit::{Answer, Visit, link};
 pub(super) fn links(name: &str, one: &Scheduled) -> Markup {
     let partition = one.partition.to_string();
     let offset = one.record.offset.to_string();
-    let to = |verb| {
-        link(
-            "/schedule/change",
-            &[("name", name), ("partition", &partition), ("offset", &offset), ("verb", verb)],
-        )
-    };
+    let due = one.record.due_ms.to_string();
+    let record = [("name", name), ("partition", &partition), ("offset", &offset), ("due", &due)];
+    let to = |verb| link("/schedule/change", &[&record[..], &[("verb", verb)]].concat());
     html! { a href=(to("deliver")) { "Deliver now…" } " · " a href=(to("cancel")) { "Cancel…" } }
 }
 
@@ -69,6 +66,6 @@ fn find(visit: &Visit, client: &mut Client) -> Result<(Schedule, Scheduled)> {
     let schedule = Schedule::named(client, visit.field("name"))?;
     let (partition, offset) =
         visit.number("partition")?.zip(visit.number("offset")?).context("No record is named.")?;
-    let found = schedule.at(client, partition, offset)?;
+    let found = schedule.at(client, partition, offset, visit.number("due")?)?;
     Ok((schedule, found))
 }

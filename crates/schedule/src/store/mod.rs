@@ -359,6 +359,10 @@ impl Store {
                 let from = Position { due_ms: *due_ms, ..FIRST };
                 self.scan(log, self.tables.clone(), from, 50 * STRIDE, take).await?;
             }
+            &Select::At { due_ms, offset } => {
+                let found = self.get(log, Position { due_ms, offset }).await?;
+                listed.extend(found.as_deref().and_then(Entry::first).map(describe));
+            }
             Select::Id(id) => {
                 if let Some(named) = self.latest(log, entry::hash_id(id.as_bytes())).await? {
                     let found = self.get(log, named.position).await?;
