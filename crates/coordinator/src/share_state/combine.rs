@@ -20,6 +20,27 @@ pub(super) fn combine(stored: &[StateBatch], added: &[StateBatch], start: Offset
     merge([&combine(stored, left, start), &combine(&[], right, start)], start)
 }
 
+/// Like [`combine`], in place. A group with deferred records has a long state, of which a write changes a few batches.
+pub(super) fn combine_into(stored: &mut Vec<StateBatch>, added: &[StateBatch], start: Offset) {
+    /// For more batches, one merge is cheaper than moving the rest of the list for each.
+    const SPLICES_MAX: usize = 100;
+    if added.len() > SPLICES_MAX {
+        *stored = combine(stored, added, start);
+        return;
+    }
+    stored.drain(..stored.partition_point(|batch| batch.last < start));
+    if let Some(batch) = stored.first_mut() {
+        batch.first = batch.first.max(start);
+    }
+    for batch in added.iter().filter(|batch| batch.first <= batch.last) {
+        // These overlap the batch, or may join it.
+        let from = stored.partition_point(|other| other.last.0.saturating_add(1) < batch.first.0);
+        let to = stored.partition_point(|other| other.first.0 <= batch.last.0.saturating_add(1));
+        let merged = merge([&stored[from..to], &[*batch]], start);
+        stored.splice(from..to, merged);
+    }
+}
+
 fn rank(batch: &StateBatch) -> (i16, DeliveryState, Millis) {
     (batch.delivery_count, batch.state, batch.retry_at)
 }
@@ -88,6 +109,9 @@ mod tests {
         #[test]
         fn each_offset_gets_its_highest_count_and_state(old in batches(), new in batches(), start in -1..20i64) {
             let combined = combine(&combine(&[], &old, Offset::NONE), &new, Offset(start));
+            let mut in_place = combine(&[], &old, Offset::NONE);
+            combine_into(&mut in_place, &new, Offset(start));
+            prop_assert_eq!(&in_place, &combined);
             let all = [old, new].concat();
             for offset in 0..40 {
                 prop_assert_eq!(best(&combined, offset), best(&all, offset).filter(|_| offset >= start));

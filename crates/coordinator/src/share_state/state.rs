@@ -8,7 +8,7 @@ use chronik_types::codec::DecodeError;
 use chronik_types::share::{DeliveryState, SharePartitionKey, StateBatch};
 use chronik_types::{LeaderEpoch, Millis, Offset};
 
-use super::combine::combine;
+use super::combine::{combine, combine_into};
 use crate::Encoded;
 use crate::machine::State;
 
@@ -72,7 +72,7 @@ impl Snapshot {
         }
         self.delivery_complete_count = update.delivery_complete_count;
         self.log_epoch = update.log_epoch;
-        self.batches = combine(&self.batches, &update.batches, self.start_offset);
+        combine_into(&mut self.batches, &update.batches, self.start_offset);
         self.updates = self.updates.saturating_add(1);
     }
 }
