@@ -30,7 +30,7 @@ LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required userna
 @pytest.fixture(scope="module")
 def broker(module_servers):
     return module_servers.broker(AUTHORIZER | {
-        "super.users": "User:ANONYMOUS", "sasl.enabled.mechanisms": "PLAIN",
+        "super.users": "User:ANONYMOUS", "sasl.enabled.mechanisms": "PLAIN", "chronik.metrics.networks": "127.0.0.1",
         "listener.name.login.plain.sasl.jaas.config": 'x.PlainLoginModule required user_alice="hers";',
     }, listeners={"LOGIN": "SASL_PLAINTEXT"}).with_console().start()
 
@@ -57,13 +57,14 @@ def await_counts(run, name, **expected):
     return proc.eventually(check)
 
 
-def test_guide(broker, tmp_path):
+def test_guide(servers, tmp_path):
     def shape(text):
         return re.sub(r" +", " ", re.sub(r"\d+ +\S+Z|in \d+d \d+h", "", text))
 
     def check(text, printed):
         assert_contains(shape(proc.run(["bash", "-ec", text], cwd=tmp_path, env=env)), shape(printed))
 
+    broker = servers.broker().start()
     (tmp_path / "chronik").symlink_to(install.chronik_binary())
     env = {"PATH": f"{tmp_path}:{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
            "CHRONIK_BOOTSTRAP_SERVER": broker.bootstrap}
@@ -160,7 +161,8 @@ def test_paused_record_and_its_key_are_shown_retried_and_cancelled(run, as_alice
 
     def fail_once():
         assert run("consume parcels --share packers --release -n 1") == "first\n"
-        proc.wait_until("the record is paused", lambda: waiting()["paused"])
+        proc.wait_until("the key is stuck",
+                        lambda: [(one["paused"], one["blocked"]) for one in waiting()["partitions"]] == [(1, 1)])
 
     run("produce parcels --key-separator :", stdin="door:first\ndoor:second\n")
     run("group alter packers --topic parcels --set share.auto.offset.reset=earliest "

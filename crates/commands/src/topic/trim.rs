@@ -3,6 +3,7 @@
 use anyhow::{Result, bail};
 use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Span, positions};
+use chronik_admin::schedule::TARGET_KEY;
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Error, Isolation, Owner};
 use chronik_types::Offset;
@@ -55,6 +56,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let policy = client.setting(Owner::Topic(topic.name.clone()), "cleanup.policy").unwrap_or_default();
     if policy.is_some_and(|policy| !policy.contains("delete")) {
         bail!("topic {} cannot be trimmed, because its cleanup.policy does not include delete", topic.name);
+    }
+    if client.setting(Owner::Topic(topic.name.clone()), TARGET_KEY).unwrap_or_default().is_some() {
+        bail!("topic {} is a schedule, and cannot be trimmed; see `chronik schedule cancel`", topic.name);
     }
     if arguments.execute {
         let starts = doomed.iter().map(|range| (range.partition, Offset(range.end)));

@@ -21,10 +21,13 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let topic = find(&mut client, name)?;
     let records: i64 = offsets(&mut client, &topic).values().map(|(first, end)| end - first).sum();
     let policy = client.setting(Owner::Topic(name.to_owned()), "cleanup.policy").ok().flatten();
+    let target = client.setting(Owner::Topic(name.to_owned()), TARGET_KEY).ok().flatten();
     let body = html! {
         section.narrow.card {
             h1 { "Empty " (name) "?" }
-            @if policy.is_some_and(|policy| !policy.contains("delete")) {
+            @if target.is_some() {
+                p.bad role="alert" { "A schedule cannot be emptied. Cancel its records, or delete it." }
+            } @else if policy.is_some_and(|policy| !policy.contains("delete")) {
                 p.bad role="alert" { "Records can be deleted only from a topic whose " code { "cleanup.policy" } " includes " code { "delete" } "." }
             } @else {
                 p {
