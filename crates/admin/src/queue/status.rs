@@ -220,8 +220,12 @@ mod tests {
             counts,
             blocked: None,
         };
-        let mixed =
-            Status { rows: vec![row(of_kafka), row(of_chronik)], dead: Dead::Discarded, blocked: Vec::new() };
+        let mixed = Status {
+            rows: vec![row(of_kafka), row(of_chronik)],
+            dead: Dead::Discarded,
+            blocked: Vec::new(),
+            deferred: Deferred::default(),
+        };
         assert_eq!(mixed.total(), Counts { lag: Some(19), ..Counts::default() });
     }
 }

@@ -51,7 +51,9 @@ pub(super) fn tables(visit: &Visit, client: &mut Client, id: &str, deferred: &De
         p { (summary) ". "
             @if paused.unfiltered > 0 { a href=(link("/group/waiting", &[("id", id), ("verb", "deliver")])) { "Deliver all paused records now…" } }
         }
-        @for table in [&paused, &keys] { @if table.unfiltered > 0 { (table.render()) } }
+        @for (title, table) in [("Paused records", &paused), ("Keys", &keys)] {
+            @if table.unfiltered > 0 { section { h2 { (title) } (table.render()) } }
+        }
     }
 }
 

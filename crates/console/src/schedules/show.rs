@@ -63,10 +63,12 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let id = visit.field("id");
     let body = html! {
         (live(visit, &content))
-        form.filter action="/schedule" role="search" {
-            input type="hidden" name="name" value=(name);
-            input type="search" name="id" value=(id) placeholder="deliver-id" aria-label="deliver-id" size="28";
-            button { "Find a record" }
+        section { h2 { "Find a record" }
+            form.filter action="/schedule" role="search" {
+                input type="hidden" name="name" value=(name);
+                input type="search" name="id" value=(id) placeholder="deliver-id" aria-label="deliver-id" size="28";
+                button { "Find" }
+            }
         }
         (command(visit, &format!("schedule describe {}", quoted(name))))
     };

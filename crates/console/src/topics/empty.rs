@@ -3,6 +3,7 @@
 
 use anyhow::Result;
 use chronik_admin::Owner;
+use chronik_admin::schedule::TARGET_KEY;
 use chronik_types::Offset;
 use maud::html;
 
