@@ -58,7 +58,8 @@ def test_records_arrive_as_they_were_sent_in_order_and_not_early(broker):
     client.produce(broker.bootstrap, later, [after(FAR, "far"), *timed], **{"compression.type": "lz4"})
     assert all(message.timestamp()[1] >= due for message in delivered(broker.bootstrap, target, 50))
     here, there = ({index: [(one.key(), one.value(), one.headers()) for one in found]
-                    for index, found in client.read_topic(broker.bootstrap, topic).items()} for topic in (target, beside))
+                    for index, found in client.read_topic(broker.bootstrap, topic).items()}
+                   for topic in (target, beside))
     assert here == there
 
 
@@ -91,7 +92,8 @@ def test_a_bad_header_is_refused_with_the_reason(broker):
         producer.flush()
         assert errors[0].code() == KafkaError.INVALID_RECORD
         options = [word for name, text in headers.items() for word in ("--header", f"{name}={text}")]
-        assert_contains(chronik("produce", later, *options, "-b", broker.bootstrap, stdin="x\n", expect="failure"), reason)
+        refusal = chronik("produce", later, *options, "-b", broker.bootstrap, stdin="x\n", expect="failure")
+        assert_contains(refusal, reason)
 
 
 def test_what_the_target_can_never_take_goes_aside_and_stops_nothing(broker, rng):
@@ -194,7 +196,8 @@ def test_a_mirror_delivers_only_after_its_failover(servers):
 @pytest.mark.long
 def test_the_quota_of_the_target_applies(broker):
     later, target = topics(broker.bootstrap)
-    chronik("quota", "set", "--client-id", f"chronik-schedule-{target}", "producer_byte_rate=100000", "-b", broker.bootstrap)
+    chronik("quota", "set", "--client-id", f"chronik-schedule-{target}", "producer_byte_rate=100000",
+            "-b", broker.bootstrap)
     began = time.monotonic()
     client.produce(broker.bootstrap, later, [after("0s", bytes(10_000))] * 300)
     delivered(broker.bootstrap, target, 300)
