@@ -31,7 +31,7 @@ async fn add(context: &RequestContext, request: &Request) -> Result<(), ErrorCod
     let partition = CoordinatorTopic::GROUPS.partition(&context.image().state, &request.group_id);
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let id = request.transactional_id.clone();
-    context.shared.mirrors.admit_producer(&id, producer, &[])?;
+    context.shared.mirrors.admit_producer(&id, producer, &[]).await?;
     let partitions = vec![partition.ok_or(ErrorCode::CoordinatorNotAvailable)?];
     let asked = Partitions { id: id.clone(), producer, partitions, inclusion: Inclusion::Add };
     let codes = coordinators.ask_transaction(&context.client.writes, &id, asked).await?;

@@ -103,7 +103,7 @@ async fn ask(context: &RequestContext, asked: Partitions) -> Result<Vec<ErrorCod
         return Err(ErrorCode::InvalidRequest);
     }
     let id = asked.id.clone();
-    context.shared.mirrors.admit_producer(&id, asked.producer, &asked.partitions)?;
+    context.shared.mirrors.admit_producer(&id, asked.producer, &asked.partitions).await?;
     context.coordinators().ask_transaction(&context.client.writes, &id, asked).await
 }
 

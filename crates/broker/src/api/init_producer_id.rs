@@ -45,7 +45,9 @@ async fn producer(context: &RequestContext, request: &Request) -> Result<Produce
     };
     let expected = (id >= 0).then_some(Producer { id: ProducerId(id), epoch });
     context.authorize(Operation::Write, ResourceType::TransactionalId, of)?;
-    expected.map_or(Ok(()), |producer| context.shared.mirrors.admit_producer(of, producer, &[]))?;
+    if let Some(producer) = expected {
+        context.shared.mirrors.admit_producer(of, producer, &[]).await?;
+    }
     let timeout_ms = request.transaction_timeout_ms;
     let asked = |fresh| InitProducerId { id: of.clone(), timeout_ms, expected, fresh };
     context.coordinators().ask_producer(&context.client.writes, of, asked).await

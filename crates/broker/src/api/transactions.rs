@@ -8,7 +8,7 @@ use crate::context::RequestContext;
 
 /// Has the transaction coordinator add or verify partitions that this broker leads. Returns a code for each.
 pub(super) async fn include(context: &RequestContext, asked: &Partitions) -> Vec<ErrorCode> {
-    match context.shared.mirrors.admit_producer(&asked.id, asked.producer, &asked.partitions) {
+    match context.shared.mirrors.admit_producer(&asked.id, asked.producer, &asked.partitions).await {
         Ok(()) => membership::ask(context.coordinators(), asked).await,
         Err(code) => vec![code; asked.partitions.len()],
     }

@@ -34,7 +34,7 @@ impl Mirrors {
         commit: bool,
         raises_epoch: bool,
     ) -> Result<Option<Producer>, ErrorCode> {
-        if !self.holds_producer(id, producer, &[])? {
+        if !self.holds_producer(id, producer, &[]).await? {
             return Ok(None);
         }
         let wait = ErrorCode::CoordinatorLoadInProgress;

@@ -16,13 +16,15 @@ use futures_util::future::join_all;
 
 use super::groups::COMMIT_MAX;
 use super::remote::{self, KeyType};
-use super::{INTERVAL, LOOKUPS_MAX, Problem, is_moving};
+use super::{INTERVAL, LOOKUPS_MAX, Problem, RETRY_PAUSE, is_moving};
 use crate::Mirrors;
 use crate::mirror::{Mirror, View};
 
 const TRANSACTIONS: CoordinatorTopic = CoordinatorTopic::TRANSACTIONS;
 /// For how long a lookup counts. Its producer tries again much sooner.
 const LOOKUP_LIFE: Duration = Duration::from_secs(10);
+/// How often a request pauses for a lookup. Other brokers' requests for other producers may be waiting behind it.
+const LOOKUP_PAUSES: u32 = 6;
 /// No id that a producer has used here is older than this.
 const ALWAYS: Millis = Millis(i64::MIN);
 
@@ -71,25 +73,43 @@ impl Topics {
 }
 
 impl Mirrors {
-    /// Checks a request of a transactional producer before its coordinator gets it. It never waits.
+    /// Checks a request of a transactional producer before its coordinator gets it.
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while the producer may be a source's, and its state there is not known to be final.
-    pub fn admit_producer(
+    pub async fn admit_producer(
         &self,
         id: &Name,
         producer: Producer,
         partitions: &[TopicPartition],
     ) -> Result<(), ErrorCode> {
-        if !self.holds_producer(id, producer, partitions)? {
+        if !self.holds_producer(id, producer, partitions).await? {
             return Ok(());
         }
         self.interrupt_producer(id, producer);
         Err(ErrorCode::CoordinatorLoadInProgress)
     }
 
+    /// Whether a producer has to wait. A lookup of its id is awaited briefly, since clients pause long before a retry.
+    pub(super) async fn holds_producer(
+        &self,
+        id: &Name,
+        producer: Producer,
+        partitions: &[TopicPartition],
+    ) -> Result<bool, ErrorCode> {
+        let is_looked_up = |mirror: &Arc<Mirror>| mirror.followed.lock().lookups.get(id) == Some(&None);
+        for _ in 0..LOOKUP_PAUSES {
+            let is_held = self.is_held(id, producer, partitions)?;
+            if !is_held || !self.in_use().iter().any(is_looked_up) {
+                return Ok(is_held);
+            }
+            self.coordinators.cluster.env.sleep(RETRY_PAUSE).await;
+        }
+        Ok(true)
+    }
+
     /// Whether a producer may be a source's, and its state there is not known to be final.
-    pub(super) fn holds_producer(
+    fn is_held(
         &self,
         id: &Name,
         producer: Producer,

@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use chronik_state::mirror::{PartitionStatus, Remedy};
 use chronik_types::{Offset, PartitionIndex};
 
-use super::{History, Side};
+use super::{History, Key, Log, Side};
 
 impl History {
     /// Returns the remedy of a partition that has failed, or `None` if all have caught up. `statuses` are the leaders'.
@@ -26,6 +26,9 @@ impl History {
             let differs = is_split
                 || own.end > theirs.end
                 || own.batch.is_some_and(|last| !self.lineages.has(theirs.batch, last));
+            // Without compaction the batches must be equal, and the cleaner may have rewritten some under a former policy.
+            let is_plain = |((_, key), log): (&(_, Key), &Log)| key.0 == side && !log.view.is_compacted;
+            let differs = differs || self.was_compacted && self.logs.iter().any(is_plain);
             let is_true = match failure.remedy {
                 Remedy::Truncate => differs && !is_another,
                 Remedy::CopyAnew => differs || is_another || theirs.start > own.end,
