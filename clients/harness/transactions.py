@@ -111,12 +111,17 @@ class Producer(Background):
 
     def _transact(self, number):
         self.producer.begin_transaction()
+        failures = []
         for index in range(PARTITIONS):
             self._pass_gate(index)
-            self.producer.produce(self.topic, b"%d" % number, self.key, partition=index)
+            self.producer.produce(self.topic, b"%d" % number, self.key, partition=index,
+                                  on_delivery=lambda error, _: error and failures.append(error))
         self._pass_gate(PARTITIONS)
         # An abort before any delivery can be fatal for librdkafka: see findings/librdkafka-abort-after-commit.sh.
-        self.producer.flush(60)
+        # After a failure, the other records stay queued until the abort.
+        deadline = time.monotonic() + 60
+        while self.producer.flush(0.05) and not failures and time.monotonic() < deadline:
+            pass
         self.stopping.wait(self.open_ms / 1000)
         if number % 3 == 2:
             retry(self.producer.abort_transaction)

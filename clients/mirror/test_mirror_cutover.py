@@ -23,6 +23,8 @@ LISTENERS = {"EARLY": "PLAINTEXT", "LATE": "PLAINTEXT"}
 RATE, OPEN_MS = 200, 50
 # The longest wait of a producer, in seconds.
 WAIT_MAX = 2
+# After a switch, librdkafka finds its transaction coordinator in up to four steps, each on a timer of 500 ms.
+OWN_PAUSES = {transactions.Producer: 2}
 # How each client words the refusal of the source's fence.
 TOO_LARGE = re.compile("TOO_LARGE|RecordTooLarge")
 READERS = [(kind, protocol) for kind in (readers.JavaReader, readers.LibrdkafkaReader, readers.GoReader)
@@ -190,8 +192,10 @@ def test_applications_keep_running_while_their_address_is_switched(servers, sour
     for one in move.transactional:
         assert len([error for error in one.errors if moment == "before" or not TOO_LARGE.search(error)]) <= 1
     assert moment == "after" or "a thread is replaced" not in move.streams.output()
-    count = len(TRANSACTIONAL)
-    assert max(waits[:-count]) < WAIT_MAX and max(waits[-count:]) - beyond < WAIT_MAX and beyond < 30
+    assert max(waits[:-len(TRANSACTIONAL)]) < WAIT_MAX
+    assert beyond < 30, "a transaction was left to time out"
+    for kind, wait in zip(TRANSACTIONAL, waits[-len(TRANSACTIONAL):], strict=True):
+        assert wait - beyond - OWN_PAUSES.get(kind, 0) < WAIT_MAX, kind
 
 
 @pytest.mark.parametrize("release", ["3.9.1", install.KAFKA_VERSION])
