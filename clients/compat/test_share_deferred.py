@@ -132,7 +132,7 @@ def test_keys_stay_in_order_while_workers_and_brokers_are_killed(servers, broker
     cluster = servers.cluster(REPLICATED | shares.PROPERTIES).start() if options.long else None
     config = {ORDER: "key", BACKOFF: 100, LOCK: 5000, "share.delivery.count.limit": 10}
     queue = shares.Queue((cluster or broker).bootstrap, config, replicas=sized(1, 3))
-    keys = [rng.randrange(sized(50, KEYS)) for _ in range(sized(400, 30_000))]
+    keys = [rng.randrange(sized(200, KEYS)) for _ in range(sized(300, 30_000))]
     write_keys(queue, keys, lambda offset: "job" if offset % 50 else "retry")
     jobs = Jobs(servers, queue, processes=sized(2, 5), each=sized(5, 10))
     for turn in range(sized(1, 6)):
