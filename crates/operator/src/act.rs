@@ -5,7 +5,8 @@
 //! | `chronik ...` | a command |
 //! | `elect`, `reassign` and so on | a request that no command sends (see `requests`) |
 //! | `load KIND TOPIC [GROUP]` | starts a client (see `load`) |
-//! | `pause GROUP` | its client leaves, until the next check |
+//! | `load KIND SCHEDULE for TARGET` | starts a producer of records that are due later |
+//! | `pause GROUP` | its clients leave, until the next check |
 //! | `node N stop`, `kill`, `start` | |
 //! | `node N restart [KEY=VALUE]` | the line is added to its file, until the next check |
 //! | `node N replace`, `replace-disk` | all its log directories, or the second, are lost |
@@ -25,10 +26,10 @@ use chronik_state::cluster::InternalTopic;
 use chronik_types::NodeId;
 
 use crate::excuses::{ALL, Excuse, SCHEMAS};
-use crate::ledger::Job;
+use crate::ledger::{Job, Scheduled};
 use crate::load::read::{EARLIEST_LOCAL, Replica};
 use crate::operator::{BOUND, Operator, SECRET};
-use crate::settings::{Level, TIERING, changes_in};
+use crate::settings::{Level, TARGET, TIERING, changes_in};
 use crate::site::User;
 use crate::terminal::Outcome;
 use crate::{load, requests};
@@ -60,8 +61,15 @@ impl Operator {
             words => (User::Admin, words),
         };
         match *words {
-            ["load", kind, topic, ref group @ ..] => {
-                let job = Job { kind: kind.into(), topic: topic.into(), group: group.concat(), user };
+            ["load", kind, topic, ref rest @ ..] => {
+                let (group, target) = match rest {
+                    ["for", target] => (String::new(), Some((*target).to_owned())),
+                    group => (group.concat(), None),
+                };
+                let job = Job { kind: kind.into(), topic: topic.into(), group, target, user };
+                if job.is_queue() && self.ledger.lock().clients.iter().all(|it| it.job.group != job.group) {
+                    self.settings.settle(Level::Group(job.group.clone()));
+                }
                 load::start(&mut *self.site, &self.tasks, &self.terminals[&user], &self.ledger, job)?;
             }
             ["pause", group] => {
@@ -73,6 +81,9 @@ impl Operator {
                 let node = NodeId(id.parse()?);
                 self.round.has_faults = true;
                 self.round.faulty_disks.extend(name.starts_with("disk-").then_some(node));
+                if name == "clock" {
+                    self.excuses.give(Excuse::Jump, ALL);
+                }
                 self.site.inject(name, node);
             }
             ["wait", millis] => self.client.sleep(Duration::from_millis(millis.parse()?)),
@@ -194,14 +205,21 @@ impl Operator {
             // A queue's setting makes a share group of a name that a consumer is yet to use.
             ["group", "alter", group, ..] if outcome.json()["created"] == true => {
                 let clients = &self.ledger.lock().clients;
-                if clients.iter().any(|it| it.job.group == group && !it.job.kind.ends_with("queue")) {
+                if clients.iter().any(|it| it.job.group == group && !it.job.is_queue()) {
                     self.excuses.give(Excuse::Move, group);
                 }
             }
+            ["topic", "alter", topic, "--partitions", ..] => self.excuses.give(Excuse::Grow, topic),
             ["topic", "trim", topic, "--before", offset, "--partition", partition, ..] => {
                 self.excuses.trim(topic, partition.parse()?, offset.parse()?);
             }
-            ["group", "reset" | "delete" | "delete-offsets", group, ..]
+            ["schedule", verb @ ("cancel" | "deliver"), schedule, "--id", id, ..] => {
+                self.excuses.give(if verb == "cancel" { Excuse::Cancel } else { Excuse::Hurry }, id);
+                self.note_withdrawn(schedule, outcome);
+            }
+            ["schedule", "cancel", schedule, "--aside", ..] => self.excuses.give(Excuse::Discard, schedule),
+            ["group", "deliver", group, ..] => self.excuses.give(Excuse::Hurry, group),
+            ["group", "reset" | "delete" | "delete-offsets" | "cancel", group, ..]
             | ["group", "copy-offsets", _, group, ..]
             | ["delete-share-offsets", group, ..] => {
                 self.excuses.give(Excuse::Move, group);
@@ -245,6 +263,21 @@ impl Operator {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Notes the records that a command says it has cancelled or delivered.
+    fn note_withdrawn(&self, schedule: &str, outcome: &Outcome) {
+        let scheduled = &mut self.ledger.lock().scheduled;
+        for named in outcome.json()["records"].as_array().into_iter().flatten() {
+            let record = scheduled.iter_mut().rfind(|Scheduled { sent, .. }| {
+                sent.topic == schedule
+                    && named["partition"] == sent.partition
+                    && sent.offset.is_some_and(|offset| named["offset"] == offset)
+            });
+            if let Some(record) = record.filter(|it| it.id.as_deref() == named["id"].as_str()) {
+                record.is_withdrawn = true;
+            }
+        }
     }
 
     /// Excuses the records that switching a topic's tiering off may delete: those that no replica has on its disk.
@@ -371,6 +404,7 @@ impl Operator {
 fn is_forbidden(words: &[&str]) -> bool {
     let is_secret = |name: &str| name == SECRET || name == format!("{SECRET}-value");
     match *words {
+        _ if words.contains(&&*format!("{TARGET}={SECRET}")) => true,
         ["topic", "create" | "alter" | "trim" | "delete", topic, ..]
         | ["produce" | "replace-settings", topic, ..]
         | ["tier", "recall", topic, ..] => {

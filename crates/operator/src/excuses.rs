@@ -30,8 +30,20 @@ pub(crate) enum Excuse {
     Tear,
     /// The group's offsets may have moved.
     Move,
-    /// The group's rejected records may lack their dead letters.
+    /// The group's rejected records may lack their dead letters, or the schedule may lack what it has set aside.
     Discard,
+    /// A record of the group, or with that `deliver-id`, may come before its time.
+    Hurry,
+    /// The group may deliver a key's records out of order.
+    Reorder,
+    /// A node's clock has jumped.
+    Jump,
+    /// The pending records of the schedule, or with that `deliver-id`, may never arrive.
+    Cancel,
+    /// The topic may refuse any record of its schedule for good.
+    Refuse,
+    /// The topic may have got more partitions.
+    Grow,
 }
 
 #[derive(Default)]

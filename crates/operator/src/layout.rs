@@ -52,6 +52,7 @@ const VARIED: &[&str] = &[
     "chronik.tier.upload.interval.ms=1500",
     "metadata.log.max.record.bytes.between.snapshots=5000",
     "auto.create.topics.enable=false",
+    "chronik.schedule.buffer.bytes=1000",
 ];
 
 /// The roles of a node.
@@ -74,9 +75,9 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Returns the line of a random cluster of 1 to 7 nodes.
-    pub(crate) fn draw(dice: &mut Dice) -> String {
-        let count = dice.pick(&[1, 2, 3, 3, 3, 4, 4, 4, 5, 6, 7]);
+    /// Returns the line of a random cluster with one of these numbers of nodes.
+    pub(crate) fn draw(dice: &mut Dice, counts: &[usize]) -> String {
+        let count = dice.pick(counts);
         let is_dynamic = dice.chance(50);
         let voters = if count >= 3 && dice.chance(60) { 3 } else { 1 };
         let is_apart = count > voters + 1 && dice.chance(50);

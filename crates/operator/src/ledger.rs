@@ -13,6 +13,9 @@ use crate::site::User;
 /// The header in which a record carries its index in [`Ledger::records`].
 pub const SERIAL: &str = "serial";
 
+/// The header in which a record for a schedule carries its index in [`Ledger::scheduled`].
+pub(crate) const SCHEDULED: &str = "scheduled";
+
 pub(crate) type Shared = Arc<Mutex<Ledger>>;
 
 #[derive(Default)]
@@ -20,6 +23,7 @@ pub(crate) struct Ledger {
     /// The number of checks that have passed.
     pub(crate) round: u32,
     pub(crate) records: Vec<Sent>,
+    pub(crate) scheduled: Vec<Scheduled>,
     pub(crate) transactions: Vec<Ending>,
     pub(crate) clients: Vec<Status>,
     /// By group.
@@ -54,6 +58,40 @@ pub(crate) struct Sent {
     pub(crate) was_read: bool,
 }
 
+/// A record that was sent to a schedule. Times are milliseconds since 1970.
+pub(crate) struct Scheduled {
+    /// `offset` is the one in the schedule.
+    pub(crate) sent: Sent,
+    pub(crate) when: When,
+    pub(crate) id: Option<String>,
+    /// By the producer's clock.
+    pub(crate) sent_ms: i64,
+    pub(crate) acknowledged_ms: Option<i64>,
+    /// By the leader's clock.
+    pub(crate) appended_ms: Option<i64>,
+    /// Whether a command has cancelled it, or made it due.
+    pub(crate) is_withdrawn: bool,
+    /// Where it was found, each place with the time of the first look.
+    pub(crate) arrivals: BTreeMap<Place, i64>,
+}
+
+/// When a record is to be delivered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum When {
+    At(i64),
+    After(i64),
+    /// It only cancels the record with its id.
+    Never,
+}
+
+/// The place of a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub(crate) topic_id: TopicId,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+}
+
 /// What the producer knows of a transaction's end.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
@@ -64,7 +102,7 @@ pub(crate) enum Ending {
     Committed,
 }
 
-/// What the member of a share group has got.
+/// What the members of a share group have got.
 #[derive(Default)]
 pub(crate) struct Queue {
     pub(crate) delivered: BTreeSet<usize>,
@@ -72,6 +110,26 @@ pub(crate) struct Queue {
     pub(crate) rejected: BTreeSet<(i32, i64)>,
     /// How many deliveries may have been lost with a response, by round.
     pub(crate) lost_fetches: BTreeMap<u32, usize>,
+    /// In the order of their arrival.
+    pub(crate) deliveries: Vec<Delivery>,
+}
+
+/// One delivery of a record to a member.
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    pub(crate) place: Place,
+    /// Empty if the record has none.
+    pub(crate) key: String,
+    pub(crate) count: i16,
+    pub(crate) leader: String,
+    pub(crate) round: u32,
+    /// When the fetch was sent, and when its response came.
+    pub(crate) asked: Duration,
+    pub(crate) received: Duration,
+    /// Until when the member may count on its lock: it has neither run out nor been given up.
+    pub(crate) held_until: Duration,
+    /// When the acknowledgement was sent, if it has succeeded.
+    pub(crate) acknowledged: Option<Duration>,
 }
 
 /// A client, and how it fares.
@@ -92,7 +150,15 @@ pub(crate) struct Job {
     pub(crate) topic: String,
     /// Empty for a producer.
     pub(crate) group: String,
+    /// The target, if the topic is a schedule.
+    pub(crate) target: Option<String>,
     pub(crate) user: User,
+}
+
+impl Job {
+    pub(crate) fn is_queue(&self) -> bool {
+        self.kind == "queue" || self.kind == "worker"
+    }
 }
 
 impl fmt::Display for Job {
@@ -133,21 +199,37 @@ pub(crate) enum Feature {
     /// A login, and the ACLs of that user.
     Logins,
     Quotas,
+    Pauses,
+    KeyOrder,
+    /// The topic is a schedule, or its target.
+    Schedules,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 10] = {
-        use Feature::{
-            Compaction, DeadLetters, Disks, Logins, Queues, Quotas, Streams, Tiering, Transactions,
-            Validation,
-        };
-        [Transactions, Compaction, Tiering, Queues, DeadLetters, Streams, Validation, Disks, Logins, Quotas]
-    };
+    pub(crate) const ALL: [Feature; 13] = [
+        Feature::Transactions,
+        Feature::Compaction,
+        Feature::Tiering,
+        Feature::Queues,
+        Feature::DeadLetters,
+        Feature::Streams,
+        Feature::Validation,
+        Feature::Disks,
+        Feature::Logins,
+        Feature::Quotas,
+        Feature::Pauses,
+        Feature::KeyOrder,
+        Feature::Schedules,
+    ];
 }
 
 impl Ledger {
     pub(crate) fn meet(&mut self, topic: &str, feature: Feature) {
         self.features.entry(topic.to_owned()).or_default().insert(feature);
+    }
+
+    pub(crate) fn jobs(&self, is_wanted: fn(&Job) -> bool) -> Vec<Job> {
+        self.clients.iter().map(|client| client.job.clone()).filter(is_wanted).collect()
     }
 
     pub(crate) fn ending(&self, record: &Sent) -> Ending {

@@ -29,7 +29,7 @@ pub use layout::{Layout, Roles};
 pub use ledger::{Failure, SERIAL};
 pub use load::read::{self, Found};
 pub use load::wire::{self, Wire};
-pub use operator::{Length, Report, Script, run};
+pub use operator::{Focus, Length, Report, Script, run};
 pub use shell::Shell;
 pub use shrink::shrink;
 pub use site::{LOG_DIRS, PASSWORD, Program, Site, User};

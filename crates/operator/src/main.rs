@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_operator::{Length, Script};
+use chronik_operator::{Focus, Length, Script};
 use clap::Parser;
 
 use crate::processes::{Options, Processes, print};
@@ -51,7 +51,11 @@ impl Arguments {
         let time = self.seconds.map(|seconds| Length::Time(Duration::from_secs(seconds)));
         let length = time.or(self.rounds.map(Length::Rounds));
         let Some(path) = &self.script else {
-            return Ok(Script::Drawn { seed, length: length.unwrap_or(Length::Rounds(2)) });
+            return Ok(Script::Drawn {
+                seed,
+                length: length.unwrap_or(Length::Rounds(2)),
+                focus: Focus::All,
+            });
         };
         let text = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));

@@ -29,11 +29,19 @@ pub(crate) const BOUND: Duration = Duration::from_mins(1);
 /// Where the steps of a run come from.
 pub enum Script {
     /// They are drawn from a seed.
-    Drawn { seed: u64, length: Length },
+    Drawn { seed: u64, length: Length, focus: Focus },
     /// They are given, without empty lines and comments. A check follows the last.
     Given(Vec<String>),
     /// The first are given, at least the cluster's line, and the rest is drawn.
     Continued { lines: Vec<String>, seed: u64, length: Length },
+}
+
+/// What a drawn script is about.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Focus {
+    All,
+    /// Records that wait: pauses, order by key, and schedules.
+    Queues,
 }
 
 /// When a drawn script ends.
@@ -117,12 +125,12 @@ fn carry_out(
     report: &mut Report,
 ) -> Result<()> {
     let (mut draw, given) = match script {
-        Script::Drawn { seed, length } => {
-            let (draw, cluster) = Draw::new(seed, length);
+        Script::Drawn { seed, length, focus } => {
+            let (draw, cluster) = Draw::new(seed, length, focus);
             (Some(draw), vec![cluster])
         }
         Script::Given(lines) => (None, lines),
-        Script::Continued { lines, seed, length } => (Some(Draw::new(seed, length).0), lines),
+        Script::Continued { lines, seed, length } => (Some(Draw::new(seed, length, Focus::All).0), lines),
     };
     let mut given = given.into_iter();
     let cluster = given.next().context("the script is empty")?;
@@ -138,6 +146,7 @@ fn carry_out(
     operator.coverage.apis.clone_from(&operator.terminals[&User::Admin].apis.lock());
     let ledger = operator.ledger.lock();
     operator.coverage.records = ledger.records.iter().filter(|record| record.offset.is_some()).count() as u64;
+    operator.coverage.scheduled = ledger.scheduled.iter().filter(|it| !it.arrivals.is_empty()).count() as u64;
     operator.coverage.by_libraries = ledger.by_libraries.clone();
     report.coverage = operator.coverage.clone();
     Ok(())

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_admin::Changes;
 use chronik_types::NodeId;
 
+pub(crate) const TARGET: &str = "chronik.schedule.target";
 pub(crate) const TIERING: &str = "remote.storage.enable";
 
 /// Where a setting is stored.
@@ -73,6 +74,19 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn ask(&mut self, level: Level, changes: Changes) {
         self.asked.entry(level).or_default().extend(changes);
+    }
+
+    /// Takes what was asked for at a level as being in force, as it is for a client that starts afterwards.
+    pub(crate) fn settle(&mut self, level: Level) {
+        let asked = self.asked.remove(&level).into_iter().flatten();
+        self.checked.entry(level).or_default().extend(asked.filter_map(|(key, value)| Some((key, value?))));
+    }
+
+    /// Returns the override of a key, or `default` for having none, unless it may have changed.
+    pub(crate) fn constant<'a>(&'a self, level: &Level, key: &str, default: &'a str) -> Option<&'a str> {
+        let mut values: BTreeSet<&str> =
+            self.values(level, key).iter().map(|it| it.unwrap_or(default)).collect();
+        values.pop_first().filter(|_| values.is_empty())
     }
 
     /// Returns the possible overrides of a key. `None` stands for having none.

@@ -69,6 +69,11 @@ pub trait Site {
     /// Injects a fault at a node, or at the store.
     fn inject(&mut self, fault: &str, node: NodeId);
 
+    /// Returns by how many milliseconds two clocks, of nodes or clients, may have differed so far, jumps included.
+    fn clock_error_ms(&self) -> i64 {
+        0
+    }
+
     /// Ends all faults. Nodes that the operator has stopped stay stopped.
     fn heal(&mut self);
 

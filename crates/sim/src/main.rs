@@ -7,8 +7,8 @@
 //! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
 //! detected, except those in [`search::SLOW`] with `--skip-slow`, or only the one that `--planted` names.
 //!
-//! A failing seed of the scenario `operator` is shrunk to a script if it is run alone, unless `--echo` is given.
-//! `--script FILE` runs a script with the timing of the seeds. `--cover` runs that scenario until nothing is missing
+//! A failing seed of `operator` or `queues` is shrunk to a script if it is run alone, unless `--echo` is given.
+//! `--script FILE` runs a script with the timing of the seeds. `--cover` runs `operator` until nothing is missing
 //! from its summary, and fails if `--seeds` are not enough.
 //!
 //! `--controller-cost PARTITIONS [--brokers N]` runs no scenario, and prints what such a cluster costs its controller.
@@ -33,7 +33,7 @@ const TWICE: u64 = 16;
 /// How many seeds `--cover` runs between two looks at the summary.
 const COVER_BATCH: u64 = 4;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 20] = [
+const SCENARIOS: [(&str, Scenario); 21] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
@@ -54,6 +54,7 @@ const SCENARIOS: [(&str, Scenario); 20] = [
     ("second-cluster", scenarios::second_cluster::run),
     ("mirror", scenarios::mirror::run),
     ("operator", scenarios::operator::run),
+    ("queues", scenarios::operator::run_queues),
 ];
 
 fn main() -> ExitCode {
@@ -269,13 +270,13 @@ fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool
     writeln!(out, "{name}: {count} seeds from {}: {tally}", options.from)?;
     missing.iter().try_for_each(|what| writeln!(out, "{name}: never occurred: {what}"))?;
     writeln!(out, "{name}: {} passed, {} failed", count - failed.len() as u64, failed.len())?;
-    match failed.first().filter(|_| name == "operator") {
-        Some(seed) if count == 1 && !options.echo => {
-            let report = scenarios::operator::shrink(*seed, options.planted);
+    match failed.first().zip(scenarios::operator::focus_of(name)) {
+        Some((seed, focus)) if count == 1 && !options.echo => {
+            let report = scenarios::operator::shrink(*seed, focus, options.planted);
             writeln!(out, "\n# seed {seed}: {}", report.violation.unwrap_or_default().replace('\n', " "))?;
             writeln!(out, "{}", report.script.join("\n"))?;
         }
-        Some(seed) if count > 1 => {
+        Some((seed, _)) if count > 1 => {
             writeln!(out, "{name}: `--from {seed} --seeds 1` prints the steps that matter")?;
         }
         _ => {}

@@ -2,7 +2,7 @@
 //!
 //! `chronik cluster status` stands for the console's health page, which has the same judge. A rule counts as firing if
 //! it would once its condition has lasted. Only the rules about the nodes' own state count: `doctor` judges neither
-//! Prometheus' scrapes nor how fast consumers are.
+//! Prometheus' scrapes nor how fast consumers are, and only warns of the records that a schedule has set aside.
 
 use crate::operator::Operator;
 use crate::site::User;
@@ -41,7 +41,8 @@ impl Operator {
         let earlier = std::mem::replace(pages, self.site.metrics());
         let group = RULES.split("- name: ").find(|group| group.starts_with("chronik-nodes\n"));
         let lines = group.expect("the rules have a group about nodes").lines();
-        let mut rules = lines.filter_map(|line| line.trim().strip_prefix("expr: "));
+        let rules = lines.filter_map(|line| line.trim().strip_prefix("expr: "));
+        let mut rules = rules.filter(|rule| !rule.contains("chronik_schedule_aside_records"));
         let rule = rules.find(|rule| fires(rule, &earlier, pages)).map(String::from);
         Alarms([("doctor", wrong), ("the health page", status), ("the alert rules", rule)])
     }
@@ -61,7 +62,7 @@ fn fires(rule: &str, earlier: &[String], pages: &[String]) -> bool {
         !earlier.is_empty() && sum(pages) - sum(earlier) > threshold
     } else if rest.ends_with("!=") {
         (sum(pages) - threshold).abs() > 0.5
-    } else if metric.ends_with("_age_seconds") {
+    } else if metric.ends_with("_age_seconds") || metric.ends_with("_lateness_seconds") {
         samples(pages, metric).any(|age| age > threshold.min(AGE_MAX))
     } else {
         samples(pages, metric).any(|value| value > threshold)

@@ -1,5 +1,5 @@
 //! The cluster is lost, and a new one is restored from the bucket. It owes the records that were uploaded, at their
-//! offsets, and every schema under its id.
+//! offsets, and every schema under its id. Those in a schedule are still pending, or are delivered, perhaps again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow};
 
 use crate::draw::DEAD_LETTERS;
 use crate::excuses::{ALL, CATALOG, Excuse, SCHEMAS};
-use crate::ledger::Failure;
+use crate::ledger::{Failure, Ledger};
 use crate::load::read::{LATEST_TIERED, Replica};
 use crate::operator::{BOUND, Operator};
 use crate::site::User;
@@ -48,7 +48,9 @@ impl Operator {
         let id_in = |topics: &[chronik_admin::Topic], name: &str| {
             topics.iter().find(|it| it.name == name).map(|it| it.id)
         };
-        for record in &mut self.ledger.lock().records {
+        let mut ledger = self.ledger.lock();
+        let Ledger { records, scheduled, .. } = &mut *ledger;
+        for record in records.iter_mut().chain(scheduled.iter_mut().map(|it| &mut it.sent)) {
             let last = uploaded.get(&(record.topic.clone(), record.partition));
             if id_in(&former, &record.topic) == Some(record.topic_id)
                 && last.is_some_and(|last| record.offset <= Some(*last))
@@ -57,6 +59,7 @@ impl Operator {
                     .with_context(|| format!("restore: {} is missing", record.topic))?;
             }
         }
+        drop(ledger);
         if uploaded.is_empty()
             && [SCHEMAS, DEAD_LETTERS].iter().any(|name| id_in(&self.topics, name).is_none())
         {

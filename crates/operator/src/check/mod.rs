@@ -7,8 +7,11 @@
 
 mod alarms;
 mod disaster;
+mod key_order;
+mod pauses;
 mod queues;
 mod records;
+mod schedules;
 mod undo;
 
 use std::collections::BTreeSet;
@@ -39,6 +42,7 @@ impl Operator {
         self.expect_service()?;
         self.settings_excuse();
         self.check_records(is_last)?;
+        self.check_schedules()?;
         self.check_queues()?;
         self.check_commits()?;
         self.within(BOUND, Operator::check_schemas)?;
@@ -62,7 +66,8 @@ impl Operator {
             let is_exempt = |client: &Status| client.job.user == User::App && operator.round.restricts_app;
             let waiting = operator
                 .waiting_clients(since, &|client, code| is_exempt(client) || code.is_some_and(is_reason));
-            let Some(trouble) = waiting.or_else(|| operator.partition_trouble()) else { return Ok(()) };
+            let trouble = waiting.or_else(|| operator.partition_trouble());
+            let Some(trouble) = trouble.or_else(|| operator.schedule_trouble(since)) else { return Ok(()) };
             ensure!(operator.now() > since + GRACE, "not served: {trouble}");
             let silent = operator.alarms(&mut pages).silent();
             ensure!(

@@ -18,8 +18,9 @@ const ATTEMPTS_MIN: usize = 2;
 
 impl Operator {
     pub(super) fn check_queues(&mut self) -> Result<()> {
-        let jobs: Vec<Job> = self.ledger.lock().clients.iter().map(|client| client.job.clone()).collect();
-        for job in jobs.iter().filter(|job| job.kind == "queue") {
+        let mut jobs = self.ledger.lock().jobs(Job::is_queue);
+        jobs.dedup_by(|one, other| one.group == other.group);
+        for job in &jobs {
             let mut rejected =
                 self.ledger.lock().queues.entry(job.group.clone()).or_default().rejected.clone();
             let (_, mut logs) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
@@ -29,6 +30,8 @@ impl Operator {
             for (log, later) in logs.iter_mut().zip(later) {
                 log.records.retain(|record| later.records.iter().any(|it| it.offset == record.offset));
             }
+            self.check_pauses(job)?;
+            self.check_key_order(job)?;
             self.check_delivered(job, &logs)?;
             if self.excuses.has(Excuse::Compact, &job.topic) {
                 // A record that is compacted away while its letter waits gets none.
@@ -42,7 +45,19 @@ impl Operator {
         Ok(())
     }
 
+    /// Whether a queue's state may have been moved or lost since `round` began.
+    pub(super) fn may_start_over(&self, job: &Job, round: u32) -> bool {
+        self.excuses.covers(Excuse::Move, &job.group, round)
+            || self.excuses.covers(Excuse::Lose, &job.topic, round)
+            || [SHARE_STATE, OFFSETS].iter().any(|topic| self.excuses.may_have_lost(topic, round))
+    }
+
     fn check_finished(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
+        // A pause may outlast the setting that has made it long.
+        let asked = self.settings.asked.get(&Level::Group(job.group.clone()));
+        if asked.into_iter().flatten().any(|(key, _)| key.starts_with("chronik.share.retry.")) {
+            self.act(&format!("chronik group deliver {} --all", job.group))?;
+        }
         let starts = share::starts(&mut self.client, &job.group, None).context("queue stands")?;
         for log in logs {
             let start = starts.get(&(job.topic.clone(), log.partition)).and_then(|start| start.offset);
@@ -59,9 +74,7 @@ impl Operator {
     fn check_delivered(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
         let level = Level::Group(job.group.clone());
         let values = |key| self.settings.values(&level, key);
-        // Its first value is only asked for, as the group is new.
-        let mut resets = values("share.auto.offset.reset");
-        resets.retain(|value| value.is_some() || self.excuses.round > 0);
+        let resets = values("share.auto.offset.reset");
         let is_limited = values("share.delivery.count.limit").len() > 1;
         let ledger = self.ledger.lock();
         let queue = &ledger.queues[&job.group];
@@ -95,11 +108,9 @@ impl Operator {
     }
 
     fn check_letters(&mut self, job: &Job, mut rejected: BTreeSet<(i32, i64)>) -> Result<()> {
-        let names =
-            self.settings.values(&Level::Group(job.group.clone()), "errors.deadletterqueue.topic.name");
+        let level = Level::Group(job.group.clone());
+        let name = self.settings.constant(&level, "errors.deadletterqueue.topic.name", "");
         let round = self.excuses.round;
-        let is_constant =
-            names.iter().all(|name| *name == Some(DEAD_LETTERS) || name.is_none() && round == 0);
         let is_excused =
             [Excuse::Expire, Excuse::Compact].iter().any(|it| self.excuses.has(*it, DEAD_LETTERS))
                 || [Excuse::Move, Excuse::Discard].iter().any(|it| self.excuses.has(*it, &job.group))
@@ -107,7 +118,7 @@ impl Operator {
                     .iter()
                     .any(|it| self.excuses.may_have_lost(it, round))
                 || self.excuses.floor(DEAD_LETTERS, 0) > 0;
-        if is_excused || !is_constant || !names.contains(&Some(DEAD_LETTERS)) || rejected.is_empty() {
+        if is_excused || name != Some(DEAD_LETTERS) || rejected.is_empty() {
             return Ok(());
         }
         self.within(BOUND, |operator| {

@@ -61,6 +61,11 @@ impl Operator {
             }
         }
         ensure!(failed.is_empty(), "{failed:?} cannot be set back");
+        for (_, target) in self.schedules() {
+            if self.topics.iter().all(|topic| topic.name != target) {
+                self.act(&format!("chronik topic create {target} --if-not-exists"))?;
+            }
+        }
         if self.excuses.has(Excuse::Delete, DEAD_LETTERS) {
             self.act(&format!("chronik topic create {DEAD_LETTERS} --if-not-exists"))?;
             self.act(&format!(

@@ -63,6 +63,12 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik group redrive {group} -n 3"),
     (
         1,
+        "chronik group waiting {group}; chronik group deliver {group} --all; chronik group cancel {group} --all --yes",
+    ),
+    (1, "chronik schedule {deliver|cancel} {schedule} --id {id}"),
+    (1, "as alice chronik topic create later --config chronik.schedule.target=secret"),
+    (
+        1,
         "chronik transaction {abort|describe} {transactional-id}; chronik transaction why; chronik transaction list",
     ),
     (2, "chronik schema register {topic}-value $FILES/order{1|2|3}.avsc"),

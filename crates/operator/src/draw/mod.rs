@@ -8,6 +8,7 @@
 mod actions;
 pub(crate) mod keys;
 mod names;
+mod queues;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +20,7 @@ use crate::dice::Dice;
 use crate::excuses::{CATALOG, OFFSETS, SCHEMAS, SHARE_STATE, TRANSACTIONS};
 use crate::layout::{Layout, Roles};
 use crate::load::library::ROLES;
-use crate::operator::{Length, Operator, SECRET};
+use crate::operator::{Focus, Length, Operator, SECRET};
 use crate::settings::Level;
 
 /// So many consecutive seeds share all dynamic keys among them.
@@ -72,6 +73,7 @@ pub(crate) struct Draw {
     dice: Dice,
     seed: u64,
     length: Length,
+    focus: Focus,
     began: Option<std::time::Duration>,
     /// Each action as often as its weight says.
     actions: Vec<String>,
@@ -95,14 +97,19 @@ type Values = BTreeMap<String, String>;
 
 impl Draw {
     /// Returns the source of a seed's steps, and the line of its cluster.
-    pub(crate) fn new(seed: u64, length: Length) -> (Draw, String) {
+    pub(crate) fn new(seed: u64, length: Length, focus: Focus) -> (Draw, String) {
         let mut dice = Dice::new(seed);
-        let cluster = Layout::draw(&mut dice);
+        let counts: &[usize] = match focus {
+            Focus::All => &[1, 2, 3, 3, 3, 4, 4, 4, 5, 6, 7],
+            Focus::Queues => &[1, 2, 2, 3, 3, 3, 3],
+        };
+        let cluster = Layout::draw(&mut dice, counts);
         let draw = Draw {
             has_disaster: dice.chance(15),
             dice,
             seed,
             length,
+            focus,
             began: None,
             actions: Vec::new(),
             topics: Vec::new(),
@@ -120,7 +127,10 @@ impl Draw {
         if self.began.is_none() {
             self.began = Some(operator.now());
             self.weigh(operator);
-            self.set_up(operator);
+            match self.focus {
+                Focus::All => self.set_up(operator),
+                Focus::Queues => self.set_up_queues(operator),
+            }
         }
         while self.due.is_empty() && !self.has_ended {
             if self.count < ACTIONS_PER_ROUND {
@@ -156,6 +166,14 @@ impl Draw {
 
     /// Chooses the actions, and the share of the keys.
     fn weigh(&mut self, operator: &Operator) {
+        if self.focus == Focus::Queues {
+            self.actions.clear();
+            for (weight, steps) in queues::ACTIONS {
+                let factor = self.dice.pick(&[0, 1, 1, 3]);
+                self.actions.extend(std::iter::repeat_n((*steps).to_owned(), weight * factor));
+            }
+            return;
+        }
         let all = actions::all(&operator.commands).expect("a test has shown that every command can be drawn");
         let (rest, table): (Vec<_>, Vec<_>) = all.into_iter().partition(|(weight, _)| *weight == 0);
         let rest: Vec<String> = rest.into_iter().map(|(_, steps)| steps).collect();
@@ -196,11 +214,10 @@ impl Draw {
                 if self.dice.chance(percent) { "streams" } else { self.dice.pick(&["reader", "consumer"]) };
             steps.push(format!("{user}load {kind} {topic} {}", groups[2 * at]));
             if self.dice.chance(percent + 10) {
-                let group = &groups[2 * at + 1];
-                let settings = QUEUE_SETTINGS.iter().zip([100, 50, 80, 70]);
-                let settings = settings.filter(|(_, percent)| self.dice.chance(*percent)).map(|(it, _)| it);
-                steps.push(format!("chronik group alter {group} --set {}", joined(settings, " --set ")));
-                steps.push(format!("load queue {topic} {group}"));
+                steps.extend(self.queue(topic, &groups[2 * at + 1], if at == 0 { percent - 10 } else { 0 }));
+            }
+            if at == 0 && self.dice.chance(percent - 20) {
+                steps.extend(self.schedule(operator, &topics[2], topic, 30));
             }
         }
         steps.extend(self.library_clients(operator, &groups[4..]));
@@ -253,7 +270,7 @@ impl Draw {
                 self.due.push_back(format!("{}{step}", if has_user { user } else { "" }));
             }
         }
-        if self.count == 1 {
+        if self.count == 1 && self.focus == Focus::All {
             let names = names::of_files(&operator.site.file_names());
             let name = &names[(2 * self.seed as usize + self.rounds as usize) % names.len()];
             self.due.push_back(format!("chronik topic create {name}"));
@@ -269,6 +286,19 @@ impl Draw {
         if self.dice.chance(50) {
             self.due.push_back(format!("wait {}", self.dice.pick(&[100, 300, 1000, 2000])));
         }
+    }
+
+    /// Returns a step that sets some key to an extreme.
+    fn any_setting(&mut self, operator: &Operator) -> Option<String> {
+        let mut all = keys::all();
+        let levels =
+            self.dice.pick(&[&["topic", "cluster"][..], &["topic"], &["group", "broker", "cluster"]]);
+        all.retain(|(level, key)| match self.focus {
+            Focus::All => levels.contains(level) && key.support == chronik_config::Support::Acts,
+            Focus::Queues => queues::KEYS.iter().any(|prefix| key.name.starts_with(prefix)),
+        });
+        let (level, key) = all[self.dice.below(all.len())];
+        self.setting(operator, level, key).pop()
     }
 
     /// Returns the steps that set a key to its usual value and to an extreme. Another is planned for later.
@@ -339,9 +369,12 @@ impl Draw {
                 .map(|(id, _)| id.to_string())
                 .collect()
         };
-        let jobs =
-            || operator.ledger.lock().clients.iter().map(|client| client.job.clone()).collect::<Vec<_>>();
+        let jobs = || operator.ledger.lock().jobs(|_| true);
         Some(match name {
+            "topic" if self.focus == Focus::Queues => match self.dice.below(100) {
+                0..90 => self.topics.clone(),
+                _ => texts(&[SHARE_STATE]),
+            },
             "topic" => match self.dice.below(100) {
                 0..60 => vec![self.topics[0].clone()],
                 60..72 => self.topics.clone(),
@@ -368,16 +401,7 @@ impl Draw {
                 .iter()
                 .map(|settings| format!("--set {}", settings.replace(' ', " --set ")))
                 .collect(),
-            "setting" => {
-                let mut all = keys::all();
-                let levels =
-                    self.dice.pick(&[&["topic", "cluster"][..], &["topic"], &["group", "broker", "cluster"]]);
-                all.retain(|(level, key)| {
-                    levels.contains(level) && key.support == chronik_config::Support::Acts
-                });
-                let (level, key) = all[self.dice.below(all.len())];
-                self.setting(operator, level, key).pop().into_iter().collect()
-            }
+            "setting" => self.any_setting(operator).into_iter().collect(),
             "file-line" if self.dice.chance(50) => keys::read_only(),
             "file-line" => {
                 let dynamic = keys::all().into_iter().filter(|(level, _)| *level == "cluster");
@@ -396,6 +420,11 @@ impl Draw {
                     jobs().into_iter().enumerate().filter(|(_, job)| job.kind.ends_with("transactions"));
                 producers.map(|(index, _)| format!("client-{index}")).collect()
             }
+            "schedule" => {
+                jobs().into_iter().filter(|job| job.target.is_some()).map(|job| job.topic).collect()
+            }
+            "id" => operator.ledger.lock().scheduled.iter().filter_map(|record| record.id.clone()).collect(),
+            "target" => jobs().into_iter().filter_map(|job| job.target).collect(),
             "node" => nodes(|_| true),
             "broker" => nodes(|roles| roles.is_broker),
             "broker-only" => nodes(|roles| !roles.is_controller),

@@ -15,6 +15,7 @@ use chronik_wire::messages::{
 
 use super::Client;
 use super::read::{EARLIEST, Replica};
+use super::schedule::note_arrivals;
 use super::wire::{GROUP, Route, check, only};
 use crate::ledger::{Failure, Feature};
 
@@ -146,6 +147,7 @@ impl Consumer {
         let (records, next) = fetched?;
         self.positions.insert(at.partition, next);
         let ledger = &mut client.ledger.lock();
+        note_arrivals(ledger, at.route.id, at.partition, &records, client.wire.env.now());
         for (serial, offset) in records.iter().filter_map(|record| Some((record.serial()?, record.offset))) {
             let sent = &mut ledger.records[serial];
             if sent.topic_id == at.route.id {

@@ -8,9 +8,10 @@
 
 mod consumer;
 pub(crate) mod library;
-mod producer;
+pub(crate) mod producer;
 mod queue;
 pub mod read;
+pub(crate) mod schedule;
 pub mod wire;
 
 use std::sync::Arc;
@@ -70,7 +71,8 @@ pub(crate) fn start(
         "reader" => Kind::Consumer(Consumer::new(Protocol::Assigned)),
         "consumer" => Kind::Consumer(Consumer::new(Protocol::Consumer)),
         "streams" => Kind::Consumer(Consumer::new(Protocol::Streams)),
-        "queue" => Kind::Worker(Worker::default()),
+        "queue" => Kind::Worker(Worker::new(false)),
+        "worker" => Kind::Worker(Worker::new(true)),
         other => bail!("there is no client of the kind {other}"),
     };
     let index = ledger.lock().clients.len();

@@ -1,4 +1,4 @@
-//! An idempotent or transactional producer. A cycle writes one batch to each partition.
+//! An idempotent or transactional producer. A cycle writes one batch to each partition of a topic or a schedule.
 //!
 //! A batch without an answer is sent again in the next cycle. After any other failure, and after every failure in a
 //! transaction, the producer starts anew, which aborts what it has left open.
@@ -17,12 +17,12 @@ use chronik_wire::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, ProduceRequest,
 };
 
-use super::Client;
 use super::wire::{Route, TRANSACTION, check, only};
+use super::{Client, schedule};
 use crate::ledger::{Ending, Failure, Feature, SERIAL, Sent};
 
 /// The length of the rare large value. It is sent compressed.
-pub(super) const LARGE_BYTES: usize = 6000;
+pub(crate) const LARGE_BYTES: usize = 6000;
 const TRANSACTION_TIMEOUT_MS: i32 = 5000;
 
 pub(super) struct Producer {
@@ -180,10 +180,16 @@ impl Producer {
             // The broker no longer knows the batch's offset, but has it.
             if answer.error_code != ErrorCode::DuplicateSequenceNumber {
                 check("Produce", answer.error_code)?;
-                for (record, offset) in
-                    client.ledger.lock().records[serials].iter_mut().zip(answer.base_offset.0..)
-                {
-                    record.offset = Some(offset);
+                let ledger = &mut *client.ledger.lock();
+                for (serial, offset) in serials.zip(answer.base_offset.0..) {
+                    if client.job.target.is_some() {
+                        let record = &mut ledger.scheduled[serial];
+                        record.sent.offset = Some(offset);
+                        record.acknowledged_ms = Some(client.wire.env.now().0);
+                        record.appended_ms = Some(answer.log_append_time_ms).filter(|time| *time >= 0);
+                    } else {
+                        ledger.records[serial].offset = Some(offset);
+                    }
                 }
             }
             session.unanswered.remove(&partition);
@@ -214,6 +220,13 @@ impl Producer {
         *sequence += count as i32;
         let is_sent_by_id = !session.adds_partitions;
         let to = Destination { topic_id: session.topic_id, is_sent_by_id, partition, transaction };
+        if client.job.target.is_some() {
+            let shared = client.ledger.clone();
+            let ledger = &mut *shared.lock();
+            let first = ledger.scheduled.len();
+            (0..count).for_each(|at| schedule::push(client, ledger, &mut batch, to, is_large && at == 0));
+            return (batch.build(), first..first + count);
+        }
         let serials = enter_records(client, &mut self.count, to, count, is_large);
         for (serial, sent) in serials.clone().zip(&client.ledger.lock().records[serials.clone()]) {
             let number = serial.to_string();
@@ -238,6 +251,25 @@ pub(super) struct Destination {
     pub(super) transaction: Option<usize>,
 }
 
+impl Destination {
+    pub(super) fn sent(self, topic: &str, key: Vec<u8>, value: Option<Vec<u8>>, round: u32) -> Sent {
+        let Destination { topic_id, is_sent_by_id, partition, transaction } = self;
+        let topic = topic.to_owned();
+        Sent {
+            topic,
+            topic_id,
+            is_sent_by_id,
+            partition,
+            key,
+            value,
+            round,
+            offset: None,
+            transaction,
+            was_read: false,
+        }
+    }
+}
+
 /// Makes `count` records, enters them in the ledger, and returns their serial numbers. `made` counts the producer's
 /// records.
 pub(super) fn enter_records(
@@ -256,24 +288,14 @@ pub(super) fn enter_records(
         let key = format!("k{}", *made / 12 + *made % 3).into_bytes();
         let padding = if is_large && serial == serials.start { LARGE_BYTES } else { 40 };
         let text = format!("record {serial} of {:.40}.{}", client.job.topic, "x".repeat(padding));
-        ledger.records.push(Sent {
-            topic: client.job.topic.clone(),
-            topic_id: to.topic_id,
-            is_sent_by_id: to.is_sent_by_id,
-            partition: to.partition,
-            key,
-            value: (!client.dice.chance(15)).then(|| frame(schema_id, &text)),
-            round: ledger.round,
-            offset: None,
-            transaction: to.transaction,
-            was_read: false,
-        });
+        let value = (!client.dice.chance(15)).then(|| frame(schema_id, &text));
+        ledger.records.push(to.sent(&client.job.topic, key, value, ledger.round));
     }
     serials
 }
 
 /// Returns `text` as an Avro record with one string behind a schema id, or as it is without one.
-fn frame(schema_id: Option<i32>, text: &str) -> Vec<u8> {
+pub(super) fn frame(schema_id: Option<i32>, text: &str) -> Vec<u8> {
     let Some(id) = schema_id else { return text.as_bytes().to_vec() };
     let length = 2 * text.len();
     let length =

@@ -1,9 +1,11 @@
-//! The only member of a share group. A cycle sends a heartbeat, and then fetches and acknowledges in a new session with
+//! A member of a share group. A cycle sends a heartbeat, and then fetches and acknowledges in a new session with
 //! each partition's leader.
 //!
-//! It rejects large records and a few others, releases a few once, and accepts the rest.
+//! It rejects large records and a few others, releases a few once, and accepts the rest. A slow one also
+//! holds records, at times beyond their locks, and fails more of them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chronik_admin::Address;
 use chronik_records::batch::BatchIter;
@@ -20,7 +22,7 @@ use super::consumer::{JOINS, LEAVES};
 use super::producer::LARGE_BYTES;
 use super::read::{Found, Replica, records_of};
 use super::wire::{GROUP, check, only};
-use crate::ledger::{Failure, Feature};
+use crate::ledger::{Delivery, Failure, Feature, Place};
 
 /// The types of acknowledgements.
 const GAP: i8 = 0;
@@ -30,20 +32,26 @@ const REJECT: i8 = 3;
 /// The session epochs that open and close a session.
 const OPENS: i32 = 0;
 const CLOSES: i32 = -1;
+/// For how long a slow member holds what it has fetched.
+const HOLDS_MS: [u64; 12] = [0, 0, 0, 0, 0, 0, 200, 200, 600, 600, 2500, 3500];
 
-#[derive(Default)]
 pub(super) struct Worker {
+    is_slow: bool,
     member_epoch: i32,
     assigned: Vec<i32>,
 }
 
 impl Worker {
+    pub(super) fn new(is_slow: bool) -> Worker {
+        Worker { is_slow, member_epoch: JOINS, assigned: Vec::new() }
+    }
+
     pub(super) async fn cycle(&mut self, client: &mut Client) -> Result<(), Failure> {
         let route = client.wire.route(&client.job.topic).await?;
         let epoch = std::mem::replace(&mut self.member_epoch, JOINS);
         self.heartbeat(client, epoch).await?;
         for (partition, address) in route.leaders().filter(|(index, _)| self.assigned.contains(index)) {
-            work(client, Replica { route: &route, partition, address }).await?;
+            work(client, Replica { route: &route, partition, address }, self.is_slow).await?;
         }
         Ok(())
     }
@@ -52,7 +60,7 @@ impl Worker {
         if self.member_epoch > JOINS {
             self.heartbeat(client, LEAVES).await?;
         }
-        *self = Worker::default();
+        *self = Worker::new(self.is_slow);
         Ok(())
     }
 
@@ -77,7 +85,7 @@ impl Worker {
     }
 }
 
-async fn work(client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
+async fn work(client: &mut Client, at: Replica<'_>, is_slow: bool) -> Result<(), Failure> {
     let group = client.job.group.clone();
     let partition_index = PartitionIndex(at.partition);
     let partitions = vec![FetchPartition { partition_index, acknowledgement_batches: Vec::new() }];
@@ -96,6 +104,7 @@ async fn work(client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
     if !client.wire.is_connected(at.address) {
         client.wire.call(at.address, 3, api_versions_request()).await?;
     }
+    let asked = client.wire.env.elapsed();
     let response = client.wire.call(at.address, 1, request).await.inspect_err(|_| {
         let ledger = &mut *client.ledger.lock();
         *ledger.queues.entry(group.clone()).or_default().lost_fetches.entry(ledger.round).or_default() += 1;
@@ -109,18 +118,58 @@ async fn work(client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
     let records = batches.filter(|batch| !batch.header().is_control()).flat_map(records_of);
     let records: BTreeMap<i64, Found> = records.map(|record| (record.offset, record)).collect();
     let mut verdicts = BTreeMap::new();
+    let received = client.wire.env.elapsed();
+    let lock = Duration::from_millis(response.acquisition_lock_timeout_ms as u64);
+    let hold = Duration::from_millis(if is_slow { client.dice.pick(&HOLDS_MS) } else { 0 });
+    let mut entered = Vec::new();
     for range in &answer.acquired_records {
         for offset in range.first_offset.0..=range.last_offset.0 {
             let record = records.get(&offset);
-            verdicts.insert(offset, record.map_or(GAP, |record| verdict(record, range.delivery_count)));
-            let ledger = &mut client.ledger.lock();
-            ledger.queues.entry(group.clone()).or_default().delivered.extend(record.and_then(Found::serial));
+            verdicts
+                .insert(offset, record.map_or(GAP, |record| verdict(record, range.delivery_count, is_slow)));
+            let Some(record) = record else { continue };
+            let ledger = &mut *client.ledger.lock();
+            let queue = ledger.queues.entry(group.clone()).or_default();
+            queue.delivered.extend(record.serial());
+            entered.push(queue.deliveries.len());
+            queue.deliveries.push(Delivery {
+                place: Place { topic_id: at.route.id, partition: at.partition, offset },
+                key: String::from_utf8_lossy(&record.key).into_owned(),
+                count: range.delivery_count,
+                leader: at.address.to_string(),
+                round: ledger.round,
+                asked,
+                received,
+                held_until: (asked + lock).min(received + hold),
+                acknowledged: None,
+            });
         }
     }
     if verdicts.is_empty() {
         return Ok(());
     }
     client.meet(Feature::Queues);
+    if !hold.is_zero() {
+        client.wire.env.sleep(hold).await;
+    }
+    let sent = client.wire.env.elapsed();
+    acknowledge(client, at, &verdicts).await?;
+    let ledger = &mut *client.ledger.lock();
+    let queue = ledger.queues.entry(group).or_default();
+    let rejected = verdicts.iter().filter(|(_, verdict)| **verdict == REJECT);
+    queue.rejected.extend(rejected.map(|(offset, _)| (at.partition, *offset)));
+    for index in entered {
+        queue.deliveries[index].acknowledged = Some(sent);
+    }
+    Ok(())
+}
+
+async fn acknowledge(
+    client: &mut Client,
+    at: Replica<'_>,
+    verdicts: &BTreeMap<i64, i8>,
+) -> Result<(), Failure> {
+    let partition_index = PartitionIndex(at.partition);
     let batches = verdicts.iter().map(|(offset, verdict)| AcknowledgementBatch {
         first_offset: Offset(*offset),
         last_offset: Offset(*offset),
@@ -129,7 +178,7 @@ async fn work(client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
     let partitions =
         vec![AcknowledgePartition { partition_index, acknowledgement_batches: batches.collect() }];
     let request = ShareAcknowledgeRequest {
-        group_id: Some(group.as_str().into()),
+        group_id: Some(client.job.group.as_str().into()),
         member_id: Some(client.name()),
         share_session_epoch: CLOSES,
         is_renew_ack: false,
@@ -137,18 +186,15 @@ async fn work(client: &mut Client, at: Replica<'_>) -> Result<(), Failure> {
     };
     let response = client.wire.call(at.address, 1, request).await?;
     check("ShareAcknowledge", response.error_code)?;
-    check("ShareAcknowledge", only(only(response.responses)?.partitions)?.error_code)?;
-    let rejected = verdicts.iter().filter(|(_, verdict)| **verdict == REJECT);
-    let rejected = rejected.map(|(offset, _)| (at.partition, *offset));
-    client.ledger.lock().queues.entry(group).or_default().rejected.extend(rejected);
-    Ok(())
+    check("ShareAcknowledge", only(only(response.responses)?.partitions)?.error_code)
 }
 
-fn verdict(record: &Found, delivery_count: i16) -> i8 {
+fn verdict(record: &Found, delivery_count: i16, is_slow: bool) -> i8 {
     match record.serial().map(|serial| serial % 13) {
         Some(_) if record.value.as_ref().is_some_and(|value| value.len() > LARGE_BYTES) => REJECT,
         Some(3) => REJECT,
         Some(5) if delivery_count == 1 => RELEASE,
+        Some(9) if is_slow && delivery_count <= 2 => RELEASE,
         _ => ACCEPT,
     }
 }

@@ -10,7 +10,7 @@ use chronik_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOff
 use chronik_wire::messages::{FetchRequest, ListOffsetsRequest};
 
 use super::wire::{Route, Wire, check, only};
-use crate::ledger::{Failure, SERIAL};
+use crate::ledger::{Failure, SCHEDULED, SERIAL};
 
 /// The timestamps with which ListOffsets asks for an end of the log.
 pub const LATEST: i64 = -1;
@@ -24,6 +24,7 @@ const DEBUGGING: NodeId = NodeId(-2);
 #[derive(PartialEq, Eq)]
 pub struct Found {
     pub offset: i64,
+    pub timestamp_ms: i64,
     pub key: Vec<u8>,
     pub value: Option<Vec<u8>>,
     pub headers: BTreeMap<String, String>,
@@ -33,6 +34,11 @@ impl Found {
     /// Returns the record's index in the ledger. A record that a command or a broker has written has none.
     pub fn serial(&self) -> Option<usize> {
         self.headers.get(SERIAL)?.parse().ok()
+    }
+
+    /// Returns the record's index among those that were sent to a schedule.
+    pub(crate) fn scheduled(&self) -> Option<usize> {
+        self.headers.get(SCHEDULED)?.parse().ok()
     }
 }
 
@@ -61,7 +67,8 @@ impl Wire {
         check("ListOffsets", answer.error_code).map(|()| answer.offset.0)
     }
 
-    /// Fetches the committed records from `from` on. Returns them, and the offset of the next fetch.
+    /// Fetches the committed records from `from` on. Returns them, and the offset of the next fetch. Records from a
+    /// schedule are never left out, since its promise also holds for `read_uncommitted`.
     ///
     /// # Errors
     /// The request fails.
@@ -91,8 +98,10 @@ impl Wire {
                 if marker.is_some_and(|marker| ControlType::of(&marker) == Ok(Some(ControlType::Abort))) {
                     aborting.remove(&header.producer_id());
                 }
-            } else if !header.is_transactional() || !aborting.contains(&header.producer_id()) {
-                found.extend(records_of(batch).into_iter().filter(|record| record.offset >= from));
+            } else {
+                let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id());
+                let records = records_of(batch).into_iter().filter(|record| record.offset >= from);
+                found.extend(records.filter(|record| !is_aborted || record.scheduled().is_some()));
             }
         }
         Ok((found, next))
@@ -109,6 +118,7 @@ pub fn records_of(batch: Batch<'_>) -> Vec<Found> {
         let headers = record.headers.iter();
         Found {
             offset: record.offset.0,
+            timestamp_ms: record.timestamp.0,
             key: record.key.unwrap_or_default().to_vec(),
             value: record.value.map(<[u8]>::to_vec),
             headers: headers

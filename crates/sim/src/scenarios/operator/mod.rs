@@ -5,7 +5,7 @@ mod platform;
 mod site;
 
 use anyhow::Result;
-use chronik_operator::{Length, Report, Script};
+use chronik_operator::{Focus, Length, Report, Script};
 use chronik_runtime::PlantedFault;
 
 use self::site::SimSite;
@@ -13,16 +13,29 @@ use crate::cluster::Tally;
 use crate::journal;
 use crate::world::World;
 
-const ROUNDS: u32 = 2;
-
 /// Runs the script that the seed draws.
 ///
 /// # Errors
 /// None: a violation is returned as such.
 pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let report = run_in(world, planted, drawn(world.seed()));
-    tally.operator = report.coverage;
-    Ok(report.violation.into_iter().collect())
+    Ok(run_drawn(world, planted, tally, Focus::All))
+}
+
+/// Runs a script that is only about pauses, order by key and schedules, and so costs less.
+///
+/// # Errors
+/// None: a violation is returned as such.
+pub fn run_queues(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, planted, tally, Focus::Queues))
+}
+
+/// Returns the focus of the scenario with this name, if it is one of these.
+pub fn focus_of(name: &str) -> Option<Focus> {
+    match name {
+        "operator" => Some(Focus::All),
+        "queues" => Some(Focus::Queues),
+        _ => None,
+    }
 }
 
 /// Runs a script: a step on each line, and comments that begin with `#`. The seed decides the timing.
@@ -33,14 +46,22 @@ pub fn replay(text: &str, seed: u64, planted: Option<PlantedFault>, echo: bool) 
 }
 
 /// Returns the shortest script that was found to fail as the seed does.
-pub fn shrink(seed: u64, planted: Option<PlantedFault>) -> Report {
+pub fn shrink(seed: u64, focus: Focus, planted: Option<PlantedFault>) -> Report {
     journal::begin(false);
-    let failed = run_in(&World::new(seed), planted, drawn(seed));
+    let failed = run_in(&World::new(seed), planted, drawn(seed, focus));
     chronik_operator::shrink(failed, |lines| replay(&lines.join("\n"), seed, planted, false))
 }
 
-fn drawn(seed: u64) -> Script {
-    Script::Drawn { seed, length: Length::Rounds(ROUNDS) }
+fn run_drawn(world: &World, planted: Option<PlantedFault>, tally: &mut Tally, focus: Focus) -> Vec<String> {
+    let report = run_in(world, planted, drawn(world.seed(), focus));
+    tally.operator = report.coverage;
+    report.violation.into_iter().collect()
+}
+
+fn drawn(seed: u64, focus: Focus) -> Script {
+    // With few features, only some seeds need a second round, which a disaster may precede.
+    let rounds = if focus == Focus::Queues && seed % 4 != 3 { 1 } else { 2 };
+    Script::Drawn { seed, length: Length::Rounds(rounds), focus }
 }
 
 fn run_in(world: &World, planted: Option<PlantedFault>, script: Script) -> Report {

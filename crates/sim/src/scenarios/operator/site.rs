@@ -59,6 +59,8 @@ const FAULTS: &[&str] = &[
 pub(super) struct SimSite {
     tools: Arc<Tools>,
     store: SimStore,
+    /// The offsets that clocks have had. That of the clients is 0.
+    skews_ms: BTreeSet<i64>,
 }
 
 impl SimSite {
@@ -86,7 +88,15 @@ impl SimSite {
         });
         let plan = Plan { nodes: nodes.collect(), is_dynamic: layout.is_dynamic, planted, common };
         let store = SimStore::new(world);
-        Ok(SimSite { tools: Tools::new(build(world, Network::new(world), plan, &store)?), store })
+        let tools = Tools::new(build(world, Network::new(world), plan, &store)?);
+        let mut site = SimSite { tools, store, skews_ms: BTreeSet::from([0]) };
+        site.note_skews();
+        Ok(site)
+    }
+
+    fn note_skews(&mut self) {
+        let cluster = self.tools.cluster();
+        self.skews_ms.extend(cluster.nodes.values().map(|node| node.machine.skew_ms.load(Ordering::Relaxed)));
     }
 }
 
@@ -180,7 +190,7 @@ impl Site for SimSite {
     }
 
     fn lose_cluster(&mut self) {
-        let cluster = &mut *self.tools.cluster();
+        let mut cluster = self.tools.cluster();
         for id in cluster.alive() {
             cluster.crash(id, Death::PowerLoss);
         }
@@ -188,6 +198,8 @@ impl Site for SimSite {
         plan.common.insert("cluster.id".to_owned(), "cmVzdG9yZWQtY2x1c3Rlcg".to_owned());
         *cluster = build(&cluster.world, cluster.network.clone(), plan, &self.store)
             .expect("the plan has worked before");
+        drop(cluster);
+        self.note_skews();
     }
 
     fn faults(&self) -> &'static [&'static str] {
@@ -221,6 +233,12 @@ impl Site for SimSite {
             "store-lies" => self.store.set_condition(Condition::Lying, duration),
             other => panic!("there is no fault {other}"),
         }
+        drop(cluster);
+        self.note_skews();
+    }
+
+    fn clock_error_ms(&self) -> i64 {
+        self.skews_ms.last().zip(self.skews_ms.first()).map_or(0, |(most, least)| most - least)
     }
 
     fn heal(&mut self) {

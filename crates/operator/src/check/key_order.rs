@@ -1,0 +1,52 @@
+//! With `chronik.share.order=key`, no record is delivered after a later one of its key, and no two records of a key are
+//! under valid locks at once, whoever has granted them.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail, ensure};
+
+use crate::excuses::Excuse;
+use crate::ledger::{Delivery, Feature, Job};
+use crate::operator::Operator;
+use crate::settings::Level;
+
+impl Operator {
+    pub(super) fn check_key_order(&mut self, job: &Job) -> Result<()> {
+        let level = Level::Group(job.group.clone());
+        if self.settings.constant(&level, "chronik.share.order", "none") != Some("key") {
+            self.excuses.give(Excuse::Reorder, &job.group);
+            return Ok(());
+        }
+        let ledger = &mut *self.ledger.lock();
+        let is_judged = |it: &&Delivery| {
+            !it.key.is_empty()
+                && !self.excuses.covers(Excuse::Reorder, &job.group, it.round)
+                && !self.may_start_over(job, it.round)
+        };
+        let mut earlier: BTreeMap<_, Vec<&Delivery>> = BTreeMap::new();
+        let mut has_order = false;
+        for next in ledger.queues[&job.group].deliveries.iter().filter(is_judged) {
+            let earlier = earlier.entry((next.place.topic_id, next.place.partition, &next.key)).or_default();
+            // A response may be under way for longer than its locks last.
+            let is_valid = next.held_until >= next.received;
+            if let Some(before) = earlier.last().filter(|_| is_valid) {
+                // A leader also ends a lock when it loses the member's connection.
+                let was_kept = before.acknowledged.is_some() || before.leader != next.leader;
+                ensure!(
+                    !was_kept || before.held_until < next.received,
+                    "two locks: {job} holds {before:?} and {next:?}"
+                );
+            }
+            let mut later = earlier.iter().filter(|before| before.place.offset > next.place.offset);
+            if let Some(before) = later.find(|before| is_valid || before.received <= next.asked) {
+                bail!("out of order: {job} got {before:?}, then {next:?}");
+            }
+            has_order |= next.round == ledger.round && !earlier.is_empty();
+            earlier.push(next);
+        }
+        if has_order {
+            ledger.meet(&job.topic, Feature::KeyOrder);
+        }
+        Ok(())
+    }
+}
