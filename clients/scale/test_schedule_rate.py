@@ -57,7 +57,7 @@ def test_records_are_on_time_and_a_new_leader_goes_on(servers):
     cluster = servers.cluster({"min.insync.replicas": 2}).start()
     schedule, target = topics(cluster.bootstrap, 3)
     idle = {id_: proc.memory_kib(node.pid) for id_, node in cluster.nodes.items()}
-    start = fill(servers, cluster.bootstrap, schedule, 100)
+    start = fill(servers, cluster.bootstrap, schedule, 80)
     assert time.time() < start, "the machine is too slow to write the records before the first is due"
     calm, kills = 20, (22, 32, 42)
     first, whole = (delay(servers, cluster.bootstrap, "read", target, start, RATE * end) for end in (calm, 50))
