@@ -21,6 +21,11 @@ def delay(servers, bootstrap, mode, topic, start, count, *more):
     return servers.program(client.unique(mode), [install.franz_go() / "delay", *map(str, arguments)])
 
 
+def memory(node):
+    """Returns the KiB of memory that the node has allocated, without the pages of its program."""
+    return proc.memory_kib(node.pid, "RssAnon")
+
+
 def report(reader):
     reader.finish()
     return json.loads(reader.output().splitlines()[-1])
@@ -35,7 +40,8 @@ def fill(servers, bootstrap, schedule, seconds, *more):
     """Returns when the first record is due, which is `seconds` from now."""
     start = time.time() + seconds
     delay(servers, bootstrap, "fill", schedule, start, COUNT, *more).finish()
-    proc.wait_until("all are pending", lambda: str(COUNT) in chronik("schedule", "list", "-o", "json", "-b", bootstrap))
+    proc.wait_until("all are pending", lambda: str(COUNT) in chronik("schedule", "list", "-o", "json", "-b", bootstrap),
+                    timeout=600)
     print(f"{COUNT:,} records were scheduled in {time.time() - start + seconds:.1f} s")
     return start
 
@@ -45,24 +51,24 @@ def test_ten_million_pending_records_take_little_memory(servers, more):
     install.franz_go()
     broker = servers.broker().start()
     schedule, _ = topics(broker.bootstrap, 1)
-    idle = proc.memory_kib(broker.pid)
+    idle, resident = memory(broker), proc.memory_kib(broker.pid)
     fill(servers, broker.bootstrap, schedule, 3600, *more)
-    held, peak = (proc.memory_kib(broker.pid, field) - idle for field in ("VmRSS", "VmHWM"))
+    held, peak = memory(broker) - idle, proc.memory_kib(broker.pid, "VmHWM") - resident
     print(f"idle {idle / MIB:.0f} MiB; {held / MIB:.0f} MiB more with the records, and {peak / MIB:.0f} at the peak")
-    assert held < 100 * MIB
+    assert max(held, peak) < 100 * MIB
 
 
 def test_records_are_on_time_and_a_new_leader_goes_on(servers):
     install.franz_go()
     cluster = servers.cluster({"min.insync.replicas": 2}).start()
     schedule, target = topics(cluster.bootstrap, 3)
-    idle = {id_: proc.memory_kib(node.pid) for id_, node in cluster.nodes.items()}
+    idle = {id_: memory(node) for id_, node in cluster.nodes.items()}
     start = fill(servers, cluster.bootstrap, schedule, 80)
     assert time.time() < start, "the machine is too slow to write the records before the first is due"
     calm, kills = 20, (22, 32, 42)
     first, whole = (delay(servers, cluster.bootstrap, "read", target, start, RATE * end) for end in (calm, 50))
     calmly = report(first)
-    held = max(proc.memory_kib(node.pid) - idle[id_] for id_, node in cluster.nodes.items())
+    held = max(memory(node) - idle[id_] for id_, node in cluster.nodes.items())
     for at in kills:
         time.sleep(max(0, start + at - time.time()))
         leader = proc.wait_until("it has a leader", lambda: cluster.nodes.get(

@@ -28,6 +28,8 @@ use crate::target::{Sender, Target, is_closed};
 const PACE: Duration = Duration::from_millis(25);
 /// How long the end of a round may stay unrecorded while no other follows.
 const SAVE_DELAY_MS: i64 = 200;
+/// How long before they are due records are read into the cache.
+const READ_AHEAD_MS: i64 = 2000;
 /// The longest sleep while something is to be done, so that a jump of the clock is noticed.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
@@ -38,7 +40,9 @@ struct Task<'a> {
     cluster: &'a Cluster,
     handle: &'a Arc<Handle>,
     source: &'a Source,
-    senders: Arc<Tasks>,
+    /// The same log, for reading ahead.
+    ahead: Arc<Source>,
+    children: Arc<Tasks>,
     store: Store,
     /// Gets the outcome of the round that is being sent.
     sending: Option<Settled>,
@@ -70,12 +74,12 @@ struct Release {
 struct Attached<'a> {
     handle: &'a Handle,
     source: &'a Source,
-    senders: Arc<Tasks>,
+    children: Arc<Tasks>,
 }
 
 impl Drop for Attached<'_> {
     fn drop(&mut self) {
-        self.senders.cancel();
+        self.children.cancel();
         self.source.partition.unwatch(&self.handle.watch);
         self.source.partition.with_log(|log, _| log.set_needed_from(None));
     }
@@ -111,7 +115,7 @@ pub(crate) async fn run(schedules: Arc<Schedules>, handle: Arc<Handle>) {
 
 async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> Result<Infallible, Fault> {
     let cluster = &schedules.coordinators.cluster;
-    let attached = Attached { handle, source, senders: handle.tasks.child() };
+    let attached = Attached { handle, source, children: handle.tasks.child() };
     source.partition.watch(&handle.watch, 0);
     // The former leader's last checkpoint may not be committed yet.
     let offsets = source.offsets()?;
@@ -123,7 +127,8 @@ async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> R
         cluster,
         handle,
         source,
-        senders: Arc::clone(&attached.senders),
+        ahead: Arc::new(Source::new(&source.replicas, Arc::clone(&source.partition), handle.epoch)),
+        children: Arc::clone(&attached.children),
         store,
         sending: None,
         producer: None,
@@ -224,6 +229,7 @@ impl Task<'_> {
             self.has_backlog = false;
             return Ok(None);
         }
+        self.read_ahead(now);
         let maintain_at = Box::pin(self.maintain(topic, now)).await?;
         let due_at = match self.store.next_due() {
             _ if is_waiting => Some(Millis(now.0 + 250)),
@@ -282,7 +288,7 @@ impl Task<'_> {
         };
         let handle = Arc::clone(self.handle);
         let outbox = self.store.outbox.clone();
-        self.senders.spawn(async move {
+        self.children.spawn(async move {
             let outcomes = sender.send(outbox, |problem| handle.report(Some(problem))).await;
             *settled.lock() = Some(outcomes);
             handle.wake();
@@ -307,6 +313,24 @@ impl Task<'_> {
             Round { target: target.id, partitions: target.partitions, keyless, producer, epoch, began: now };
         self.store.outbox.begin(round, target.round_bytes_max());
         Ok(())
+    }
+
+    /// Brings blocks into the cache in the background, so that a round does not wait for each table's disk read.
+    fn read_ahead(&mut self, now: Millis) {
+        // The task that reads holds a reference.
+        if Arc::strong_count(&self.ahead) > 1 {
+            return;
+        }
+        let offsets = self.store.blocks_ahead(Millis(now.0 + READ_AHEAD_MS));
+        if !offsets.is_empty() {
+            let source = Arc::clone(&self.ahead);
+            self.children.spawn(async move {
+                for offset in offsets {
+                    // The round that needs the block reports a failure.
+                    let _ = source.read(offset, 1, false).await;
+                }
+            });
+        }
     }
 
     /// Carries old tables forward, flushes, and lets retention follow. Returns when there is more of that to do.

@@ -186,6 +186,12 @@ impl Store {
         firsts.map(|position| position.due_ms).min().filter(|due_ms| *due_ms != NEVER).map(Millis)
     }
 
+    /// Returns the offsets of blocks that are needed next by the tables with a record that is due before `until`.
+    pub(crate) fn blocks_ahead(&mut self, until: Millis) -> Vec<Offset> {
+        let near = self.tables.iter_mut().filter(|table| table.next.due_ms < until.0);
+        near.flat_map(Table::blocks_ahead).collect()
+    }
+
     /// Returns the first offset that the last checkpoint needs.
     pub(crate) fn needed_from(&self) -> Offset {
         self.flushed.needed_from

@@ -44,6 +44,8 @@ pub(crate) struct Table {
     /// The memory that `head` holds.
     pub(crate) head_bytes: usize,
     filter: Option<Bytes>,
+    /// The blocks before this one have been named for reading ahead.
+    ahead: u32,
 }
 
 /// An entry that a lookup by name has found.
@@ -138,6 +140,7 @@ impl Table {
             head: Bytes::new(),
             head_bytes: 0,
             filter: None,
+            ahead: 0,
         };
         (table, pages)
     }
@@ -199,6 +202,13 @@ impl Table {
             }
         }
         Ok(())
+    }
+
+    /// Returns the offsets of the current block and the next, each only once.
+    pub(crate) fn blocks_ahead(&mut self) -> impl Iterator<Item = Offset> {
+        let first = self.ahead.max(self.block.saturating_add((!self.head.is_empty()).into()));
+        self.ahead = self.block.saturating_add(2).min(self.blocks);
+        (first..self.ahead).map(|block| self.offset_of(block))
     }
 
     /// Returns the first entry, if it is loaded.
@@ -322,6 +332,7 @@ impl Table {
             head: Bytes::new(),
             head_bytes: 0,
             filter: None,
+            ahead: 0,
         })
     }
 }
