@@ -202,6 +202,8 @@ def test_a_pause_outlives_the_broker_until_it_is_ended_or_cancelled(servers):
     assert [(key["key"], key["offset"], key["blocked"]) for key in after["keys"]] == [("a", 0, 1)]
     assert abs(after["paused"][0]["untilMs"] - before["untilMs"]) < 1000
     assert_contains(command(queue, "deliver --all"), "1 record")
+    assert len(waiting(queue)["paused"]) == 1, "the key rests until the locks from before the restart have ended"
+    assert_contains(command(queue, f"deliver -t {queue.topic} -p 0 --offset 0"), "1 record")
     assert member.take().acquired == {0: 2}
     member.acknowledge((0, 0, shares.RELEASE))
     assert_contains(command(queue, f"cancel -t {queue.topic} -p 0 --offset 0"), "1 record")

@@ -61,7 +61,7 @@ impl Queue {
         waiting.unwrap_or_default()
     }
 
-    /// Delivers or cancels these records, or all that are paused. Returns how many it has changed.
+    /// Delivers or cancels these records, or all that are paused before a retry. Returns how many it has changed.
     ///
     /// Errors: the share partition has closed, or a cancellation is not durable and may or may not take effect.
     pub async fn act(&self, action: Action, offsets: Option<Vec<i64>>) -> Result<u64, Refusal> {

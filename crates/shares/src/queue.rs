@@ -27,6 +27,8 @@ use super::write::Writer;
 
 /// How long batches are kept after the last fetch.
 const BATCHES_KEPT: Duration = Duration::from_secs(5);
+/// How often the group's settings are read while records are deferred. Sessions that wait in line do not bring them.
+const RULES_REVIEW: Duration = Duration::from_secs(1);
 
 /// Why a share partition has closed.
 #[derive(Clone, Copy, Debug)]
@@ -290,8 +292,11 @@ impl State {
         let next_offer = self.waiters.offer(now, || is_open && machine.first_acquirable().is_some());
         let review = self.unused.map(|unused| unused.review_at);
         let takeover = if let Writer::Left { until, .. } = self.writer { Some(until) } else { None };
-        self.due =
-            [machine.next_expiry(), next_offer, batches_end, review, takeover].into_iter().flatten().min();
+        let rules_review = (self.unused.is_none() && machine.has_deferred()).then(|| now + RULES_REVIEW);
+        self.due = [machine.next_expiry(), next_offer, batches_end, review, takeover, rules_review]
+            .into_iter()
+            .flatten()
+            .min();
         let has_work = (matches!(self.writer, Writer::Idle) && machine.wants_write())
             || (self.is_archiver_idle && machine.has_dead_letters())
             || (self.wants_check && !self.is_checking)

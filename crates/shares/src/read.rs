@@ -33,8 +33,15 @@ const BUFFERED_BYTES_MAX: usize = 64 << 20;
 enum Supply {
     Batches(Vec<LogBatch>),
     Index(Unpacked),
-    /// The batches are being downloaded, or that has failed.
-    Later(Option<ErrorCode>),
+    Later(Later),
+}
+
+/// The batches are being downloaded, or that has failed.
+#[derive(Clone, Copy)]
+struct Later {
+    failure: Option<ErrorCode>,
+    /// The first offset that can be read without the object store.
+    local_start: Offset,
 }
 
 /// Lets other fetches in again, also if this one fails or is dropped while it reads.
@@ -64,13 +71,18 @@ impl Queue {
     ) -> Result<Delivery, Refusal> {
         let mut reading = Reading { queue: self, is_active: false };
         let mut supply = None;
+        let mut later = None;
         let mut rounds = 0;
+        let mut keys_read_before = None;
         loop {
             let log = self.log_offsets()?;
             rounds += 1;
             let has_memory = shares.buffers.held() <= BUFFERED_BYTES_MAX;
-            let later = if let Some(Supply::Later(failure)) = supply { Some(failure) } else { None };
-            let may_need = later.is_none() && rounds <= if has_memory { ROUNDS_MAX } else { ROUNDS_MIN };
+            if let Some(Supply::Later(download)) = supply {
+                later = Some(download);
+            }
+            let readable_from = later.map_or(Offset::ZERO, |later| later.local_start);
+            let may_need = rounds <= if has_memory { ROUNDS_MAX } else { ROUNDS_MIN };
             let outcome = self.change(|state, now| {
                 state.is_reading &= !std::mem::take(&mut reading.is_active);
                 state.last_fetch = now;
@@ -81,12 +93,13 @@ impl Queue {
                     return Ok(Delivery::default());
                 };
                 machine.set_rules(rules);
+                keys_read_before = keys_read_before.or(machine.keys_read_end());
                 match supply.take() {
                     Some(Supply::Batches(batches)) => machine.supply(batches),
                     Some(Supply::Index(index)) => machine.supply_index(index),
                     Some(Supply::Later(_)) | None => {}
                 }
-                let delivery = match machine.acquire(demand, now, may_need) {
+                let delivery = match machine.acquire(demand, now, may_need, readable_from) {
                     Ok(delivery) => delivery,
                     Err(need) => {
                         assert!(!state.is_reading, "one fetch reads at a time");
@@ -96,14 +109,16 @@ impl Queue {
                 };
                 let has_more = machine.first_acquirable().is_some();
                 let is_stuck = has_more && delivery.records == 0 && demand.at_least_one;
-                if is_stuck && may_need {
+                if is_stuck && may_need && later.is_none() {
                     // Offsets without records were finished, which has moved the window.
                     return Err(None);
                 }
                 if shares.buffers.held() > BUFFERED_BYTES_MAX {
                     machine.drop_batches();
                 }
-                if is_stuck {
+                if is_stuck && machine.keys_read_end() > keys_read_before {
+                    state.waiters.pause_briefly(now);
+                } else if is_stuck {
                     state.waiters.pause(now);
                 }
                 if is_stuck || !has_more {
@@ -113,7 +128,7 @@ impl Queue {
             });
             supply = match outcome {
                 Ok(delivery) => {
-                    let failure = later.flatten().filter(|_| delivery.records == 0);
+                    let failure = later.and_then(|later| later.failure).filter(|_| delivery.records == 0);
                     return failure.map_or(Ok(delivery), |code| Err(refusal(code)));
                 }
                 Err(None) => None,
@@ -190,14 +205,15 @@ impl Queue {
             };
             let (readers, source) = self.coordinators.replicas.remote_log(&self.source)?;
             let wake = || Waiter::new(self, |queue| queue.change(|state, _| state.waiters.resume()));
+            let later = |failure| Supply::Later(Later { failure, local_start: offsets.local_start });
             match readers.take(&source, request, wake) {
                 Taken::Batches(mut batches) => {
                     let read = shares.buffers.hold(batches.send());
                     return Ok(self.split(shares, read, from, batches.aborted, rules).await);
                 }
                 Taken::Local(offset) => readable = self.plan_read(epoch, offset, bytes_max, rules)?,
-                Taken::Failed(code) => return Ok(Supply::Later(Some(code))),
-                Taken::Pending | Taken::Nothing | Taken::TooLarge => return Ok(Supply::Later(None)),
+                Taken::Failed(code) => return Ok(later(Some(code))),
+                Taken::Pending | Taken::Nothing | Taken::TooLarge => return Ok(later(None)),
             }
         }
         let Some(slice) = readable.slice else { return Ok(Supply::Batches(Vec::new())) };

@@ -12,6 +12,8 @@ use super::inbox::Inbox;
 
 /// How long the others wait for a session that was woken.
 const TURN: Duration = Duration::from_millis(50);
+/// The pause between visits that read keys, which lets the thread do other work.
+const BRIEF_PAUSE: Duration = Duration::from_millis(1);
 
 struct Subscriber {
     inbox: Arc<Inbox>,
@@ -81,6 +83,10 @@ impl Waiters {
 
     pub(super) fn pause(&mut self, now: Duration) {
         self.paused_until = Some(now + TURN);
+    }
+
+    pub(super) fn pause_briefly(&mut self, now: Duration) {
+        self.paused_until = Some(now + BRIEF_PAUSE);
     }
 
     /// If `has_records`, makes the partition ready for the sessions in line, up to the first that has a parked fetch.

@@ -162,6 +162,7 @@ impl Fetch {
         let mut timer = None;
         let mut is_late = env.elapsed() >= self.deadline;
         while self.demand.records_max > 0 && self.demand.bytes_max > 0 && !self.session.is_empty() {
+            self.rules = rules(self.context.cluster(), &self.session.group);
             if let Some(debt) = self.context.byte_debt() {
                 self.context.throttle.throttle_for(debt);
                 #[cfg(debug_assertions)]
@@ -183,7 +184,6 @@ impl Fetch {
                 timer.get_or_insert_with(|| env.sleep(self.deadline.saturating_sub(env.elapsed())));
             let woken = WaitOrDeadline { wait: &self.session.inbox.park(), deadline }.await;
             is_late = woken != ErrorCode::None || env.elapsed() >= self.deadline;
-            self.rules = rules(self.context.cluster(), &self.session.group);
         }
         self.answer()
     }

@@ -181,13 +181,14 @@ impl SharePartition {
 
     /// Returns how many offsets had such a lock.
     fn end_locks(&mut self, now: Duration, has_ended: impl Fn(&Run) -> bool) -> u64 {
-        let mut ended = 0;
-        self.runs.update_all(|offsets, run| {
-            if has_ended(run) {
-                self.dead += offsets * u64::from(self.rules.give_back(run, now));
-                ended += offsets;
-            }
-        });
+        let locks = self.runs.iter().filter(|(_, run)| has_ended(run));
+        let locks: Vec<Range<Offset>> = locks.map(|(range, _)| range).collect();
+        let ended = locks.iter().map(len).sum();
+        for range in locks {
+            self.runs.update(range, |offsets, run| {
+                self.dead += offsets * u64::from(self.rules.give_back(run, now))
+            });
+        }
         if ended > 0 {
             self.locks_ended();
         }

@@ -100,18 +100,26 @@ impl SharePartition {
     pub fn first_acquirable(&self) -> Option<Offset> {
         let stretch =
             self.next_stretch(self.runs.start(), self.window_end()).filter(|_| self.locks_left() > 0);
-        stretch.map(|stretch| stretch.offsets.start).or_else(|| self.first_wanted_key())
+        stretch.map(|stretch| stretch.offsets.start).or_else(|| self.next_key_offset())
     }
 
     /// Acquires records. Offsets that turn out to have no record are finished on the way, so the delivery may be empty
     /// although more can be acquired.
     ///
+    /// The log cannot be read below `readable_from` at present. Retries that are due there hold up no later records.
+    ///
     /// Errors: what is needed to meet the demand; nothing has been acquired. Only if `may_need`: otherwise the fetch
     /// gets what is at hand.
-    pub fn acquire(&mut self, demand: &Demand, now: Duration, may_need: bool) -> Result<Delivery, Need> {
+    pub fn acquire(
+        &mut self,
+        demand: &Demand,
+        now: Duration,
+        may_need: bool,
+        readable_from: Offset,
+    ) -> Result<Delivery, Need> {
         self.expire(now);
         let keys_need = self.read_keys(demand, now).err();
-        let mut plan = self.plan(demand);
+        let mut plan = self.plan(demand, readable_from);
         for (gap, batch) in std::mem::take(&mut plan.gaps) {
             self.runs.update(gap, |_, run| {
                 assert!(
@@ -124,9 +132,10 @@ impl SharePartition {
         }
         // The window follows the durable start, so a long gap must not wait for the next acknowledgement.
         let unwritten = self.runs.totals().unwritten;
-        let behind = if self.rules.defers() { unwritten } else { self.first_unfinished().0 - self.start().0 };
+        let behind = if self.defers() { unwritten } else { self.first_unfinished().0 - self.start().0 };
         self.is_write_urgent |= unwritten > 0 && (behind >= self.rules.window.into() || self.order.is_some());
-        match plan.need.take().or(keys_need).filter(|_| may_need) {
+        let can_be_met = |need: &Need| !matches!(need, Need::Read { from, .. } if *from < readable_from);
+        match plan.need.take().or(keys_need).filter(|need| may_need && can_be_met(need)) {
             Some(need) => Err(need),
             None => Ok(self.carry_out(&plan, demand, now)),
         }
@@ -164,7 +173,7 @@ impl SharePartition {
     /// For a group that defers records, the window is a number of unfinished records and not a distance.
     pub(super) fn window_end(&self) -> Offset {
         let window = i64::from(self.rules.window);
-        if self.rules.defers() {
+        if self.defers() {
             let totals = self.runs.totals();
             let room = self.room().min(self.room() + window - totals.unwritten - totals.writing);
             return Offset(self.runs.end().0.saturating_add(room));
@@ -182,7 +191,7 @@ impl SharePartition {
 
     /// Deferred records may all become due at once. This keeps the write that ends their locks within two windows.
     fn locks_left(&self) -> u64 {
-        if !self.rules.defers() {
+        if !self.defers() {
             return u64::MAX;
         }
         let totals = self.runs.totals();
@@ -208,7 +217,7 @@ impl SharePartition {
         is_open.then_some(Stretch { offsets, delivery_count: 0, cohort: 0 })
     }
 
-    fn plan(&self, demand: &Demand) -> Plan {
+    fn plan(&self, demand: &Demand, readable_from: Offset) -> Plan {
         let mut plan = Plan::default();
         let mut cursor = self.runs.start();
         let window_end = self.window_end();
@@ -231,6 +240,10 @@ impl SharePartition {
             let is_unread = cursor >= self.runs.end();
             let reach = if is_unread { window_end } else { stretch.offsets.end };
             let Some(batch) = self.batches.covering(cursor) else {
+                if self.defers() && cursor < readable_from && readable_from <= self.runs.end() {
+                    cursor = readable_from;
+                    continue;
+                }
                 let records = len(&(cursor..reach)).min(demand.records_max - plan.records);
                 let bytes = self.batches.bytes_for(records).unwrap_or(0).max(READ_BYTES_MIN).min(bytes_left);
                 plan.need = Some(Need::Read { from: cursor, bytes });

@@ -18,7 +18,7 @@ impl SharePartition {
     /// Returns the counts of deferred records, without the share partition's name. `None` if there cannot be any.
     pub fn status(&self, now: Clocks) -> Option<Status> {
         let totals = self.runs.totals();
-        if !self.rules.defers() && totals.deferred == 0 {
+        if !self.defers() {
             return None;
         }
         let paused = self.runs.paused().map(|(_, offsets, _)| len(&offsets)).sum();
@@ -53,22 +53,27 @@ impl SharePartition {
         Waiting { paused: paused.take(limit).collect(), keys: keys.collect() }
     }
 
-    /// Ends the pauses of these records, or of all. That is not stored. Returns how many were paused.
+    /// Ends the pauses of `offsets`, or with `None` all pauses before retries. That is not stored. Returns how many
+    /// pauses it has ended or shortened.
     pub fn deliver_now(&mut self, offsets: Option<&[Offset]>) -> u64 {
-        let Some(offsets) = offsets else {
-            self.handover = None;
-            return self.end_pauses(Duration::MAX);
-        };
-        self.change_deferred(offsets, |run| run.paused_until.take().is_some())
+        if let Some(offsets) = offsets {
+            return self.change_deferred(offsets, Run::end_pause);
+        }
+        let retries: Vec<Range<Offset>> = self.paused_retries().collect();
+        for offsets in &retries {
+            self.runs.update(offsets.clone(), |_, run| {
+                run.paused_until = run.may_be_held.then_some(self.handover.until);
+            });
+        }
+        retries.iter().map(len).sum()
     }
 
-    /// Finishes those of these records that are deferred, or the paused ones. Returns how many wait for the next write.
+    /// Cancels those of `offsets` that are deferred, or with `None` the records that are paused before a retry. Returns
+    /// how many it has cancelled; the next write stores that.
     pub fn cancel(&mut self, offsets: Option<&[Offset]>) -> u64 {
         let offsets: Vec<Offset> = match offsets {
             Some(offsets) => offsets.iter().copied().take(CANCELLED_MAX).collect(),
-            None => {
-                self.runs.paused().flat_map(|(_, offsets, _)| each(offsets)).take(CANCELLED_MAX).collect()
-            }
+            None => self.paused_retries().flat_map(each).take(CANCELLED_MAX).collect(),
         };
         let cancelled = self.change_deferred(&offsets, |run| {
             run.decide(State::Archived);
@@ -78,16 +83,23 @@ impl SharePartition {
         cancelled
     }
 
-    /// Ends the pauses that are over by `now`. Returns how many offsets had them.
-    pub(super) fn end_pauses(&mut self, now: Duration) -> u64 {
-        let mut ended = 0;
+    /// Ends the pauses that are over by `now`.
+    pub(super) fn end_pauses(&mut self, now: Duration) {
         loop {
             let Some((_, offsets, _)) = self.runs.paused().next().filter(|(until, ..)| *until <= now) else {
-                return ended;
+                return;
             };
-            ended += len(&offsets);
-            self.runs.update(offsets, |_, run| run.paused_until = None);
+            self.runs.update(offsets, |_, run| {
+                run.end_pause();
+            });
         }
+    }
+
+    /// Returns the paused offsets, except those whose pause ends with the former leader's locks.
+    fn paused_retries(&self) -> impl Iterator<Item = Range<Offset>> {
+        let retries =
+            self.runs.paused().filter(|(until, _, run)| !run.may_be_held || *until > self.handover.until);
+        retries.map(|(_, offsets, _)| offsets)
     }
 
     /// Calls `change` for those of `offsets` that are deferred. Returns how often it returned true.

@@ -13,7 +13,7 @@
 //! record is finished without a member's word only if it has used up its attempts or is not in the log, or if an
 //! administrator cancels it.
 //!
-//! An available record is *deferred* while it is paused before a retry, or blocked behind another record of its key.
+//! An available record is *deferred* while it is paused before a retry, or blocked by an earlier record of its key.
 
 mod acknowledge;
 mod acquire;
@@ -154,7 +154,7 @@ pub struct SharePartition {
     batches: Batches,
     /// The keys of the unfinished records, if the group is ordered by key.
     order: Option<Order>,
-    handover: Option<Handover>,
+    handover: Handover,
     /// No lock ends before this time.
     next_expiry: Option<Duration>,
     is_writing: bool,
@@ -193,7 +193,7 @@ impl SharePartition {
         let mut partition = SharePartition {
             rules,
             order: None,
-            handover: Some(Handover { end: runs.end(), until: now.monotonic + rules.lock_duration }),
+            handover: Handover { end: runs.end(), until: now.monotonic + rules.lock_duration },
             runs,
             log: LogOffsets::default(),
             batches: Batches::default(),
@@ -272,6 +272,16 @@ impl SharePartition {
     /// Returns what has happened since the last call.
     pub fn take_tally(&mut self) -> Tally {
         std::mem::take(&mut self.tally)
+    }
+
+    /// Whether records are or may be deferred. Pauses outlast the setting that has caused them.
+    fn defers(&self) -> bool {
+        self.rules.defers() || self.has_deferred()
+    }
+
+    /// Whether any record is paused or blocked.
+    pub fn has_deferred(&self) -> bool {
+        self.runs.totals().deferred > 0
     }
 
     /// The end of what the group's isolation level lets it read.

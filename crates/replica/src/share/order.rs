@@ -3,8 +3,8 @@
 //! Fetches read the keys a little ahead of what they acquire, each record once. A key passes to its next record when
 //! the one before is durably finished. No key is stored: a new leader reads those of the unfinished records again.
 //!
-//! A record is stored as available before its first delivery. The stored state thus ends behind every record that a
-//! member may hold, and a new leader pauses the keys before that end until its predecessor's locks have run out.
+//! A record is stored as available before its first delivery, so the stored state includes every record that a member
+//! may hold. A new leader pauses the keys of the stored unfinished records until the former leader's locks have ended.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hasher};
@@ -18,7 +18,8 @@ use super::batches::Slot;
 use super::runs::{Run, State, Storage};
 use super::{Demand, Need, SharePartition};
 
-/// Keys are read when fewer records than this, or than a fetch asks for, are ready, and until twice as many are.
+/// A fetch wants this many records ready for delivery, or as many as it asks for if that is more. If fewer are ready,
+/// it reads keys until twice that number are.
 const READY_MIN: u64 = 32;
 /// The most that is read for keys at a time.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -34,9 +35,10 @@ pub(super) struct Order {
     pub(super) keys: BTreeMap<u64, Key>,
     /// The first record of each key.
     heads: BTreeMap<Offset, u64>,
-    /// Whether `keys` stands for records that cannot be read. They may have any key, so they mix with no others.
+    /// Whether the records in `keys` are from batches that cannot be unpacked. They may have any key, so `keys` never has
+    /// both such records and others.
     is_opaque: bool,
-    /// Whether reading waits for that reason, until `keys` is empty.
+    /// Whether the next record cannot join those in `keys` (see `is_opaque`). No key is read until `keys` is empty.
     is_stalled: bool,
 }
 
@@ -47,7 +49,6 @@ pub(super) struct Key {
 }
 
 /// Members may hold records before `end` from the former leader, at most until `until`.
-#[derive(Clone, Copy)]
 pub(super) struct Handover {
     pub(super) end: Offset,
     pub(super) until: Duration,
@@ -72,16 +73,21 @@ impl Order {
 }
 
 impl SharePartition {
-    /// Begins or ends the order. At its beginning no key is known.
+    /// Switches order by key on or off. Switching it on blocks every unfinished record until its key has been read.
     pub(super) fn switch_order(&mut self) {
         let is_ordered = self.rules.is_ordered_by_key;
         self.order = is_ordered.then(Order::default);
         self.runs.update_all(|_, run| run.is_blocked = is_ordered && !run.is_finished());
     }
 
-    /// Returns the offset whose key any fetch would read.
-    pub(super) fn first_wanted_key(&self) -> Option<Offset> {
-        self.without_keys().filter(|_| self.ready() < READY_MIN).map(|offsets| offsets.start)
+    /// Returns the offset up to which keys have been read, if the group is ordered by key.
+    pub fn keys_read_end(&self) -> Option<Offset> {
+        self.order.as_ref().map(|order| order.read_end)
+    }
+
+    /// Returns the next offset whose key has to be read, unless enough records are ready.
+    pub(super) fn next_key_offset(&self) -> Option<Offset> {
+        self.next_unread_keys().filter(|_| self.ready() < READY_MIN).map(|offsets| offsets.start)
     }
 
     /// Reads keys until enough records are ready.
@@ -93,7 +99,7 @@ impl SharePartition {
             return Ok(());
         }
         while self.ready() < 2 * ready_min
-            && let Some(offsets) = self.without_keys()
+            && let Some(offsets) = self.next_unread_keys()
             && let Some(order) = &mut self.order
         {
             let offset = offsets.start;
@@ -125,7 +131,7 @@ impl SharePartition {
                 order.is_opaque = is_opaque;
                 order.push(key, offset)
             });
-            self.admit(offset, is_first, timestamp, now);
+            self.block_or_pause(offset, is_first, timestamp, now);
             if offset < self.runs.end().plus(-1) {
                 self.drop_if_spent(batch_end);
             }
@@ -159,7 +165,7 @@ impl SharePartition {
     }
 
     /// Returns the next offsets whose keys are not known and may be read.
-    fn without_keys(&self) -> Option<Range<Offset>> {
+    fn next_unread_keys(&self) -> Option<Range<Offset>> {
         let order = self.order.as_ref().filter(|order| !order.is_stalled)?;
         let from = order.read_end.max(self.log.start);
         let known = self.runs.within(from..self.readable_end()).find(|(_, run)| !run.is_durably_finished());
@@ -177,21 +183,23 @@ impl SharePartition {
         });
     }
 
-    /// Takes note of whether a record is the first of its key; `None` if it has no key.
-    fn admit(&mut self, offset: Offset, is_first: Option<bool>, timestamp: Millis, now: Duration) {
+    /// Blocks a record that is not the first of its key, and pauses a first one that a member may still hold from the
+    /// former leader. `is_first` is `None` for a record without a key.
+    fn block_or_pause(&mut self, offset: Offset, is_first: Option<bool>, timestamp: Millis, now: Duration) {
         let is_new = offset >= self.runs.end();
-        let handover = self.handover.filter(|it| is_first == Some(true) && offset < it.end && now < it.until);
+        let may_be_held = is_first == Some(true) && offset < self.handover.end && now < self.handover.until;
         #[cfg(debug_assertions)]
-        let handover =
-            handover.filter(|_| self.rules.planted != Some(chronik_runtime::PlantedFault::ForgetHeldKeys));
+        let may_be_held =
+            may_be_held && self.rules.planted != Some(chronik_runtime::PlantedFault::ForgetHeldKeys);
         self.runs.update(offset..offset.plus(1), |_, run| {
             if is_new {
                 run.storage = Storage::Unwritten;
             }
             run.timestamp = timestamp;
             run.is_blocked = is_first == Some(false) && !run.is_finished();
-            if run.state == State::Available {
-                run.paused_until = run.paused_until.max(handover.map(|handover| handover.until));
+            if may_be_held && run.state == State::Available {
+                run.paused_until = run.paused_until.max(Some(self.handover.until));
+                run.may_be_held = true;
             }
         });
     }

@@ -40,11 +40,12 @@ impl SharePartition {
         assert!(start_offset >= self.start(), "a write never lowers the start offset");
         assert_eq!(self.runs.totals().writing, 0, "one write is in flight at a time");
         let finished = self.runs.totals().finished - (start_offset.0 - self.start().0);
+        let defers = self.defers();
         let mut batches = Vec::<StateBatch>::new();
         while let Some(range) = self.runs.first_unwritten() {
             self.runs.update(range.clone(), |_, run| {
                 run.storage = Storage::Writing;
-                if run.is_finished() && self.rules.defers() {
+                if run.is_finished() && defers {
                     (run.state, run.delivery_count) = (State::Archived, FINISHED_COUNT);
                 }
                 if range.start >= start_offset {

@@ -48,6 +48,8 @@ pub(super) struct Run {
     pub(super) paused_until: Option<Duration>,
     /// Whether an earlier record of the same key is unfinished, or the key is not known yet.
     pub(super) is_blocked: bool,
+    /// Whether the pause also waits for the end of a lock that the former leader may have given.
+    pub(super) may_be_held: bool,
 }
 
 impl Run {
@@ -77,13 +79,21 @@ impl Run {
         assert!(!self.is_finished(), "a finished record stays finished");
         (self.state, self.storage) = (state, Storage::Unwritten);
         if self.state != State::Available {
-            (self.cohort, self.paused_until, self.is_blocked) = (0, None, false);
+            (self.cohort, self.is_blocked) = (0, false);
+            self.end_pause();
         }
+    }
+
+    /// Returns whether there was a pause.
+    pub(super) fn end_pause(&mut self) -> bool {
+        self.may_be_held = false;
+        self.paused_until.take().is_some()
     }
 
     fn is_like(&self, other: &Run) -> bool {
         (self.storage, self.delivery_count, self.cohort, self.paused_until, self.is_blocked)
             == (other.storage, other.delivery_count, other.cohort, other.paused_until, other.is_blocked)
+            && self.may_be_held == other.may_be_held
             && self.state == other.state
     }
 }
@@ -300,6 +310,7 @@ impl Runs {
                 timestamp: Millis::NONE,
                 paused_until: None,
                 is_blocked: false,
+                may_be_held: false,
             };
             self.totals.add(&run, end.0 - self.end.0);
             self.index.insert(self.end, &run);

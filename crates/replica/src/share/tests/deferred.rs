@@ -128,3 +128,48 @@ fn records_whose_keys_cannot_be_read_mix_with_no_others() {
         world.acknowledge("a", first, last, Accept).unwrap();
     }
 }
+
+#[test]
+fn delivering_or_cancelling_all_spares_the_keys_that_may_be_held() {
+    let mut world = World::with_keys(ORDERED, |offset| Some(offset as u8), &[Piece::Plain(3)]);
+    let retry = StateBatch { retry_at: Millis(i64::MAX), ..stored(0, 0, DeliveryState::Available, 1) };
+    let batches = [retry, stored(1, 2, DeliveryState::Available, 0)];
+    world.load(0, &batches);
+    assert_eq!(world.work(|_| false), 0);
+    assert_eq!(world.machine.cancel(None), 1);
+    world.load(0, &batches);
+    assert_eq!(world.work(|_| false), 0);
+    assert_eq!(world.machine.deliver_now(None), 1);
+    assert_eq!(world.work(|_| false), 0);
+    assert_eq!(world.machine.deliver_now(Some(&[Offset(1)])), 1);
+    assert_eq!(world.work(|_| false), 1);
+    world.now += LOCK;
+    assert_eq!(world.work(|_| false), 2);
+}
+
+#[test]
+fn a_pause_that_outlasts_its_setting_holds_up_no_others() {
+    let mut world = World::new(PAUSED, &[Piece::Plain(100)]);
+    assert_eq!(world.work(|offset| offset == 0), 99);
+    world.machine.set_rules(RULES);
+    world.append(Piece::Plain(300));
+    assert_eq!(world.work(|_| false), 300);
+    world.now += BACKOFF.first;
+    assert_eq!(world.work(|_| false), 1);
+    assert_eq!(world.machine.start(), Offset(400));
+}
+
+#[test]
+fn a_retry_that_cannot_be_read_holds_up_no_others() {
+    for rules in [PAUSED, ORDERED] {
+        let mut world = World::with_keys(rules, |offset| Some(offset as u8), &[Piece::Plain(2)]);
+        assert_eq!(world.work(|offset| offset == 0), 1);
+        world.append(Piece::Plain(3));
+        world.machine.drop_batches();
+        world.now += BACKOFF.first;
+        world.readable_from = Offset(2);
+        assert_eq!(world.work(|_| false), 3);
+        world.readable_from = Offset::ZERO;
+        assert_eq!(ranges(&world.take(9)), "0-0x2");
+    }
+}

@@ -64,6 +64,8 @@ struct World {
     now: Duration,
     /// The key of the record at an offset.
     key: fn(i64) -> Option<u8>,
+    /// Reads below this offset fail.
+    readable_from: Offset,
     reads: usize,
     unpacks: usize,
 }
@@ -79,6 +81,7 @@ impl World {
             offsets,
             now: Duration::ZERO,
             key: |_| None,
+            readable_from: Offset::ZERO,
             reads: 0,
             unpacks: 0,
         };
@@ -146,11 +149,14 @@ impl World {
 
     fn acquire(&mut self, demand: &Demand) -> Delivery {
         loop {
-            match self.machine.acquire(demand, self.now, true) {
-                Ok(delivery) if delivery.records == 0 && self.machine.first_acquirable().is_some() => {}
+            match self.machine.acquire(demand, self.now, true, self.readable_from) {
+                Ok(delivery)
+                    if delivery.records == 0
+                        && self.machine.first_acquirable() >= Some(self.readable_from) => {}
                 Ok(delivery) => return delivery,
                 Err(Need::Read { from, bytes }) => {
                     assert!(from >= self.offsets.start, "nothing is read below the log start");
+                    assert!(from >= self.readable_from);
                     let mut read = Vec::new();
                     for batch in &self.log {
                         if Batch::parse(batch).unwrap().header().next_offset() > from {
@@ -353,9 +359,11 @@ fn a_batch_above_the_byte_limit_is_delivered_only_as_the_first_of_a_response() {
     let small = Demand { bytes_max: 10, ..demand("a", 99, false) };
     assert_eq!(ranges(&world.acquire(&small)), "0-4x1");
     let later = Demand { at_least_one: false, ..small };
-    let Err(Need::Read { from, .. }) = world.machine.acquire(&later, world.now, true) else { panic!() };
+    let Err(Need::Read { from, .. }) = world.machine.acquire(&later, world.now, true, Offset::ZERO) else {
+        panic!()
+    };
     world.machine.supply(LogBatch::split(&world.log[1], from, &[], Bytes::from));
-    assert_eq!(world.machine.acquire(&later, world.now, true).unwrap().records, 0);
+    assert_eq!(world.machine.acquire(&later, world.now, true, Offset::ZERO).unwrap().records, 0);
 }
 
 #[test]

@@ -181,7 +181,6 @@ impl Model {
             Step::DeliverNow => {
                 self.world.machine.deliver_now(None);
                 self.retries.clear();
-                self.lost_locks.clear();
             }
             Step::Cancel { nth } => {
                 let offset = self.world.machine.start().plus(nth);
