@@ -186,7 +186,7 @@ impl SharePartition {
         let ended = locks.iter().map(len).sum();
         for range in locks {
             self.runs.update(range, |offsets, run| {
-                self.dead += offsets * u64::from(self.rules.give_back(run, now))
+                self.dead += offsets * u64::from(self.rules.give_back(run, now));
             });
         }
         if ended > 0 {

@@ -35,8 +35,8 @@ pub(super) struct Order {
     pub(super) keys: BTreeMap<u64, Key>,
     /// The first record of each key.
     heads: BTreeMap<Offset, u64>,
-    /// Whether the records in `keys` are from batches that cannot be unpacked. They may have any key, so `keys` never has
-    /// both such records and others.
+    /// Whether the records in `keys` are from batches that cannot be unpacked. They may have any key, so `keys` never
+    /// has both such records and others.
     is_opaque: bool,
     /// Whether the next record cannot join those in `keys` (see `is_opaque`). No key is read until `keys` is empty.
     is_stalled: bool,
