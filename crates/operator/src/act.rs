@@ -230,6 +230,10 @@ impl Operator {
                 self.excuses.give(Excuse::Tear, ALL);
             }
             ["elect", "unclean", topic] if !requests::was_not_needed(&outcome.result) => {
+                // A second one may bring back records at offsets that a queue has passed in the meantime.
+                if self.excuses.covers(Excuse::Lose, topic, 0) {
+                    self.excuses.give(Excuse::Revive, topic);
+                }
                 self.excuses.give(Excuse::Lose, topic);
             }
             ["move-replica", topic, ..] if outcome.result.is_ok() => {

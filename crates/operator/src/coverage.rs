@@ -7,7 +7,7 @@ use std::fmt;
 use chronik_wire::ApiKey;
 use chronik_wire::api::APIS;
 
-use crate::draw::keys;
+use crate::draw::{SHARES, keys};
 use crate::ledger::Feature;
 
 /// The APIs that neither the operator nor his clients call, with the reason.
@@ -97,6 +97,16 @@ impl Coverage {
         for (kind, count) in &other.by_libraries {
             *self.by_libraries.entry(kind.clone()).or_default() += count;
         }
+    }
+
+    /// Whether a seed is worth running. Once only keys are missing, that is one which has such a key in its share.
+    pub fn wants(&self, seed: u64) -> bool {
+        let lacking: Vec<u64> = (0..)
+            .zip(keys::all())
+            .filter(|(_, (level, key))| !self.keys.contains(&(level, key.name)))
+            .map(|(index, _)| index % SHARES)
+            .collect();
+        self.missing().len() > lacking.len() || lacking.contains(&(seed % SHARES))
     }
 
     /// Describes each thing that never occurred, and is not excused.

@@ -22,6 +22,8 @@ pub(crate) enum Excuse {
     Compact,
     /// Any record may be gone: an unclean election, a lost only copy, or a fault while syncs were relaxed.
     Lose,
+    /// Records that were lost may be back.
+    Revive,
     /// The topic may be gone.
     Delete,
     /// A retried batch may be stored twice.

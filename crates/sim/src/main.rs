@@ -31,7 +31,7 @@ use chronik_sim::{journal, search};
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
 /// How many seeds `--cover` runs between two looks at the summary.
-const COVER_BATCH: u64 = 4;
+const COVER_BATCH: usize = 4;
 /// The scenarios by name.
 const SCENARIOS: [(&str, Scenario); 21] = [
     ("single-node", scenarios::single_node::run),
@@ -246,12 +246,16 @@ fn find_planted(options: &Arguments) -> bool {
 /// Runs the seeds of a scenario; true if no seed had a violation.
 fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool> {
     let mut sum = Mutex::new((Tally::default(), Vec::new()));
-    let end = options.from + options.seeds;
-    let mut next = options.from;
+    let mut seeds = options.from..options.from + options.seeds;
+    let mut count = 0;
     let mut missing = Vec::new();
-    while next < end {
-        let until = if options.cover { end.min(next + COVER_BATCH) } else { end };
-        in_parallel(std::mem::replace(&mut next, until)..until, |seed| {
+    while !seeds.is_empty() {
+        let covered = &sum.get_mut().expect("no thread runs").0.operator;
+        let wanted = seeds.by_ref().filter(|seed| !options.cover || covered.wants(*seed));
+        let batch: Vec<u64> = wanted.take(if options.cover { COVER_BATCH } else { usize::MAX }).collect();
+        count += batch.len() as u64;
+        in_parallel(0..batch.len() as u64, |at| {
+            let seed = batch[at as usize];
             let (tally, passed) = run_seed(name, scenario, seed, options);
             let mut sum = sum.lock().expect("no thread panics while it adds up results");
             sum.0.add(&tally);
@@ -265,7 +269,6 @@ fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool
         }
     }
     let (tally, failed) = sum.into_inner().expect("all threads have ended");
-    let count = next - options.from;
     let mut out = std::io::stdout().lock();
     writeln!(out, "{name}: {count} seeds from {}: {tally}", options.from)?;
     missing.iter().try_for_each(|what| writeln!(out, "{name}: never occurred: {what}"))?;

@@ -96,6 +96,7 @@ impl Operator {
                 let Sent { round, transaction, .. } = ledger.records[serial];
                 let is_fine = queue.delivered.contains(&serial)
                     || self.excuses.covers(Excuse::Move, &job.group, round)
+                    || self.excuses.covers(Excuse::Revive, &job.topic, round)
                     || transaction.is_some() && self.excuses.may_be_torn(&job.topic, round);
                 ensure!(
                     is_fine,

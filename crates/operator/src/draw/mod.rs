@@ -24,7 +24,7 @@ use crate::operator::{Focus, Length, Operator, SECRET};
 use crate::settings::Level;
 
 /// So many consecutive seeds share all dynamic keys among them.
-const SHARES: u64 = 24;
+pub(crate) const SHARES: u64 = 24;
 const ACTIONS_PER_ROUND: usize = 9;
 pub(crate) const DEAD_LETTERS: &str = "dlq.all";
 pub(crate) const DEAD_LETTER_SETTINGS: &str =
