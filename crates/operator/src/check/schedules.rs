@@ -13,6 +13,7 @@ use chronik_queue_api::{Refusal, decode, encode};
 use chronik_types::{TopicId, java};
 use chronik_wire::messages::DescribeLogDirsRequest;
 
+use super::GRACE;
 use super::records::Log;
 use crate::excuses::{Excuse, Excuses};
 use crate::ledger::{Ending, Failure, Feature, Job, Ledger, Scheduled, When};
@@ -79,6 +80,9 @@ impl Operator {
             }
             let since_ms = self.wire.env.now().0;
             self.within(BOUND, |operator| {
+                if operator.wire.env.now().0 > since_ms + GRACE.as_millis() as i64 {
+                    operator.remedy()?;
+                }
                 operator.check_schedule(&schedule, &target, is_in_force, since_ms)
             })?;
         }
