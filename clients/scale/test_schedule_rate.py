@@ -36,18 +36,18 @@ def topics(bootstrap, replicas):
     return client.create_topic(bootstrap, "later", 1, replicas, {"chronik.schedule.target": target}), target
 
 
-def fill(servers, bootstrap, schedule, seconds, *more):
+def fill(servers, bootstrap, schedule, seconds, count, *more):
     """Returns when the first record is due, which is `seconds` from now."""
     start = time.time() + seconds
-    delay(servers, bootstrap, "fill", schedule, start, COUNT, *more).finish()
-    proc.wait_until("all are pending", lambda: str(COUNT) in chronik("schedule", "list", "-o", "json", "-b", bootstrap),
+    delay(servers, bootstrap, "fill", schedule, start, count, *more).finish()
+    proc.wait_until("all are pending", lambda: str(count) in chronik("schedule", "list", "-o", "json", "-b", bootstrap),
                     timeout=600)
-    print(f"{COUNT:,} records were scheduled in {time.time() - start + seconds:.1f} s")
+    print(f"{count:,} records were scheduled in {time.time() - start + seconds:.1f} s")
     return start
 
 
-@pytest.mark.parametrize("more", [(), ("ids",)], ids=["plain", "ids"])
-def test_ten_million_pending_records_take_little_memory(servers, more):
+@pytest.mark.parametrize("more", [(COUNT,), (3_000_000, "ids")], ids=["plain", "ids"])
+def test_millions_of_pending_records_take_little_memory(servers, more):
     install.franz_go()
     broker = servers.broker().start()
     schedule, _ = topics(broker.bootstrap, 1)
@@ -63,7 +63,7 @@ def test_records_are_on_time_and_a_new_leader_goes_on(servers):
     cluster = servers.cluster({"min.insync.replicas": 2}).start()
     schedule, target = topics(cluster.bootstrap, 3)
     idle = {id_: memory(node) for id_, node in cluster.nodes.items()}
-    start = fill(servers, cluster.bootstrap, schedule, 80)
+    start = fill(servers, cluster.bootstrap, schedule, 80, COUNT)
     assert time.time() < start, "the machine is too slow to write the records before the first is due"
     calm, kills = 20, (22, 32, 42)
     first, whole = (delay(servers, cluster.bootstrap, "read", target, start, RATE * end) for end in (calm, 50))

@@ -14,8 +14,10 @@ use super::entry::{self, Entry, NameHash};
 use super::log::{Fault, Kind, Log};
 
 const NAMES_PER_BUCKET: usize = 64;
-/// At 16 bits for each name, about one lookup in 250 reads a bucket in vain.
-const NAMES_PER_WORD: usize = 4;
+/// A name sets eight bits in one line of the filter. With 16 bits for each name, about one lookup in 1,000 reads a
+/// bucket in vain.
+const LINE_BYTES: usize = 64;
+const NAMES_PER_LINE: usize = 32;
 /// A name in a bucket: its hash, its entry's position, and whether that is a tombstone.
 const NAME_LEN: usize = 33;
 
@@ -75,10 +77,13 @@ fn bucket_of(name: NameHash, buckets: u32) -> u32 {
     (((name >> 96) as u64 * u64::from(buckets)) >> 32) as u32
 }
 
-/// Returns where a name's word begins in a filter of this size, and its bits there.
-fn filter_bits(name: NameHash, bytes: usize) -> (usize, u64) {
-    let word = (u64::from((name >> 64) as u32) * (bytes / 8) as u64) >> 32;
-    (word as usize * 8, (0..6).fold(0, |bits, at| bits | 1 << (name as u64 >> (6 * at) & 63)))
+/// Returns the bits of a name in a filter of this size, each as the index of a byte and a mask.
+fn filter_bits(name: NameHash, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
+    let line = ((u64::from((name >> 64) as u32) * (bytes / LINE_BYTES) as u64) >> 32) as usize;
+    (0..8).map(move |word| {
+        let bit = (name as u64 >> (6 * word)) as usize % 64;
+        (line * LINE_BYTES + word * 8 + bit / 8, 1 << (bit % 8))
+    })
 }
 
 impl Table {
@@ -108,7 +113,7 @@ impl Table {
         pages.push(Kind::Page.batch(&[&page], now));
         let blocks = pages.len() as u32;
         let buckets = names.len().div_ceil(NAMES_PER_BUCKET) as u32;
-        let mut filter = vec![0; names.len().div_ceil(NAMES_PER_WORD) * 8];
+        let mut filter = vec![0; names.len().div_ceil(NAMES_PER_LINE) * LINE_BYTES];
         names.sort_unstable_by_key(|(name, _)| *name);
         let mut names = names.into_iter().peekable();
         for bucket in 0..buckets {
@@ -118,9 +123,9 @@ impl Table {
                 page.put_i64(named.position.due_ms);
                 page.put_i64(named.position.offset);
                 page.put_u8(named.is_tombstone.into());
-                let (at, bits) = filter_bits(name, filter.len());
-                let word = (&filter[at..]).get_u64() | bits;
-                (&mut filter[at..]).put_u64(word);
+                for (at, mask) in filter_bits(name, filter.len()) {
+                    filter[at] |= mask;
+                }
             }
             pages.push(Kind::Page.batch(&[&page], now));
         }
@@ -266,8 +271,7 @@ impl Table {
     /// Whether the table may have an entry of this name, as far as memory tells.
     pub(crate) fn may_have(&self, name: NameHash) -> bool {
         let Some(filter) = &self.filter else { return self.buckets > 0 };
-        let (at, bits) = filter_bits(name, filter.len());
-        (&filter[at..]).try_get_u64().is_ok_and(|word| word & bits == bits)
+        filter_bits(name, filter.len()).all(|(at, mask)| filter.get(at).is_some_and(|byte| byte & mask != 0))
     }
 
     /// Returns the highest of the remaining entries of a name. Loads the filter if it fits into `room` bytes.
