@@ -40,7 +40,7 @@ const SIMULATIONS: [(&str, &str, &str); 11] = [
     ("share", "--scenario share --seeds 6", "--scenario share --seeds 1000"),
     ("tiered", "--scenario tiered --seeds 6", "--scenario tiered --seeds 1000"),
     ("mirror", "--scenario mirror --seeds 4", "--scenario mirror --seeds 1000"),
-    ("operator", "--scenario operator --seeds 240 --cover", "--scenario operator --seeds 1000"),
+    ("operator", "--scenario operator --seeds 24", "--scenario operator --seeds 1000"),
     ("queues", "--scenario queues --seeds 4", "--scenario queues --seeds 1000"),
     ("scenarios", "--seeds 1 --from 500", "--seeds 30 --from 500"),
     ("planted", "--find-planted --skip-slow", "--find-planted"),

@@ -148,10 +148,11 @@ fn member_with(root: &Path, id: i32, port: u16, more: &[&str]) -> Node {
 fn a_node_is_drained_while_another_is_down_and_an_interrupted_run_leaves_no_limit() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_ports(1)[0];
-    let one = member(dir.path(), 1, port);
-    wait_until("the change feed", || one.run(&["topic", "list", "--internal"], "").contains("__meta"));
-    let _two = member(dir.path(), 2, port);
-    let three = member(dir.path(), 3, port);
+    // The controller moves the change feed by itself, at moments that this test does not choose.
+    let member = |id| member_with(dir.path(), id, port, &["chronik.change.feed.enable=false"]);
+    let one = member(1);
+    let _two = member(2);
+    let three = member(3);
     one.run(&["topic", "create", "orders", "-p", "6", "-r", "1"], "");
     let line = "x".repeat(1000) + "\n";
     one.run(&["produce", "orders"], &line.repeat(2000));
