@@ -190,6 +190,34 @@ impl HttpClient {
         Ok(Schemas { registry, snapshot, context: self.context.clone() })
     }
 
+    pub fn principal(&self) -> &Principal {
+        &self.context.principal
+    }
+
+    /// Returns the node's tables, if it has an object store. The caller authorizes what it serves of them.
+    pub fn tables(&self) -> Option<&Arc<chronik_tables::Tables>> {
+        self.context.shared.tables.as_ref()
+    }
+
+    /// Whether the client may describe a topic. A refusal is not audited, as when topics are listed.
+    pub fn may_describe(&self, topic: &str) -> bool {
+        self.context.may_describe(topic)
+    }
+
+    /// Authorizes reading a topic, which need not exist any more.
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED`.
+    pub fn authorize_read(&self, topic: &str) -> Result<(), ErrorCode> {
+        self.context.authorize_topic(Operation::Read, topic)
+    }
+
+    /// Charges bytes to the client's fetch quota, and waits while it is over that.
+    pub async fn charge_read(&self, bytes: usize) {
+        self.context.with_api(ApiKey::Fetch).charge_bytes(bytes);
+        self.throttle().await;
+    }
+
     /// Returns the ids of the brokers that are not fenced.
     pub fn brokers(&self) -> Vec<NodeId> {
         let image = self.context.cluster().image();

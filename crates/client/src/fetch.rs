@@ -179,7 +179,11 @@ impl Fetched {
         }
     }
 
-    fn of(from: Offset, data: PartitionData) -> Result<Fetched, Error> {
+    /// Reads a partition's part of a response.
+    ///
+    /// # Errors
+    /// The partition's error code.
+    pub fn of(from: Offset, data: PartitionData) -> Result<Fetched, Error> {
         Error::check(data.error_code, None)?;
         let aborted = data.aborted_transactions.iter().flatten();
         let mut aborted: Vec<_> =

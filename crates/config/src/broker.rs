@@ -26,6 +26,7 @@ settings! { Reader, Broker;
         pub cleaner: CleanerConfig = CleanerConfig::read(read),
         pub replication: ReplicationConfig = ReplicationConfig::read(read),
         pub schedule_buffer_bytes: u64 = "chronik.schedule.buffer.bytes",
+        pub tables: crate::TablesConfig = crate::TablesConfig::read(read),
         /// Cordoned log directories, and moves between them.
         pub log_dirs: LogDirsConfig = LogDirsConfig::read(read),
         pub client_quota: QuotaWindows = quota_windows!(read, ""),

@@ -36,6 +36,7 @@ mod shares;
 mod streams;
 mod synonyms;
 mod table;
+mod tables;
 mod telemetry;
 mod tier;
 mod topic;
@@ -79,6 +80,7 @@ pub use shares::{
 };
 pub use streams::{STREAMS_ASSIGNOR, StreamsConfig, StreamsGroupConfig};
 pub use table::{find, keys, nearest};
+pub use tables::{BadRecords, CatalogConfig, Decoding, TableConfig, TableMode, TablesConfig};
 pub use telemetry::{OtlpConfig, Selector, Subscription, TelemetryConfig};
 pub use tier::{
     AwsCredentials, AwsSource, AzureConfig, CustomFields, EncryptionConfig, GcsConfig, GcsCredentials,

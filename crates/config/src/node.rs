@@ -62,6 +62,8 @@ settings! { FileReader, Broker;
         pub telemetry: TelemetryConfig = TelemetryConfig::read(read)?,
         /// The object store of a broker with tiered storage.
         pub tier: Option<TierConfig> = if identity.is_broker { TierConfig::resolve(read.0)? } else { None },
+        /// The catalog of new tables; `None` is the built-in one.
+        pub table_catalog: Option<crate::CatalogConfig> = crate::CatalogConfig::resolve(read)?,
         /// `None` disables authorization.
         pub authorizer: Option<AuthorizerConfig> = AuthorizerConfig::resolve(read.0)?,
         /// The only folder whose files the client settings of a mirror may name.

@@ -82,6 +82,8 @@ settings! { Reader, Topic;
             target: target.into(),
             delay_ms_max: read.get(key!(Topic, "chronik.schedule.max.delay.ms")),
         }),
+        /// Whether `chronik.table` is on. [`crate::TableConfig`] has the table's settings.
+        pub has_table: bool = crate::TableMode::of(read.overrides).is_some(),
         pub compression_type: CompressionType =
             compression_type(&read.get::<String>(key!(Topic, "compression.type"))),
         /// -1 is the codec's default.

@@ -26,6 +26,8 @@ pub struct LogOptions {
     /// Whether the log is a schedule. Its retention stops at [`crate::Log::needed_from`], and a batch may be larger than
     /// a segment, since the leader writes the producers' records again, uncompressed.
     pub is_schedule: bool,
+    /// Whether its topic has a table. Retention and compaction then stop at [`crate::Log::needed_from`].
+    pub has_table: bool,
     /// `min.compaction.lag.ms`: younger records are not compacted.
     pub min_compaction_lag_ms: i64,
     /// `max.compaction.lag.ms`: older records are overdue for compaction. A compacted log's segments span at most this
@@ -73,6 +75,7 @@ impl Default for LogOptions {
             delete: true,
             compact: false,
             is_schedule: false,
+            has_table: false,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3_600_000,

@@ -1,4 +1,5 @@
-//! What clients and commands tell brokers about records that wait: in a schedule, or in a share partition.
+//! What clients and commands tell brokers about records that wait: in a schedule, in a share partition, or for their
+//! table.
 //!
 //! A [`Query`] travels as JSON in the tagged field `queue_query` of DescribeLogDirs, to the leader of the partitions
 //! that it is about. The field `queue_reply` has a `Result` of the type that the query names, or a [`Refusal`]. Kafka
@@ -7,6 +8,7 @@
 pub mod headers;
 pub mod schedule;
 pub mod share;
+pub mod table;
 
 use bytes::Bytes;
 use chronik_types::ErrorCode;
@@ -18,6 +20,7 @@ use serde::{Deserialize, Serialize};
 pub enum Query {
     Schedule(schedule::Query),
     Share(share::Query),
+    Table(table::Query),
 }
 
 /// Why a [`Query`] has no answer.
@@ -51,7 +54,7 @@ pub fn encode(value: &impl Serialize) -> Bytes {
 /// The field is empty, as in a response of Kafka, or was written by a release that this one does not understand.
 pub fn decode<T: DeserializeOwned>(field: &[u8]) -> Result<T, Refusal> {
     if field.is_empty() {
-        let message = "the node does not know records that wait: it runs Kafka, or an older Chronik";
+        let message = "the node does not know this query: it runs Kafka, or an older Chronik";
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
     serde_json::from_slice(field).map_err(|error| {

@@ -174,7 +174,7 @@ impl Registry {
     }
 
     /// Returns the current snapshot, if the topic has been read once.
-    pub(crate) fn snapshot(&self) -> Option<Arc<Snapshot>> {
+    pub fn snapshot(&self) -> Option<Arc<Snapshot>> {
         self.snapshot.load_full()
     }
 

@@ -1,4 +1,4 @@
-//! The HTTP API of a node: the schema registry, and producing and reading records.
+//! The HTTP API of a node: the schema registry, producing and reading records, and the catalog and files of tables.
 //!
 //! The server accepts connections within the limits of the broker's listeners, does the TLS handshake, and
 //! passes them to [`Service::serve`]. A request is authenticated before its body is read. Bodies are limited
@@ -7,6 +7,7 @@
 mod body;
 mod call;
 mod cors;
+mod iceberg;
 mod login;
 mod memory;
 mod openapi;
@@ -90,7 +91,18 @@ impl Service {
         request: hyper::Request<Incoming>,
     ) -> Result<HttpResponse, Reply> {
         let (head, body) = request.into_parts();
-        let call = Call::new(self, session.client(&head).await?, head);
+        if iceberg::files::is_signed(&head) {
+            return Box::pin(iceberg::files::answer(self, session, &head)).await;
+        }
+        if head.uri.path() == iceberg::tokens::PATH && head.method == hyper::Method::POST {
+            return Box::pin(iceberg::tokens::answer(session, head, body)).await.map(Reply::into_response);
+        }
+        let is_catalog = head.uri.path().starts_with(iceberg::ROOT);
+        let client = session.client(&head).await.map_err(|refusal| match refusal.status {
+            401 if is_catalog => iceberg::error(401, "NotAuthorizedException", login::CHALLENGE),
+            _ => refusal,
+        });
+        let call = Call::new(self, client?, head);
         if stream::is_stream(&call.head, &body) {
             return Box::pin(stream::answer(self, session, call.client.party(), call.head, body)).await;
         }
@@ -98,6 +110,7 @@ impl Service {
         let body = std::mem::take(&mut buffer.bytes);
         let reply = match call.head.uri.path().split('/').nth(1).unwrap_or_default() {
             "topics" | "brokers" | "v3" => proxy::answer(&call, body).await,
+            "iceberg" => Box::pin(iceberg::answer(&call, session.is_tls())).await,
             "openapi.json" => call.respond(|_| Ok(Reply::json(&openapi::description()))).await,
             _ => registry::answer(&call, body).await,
         };

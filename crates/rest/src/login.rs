@@ -22,6 +22,8 @@ use parking_lot::Mutex;
 
 use crate::reply::Reply;
 
+pub(crate) const CHALLENGE: &str =
+    "Log in with the user and password (Basic) or the token (Bearer) of a Kafka client.";
 const REMEMBERED_FOR: Duration = Duration::from_mins(1);
 
 /// The authentication state of one connection.
@@ -77,14 +79,29 @@ impl Session {
             Identification::Known(_) => Ok(self.connected.clone()),
             Identification::Sasl => self.log_in(head).await.ok_or_else(challenge),
         };
+        self.count(client.is_ok(), head.headers.contains_key(header::AUTHORIZATION));
+        client.map(|client| client.for_next_request())
+    }
+
+    /// Notes whether a request was authenticated.
+    pub(crate) fn count(&self, is_accepted: bool, has_credentials: bool) {
         let mut until_authenticated = self.until_authenticated.lock();
-        if client.is_ok() {
+        if is_accepted {
             *until_authenticated = None;
-        } else if until_authenticated.is_some() || head.headers.contains_key(header::AUTHORIZATION) {
+        } else if until_authenticated.is_some() || has_credentials {
             // Some clients send each request without credentials first. Once they have logged in, that is no try.
             self.refusals.fetch_add(1, Ordering::Relaxed);
         }
-        client.map(|client| client.for_next_request())
+    }
+
+    /// Returns the client of this connection with a principal that the caller has authenticated.
+    pub(crate) fn client_as(&self, principal: Principal) -> HttpClient {
+        self.node.http_client(Arc::clone(&self.peer.listener_name), self.peer.address, Arc::new(principal))
+    }
+
+    pub(crate) fn is_tls(&self) -> bool {
+        let config = self.node.config();
+        config.security.listener(&self.peer.listener_name).is_some_and(|listener| listener.protocol.has_tls())
     }
 
     /// Refuses a request under a foreign name, which a page of another site can make a browser send.
@@ -113,25 +130,25 @@ impl Session {
             .expires
             .map(|at| Duration::from_millis(at.0.saturating_sub(clock::now().0).max(0) as u64));
         let until = Instant::now() + rest.map_or(REMEMBERED_FOR, |rest| rest.min(REMEMBERED_FOR));
-        let client = self.node.http_client(
-            Arc::clone(&self.peer.listener_name),
-            self.peer.address,
-            Arc::new(identity.principal),
-        );
+        let client = self.client_as(identity.principal);
         *self.last_login.lock() = Some((sent.clone(), until, client.clone()));
         Some(client)
     }
 }
 
 fn challenge() -> Reply {
-    Reply::error(401, "Log in with the user and password (Basic) or the token (Bearer) of a Kafka client.")
+    Reply::error(401, CHALLENGE)
         .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"chronik\""))
 }
 
-fn credentials(header: &str) -> Option<Credentials> {
+pub(crate) fn credentials(header: &str) -> Option<Credentials> {
     let (scheme, value) = header.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
-        return Some(Credentials::Bearer(value.trim().to_owned()));
+        let token = value.trim();
+        return Some(
+            crate::iceberg::tokens::credentials(token)
+                .unwrap_or_else(|| Credentials::Bearer(token.to_owned())),
+        );
     }
     let pair = String::from_utf8(STANDARD.decode(value.trim()).ok()?).ok()?;
     let (user, password) = pair.split_once(':').filter(|_| scheme.eq_ignore_ascii_case("basic"))?;

@@ -41,7 +41,7 @@ struct Reserved {
 
 /// A response that keeps its reservation until it is sent.
 struct Unsent {
-    text: String,
+    bytes: Bytes,
     _reservation: Reservation,
 }
 
@@ -63,12 +63,13 @@ impl Reservation {
     }
 
     /// Counts a response in place of what the request held, even beyond the party's share.
-    pub(crate) fn hold(self, text: String) -> Bytes {
-        self.0.resize(text.len(), true);
-        if text.len() <= SMALL_BYTES {
-            text.into()
+    pub(crate) fn hold(self, response: impl Into<Bytes>) -> Bytes {
+        let bytes = response.into();
+        self.0.resize(bytes.len(), true);
+        if bytes.len() <= SMALL_BYTES {
+            bytes
         } else {
-            Bytes::from_owner(Unsent { text, _reservation: self })
+            Bytes::from_owner(Unsent { bytes, _reservation: self })
         }
     }
 }
@@ -105,7 +106,7 @@ impl Drop for Reserved {
 
 impl AsRef<[u8]> for Unsent {
     fn as_ref(&self) -> &[u8] {
-        self.text.as_bytes()
+        &self.bytes
     }
 }
 

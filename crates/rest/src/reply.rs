@@ -24,7 +24,16 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(crate) fn json(body: &Json) -> Reply {
-        Response { status: 200, body: body.to_string() }.into()
+        Reply::text(body.to_string())
+    }
+
+    /// Returns a success whose body is JSON already.
+    pub(crate) fn text(body: String) -> Reply {
+        Response { status: 200, body }.into()
+    }
+
+    pub(crate) fn with_status(self, status: u16) -> Reply {
+        Reply { status, ..self }
     }
 
     pub(crate) fn error(code: i32, message: impl Into<String>) -> Reply {

@@ -42,7 +42,7 @@ pub type Dial = Arc<dyn Fn(&str, u16, Duration) -> Connecting + Send + Sync>;
 /// A future that yields the content of a URL, or an error message.
 pub type Reading = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
 
-/// An HTTP POST to an address outside the cluster.
+/// An HTTP request with a body, to an address outside the cluster.
 pub struct Post<'a> {
     pub url: &'a str,
     /// The value of the `Authorization` header.
@@ -64,6 +64,9 @@ pub struct PostError {
 
 /// A future that yields the outcome of a [`Post`].
 pub type Posting = Pin<Box<dyn Future<Output = Result<(), PostError>> + Send>>;
+
+/// A future that yields the status and the body of an HTTP response, or why there is none.
+pub type Exchanging = Pin<Box<dyn Future<Output = Result<(u16, Bytes), String>> + Send>>;
 
 /// The kind of peer, which selects the listener whose TLS and SASL settings the connection uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +158,8 @@ pub enum Urgency {
     /// Long CPU-bound work. It should run on dedicated threads, so that it delays neither clients nor disk I/O.
     /// Work that a client causes goes through [`crate::heavy::run`] instead.
     Heavy,
+    /// CPU-bound work that no client waits for. It should run on threads that yield the processors to all others.
+    Bulk,
 }
 
 /// The environment of a node.
@@ -194,6 +199,11 @@ pub trait Env: Send + Sync + 'static {
     fn post(&self, post: &Post<'_>) -> Posting {
         let reason = format!("{} is not there", post.url);
         Box::pin(std::future::ready(Err(PostError { is_transient: false, reason })))
+    }
+
+    /// Sends a request with any method to an address outside the cluster.
+    fn exchange(&self, _method: &'static str, request: &Post<'_>) -> Exchanging {
+        Box::pin(std::future::ready(Err(format!("{} is not there", request.url))))
     }
 
     /// Reads the text of Kerberos's `krb5.conf`, with the files that it includes.

@@ -172,4 +172,20 @@ faults! {
     CutOverUnfenced,
     /// A mirror reports the time since its last response as its lag, however much it has not copied.
     UnderstateLag,
+    /// A table gets the records of aborted transactions.
+    TableAbortedRecords,
+    /// Retention and compaction do not wait for a table.
+    ExpireAheadOfTable,
+    /// A table's committer takes a commit for done although its catalog has not confirmed it.
+    AssumeTableCommit,
+    /// A table's committer deletes the files of commits that are not yet decided.
+    SweepUndecidedFiles,
+    /// An upsert table looks for the row that a record replaces only among those of the same commit.
+    KeepReplacedRows,
+    /// A merge of a table's files ignores their position deletes.
+    MergeWithoutDeletes,
+    /// A table's committer does not check what it reads from the store against its checksums.
+    TrustTableFiles,
+    /// A table goes on at its next offset without asking whether the log still has its last epoch.
+    SkipTableDivergence,
 }

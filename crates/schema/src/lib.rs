@@ -8,6 +8,7 @@
 //! takes are bounded.
 
 mod avro;
+pub mod columns;
 mod findings;
 pub mod json;
 mod json_schema;

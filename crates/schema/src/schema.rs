@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::columns::{Plan, Sink, Steps, TooWide};
 use crate::{Hazard, Incompatibility, Json, avro, json_schema, protobuf};
 
 /// The language of a schema.
@@ -289,6 +290,49 @@ impl Schema {
         match &self.0 {
             Parsed::Avro(schema) => schema.decode_as(payload, notation),
             _ => self.decode(message, payload),
+        }
+    }
+
+    /// Decodes the Avro value at the start of `bytes` as [`Schema::decode`] does, and advances past it.
+    pub fn decode_next(&self, bytes: &mut &[u8]) -> Result<Json, InvalidPayload> {
+        let Parsed::Avro(schema) = &self.0 else {
+            let problem = format!("a value of a {} schema does not show where it ends", self.format());
+            return Err(InvalidPayload { path: String::new(), problem });
+        };
+        schema.decode_next(bytes)
+    }
+
+    /// Returns the number for [`Schema::plan`] of the message that a Protobuf payload is; 0 for other formats.
+    pub fn message_of(&self, message: &[u32], payload: &[u8]) -> Result<usize, InvalidPayload> {
+        match &self.0 {
+            Parsed::Protobuf(schema) => schema.message_of(message, payload),
+            _ => Ok(0),
+        }
+    }
+
+    /// Compiles the plan for payloads of which [`Schema::message_of`] has returned `message`.
+    pub fn plan(&self, message: usize) -> Result<Plan, TooWide> {
+        match &self.0 {
+            Parsed::Avro(schema) => avro::columns::plan(schema),
+            Parsed::Json(schema) => json_schema::columns::plan(schema),
+            Parsed::Protobuf(schema) => schema.plan(message),
+        }
+    }
+
+    /// Reads a payload by one of this schema's plans. After an error, the sink has a part of it.
+    pub fn read_columns(
+        &self,
+        plan: &Plan,
+        payload: &[u8],
+        sink: &mut dyn Sink,
+    ) -> Result<(), InvalidPayload> {
+        match (&self.0, &plan.steps) {
+            (Parsed::Avro(schema), Steps::Avro(step)) => avro::columns::read(schema, step, payload, sink),
+            (Parsed::Json(_), Steps::Json(step)) => {
+                json_schema::columns::read(step, plan.shape.extra, payload, sink)
+            }
+            (Parsed::Protobuf(schema), Steps::Protobuf(step)) => schema.read_columns(step, payload, sink),
+            _ => unreachable!("a plan is used with the schema that made it"),
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_config::Schedule;
+use chronik_config::{Schedule, TableConfig};
 use chronik_host::cluster::Cluster;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{
@@ -91,15 +91,23 @@ pub(super) fn authorize_dead_letters<'a>(
 
 /// Authorizes the writes that a topic's settings have the brokers make: whoever names the target of a schedule needs
 /// Write on that target. If the topic exists he also needs Read on it, or he could send its records to himself.
+/// Whoever names the origin of a table could read any table, so that needs Alter on the cluster.
 /// `set` has the keys that the request sets, with their values.
 ///
-/// Errors: `TOPIC_AUTHORIZATION_FAILED`.
+/// Errors: `TOPIC_AUTHORIZATION_FAILED`, `CLUSTER_AUTHORIZATION_FAILED`.
 pub(super) fn authorize_target<'a>(
     context: &RequestContext,
     kind: i8,
     topic: &str,
-    set: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+    set: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
 ) -> Result<(), CommandError> {
+    if set.clone().any(|(key, value)| key == TableConfig::ORIGIN && value.is_some())
+        && !context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+    {
+        let message =
+            "chronik.table.origin has the brokers copy another table: that needs Alter on the cluster.";
+        return Err(CommandError::new(ErrorCode::ClusterAuthorizationFailed, message));
+    }
     let is_target = |(key, _): &(&str, _)| {
         *key == Schedule::TARGET && ResourceKind::from_code(kind) == ResourceKind::Topic
     };

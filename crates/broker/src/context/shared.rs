@@ -35,6 +35,7 @@ pub(crate) struct Shared {
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) mirrors: Arc<chronik_mirror::Mirrors>,
     pub(crate) schedules: Arc<chronik_schedule::Schedules>,
+    pub(crate) tables: Option<Arc<chronik_tables::Tables>>,
     pub(crate) registry: Option<Arc<Registry>>,
     pub(crate) tiering: Option<Arc<Tiering>>,
 }

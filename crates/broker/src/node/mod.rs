@@ -8,6 +8,7 @@
 mod inspect;
 mod restart;
 mod services;
+mod table_schemas;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -80,7 +81,7 @@ impl Node {
     pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let open_files_max = options.open_files_max;
         let host = Host::boot(env, options)?;
-        let Services { all, shares, registry, tiering, mirrors, schedules } = Services::new(&host);
+        let Services { all, shares, registry, tiering, mirrors, schedules, tables } = Services::new(&host);
         let metrics = Arc::clone(&host.replicas.metrics);
         let bytes_max = host.cluster.config().network.queued_request_bytes_max;
         let shared = Arc::new(Shared {
@@ -92,6 +93,7 @@ impl Node {
             tiering,
             mirrors,
             schedules,
+            tables,
             liveness_probes: LivenessProbes::new(&host.cluster),
             telemetry: Telemetry::new(&host.cluster, &metrics),
             metrics: Arc::clone(&metrics),

@@ -9,6 +9,7 @@ use chronik_mirror::Mirrors;
 use chronik_registry_service::Registry;
 use chronik_schedule::Schedules;
 use chronik_shares::Shares;
+use chronik_tables::Tables;
 use chronik_tiering::Tiering;
 
 /// The services of a node, and by name those that requests call.
@@ -19,6 +20,7 @@ pub(super) struct Services {
     pub(super) tiering: Option<Arc<Tiering>>,
     pub(super) mirrors: Arc<Mirrors>,
     pub(super) schedules: Arc<Schedules>,
+    pub(super) tables: Option<Arc<Tables>>,
 }
 
 impl Services {
@@ -28,6 +30,9 @@ impl Services {
         let shares = Shares::new(&host.coordinators, registry.clone().map(|registry| registry as _));
         let mirrors = Mirrors::new(&host.coordinators);
         let schedules = Schedules::new(&host.coordinators);
+        let schemas =
+            registry.clone().map(|registry| Arc::new(super::table_schemas::TableSchemas(registry)) as _);
+        let tables = Tables::new(&host.coordinators, schemas);
         let rows = [
             row(Some(&host.replicas)),
             row(Some(&host.coordinators)),
@@ -36,8 +41,17 @@ impl Services {
             row(registry.as_ref()),
             row(Some(&mirrors)),
             row(Some(&schedules)),
+            row(tables.as_ref()),
         ];
-        Services { all: rows.into_iter().flatten().collect(), shares, registry, tiering, mirrors, schedules }
+        Services {
+            all: rows.into_iter().flatten().collect(),
+            shares,
+            registry,
+            tiering,
+            mirrors,
+            schedules,
+            tables,
+        }
     }
 }
 

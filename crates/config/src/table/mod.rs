@@ -14,6 +14,7 @@ mod rows;
 mod schedule;
 mod scopes;
 mod security;
+mod tables;
 mod topic;
 mod topics;
 mod transactions;
@@ -46,6 +47,8 @@ pub(super) const AREAS: &[&[Key]] = &[
     mirror::MIRRORED,
     schedule::SCHEDULE,
     schedule::SCHEDULES,
+    tables::TABLE,
+    tables::TABLES,
 ];
 
 static INDEX: LazyLock<BTreeMap<(Scope, &'static str), &'static Key>> = LazyLock::new(|| {

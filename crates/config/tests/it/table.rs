@@ -29,6 +29,7 @@ const OTHER_PREFIXES: &[&str] = &[
     "redpanda.",
     "chronik.tier.",
     "chronik.schedule.",
+    "chronik.table",
     "rsm.config.",
     "rlmm.config.",
 ];

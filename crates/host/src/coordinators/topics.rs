@@ -99,6 +99,14 @@ impl CoordinatorTopic {
         },
     };
 
+    /// The catalog of the tables. The leader of a partition commits to the tables that it holds.
+    pub const TABLES: CoordinatorTopic = CoordinatorTopic {
+        name: chronik_state::cluster::TABLES_TOPIC,
+        layout: |BrokerConfig { groups, .. }, _| {
+            (12, groups.topic_replication_factor, vec![("segment.bytes", (4 << 20).to_string())])
+        },
+    };
+
     /// The schema registry's topic, whose name can be configured.
     pub const SCHEMAS: CoordinatorTopic = CoordinatorTopic {
         name: "_schemas",

@@ -66,7 +66,7 @@ impl Log {
             self.rare.cleaned_to.filter(|to| (self.start..=self.end).contains(to)).unwrap_or(self.start);
         // Stop at the durable offset: if a crash lost a transaction marker, the transaction's records below it would be
         // open again.
-        let stable = self.last_stable_offset(high_watermark.min(self.sync.durable));
+        let stable = self.last_stable_offset(high_watermark.min(self.sync.durable)).min(self.needed_from());
         let files = Arc::clone(&self.files);
         let min_lag = self.options.min_compaction_lag_ms;
         let max_lag = self.options.max_compaction_lag_ms;

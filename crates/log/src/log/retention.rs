@@ -86,13 +86,14 @@ pub(super) fn largest_timestamp(segment: &mut Segment, files: &Files) -> Result<
 }
 
 impl Log {
-    /// Returns the offset from which on retention deletes nothing. For a schedule that is its start, unless its leader
-    /// has said otherwise; the other replicas follow the leader's start.
+    /// Returns the offset from which on retention and compaction remove nothing. For a schedule, and for a topic with a
+    /// table, that is the log's start unless their service has said otherwise.
     pub fn needed_from(&self) -> Offset {
-        if self.options.is_schedule { self.rare.needed_from.unwrap_or(self.start) } else { Offset(i64::MAX) }
+        let is_needed = self.options.is_schedule || self.options.has_table;
+        if is_needed { self.rare.needed_from.unwrap_or(self.start) } else { Offset(i64::MAX) }
     }
 
-    /// Sets or withdraws what [`Log::needed_from`] returns for a schedule. It is not stored.
+    /// Sets or withdraws what [`Log::needed_from`] returns for such a log. It is not stored.
     pub fn set_needed_from(&mut self, needed_from: Option<Offset>) {
         self.rare = super::RareOffsets { needed_from, ..*self.rare }.into();
     }

@@ -25,15 +25,25 @@ const REAL_BYTES: usize = 64;
 const LOGICAL_BYTES: usize = 256;
 
 pub(super) fn decode(schema: &Schema, payload: &[u8], notation: Notation) -> Result<Json, InvalidPayload> {
-    let steps = payload.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_BASE).min(STEPS_MAX);
-    let is_plain = notation == Notation::Plain;
-    let mut decoder =
-        Decoder { types: &schema.types, input: Input(payload), budget: Budget::new(steps), is_plain };
+    let mut input = Input(payload);
     if schema.is_bare_bytes() {
-        return Ok(decoder.shown(schema.root, latin1(payload))?);
+        return Ok(Decoder::new(&schema.types, input, notation).shown(schema.root, latin1(payload))?);
     }
-    let value = decoder.value(schema.root, 0)?;
-    decoder.input.end()?;
+    let value = next(&schema.types, schema.root, &mut input, notation)?;
+    input.end()?;
+    Ok(value)
+}
+
+/// Decodes the value at the start of `input`.
+pub(super) fn next(
+    types: &Types,
+    id: TypeId,
+    input: &mut Input<'_>,
+    notation: Notation,
+) -> Result<Json, Fault> {
+    let mut decoder = Decoder::new(types, Input(input.0), notation);
+    let value = decoder.value(id, 0)?;
+    input.take(input.0.len() - decoder.input.0.len())?;
     Ok(value)
 }
 
@@ -48,7 +58,12 @@ struct Decoder<'a> {
     is_plain: bool,
 }
 
-impl Decoder<'_> {
+impl<'a> Decoder<'a> {
+    fn new(types: &'a Types, input: Input<'a>, notation: Notation) -> Decoder<'a> {
+        let steps = input.0.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_BASE).min(STEPS_MAX);
+        Decoder { types, input, budget: Budget::new(steps), is_plain: notation == Notation::Plain }
+    }
+
     fn spend(&mut self, bytes: usize) -> Result<(), Fault> {
         if self.budget.spend(bytes) {
             Ok(())

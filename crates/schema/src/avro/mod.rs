@@ -5,6 +5,7 @@
 //! tree: every walk either visits a type once, or has a budget.
 
 mod binary;
+pub(crate) mod columns;
 mod compatibility;
 mod decode;
 mod defaults;
@@ -127,6 +128,13 @@ impl Schema {
 
     pub(crate) fn decode_as(&self, payload: &[u8], notation: Notation) -> Result<Json, InvalidPayload> {
         decode::decode(self, payload, notation)
+    }
+
+    pub(crate) fn decode_next(&self, bytes: &mut &[u8]) -> Result<Json, InvalidPayload> {
+        let mut input = binary::Input(bytes);
+        let value = decode::next(&self.types, self.root, &mut input, Notation::Standard)?;
+        *bytes = input.0;
+        Ok(value)
     }
 
     pub(crate) fn encode(

@@ -33,6 +33,8 @@ pub(super) struct Node {
     /// Empty if there is no `type`.
     pub types: Vec<Type>,
     pub has_default: bool,
+    /// Whether its `format` is `date-time`, which is not validated.
+    pub is_date_time: bool,
     pub enumeration: Option<Box<Values>>,
     pub constant: Option<Box<Values>>,
     pub combinations: Vec<(Combinator, Vec<NodeId>)>,

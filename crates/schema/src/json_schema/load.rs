@@ -167,6 +167,7 @@ impl<'a> Loader<'a> {
             self.get("title", "a string", Json::as_str);
             self.get("description", "a string", Json::as_str);
         }
+        node.is_date_time = members.get("format").and_then(Json::as_str) == Some("date-time");
         node.types =
             self.get("type", "the name of a JSON type, or an array of such", types).unwrap_or_default();
         node.enumeration =

@@ -5,6 +5,7 @@
 //! and validation runs on the produce path.
 
 mod budget;
+pub(crate) mod columns;
 mod compare;
 mod document;
 mod graph;

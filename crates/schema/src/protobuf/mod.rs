@@ -26,10 +26,13 @@ use indexmap::IndexMap;
 use self::built_in::BUILT_IN;
 use self::link::Linker;
 use self::syntax::{Enum, File, Message, Origin, Scalar, Syntax, Type};
+use crate::columns::{Plan, Sink, TooWide};
 use crate::{
     Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Policy, Rendering,
     Tagged,
 };
+
+pub(crate) use payload::columns::Step;
 
 /// The most semicolons, commas, dots and braces in a new schema. Its cost depends on them, more than on its length.
 const PARTS_MAX: usize = 100_000;
@@ -159,6 +162,23 @@ impl Schema {
         out: &mut Vec<u8>,
     ) -> Result<(), InvalidPayload> {
         self.codec().encode(message, value, out)
+    }
+
+    pub(crate) fn message_of(&self, message: &[u32], payload: &[u8]) -> Result<usize, InvalidPayload> {
+        self.codec().message_of(message, payload)
+    }
+
+    pub(crate) fn plan(&self, message: usize) -> Result<Plan, TooWide> {
+        self.codec().plan(message)
+    }
+
+    pub(crate) fn read_columns(
+        &self,
+        step: &Step,
+        payload: &[u8],
+        sink: &mut dyn Sink,
+    ) -> Result<(), InvalidPayload> {
+        self.codec().read_columns(step, payload, sink)
     }
 
     fn codec(&self) -> &payload::Codec {

@@ -5,6 +5,7 @@
 //! append costs less than two thread wake-ups. Control, background and maintenance work each have their own threads: a
 //! sync that a client waits for never queues behind log cleaning, and the quorum never queues behind either. CPU-heavy
 //! work has its own threads too, for half of the cores, and a few more so that no client waits for another's long job.
+//! Bulk work has threads of a low priority, from its first job on.
 
 pub(crate) mod audit;
 mod fair_queue;
@@ -12,20 +13,21 @@ pub(crate) mod lane;
 mod link;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use chronik_config::{BrokerConfig, NodeConfig};
+use chronik_config::{BrokerConfig, Lookup, NodeConfig};
 use chronik_net::clock;
 use chronik_net::kerberos;
 use chronik_net::source;
 use chronik_net::url::{self, Body, Query};
 use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::env::{
-    Blocking, Connecting, Destination, Dial, Env, OwnedTask, Post, PostError, Posting, Reading, Task, Urgency,
+    Blocking, Connecting, Destination, Dial, Env, Exchanging, OwnedTask, Post, PostError, Posting, Reading,
+    Task, Urgency,
 };
 use chronik_runtime::owner::Owner;
 use chronik_runtime::store::Store;
@@ -55,6 +57,10 @@ const HEAVY_LONG_AFTER: Duration = Duration::from_millis(20);
 /// The threads for that company. They are few, because a heavy job can take much memory.
 const HEAVY_SPARE_THREADS: usize = 4;
 
+/// How many bulk jobs run at a time, and their nice value.
+const BULK_THREADS: usize = 3;
+const BULK_NICE: i32 = 15;
+
 /// The environment of a real node.
 pub(crate) struct TokioEnv {
     runtime: Handle,
@@ -64,6 +70,8 @@ pub(crate) struct TokioEnv {
     read_ahead: Lane,
     maintenance: Lane,
     heavy: Lane,
+    /// `None` if its first thread could not be started.
+    bulk: OnceLock<Option<Lane>>,
     connector: Arc<Connector>,
     for_mirrors: Arc<source::Allowed>,
     audit: Option<AuditLog>,
@@ -107,6 +115,7 @@ impl TokioEnv {
             read_ahead,
             maintenance,
             heavy,
+            bulk: OnceLock::new(),
             connector,
             for_mirrors: Arc::new(source::Allowed {
                 secrets_dir: node.mirror_secrets_dir.clone(),
@@ -123,10 +132,43 @@ impl TokioEnv {
         }))
     }
 
-    /// Returns the thread pools, which end once nothing of the node is left.
+    /// Returns the thread pools that may touch its files, which end once nothing of the node is left.
     pub(crate) fn lanes(&self) -> [WeakLane; 5] {
         [&self.control, &self.background, &self.read_ahead, &self.maintenance, &self.heavy]
             .map(Lane::downgrade)
+    }
+
+    fn block_in_bulk(&self, work: Blocking) {
+        let limits =
+            Limits { jobs_max: BULK_THREADS, stuck_after: Duration::ZERO, threads_max: BULK_THREADS };
+        let Some(lane) = self.bulk.get_or_init(|| Lane::new("chronik-bulk", limits, &self.span).ok()) else {
+            return self.block(Urgency::Heavy, work);
+        };
+        lane.push(catching_panics(Box::new(|| {
+            // Only on Linux does this apply to the thread alone. Without it, the work is merely less polite.
+            if cfg!(target_os = "linux") {
+                let _ = rustix::process::setpriority_process(None, BULK_NICE);
+            }
+            work();
+        })));
+    }
+
+    /// Has `send` make a blocking HTTP request on another thread.
+    fn send<T, F>(&self, request: &Post<'_>, send: F) -> impl Future<Output = anyhow::Result<T>> + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(&str, Body<'_>, &dyn Lookup) -> anyhow::Result<T> + Send + 'static,
+    {
+        let url = request.url.to_owned();
+        let authorization = request.authorization.map(str::to_owned);
+        let tls =
+            BTreeMap::from_iter(request.truststore.map(|path| ("ssl.truststore.location", path.to_owned())));
+        let content_type = request.content_type;
+        let content = request.body.clone();
+        let sent = self.runtime.spawn_blocking(move || {
+            send(&url, Body { authorization: authorization.as_deref(), content_type, content }, &tls)
+        });
+        async move { sent.await.unwrap_or_else(|error| Err(error.into())) }
     }
 
     /// Runs a blocking read on another thread.
@@ -194,23 +236,20 @@ impl Env for TokioEnv {
     }
 
     fn post(&self, post: &Post<'_>) -> Posting {
-        let url = post.url.to_owned();
-        let authorization = post.authorization.map(str::to_owned);
-        let tls =
-            BTreeMap::from_iter(post.truststore.map(|path| ("ssl.truststore.location", path.to_owned())));
-        let content_type = post.content_type;
-        let content = post.body.clone();
-        let sent = self.runtime.spawn_blocking(move || {
-            let body = Body { authorization: authorization.as_deref(), content_type, content };
-            url::read(&url, &Query { post: Some(body), ..Query::get(&tls) })
-        });
+        let send =
+            self.send(post, |url, body, tls| url::read(url, &Query { post: Some(body), ..Query::get(tls) }));
         Box::pin(async move {
-            let sent = sent.await.unwrap_or_else(|error| Err(error.into()));
+            let sent = send.await;
             sent.map(drop).map_err(|error| PostError {
                 is_transient: url::is_transient(&error),
                 reason: format!("{error:#}"),
             })
         })
+    }
+
+    fn exchange(&self, method: &'static str, request: &Post<'_>) -> Exchanging {
+        let send = self.send(request, move |url, body, tls| url::exchange(method, url, body, tls));
+        Box::pin(async move { send.await.map_err(|error| format!("{error:#}")) })
     }
 
     fn block(&self, urgency: Urgency, work: Blocking) {
@@ -221,6 +260,7 @@ impl Env for TokioEnv {
             Urgency::ReadAhead => self.read_ahead.push(work),
             Urgency::Maintenance => self.maintenance.push(work),
             Urgency::Heavy => self.block_for(&Owner::node(""), work),
+            Urgency::Bulk => self.block_in_bulk(work),
         }
     }
 

@@ -12,6 +12,9 @@ pub const META_TOPIC: &str = "__meta";
 /// The catalog of tiered storage.
 pub const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 
+/// The catalog of the topics' Iceberg tables.
+pub const TABLES_TOPIC: &str = "__tables";
+
 /// A topic that the cluster keeps for itself.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InternalTopic {
@@ -52,7 +55,7 @@ const UNLIMITED: &[(&str, &str)] =
 const CLEAN_ELECTIONS: &[(&str, &str)] = &[("unclean.leader.election.enable", "false")];
 
 /// The topics with fixed names.
-static NAMED: [InternalTopic; 5] = [
+static NAMED: [InternalTopic; 6] = [
     InternalTopic {
         name: "__consumer_offsets",
         content: "the groups and their offsets",
@@ -92,6 +95,16 @@ static NAMED: [InternalTopic; 5] = [
         open: None,
         deletion: Deletion::UnlessTiered,
         replication_factor_key: Some("rlmm.config.remote.log.metadata.topic.replication.factor"),
+    },
+    InternalTopic {
+        name: TABLES_TOPIC,
+        content: "the catalog of the Iceberg tables",
+        is_marked: true,
+        pinned: COMPACTED,
+        initial: CLEAN_ELECTIONS,
+        open: None,
+        deletion: Deletion::Allowed,
+        replication_factor_key: Some("offsets.topic.replication.factor"),
     },
     InternalTopic {
         name: META_TOPIC,

@@ -23,7 +23,8 @@ use crate::records::Record;
 pub use chronik_types::check_topic_name;
 pub use commands::*;
 pub use internal_topics::{
-    Deletion, InternalTopic, META_TOPIC, REMOTE_LOG_METADATA_TOPIC, can_be_tiered, is_internal_topic,
+    Deletion, InternalTopic, META_TOPIC, REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC, can_be_tiered,
+    is_internal_topic,
 };
 pub use leadership::STEP_PARTITIONS;
 pub use options::ClusterOptions;

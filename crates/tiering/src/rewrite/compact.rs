@@ -43,7 +43,10 @@ impl Job {
         let cleaner = self.tiering.cluster.config.load().cleaner.clone();
         let own = self
             .with_log(|log, high_watermark| {
-                Ok(log.local_start_offset().min(log.last_stable_offset(high_watermark)))
+                Ok(log
+                    .local_start_offset()
+                    .min(log.last_stable_offset(high_watermark))
+                    .min(log.needed_from()))
             })
             .await?;
         let is_uploading =

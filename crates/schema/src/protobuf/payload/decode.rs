@@ -13,10 +13,15 @@ const RESULT_BYTES_MAX: usize = 64 << 20;
 const VALUE_BYTES: usize = 128;
 
 /// A field with its position in `MessageType::fields`.
-type Found<'a> = (usize, Raw<'a>);
+pub(super) type Found<'a> = (usize, Raw<'a>);
 
 pub(super) fn decode(codec: &Codec, id: MessageId, payload: &[u8]) -> Result<Json, Fault> {
-    Decoder { codec, bytes_left: RESULT_BYTES_MAX }.message(id, &[(0, Raw::Bytes(payload))], 1)
+    merged(codec, id, &[(0, Raw::Bytes(payload))])
+}
+
+/// Converts a message that may come in several parts.
+pub(super) fn merged(codec: &Codec, id: MessageId, parts: &[Found<'_>]) -> Result<Json, Fault> {
+    Decoder { codec, bytes_left: RESULT_BYTES_MAX }.message(id, parts, 1)
 }
 
 struct Decoder<'a> {
@@ -26,7 +31,7 @@ struct Decoder<'a> {
 }
 
 /// Returns the known fields of a message that may come in several parts, sorted by position.
-fn read<'a>(message: &MessageType, parts: &[Found<'a>]) -> Result<Vec<Found<'a>>, Fault> {
+pub(super) fn read<'a>(message: &MessageType, parts: &[Found<'a>]) -> Result<Vec<Found<'a>>, Fault> {
     let mut found = Vec::new();
     // For each oneof, the field that is set, and where in `found` its values start.
     let mut oneofs: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
@@ -40,7 +45,7 @@ fn read<'a>(message: &MessageType, parts: &[Found<'a>]) -> Result<Vec<Found<'a>>
                 oneofs.insert(oneof, (position, found.len()));
             }
             if found.len() == RESULT_BYTES_MAX / VALUE_BYTES {
-                return Err("the JSON would be too large".into());
+                return Err("the message has too many values".into());
             }
             found.push((position, raw));
         }
@@ -55,12 +60,12 @@ fn read<'a>(message: &MessageType, parts: &[Found<'a>]) -> Result<Vec<Found<'a>>
 }
 
 /// Returns the values of one field.
-fn values<'f, 'a>(message: &MessageType, found: &'f [Found<'a>], number: u32) -> &'f [Found<'a>] {
+pub(super) fn values<'f, 'a>(message: &MessageType, found: &'f [Found<'a>], number: u32) -> &'f [Found<'a>] {
     let position = message.position(number);
     found.chunk_by(|a, b| a.0 == b.0).find(|values| Some(values[0].0) == position).unwrap_or_default()
 }
 
-fn last<'a>(values: &[Found<'a>]) -> Raw<'a> {
+pub(super) fn last<'a>(values: &[Found<'a>]) -> Raw<'a> {
     values.last().map_or(Raw::Bits(0), |(_, raw)| *raw)
 }
 

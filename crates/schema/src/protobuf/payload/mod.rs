@@ -3,6 +3,7 @@
 //! All three work on tables that are compiled once for a schema. As in any Protobuf parser, fields with unknown
 //! numbers are skipped; extensions count as such. A known number with the wrong wire type is an error.
 
+pub(super) mod columns;
 mod compile;
 mod decode;
 mod encode;

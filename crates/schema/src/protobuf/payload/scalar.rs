@@ -10,9 +10,12 @@ use super::{EnumType, Fault, Scalar};
 use crate::Json;
 use crate::protobuf::wire::Raw;
 
+pub(super) fn unzigzag(bits: u64) -> i64 {
+    (bits >> 1) as i64 ^ -((bits & 1) as i64)
+}
+
 pub(super) fn to_json(scalar: Scalar, raw: Raw<'_>) -> Json {
     let bits = raw.bits();
-    let unzigzag = |bits: u64| (bits >> 1) as i64 ^ -((bits & 1) as i64);
     match scalar {
         Scalar::Bool => Json::Bool(bits != 0),
         Scalar::Int32 | Scalar::Sfixed32 => Json::from(bits as i32),

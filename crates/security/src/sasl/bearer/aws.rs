@@ -1,8 +1,5 @@
 //! The token of Amazon MSK's IAM login: a URL with an AWS Signature Version 4 in its query, in base64url.
 
-use std::fmt::Write;
-
-use aws_lc_rs::{digest, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_config::Secret;
@@ -11,8 +8,8 @@ use jiff::Timestamp;
 
 use super::Token;
 use crate::sasl::ClientError;
+use crate::sigv4::{ALGORITHM, Signed, sha256};
 
-const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SERVICE: &str = "kafka-cluster";
 const LIFETIME_SECONDS: u32 = 900;
 
@@ -48,25 +45,10 @@ impl AwsKeys {
              &X-Amz-Expires={LIFETIME_SECONDS}{session}&X-Amz-SignedHeaders=host"
         );
         let request = format!("GET\n/\n{query}\nhost:{host}\n\nhost\n{}", sha256(""));
-        let signed = format!("{ALGORITHM}\n{time}\n{scope}\n{}", sha256(&request));
-        // The key is derived from the parts of the scope, one after the other.
-        let first = format!("AWS4{}", self.secret.reveal()).into_bytes();
-        let signature = scope.split('/').chain([&*signed]).fold(first, |key, text| {
-            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
-        });
-        format!("https://{host}/?{query}&X-Amz-Signature={}", hex(&signature))
+        let signature =
+            Signed { time: &time, scope: &scope, request: &request }.signature(self.secret.reveal());
+        format!("https://{host}/?{query}&X-Amz-Signature={signature}")
     }
-}
-
-fn sha256(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.

@@ -122,6 +122,7 @@ pub(super) fn accept(
     if kind == Resource::Topic {
         compacted_tiering::check_topic(context, &resource.name, Some(&before), &overrides)?;
         super::guard_schedules::check_topic(context, &resource.name, Some(&before), &overrides)?;
+        super::guard_tables::check_topic(context, &resource.name, Some(&before), &overrides)?;
         policy.check(&resource.name, TopicChange::Settings { before: &before, after: &overrides })?;
     }
     let cordons = |(key, value): &(Name, Option<Name>)| {

@@ -203,6 +203,7 @@ pub(super) fn check_configs(
         .map_err(|error| CommandError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     super::compacted_tiering::check_topic(context, name, None, &overrides)?;
     super::guard_schedules::check_topic(context, name, None, &overrides)?;
+    super::guard_tables::check_topic(context, name, None, &overrides)?;
     Ok(overrides)
 }
 

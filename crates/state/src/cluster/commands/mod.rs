@@ -27,6 +27,7 @@ mod fence_brokers;
 mod guard_internal_topics;
 mod guard_mirrors;
 mod guard_schedules;
+mod guard_tables;
 mod heartbeat;
 mod maintain_internal_topics;
 mod next_step;

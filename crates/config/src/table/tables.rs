@@ -1,0 +1,51 @@
+//! Keys of topics as Iceberg tables.
+
+use super::rows::*;
+
+keys! { TABLE, Topic;
+    "chronik.table", String = "off", OneOf(&["off", "append", "upsert"]), Medium, ClusterWide, internal, Acts,
+        "Keeps an Iceberg table of the topic: with a row for each record (append), or for each key (upsert).";
+    "chronik.table.interval.ms", Long = "60000", Min(100), Medium, ClusterWide, internal, Acts,
+        "How often new records are committed to the table.";
+    "chronik.table.value", String = "schema", OneOf(&["schema", "binary", "string"]), Low, ClusterWide, internal, Acts,
+        "How values become columns: by the schema that they name, if any, or as the one column value.";
+    "chronik.table.key", String = "binary", OneOf(&["binary", "string", "schema"]), Low, ClusterWide, internal, Acts,
+        "Unless binary, keys are also decoded into the column _kafka_decoded_key.";
+    "chronik.table.unwrap", String = "none", OneOf(&["none", "debezium"]), Low, ClusterWide, internal, Acts,
+        "With debezium, the row is the field after of a change event, and a deletion counts as a tombstone.";
+    "chronik.table.bad.records", String = "row", OneOf(&["row", "skip", "stop"]), Low, ClusterWide, internal, Acts,
+        "What becomes of a record that cannot be decoded: a row with _kafka_error, nothing, or the partition stops.";
+    "chronik.table.retention.ms", Long = "-1", Min(-1), Low, ClusterWide, internal, Acts,
+        "An append table drops the files whose records are all older than this; -1 keeps them for ever.";
+    "chronik.table.snapshot.retention.ms", Long = "3600000", Min(0), Low, ClusterWide, internal, Acts,
+        "For how long a snapshot stays readable after the next one. No query may take longer.";
+    "chronik.table.maintenance", Boolean = "true", Any, Low, ClusterWide, internal, Acts,
+        "Whether small files are merged and snapshots expire.";
+    "chronik.table.origin", String = null, Any, Low, ClusterWide, internal, Acts,
+        "Set by a restore: the folder in the object store with the tables of the topic that this one replaces.";
+}
+
+keys! { TABLES, Broker;
+    "chronik.tables.buffer.bytes", Long = "67108864", Min(4096), Low, ClusterWide, public, Acts,
+        "Memory for the rows that a broker has not yet written to the files of its tables.";
+    "chronik.tables.cache.bytes", Long = "67108864", Min(0), Low, ClusterWide, public, Acts,
+        "Memory for the keys of upsert tables, 16 bytes a row. The others are read from the store for each commit.";
+    "chronik.tables.unencrypted.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,
+        "Whether tables are written although remote segments are encrypted. Their files never are.";
+    "chronik.tables.catalog.url", String = null, Any, Medium, ReadOnly, public, Acts,
+        "An Iceberg REST catalog, without /v1, in which new tables are created; unset uses the built-in one.";
+    "chronik.tables.catalog.warehouse", String = null, Any, Low, ReadOnly, public, Acts,
+        "The warehouse to ask that catalog for.";
+    "chronik.tables.catalog.namespace", String = "kafka", Any, Low, ReadOnly, public, Acts,
+        "The namespace of the tables in that catalog; dots separate its levels.";
+    "chronik.tables.catalog.token", Password = null, Any, Low, ReadOnly, public, Acts,
+        "A bearer token for that catalog.";
+    "chronik.tables.catalog.credential", Password = null, Any, Low, ReadOnly, public, Acts,
+        "CLIENT_ID:SECRET, with which tokens for that catalog are fetched.";
+    "chronik.tables.catalog.oauth.url", String = null, Any, Low, ReadOnly, public, Acts,
+        "Where those tokens are fetched; unset is the catalog's own /v1/oauth/tokens.";
+    "chronik.tables.catalog.oauth.scope", String = "catalog", Any, Low, ReadOnly, public, Acts,
+        "The scope of those tokens.";
+    "chronik.tables.catalog.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
+        "A PEM file with the certificates to trust for that catalog; unset trusts those of the system.";
+}

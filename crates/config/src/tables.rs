@@ -1,0 +1,139 @@
+//! The typed settings of topics as Iceberg tables (docs/design/tables.md).
+
+use std::sync::Arc;
+
+use crate::setting::{FileReader, Reader, key, settings};
+use crate::{ConfigError, Lookup, Secret};
+
+/// What a table has a row for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableMode {
+    /// Each record.
+    Append,
+    /// The last record of each key in a partition, unless that is a tombstone.
+    Upsert,
+}
+
+/// How keys or values become columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Decoding {
+    Binary,
+    String,
+    /// By the schema that they name. Those that name none stay binary.
+    Schema,
+}
+
+/// What becomes of a record that cannot be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BadRecords {
+    Row,
+    Skip,
+    Stop,
+}
+
+impl TableMode {
+    /// The key that gives a topic a table.
+    pub const KEY: &str = "chronik.table";
+
+    /// Returns the mode that a topic's overrides name, if it has a table.
+    pub fn of(overrides: &dyn Lookup) -> Option<TableMode> {
+        TableMode::named(overrides.get(TableMode::KEY)?.trim())
+    }
+
+    /// The inverse of [`TableMode::name`].
+    pub fn named(name: &str) -> Option<TableMode> {
+        [TableMode::Append, TableMode::Upsert].into_iter().find(|mode| mode.name() == name)
+    }
+
+    /// Returns the value of [`TableMode::KEY`].
+    pub fn name(self) -> &'static str {
+        match self {
+            TableMode::Append => "append",
+            TableMode::Upsert => "upsert",
+        }
+    }
+}
+
+impl Decoding {
+    fn named(name: &str) -> Decoding {
+        match name {
+            "string" => Decoding::String,
+            "schema" => Decoding::Schema,
+            _ => Decoding::Binary,
+        }
+    }
+}
+
+settings! { Reader, Topic;
+    /// The settings of a topic's table. Those of its maintenance apply also after it is switched off.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct TableConfig(read) {
+        /// `None` if it is switched off.
+        pub mode: Option<TableMode> = TableMode::of(read.overrides),
+        pub interval_ms: u64 = "chronik.table.interval.ms",
+        pub value: Decoding = Decoding::named(&read.get::<String>(key!(Topic, "chronik.table.value"))),
+        pub key: Decoding = Decoding::named(&read.get::<String>(key!(Topic, "chronik.table.key"))),
+        pub unwraps_debezium: bool = read.get::<String>(key!(Topic, "chronik.table.unwrap")) == "debezium",
+        pub bad_records: BadRecords = match read.get::<String>(key!(Topic, "chronik.table.bad.records")).as_str() {
+            "skip" => BadRecords::Skip,
+            "stop" => BadRecords::Stop,
+            _ => BadRecords::Row,
+        },
+        /// `None` keeps for ever.
+        pub retention_ms: Option<u64> = "chronik.table.retention.ms",
+        pub snapshot_retention_ms: u64 = "chronik.table.snapshot.retention.ms",
+        pub is_maintained: bool = "chronik.table.maintenance",
+        pub origin: Option<Arc<str>> = "chronik.table.origin",
+    }
+}
+
+impl TableConfig {
+    /// The key that names the tables from which a restored topic's table is copied.
+    pub const ORIGIN: &str = "chronik.table.origin";
+
+    /// Resolves the settings of a topic with these overrides. None has a default at the broker.
+    pub fn resolve(overrides: &dyn Lookup) -> TableConfig {
+        TableConfig::read(&Reader { overrides, layers: &crate::Layers::none() })
+    }
+}
+
+settings! { Reader, Broker;
+    /// What all tables of a broker share.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct TablesConfig(read) {
+        pub buffer_bytes: u64 = "chronik.tables.buffer.bytes",
+        pub cache_bytes: u64 = "chronik.tables.cache.bytes",
+        pub allows_unencrypted: bool = "chronik.tables.unencrypted.enable",
+    }
+}
+
+settings! { FileReader, Broker;
+    /// An Iceberg REST catalog outside the cluster.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct CatalogConfig(read, url: Arc<str>) {
+        /// Without a final slash.
+        pub url: Arc<str> = url,
+        pub warehouse: Option<Arc<str>> = "chronik.tables.catalog.warehouse",
+        pub namespace: Arc<str> = "chronik.tables.catalog.namespace",
+        pub token: Option<Secret> = "chronik.tables.catalog.token",
+        pub credential: Option<Secret> = "chronik.tables.catalog.credential",
+        pub oauth_url: Option<Arc<str>> = "chronik.tables.catalog.oauth.url",
+        pub oauth_scope: Arc<str> = "chronik.tables.catalog.oauth.scope",
+        pub truststore: Option<Arc<str>> = "chronik.tables.catalog.truststore.location",
+    }
+}
+
+impl CatalogConfig {
+    pub(crate) fn resolve(read: &FileReader<'_>) -> Result<Option<CatalogConfig>, ConfigError> {
+        let Some(url) = read.get::<Option<Arc<str>>>(key!("chronik.tables.catalog.url"))? else {
+            return Ok(None);
+        };
+        if !(url.starts_with("http://") || url.starts_with("https://")) || url.contains(['@', '?']) {
+            // The value is not repeated, because it may have a password.
+            let fault =
+                "chronik.tables.catalog.url must begin with http:// or https://, and have no login or query.";
+            return Err(ConfigError::Conflict(fault.to_owned()));
+        }
+        CatalogConfig::read(read, url.trim_end_matches('/').into()).map(Some)
+    }
+}

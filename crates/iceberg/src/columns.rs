@@ -1,0 +1,250 @@
+//! A table's schema, and its JSON in Iceberg's metadata.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub use chronik_schema::columns::Primitive;
+use serde_json::{Value, json};
+
+use crate::Error;
+
+/// The columns that every table has.
+pub const PARTITION: &str = "_kafka_partition";
+pub const OFFSET: &str = "_kafka_offset";
+pub const TIMESTAMP: &str = "_kafka_timestamp";
+pub const KEY: &str = "_kafka_key";
+/// What the names of those, and of the other columns that no schema declares, begin with.
+pub const OWN_PREFIX: &str = "_kafka_";
+
+/// The highest id of a column that is accepted from a catalog. Buffers are indexed by id.
+const ID_MAX: i64 = 50_000;
+
+const PRIMITIVES: [(Primitive, &str); 10] = [
+    (Primitive::Boolean, "boolean"),
+    (Primitive::Int, "int"),
+    (Primitive::Long, "long"),
+    (Primitive::Float, "float"),
+    (Primitive::Double, "double"),
+    (Primitive::String, "string"),
+    (Primitive::Binary, "binary"),
+    (Primitive::Date, "date"),
+    (Primitive::Timestamp { is_utc: false }, "timestamp"),
+    (Primitive::Timestamp { is_utc: true }, "timestamptz"),
+];
+
+/// Iceberg's field id.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ColumnId(pub i32);
+
+/// A field of a struct, the element of a list, or the key or the value of a map.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    pub id: ColumnId,
+    pub name: String,
+    /// Only the keys of maps are, and the columns of delete files.
+    pub is_required: bool,
+    pub ty: Type,
+    pub doc: Option<String>,
+    /// The names and Protobuf numbers of the fields that it holds.
+    pub sources: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Type {
+    Primitive(Primitive),
+    Struct(Vec<Column>),
+    List(Box<Column>),
+    Map(Box<[Column; 2]>),
+}
+
+/// The columns of a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Columns {
+    pub fields: Vec<Column>,
+    /// The highest id that the table has ever used.
+    pub last_id: ColumnId,
+}
+
+/// The [`Column::sources`] that are not just the column's name, by id.
+pub(crate) type Sources = BTreeMap<i32, Vec<String>>;
+
+impl Column {
+    pub(crate) fn new(id: ColumnId, name: &str, ty: Type) -> Column {
+        Column {
+            id,
+            name: name.to_owned(),
+            is_required: false,
+            ty,
+            doc: None,
+            sources: vec![name.to_owned()],
+        }
+    }
+
+    pub(crate) fn children(&self) -> &[Column] {
+        match &self.ty {
+            Type::Primitive(_) => &[],
+            Type::Struct(fields) => fields,
+            Type::List(element) => std::slice::from_ref(element),
+            Type::Map(entry) => &**entry,
+        }
+    }
+
+    fn visit<'a>(&'a self, each: &mut impl FnMut(&'a Column)) {
+        each(self);
+        self.children().iter().for_each(|child| child.visit(each));
+    }
+
+    /// Returns how many primitive columns it has or is.
+    pub(crate) fn width(&self) -> usize {
+        self.children().iter().map(Column::width).sum::<usize>().max(1)
+    }
+
+    fn to_json(&self) -> Value {
+        let mut field = json!({"id": self.id.0, "name": self.name, "required": self.is_required, "type": self.ty.to_json()});
+        if let Some(doc) = &self.doc {
+            field["doc"] = doc.as_str().into();
+        }
+        field
+    }
+
+    fn parse(
+        id: &Value,
+        name: &str,
+        is_required: &Value,
+        ty: &Value,
+        sources: &Sources,
+    ) -> Result<Column, Error> {
+        let unusable = |what: &str| Error(format!("the column {name} {what}: undo that in the catalog"));
+        let id = id.as_i64().filter(|id| (1..=ID_MAX).contains(id));
+        let id = id.ok_or_else(|| unusable("has an id outside of 1 to 50000"))? as i32;
+        if *is_required == true {
+            return Err(unusable("is required, but a record may lack it"));
+        }
+        let part = |name: &str| {
+            Column::parse(
+                &ty[format!("{name}-id")],
+                name,
+                &ty[format!("{name}-required")],
+                &ty[name],
+                sources,
+            )
+        };
+        let ty = match ty["type"].as_str() {
+            Some("struct") => Type::Struct(parse_fields(ty, sources)?),
+            Some("list") => Type::List(Box::new(part("element")?)),
+            Some("map") => {
+                Type::Map(Box::new([Column { is_required: true, ..part("key")? }, part("value")?]))
+            }
+            _ => Type::Primitive(
+                ty.as_str()
+                    .and_then(primitive)
+                    .ok_or_else(|| unusable(&format!("has the type {ty}, which is not written")))?,
+            ),
+        };
+        let column = Column::new(ColumnId(id), name, ty);
+        Ok(Column { sources: sources.get(&id).unwrap_or(&column.sources).clone(), ..column })
+    }
+}
+
+impl Type {
+    /// Returns Iceberg's name for it, without parameters.
+    pub(crate) fn keyword(&self) -> &'static str {
+        match self {
+            Type::Primitive(own) => {
+                PRIMITIVES.iter().find(|(one, _)| one == own).map_or("decimal", |(_, name)| name)
+            }
+            Type::Struct(_) => "struct",
+            Type::List(_) => "list",
+            Type::Map(_) => "map",
+        }
+    }
+
+    fn to_json(&self) -> Value {
+        match self {
+            Type::Primitive(Primitive::Decimal { precision, scale }) => {
+                format!("decimal({precision}, {scale})").into()
+            }
+            Type::Primitive(_) => self.keyword().into(),
+            Type::Struct(fields) => struct_json(fields),
+            Type::List(element) => {
+                json!({"type": "list", "element-id": element.id.0, "element-required": false, "element": element.ty.to_json()})
+            }
+            Type::Map(entry) => {
+                let [key, value] = &**entry;
+                json!({
+                    "type": "map", "key-id": key.id.0, "key": key.ty.to_json(),
+                    "value-id": value.id.0, "value-required": false, "value": value.ty.to_json(),
+                })
+            }
+        }
+    }
+}
+
+impl Columns {
+    /// Reads a schema of Iceberg's metadata.
+    pub(crate) fn parse(schema: &Value, last_id: i32, sources: &Sources) -> Result<Columns, Error> {
+        if i64::from(last_id) > ID_MAX {
+            return Err(Error(format!("the table has used more than {ID_MAX} ids for columns")));
+        }
+        Ok(Columns { fields: parse_fields(schema, sources)?, last_id: ColumnId(last_id) })
+    }
+
+    /// Returns the schema as Iceberg's metadata has it.
+    pub fn to_json(&self, schema_id: i32) -> Value {
+        let mut schema = struct_json(&self.fields);
+        schema["schema-id"] = schema_id.into();
+        schema
+    }
+
+    /// Returns all columns at all depths, each before its parts.
+    pub(crate) fn all(&self) -> Vec<&Column> {
+        let mut all = Vec::new();
+        self.fields.iter().for_each(|field| field.visit(&mut |column| all.push(column)));
+        all
+    }
+
+    /// Returns only the top-level columns with these ids.
+    pub fn select(&self, ids: &[ColumnId]) -> Arc<Columns> {
+        let fields = self.fields.iter().filter(|field| ids.contains(&field.id)).cloned().collect();
+        Arc::new(Columns { fields, last_id: self.last_id })
+    }
+
+    pub(crate) fn sources(&self) -> Sources {
+        let special = self.all().into_iter().filter(|column| column.sources != [column.name.as_str()]);
+        special.map(|column| (column.id.0, column.sources.clone())).collect()
+    }
+
+    /// Returns the id of one of the columns that every table has.
+    pub fn own(&self, name: &str) -> Result<ColumnId, Error> {
+        let found = self.fields.iter().find(|field| field.name == name);
+        found
+            .map(|field| field.id)
+            .ok_or_else(|| Error(format!("the column {name} is gone: undo that in the catalog")))
+    }
+}
+
+fn struct_json(fields: &[Column]) -> Value {
+    json!({"type": "struct", "fields": fields.iter().map(Column::to_json).collect::<Vec<_>>()})
+}
+
+fn parse_fields(ty: &Value, sources: &Sources) -> Result<Vec<Column>, Error> {
+    let fields = ty["fields"].as_array().filter(|fields| !fields.is_empty());
+    let field = |field: &Value| {
+        let name = field["name"].as_str().unwrap_or_default();
+        let column = Column::parse(&field["id"], name, &field["required"], &field["type"], sources)?;
+        Ok(Column { doc: field["doc"].as_str().map(str::to_owned), ..column })
+    };
+    fields.ok_or_else(|| Error::new("a struct of the table has no fields"))?.iter().map(field).collect()
+}
+
+fn primitive(name: &str) -> Option<Primitive> {
+    let Some(digits) = name.strip_prefix("decimal(") else {
+        return PRIMITIVES.iter().find(|(_, own)| *own == name).map(|(primitive, _)| *primitive);
+    };
+    let (precision, scale) = digits.strip_suffix(')')?.split_once(',')?;
+    let precision = precision.trim().parse().ok().filter(|precision| (1..=38).contains(precision))?;
+    Some(Primitive::Decimal {
+        precision,
+        scale: scale.trim().parse().ok().filter(|scale| *scale <= precision)?,
+    })
+}

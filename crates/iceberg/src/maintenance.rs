@@ -1,0 +1,106 @@
+//! Decides which files of a table are merged, dropped or deleted, and which snapshots expire.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_config::TableMode;
+use chronik_types::Millis;
+
+use crate::manifest::Entry;
+use crate::metadata::Metadata;
+use crate::names;
+use crate::table::{Deletes, Table};
+
+const DAY_MS: i64 = 86_400_000;
+/// So many files of one size class are merged. Each class holds files that are this much larger than the last one's.
+const FAN_IN: usize = 10;
+/// The same for the files of a past day, of any class.
+const FAN_IN_PAST: usize = 4;
+/// A file of this size is merged with no other.
+const FINAL_BYTES: u64 = 64 << 20;
+/// The most that one commit rewrites, unless a single file is larger.
+const MERGE_BYTES_MAX: u64 = 256 << 20;
+const MERGE_FILES_MAX: usize = 1000;
+/// How old a file of another engine must be before it counts as an orphan. It may belong to a commit on its way.
+const FOREIGN_ORPHAN_MS: i64 = 3 * DAY_MS;
+
+/// Returns the day of a timestamp in microseconds.
+pub fn day(micros: i64) -> i32 {
+    micros.div_euclid(DAY_MS * 1000) as i32
+}
+
+/// Returns groups of data files of one partition, each of which is to become one file without deleted rows.
+pub fn merges(table: &Table, deletes: &Deletes, now: Millis) -> Vec<Vec<Arc<Entry>>> {
+    let mut classes = BTreeMap::<_, Vec<Arc<Entry>>>::new();
+    for entry in table.data_files() {
+        let file = &entry.file;
+        let deleted: u64 = deletes.own(entry).iter().map(|deletes| deletes.file.rows).sum();
+        let is_past =
+            table.mode == TableMode::Append && file.partition.is_some_and(|own| own < day(now.0 * 1000));
+        let class = match FINAL_BYTES / file.size_bytes.max(1) {
+            _ if deleted * 3 >= file.rows => (1, 0),
+            0 => continue,
+            _ if is_past => (FAN_IN_PAST, 0),
+            fraction => (FAN_IN, fraction.ilog(FAN_IN as u64).min(2)),
+        };
+        classes.entry((file.partition, class)).or_default().push(Arc::clone(entry));
+    }
+    let mut groups = Vec::new();
+    let mut bytes = 0;
+    let mut count = 0;
+    for ((_, (fan_in, _)), mut files) in
+        classes.into_iter().filter(|((_, (fan_in, _)), files)| files.len() >= *fan_in)
+    {
+        // Rows stay in the order of their commits, which keeps the bounds of row groups narrow.
+        files.sort_by_key(|entry| entry.sequence);
+        let fits = |entry: &Arc<Entry>| {
+            bytes += entry.file.size_bytes;
+            count += 1;
+            count == 1 || (bytes <= MERGE_BYTES_MAX && count <= MERGE_FILES_MAX)
+        };
+        let group: Vec<_> = files.into_iter().take_while(fits).collect();
+        groups.extend((group.len() >= fan_in.min(2)).then_some(group));
+    }
+    groups
+}
+
+/// Returns the paths of the data files whose records are all older than `retention_ms`, and of their delete files.
+pub fn outdated(table: &Table, deletes: &Deletes, retention_ms: u64, now: Millis) -> BTreeSet<String> {
+    let limit = now.0.saturating_sub_unsigned(retention_ms).saturating_mul(1000);
+    let old = table.data_files().filter(|entry| entry.file.newest.is_some_and(|newest| newest < limit));
+    old.flat_map(|entry| deletes.own(entry).iter().chain([entry]))
+        .map(|entry| entry.file.path.clone())
+        .collect()
+}
+
+/// Returns the snapshots whose successor is older than `retention_ms`, but for the current one and those of tags and
+/// branches. It returns none until the first is a quarter overdue, so that they go in batches.
+pub fn expired(metadata: &Metadata, retention_ms: u64, now: Millis) -> Vec<i64> {
+    let mut snapshots: Vec<_> = metadata.snapshots.iter().collect();
+    snapshots.sort_by_key(|snapshot| snapshot.sequence_number);
+    let is_named = |id: i64| {
+        Some(id) == metadata.current_snapshot_id || metadata.refs.values().any(|one| one["snapshot-id"] == id)
+    };
+    let older_than = |age_ms: u64| -> Vec<i64> {
+        let limit = now.0.saturating_sub_unsigned(age_ms);
+        let old = snapshots.windows(2).filter(|pair| pair[1].timestamp_ms <= limit);
+        old.map(|pair| pair[0].snapshot_id).filter(|id| !is_named(*id)).collect()
+    };
+    if older_than(retention_ms.saturating_add(retention_ms / 4)).is_empty() {
+        Vec::new()
+    } else {
+        older_than(retention_ms)
+    }
+}
+
+/// Whether an object in a table's folder may be deleted, if the table at `version` does not name it.
+pub fn is_garbage(key: &str, modified: Millis, version: u64, now: Millis) -> bool {
+    match names::version(key) {
+        Some(own) => own <= version,
+        // An outside catalog deletes its own metadata, and names statistics where they are not looked for.
+        None => {
+            matches!(key.rsplit('.').next(), Some("parquet" | "avro"))
+                && modified.0 < now.0.saturating_sub(FOREIGN_ORPHAN_MS)
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! A table's `metadata.json`, and the updates of Iceberg's REST protocol that change it.
+//!
+//! A commit is a list of [`Update`]s. An outside catalog is sent them, and the built-in one calls [`Metadata::apply`].
+
+use std::collections::BTreeMap;
+
+use chronik_config::TableMode;
+use chronik_types::Millis;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::Error;
+use crate::columns::{self, Columns};
+
+/// How many earlier files of metadata are kept, for readers that are about to open one.
+const FORMER_MAX: usize = 10;
+/// The branch that is written.
+pub(crate) const MAIN: &str = "main";
+
+pub type Properties = BTreeMap<String, String>;
+
+/// The fields that tables of format version 2 have and that are used here.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct Metadata {
+    pub format_version: i32,
+    pub table_uuid: String,
+    pub location: String,
+    pub last_sequence_number: i64,
+    pub last_updated_ms: i64,
+    pub last_column_id: i32,
+    pub current_schema_id: i32,
+    pub schemas: Vec<Value>,
+    pub default_spec_id: i32,
+    pub partition_specs: Vec<Value>,
+    pub last_partition_id: i32,
+    pub default_sort_order_id: i32,
+    pub sort_orders: Vec<Value>,
+    pub properties: Properties,
+    /// -1 or `None` without a snapshot.
+    pub current_snapshot_id: Option<i64>,
+    pub refs: BTreeMap<String, Value>,
+    pub snapshots: Vec<Snapshot>,
+    pub snapshot_log: Vec<Value>,
+    pub metadata_log: Vec<Value>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct Snapshot {
+    pub snapshot_id: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parent_snapshot_id: Option<i64>,
+    pub sequence_number: i64,
+    pub timestamp_ms: i64,
+    pub manifest_list: String,
+    pub summary: Properties,
+    pub schema_id: Option<i32>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Update {
+    /// Adds a schema, with its id and the last id of a column, and makes it the current one.
+    Schema(Value, i32),
+    /// Adds a snapshot, and makes it the current one.
+    Snapshot(Snapshot),
+    RemoveSnapshots(Vec<i64>),
+    Properties(Properties),
+}
+
+/// Returns the transform and the source column of the one partition field of a table.
+pub(crate) fn partitioning(mode: TableMode) -> (&'static str, &'static str) {
+    match mode {
+        TableMode::Append => ("day", columns::TIMESTAMP),
+        TableMode::Upsert => ("identity", columns::PARTITION),
+    }
+}
+
+impl Metadata {
+    /// Returns the metadata of a table without records.
+    pub fn new(
+        uuid: String,
+        location: String,
+        mode: TableMode,
+        properties: Properties,
+        now: Millis,
+    ) -> Metadata {
+        let columns = Columns::initial();
+        let (transform, source) = partitioning(mode);
+        let name = if mode == TableMode::Append { format!("{source}_day") } else { source.to_owned() };
+        let source_id = columns.own(source).expect("every table has it").0;
+        let field = json!({"name": name, "transform": transform, "source-id": source_id, "field-id": 1000});
+        Metadata {
+            format_version: 2,
+            table_uuid: uuid,
+            location,
+            last_updated_ms: now.0,
+            last_column_id: columns.last_id.0,
+            schemas: vec![columns.to_json(0)],
+            partition_specs: vec![json!({"spec-id": 0, "fields": [field]})],
+            last_partition_id: 1000,
+            sort_orders: vec![json!({"order-id": 0, "fields": []})],
+            properties,
+            current_snapshot_id: Some(-1),
+            ..Metadata::default()
+        }
+    }
+
+    pub fn parse(bytes: &[u8]) -> Result<Metadata, Error> {
+        serde_json::from_slice(bytes).map_err(Error::new)
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("its maps have strings as keys")
+    }
+
+    pub fn current(&self) -> Option<&Snapshot> {
+        self.snapshots.iter().rfind(|snapshot| Some(snapshot.snapshot_id) == self.current_snapshot_id)
+    }
+
+    /// Returns the locations of the earlier files of metadata that are kept.
+    pub fn former_files(&self) -> impl Iterator<Item = &str> {
+        self.metadata_log.iter().filter_map(|entry| entry["metadata-file"].as_str())
+    }
+
+    /// Returns the metadata after a commit at `now`. This one is at `location`, if it is stored.
+    pub fn apply(&self, updates: &[Update], location: Option<&str>, now: Millis) -> Metadata {
+        let mut next = Metadata { last_updated_ms: self.last_updated_ms.max(now.0), ..self.clone() };
+        next.metadata_log.extend(
+            location.map(|file| json!({"metadata-file": file, "timestamp-ms": self.last_updated_ms})),
+        );
+        next.metadata_log.drain(..next.metadata_log.len().saturating_sub(FORMER_MAX));
+        for update in updates {
+            match update {
+                Update::Schema(schema, last_column_id) => {
+                    next.current_schema_id =
+                        schema["schema-id"].as_i64().expect("a new schema has its id") as i32;
+                    next.last_column_id = *last_column_id;
+                    next.schemas.push(schema.clone());
+                }
+                Update::Snapshot(snapshot) => {
+                    let Snapshot { snapshot_id, timestamp_ms, .. } = *snapshot;
+                    assert!(snapshot.sequence_number > next.last_sequence_number, "sequence numbers ascend");
+                    next.last_sequence_number = snapshot.sequence_number;
+                    next.last_updated_ms = next.last_updated_ms.max(timestamp_ms);
+                    next.current_snapshot_id = Some(snapshot_id);
+                    next.refs.insert(MAIN.to_owned(), json!({"snapshot-id": snapshot_id, "type": "branch"}));
+                    next.snapshot_log.push(json!({"snapshot-id": snapshot_id, "timestamp-ms": timestamp_ms}));
+                    next.snapshots.push(snapshot.clone());
+                }
+                Update::RemoveSnapshots(ids) => {
+                    assert!(
+                        ids.iter().all(|id| Some(*id) != next.current_snapshot_id),
+                        "the current snapshot stays"
+                    );
+                    next.snapshots.retain(|snapshot| !ids.contains(&snapshot.snapshot_id));
+                    next.snapshot_log
+                        .retain(|entry| entry["snapshot-id"].as_i64().is_some_and(|id| !ids.contains(&id)));
+                }
+                Update::Properties(properties) => next.properties.extend(properties.clone()),
+            }
+        }
+        next
+    }
+
+    /// Returns the body of the request that creates this table in an outside catalog.
+    pub fn create_request(&self, name: &str) -> Value {
+        let mut properties = self.properties.clone();
+        properties.insert("format-version".to_owned(), "2".to_owned());
+        json!({
+            "name": name, "location": self.location, "schema": self.schemas[0],
+            "partition-spec": self.partition_specs[0], "properties": properties,
+        })
+    }
+
+    /// Returns the body of the request that commits `updates` in an outside catalog, unless the table has changed.
+    pub fn commit_request(&self, updates: &[Update]) -> Value {
+        let parent = self.current().map(|snapshot| snapshot.snapshot_id);
+        let requirements = json!([
+            {"type": "assert-table-uuid", "uuid": self.table_uuid},
+            {"type": "assert-ref-snapshot-id", "ref": MAIN, "snapshot-id": parent},
+            {"type": "assert-current-schema-id", "current-schema-id": self.current_schema_id},
+            {"type": "assert-last-assigned-field-id", "last-assigned-field-id": self.last_column_id},
+        ]);
+        let actions = |update: &Update| match update {
+            Update::Schema(schema, last_column_id) => vec![
+                json!({"action": "add-schema", "schema": schema, "last-column-id": last_column_id}),
+                json!({"action": "set-current-schema", "schema-id": -1}),
+            ],
+            Update::Snapshot(snapshot) => vec![
+                json!({"action": "add-snapshot", "snapshot": snapshot}),
+                json!({"action": "set-snapshot-ref", "ref-name": MAIN, "type": "branch", "snapshot-id": snapshot.snapshot_id}),
+            ],
+            // Some catalogs take only one snapshot in each of these.
+            Update::RemoveSnapshots(ids) => {
+                ids.iter().map(|id| json!({"action": "remove-snapshots", "snapshot-ids": [id]})).collect()
+            }
+            Update::Properties(properties) => {
+                vec![json!({"action": "set-properties", "updates": properties})]
+            }
+        };
+        json!({"requirements": requirements, "updates": updates.iter().flat_map(actions).collect::<Vec<_>>()})
+    }
+}

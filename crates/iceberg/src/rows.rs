@@ -1,0 +1,231 @@
+//! Rows in memory, column by column.
+//!
+//! A column holds only the values that are not null, each with the position of the row, the struct or the item that it
+//! belongs to. So a field that a record lacks costs nothing, fields may arrive in any order, and the table may get
+//! new or wider columns at any time. Parquet's levels are computed from these positions when a file is written.
+
+use chronik_schema::columns::{NodeId, Sink, TooLarge, Value};
+
+use crate::columns::ColumnId;
+
+/// The most that one value may take in memory, and in levels when it is written.
+const VALUE_BYTES_MAX: usize = 64 << 20;
+/// What a value takes besides its bytes.
+const CELL_BYTES: usize = 12;
+/// The lowest of the ids that Iceberg reserves for the columns of delete files.
+const RESERVED_IDS: i32 = i32::MAX - 102;
+
+/// What a column's values belong to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Parent {
+    Row,
+    Struct(ColumnId),
+    /// An item of this list or map.
+    Item(ColumnId),
+}
+
+/// Where the values of a node of a writer's schema go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Slot {
+    pub(crate) id: ColumnId,
+    pub(crate) parent: Parent,
+    /// The number of primitive columns in it.
+    pub(crate) width: usize,
+}
+
+/// The values of one column.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Buffer {
+    /// For each value, the position of its parent. They ascend.
+    pub(crate) parents: Vec<u32>,
+    /// For each item of a list or a map, the position of that in `parents`.
+    pub(crate) items: Vec<u32>,
+    /// For each primitive value: an integer, the bits of a double, or where it ends in `bytes`.
+    pub(crate) numbers: Vec<i64>,
+    /// Strings, binary values, and decimals as 16 big-endian bytes.
+    pub(crate) bytes: Vec<u8>,
+}
+
+/// Some rows of a table, or of a delete file.
+#[derive(Debug, Default)]
+pub struct Rows {
+    /// By [`index`].
+    buffers: Vec<Buffer>,
+    count: u32,
+    size_bytes: usize,
+}
+
+fn index(id: ColumnId) -> usize {
+    (if id.0 >= RESERVED_IDS { id.0 - RESERVED_IDS } else { id.0 }) as usize
+}
+
+impl Buffer {
+    /// Returns the values of a column whose values are in `bytes`.
+    pub(crate) fn slices(&self) -> impl Iterator<Item = &[u8]> {
+        let mut start = 0;
+        self.numbers
+            .iter()
+            .map(move |end| &self.bytes[std::mem::replace(&mut start, *end as usize)..*end as usize])
+    }
+}
+
+impl Rows {
+    pub fn count(&self) -> usize {
+        self.count as usize
+    }
+
+    /// Estimates the memory that the rows take, and the work of writing them.
+    pub fn size_bytes(&self) -> usize {
+        self.size_bytes
+    }
+
+    /// Returns the rows of a top-level column of integers that have a value, with that.
+    pub fn integers(&self, id: ColumnId) -> impl Iterator<Item = (usize, i64)> {
+        let buffer = self.buffer(id);
+        buffer.parents.iter().map(|row| *row as usize).zip(buffer.numbers.iter().copied())
+    }
+
+    /// Like [`Rows::integers`], for strings and binary values.
+    pub fn slices(&self, id: ColumnId) -> impl Iterator<Item = (usize, &[u8])> {
+        let buffer = self.buffer(id);
+        buffer.parents.iter().map(|row| *row as usize).zip(buffer.slices())
+    }
+
+    pub(crate) fn buffer(&self, id: ColumnId) -> &Buffer {
+        const EMPTY: &Buffer =
+            &Buffer { parents: Vec::new(), items: Vec::new(), numbers: Vec::new(), bytes: Vec::new() };
+        self.buffers.get(index(id)).unwrap_or(EMPTY)
+    }
+
+    #[inline]
+    pub(crate) fn buffer_mut(&mut self, id: ColumnId) -> &mut Buffer {
+        let at = index(id);
+        if at >= self.buffers.len() {
+            self.buffers.resize_with(at + 1, Buffer::default);
+        }
+        &mut self.buffers[at]
+    }
+
+    /// Begins `count` rows of a table with `width` primitive columns.
+    pub(crate) fn add_rows(&mut self, count: usize, width: usize) {
+        self.count += count as u32;
+        self.size_bytes += count * width.div_ceil(4);
+    }
+
+    /// Returns how many values `parent` has.
+    #[inline]
+    pub(crate) fn count_of(&self, parent: Parent) -> u32 {
+        match parent {
+            Parent::Row => self.count,
+            Parent::Struct(id) => self.buffer(id).parents.len() as u32,
+            Parent::Item(id) => self.buffer(id).items.len() as u32,
+        }
+    }
+
+    /// Adds a value to the parent at `position`. A struct, a list or a map has none of its own.
+    #[inline]
+    pub(crate) fn push_at(&mut self, id: ColumnId, position: u32, value: Option<Value<'_>>) {
+        let buffer = self.buffer_mut(id);
+        let before = buffer.bytes.len();
+        buffer.parents.push(position);
+        let mut stored = |bytes: &[u8]| {
+            buffer.bytes.extend_from_slice(bytes);
+            buffer.bytes.len() as i64
+        };
+        let number = value.map(|value| match value {
+            Value::Integer(integer) => integer,
+            Value::Real(real) => real.to_bits() as i64,
+            Value::Bytes(bytes) => stored(bytes),
+            Value::Decimal(unscaled) => stored(&unscaled.to_be_bytes()),
+        });
+        if let Some(number) = number {
+            buffer.numbers.push(number);
+        }
+        let added = buffer.bytes.len() - before;
+        self.size_bytes += CELL_BYTES + added;
+    }
+
+    /// Adds a value to the last parent.
+    #[inline]
+    pub(crate) fn push(&mut self, slot: Slot, value: Option<Value<'_>>) {
+        self.push_at(slot.id, self.count_of(slot.parent) - 1, value);
+    }
+
+    /// Adds an item to the list or map at `position`, which has `width` primitive columns.
+    pub(crate) fn push_item_at(&mut self, id: ColumnId, position: u32, width: usize) {
+        self.buffer_mut(id).items.push(position);
+        self.size_bytes += CELL_BYTES + width;
+    }
+
+    /// Adds an item to the last list or map.
+    pub(crate) fn push_item(&mut self, slot: Slot) {
+        self.push_item_at(slot.id, self.count_of(Parent::Struct(slot.id)) - 1, slot.width);
+    }
+
+    /// Removes the last row, before which the size was `size_bytes`. Its values are all in `slots`, in which parts come
+    /// before what they are part of.
+    pub(crate) fn pop(&mut self, slots: &[&[Option<Slot>]], size_bytes: usize) {
+        self.count -= 1;
+        self.size_bytes = size_bytes;
+        for slot in slots.iter().flat_map(|slots| slots.iter().rev().flatten()) {
+            let parents = self.count_of(slot.parent);
+            let buffer = self.buffer_mut(slot.id);
+            let kept = buffer.parents.partition_point(|parent| *parent < parents);
+            buffer.parents.truncate(kept);
+            buffer.numbers.truncate(kept);
+            buffer.items.truncate(buffer.items.partition_point(|list| (*list as usize) < kept));
+            if !buffer.bytes.is_empty() {
+                buffer.bytes.truncate(buffer.numbers.last().map_or(0, |end| *end as usize));
+            }
+        }
+    }
+}
+
+/// Adds one value to the last row. Nodes without a slot are left out.
+pub(crate) struct RowSink<'a> {
+    rows: &'a mut Rows,
+    slots: &'a [Option<Slot>],
+    spent: usize,
+    /// A node without a slot, and the first byte of its value, or 0 for a struct.
+    pub(crate) watched: [(NodeId, Option<u8>); 2],
+}
+
+impl<'a> RowSink<'a> {
+    pub(crate) fn new(rows: &'a mut Rows, slots: &'a [Option<Slot>], watched: [NodeId; 2]) -> RowSink<'a> {
+        RowSink { rows, slots, spent: 0, watched: watched.map(|node| (node, None)) }
+    }
+
+    #[inline]
+    fn spend(&mut self, bytes: usize) -> Result<(), TooLarge> {
+        self.spent += CELL_BYTES + bytes;
+        if self.spent > VALUE_BYTES_MAX { Err(TooLarge) } else { Ok(()) }
+    }
+
+    #[inline]
+    fn push(&mut self, node: NodeId, value: Option<Value<'_>>) -> Result<(), TooLarge> {
+        let bytes = if let Some(Value::Bytes(bytes)) = value { bytes } else { &[] };
+        self.spend(bytes.len())?;
+        if let Some(Some(slot)) = self.slots.get(node) {
+            self.rows.push(*slot, value);
+        } else if let Some((_, seen)) = self.watched.iter_mut().find(|(watched, _)| *watched == node) {
+            *seen = Some(bytes.first().copied().unwrap_or(0));
+        }
+        Ok(())
+    }
+}
+
+impl Sink for RowSink<'_> {
+    fn open(&mut self, node: NodeId) -> Result<(), TooLarge> {
+        self.push(node, None)
+    }
+
+    fn item(&mut self, node: NodeId) -> Result<(), TooLarge> {
+        let Some(Some(slot)) = self.slots.get(node) else { return self.spend(0) };
+        self.rows.push_item(*slot);
+        self.spend(slot.width)
+    }
+
+    fn value(&mut self, node: NodeId, value: Value<'_>) -> Result<(), TooLarge> {
+        self.push(node, Some(value))
+    }
+}

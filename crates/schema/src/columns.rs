@@ -1,0 +1,144 @@
+//! Reads payloads into columns, without building a value.
+//!
+//! A schema is compiled once into a [`Plan`]. Its [`Shape`] is a finite tree of types that all three formats share, and
+//! reading a payload tells a [`Sink`] which nodes of that tree have a value. What is null is not mentioned.
+//! docs/use/tables.md lists the type that each type of a schema becomes.
+
+use crate::{avro, json_schema, protobuf};
+
+/// The most nodes of a shape.
+const NODES_MAX: usize = 4000;
+/// A value that is nested deeper becomes a string of JSON.
+pub(crate) const DEPTH_MAX: usize = 16;
+
+/// A position in [`Shape::nodes`].
+pub type NodeId = usize;
+
+/// The type of a column without parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Primitive {
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    String,
+    Binary,
+    /// Days since 1970.
+    Date,
+    /// Microseconds since 1970.
+    Timestamp {
+        is_utc: bool,
+    },
+    /// `scale <= precision <= 38`.
+    Decimal {
+        precision: u8,
+        scale: u8,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Node {
+    Primitive(Primitive),
+    /// It has at least one field.
+    Struct(Vec<Field>),
+    List(NodeId),
+    /// The key and the value. Keys are primitive, never null, and differ.
+    Map(NodeId, NodeId),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Field {
+    pub name: String,
+    /// What identifies a Protobuf field whatever its name is: `MESSAGE#NUMBER`.
+    pub number: Option<String>,
+    /// The former names of an Avro field.
+    pub aliases: Vec<String>,
+    pub node: NodeId,
+}
+
+/// The types of a schema's values. Each node is used once.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Shape {
+    pub nodes: Vec<Node>,
+    pub root: NodeId,
+    /// A string beside the root, with the members of a JSON value that its schema does not declare.
+    pub extra: Option<NodeId>,
+}
+
+/// The value of a primitive node.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Value<'a> {
+    /// A boolean as 0 or 1, an int, a long, a date or a timestamp.
+    Integer(i64),
+    /// A float or a double.
+    Real(f64),
+    /// A string, which is UTF-8, or binary.
+    Bytes(&'a [u8]),
+    /// An unscaled value within the node's precision.
+    Decimal(i128),
+}
+
+/// A sink takes no more of this payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooLarge;
+
+impl TooLarge {
+    pub const PROBLEM: &str = "the value is too large for a row";
+}
+
+/// Takes the parts of a value. Each belongs to the struct, or to the item of a list or a map, that began last.
+pub trait Sink {
+    /// Begins a struct, a list or a map.
+    fn open(&mut self, node: NodeId) -> Result<(), TooLarge>;
+    /// Begins the next item of a list or a map.
+    fn item(&mut self, node: NodeId) -> Result<(), TooLarge>;
+    fn value(&mut self, node: NodeId, value: Value<'_>) -> Result<(), TooLarge>;
+}
+
+/// A schema has too many fields for columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the schema has more than {NODES_MAX} fields, counting each use of a type")]
+pub struct TooWide;
+
+/// How the payloads of one schema are read. It is valid only for that schema.
+#[derive(Debug)]
+pub struct Plan {
+    pub shape: Shape,
+    pub(crate) steps: Steps,
+}
+
+#[derive(Debug)]
+pub(crate) enum Steps {
+    Avro(avro::columns::Step),
+    Json(json_schema::columns::Step),
+    Protobuf(protobuf::Step),
+}
+
+impl Field {
+    pub fn new(name: &str, node: NodeId) -> Field {
+        Field { name: name.to_owned(), number: None, aliases: Vec::new(), node }
+    }
+}
+
+impl Shape {
+    /// Returns the shape of a value without parts.
+    pub fn of(primitive: Primitive) -> Shape {
+        Shape { nodes: vec![Node::Primitive(primitive)], root: 0, extra: None }
+    }
+
+    pub(crate) fn add(&mut self, node: Node) -> Result<NodeId, TooWide> {
+        self.nodes.push(node);
+        if self.nodes.len() > NODES_MAX { Err(TooWide) } else { Ok(self.nodes.len() - 1) }
+    }
+
+    pub(crate) fn leaf(&mut self, primitive: Primitive) -> Result<NodeId, TooWide> {
+        self.add(Node::Primitive(primitive))
+    }
+}
+
+/// Returns a big-endian number in two's complement, if it has at most 128 bits.
+pub fn signed(bytes: &[u8]) -> Option<i128> {
+    let sign = if *bytes.first()? >= 0x80 { -1 } else { 0 };
+    bytes.iter().try_fold(sign, |sum: i128, byte| Some(sum.checked_mul(256)? | i128::from(*byte)))
+}

@@ -1,0 +1,105 @@
+//! Tells this broker's replicas how far their tables are, so that retention and compaction go no further.
+//!
+//! A log of a topic with a table keeps everything until it is told. A full disk lifts that: the table then records what
+//! it has missed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_config::Writer;
+use chronik_replica::partition::Partition;
+use chronik_replica::schedule::Work;
+use chronik_runtime::wait::{Changes, unless};
+use chronik_types::{Offset, PartitionIndex, TopicId};
+use parking_lot::Mutex;
+
+use crate::{Tables, planted};
+
+/// The least time between two passes.
+const PACE: Duration = Duration::from_millis(500);
+/// The most, for disks that fill up and for logs that are opened again.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct Holds {
+    /// The topics with a table.
+    topics: Mutex<BTreeSet<TopicId>>,
+    changed: Changes,
+}
+
+impl Holds {
+    pub(crate) fn start(tables: &Arc<Tables>) -> Arc<Holds> {
+        let holds = Arc::new(Holds::default());
+        tables.cluster.tasks.spawn(Arc::clone(&holds).run(Arc::clone(tables)));
+        holds
+    }
+
+    pub(crate) fn set_topics(&self, topics: BTreeSet<TopicId>) {
+        let mut known = self.topics.lock();
+        if !(known.is_empty() && topics.is_empty()) {
+            *known = topics;
+            self.changed.notify();
+        }
+    }
+
+    async fn run(self: Arc<Self>, tables: Arc<Tables>) {
+        let mut before = BTreeSet::new();
+        loop {
+            let changed = self.changed.next();
+            let advanced = tables.catalog.advanced.next();
+            let topics = self.topics.lock().clone();
+            if topics.is_empty() && before.is_empty() {
+                changed.over().await;
+                continue;
+            }
+            let all: Vec<_> = topics.union(&before).copied().collect();
+            let here = Arc::clone(&tables);
+            tables
+                .cluster
+                .run_maintenance(move || all.into_iter().for_each(|topic| hold_topic(&here, topic)))
+                .await;
+            before = topics;
+            tables.env().sleep(PACE).await;
+            unless(unless(changed.over(), advanced.over()), tables.env().sleep(PAUSE_MAX)).await;
+        }
+    }
+}
+
+/// Blocks.
+fn hold_topic(tables: &Tables, topic_id: TopicId) {
+    let count = tables.cluster.image().state.topic(topic_id).map_or(0, |topic| topic.partitions.len());
+    let entry = tables.catalog.entry(topic_id).filter(|entry| !entry.is_dropping);
+    for at in 0..count {
+        let partition = tables.coordinators.replicas.partitions.get(topic_id, PartitionIndex(at as i32));
+        let Some(partition) = partition.filter(|partition| !partition.dir().is_hanging()) else { continue };
+        let topic = &partition.settings().topic;
+        let is_lifted = partition.dir().is_full()
+            || topic.writer == Writer::Restore
+            || planted!(tables, ExpireAheadOfTable);
+        let needed_from = match &entry {
+            _ if !topic.has_table => None,
+            _ if is_lifted => Some(Offset(i64::MAX)),
+            entry => entry.as_ref().and_then(|entry| entry.next_offsets.get(at)).copied().map(Offset),
+        };
+        hold(&partition, needed_from);
+    }
+}
+
+fn hold(partition: &Partition, needed_from: Option<Offset>) {
+    let has_moved = partition.with_log(|log, _| {
+        let before = log.needed_from();
+        log.set_needed_from(needed_from);
+        log.needed_from() != before
+    });
+    if has_moved == Some(true) {
+        let topic = &partition.settings().topic;
+        partition.mark(Work::Retention);
+        if topic.cleanup_compact {
+            partition.mark(Work::Compaction);
+        }
+        if topic.remote_storage {
+            partition.mark(Work::Tiering);
+        }
+    }
+}

@@ -1,0 +1,420 @@
+//! One round: reads a topic as a `read_committed` consumer does, from a table's next offsets, into new files.
+//!
+//! Partitions are read one after the other, or several at once if they have few records. One that fails holds up no
+//! other. Each fetch names the epoch of the last batch, so a log that has lost that batch is noticed before anything
+//! that follows it is read.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_client::Error;
+use chronik_client::fetch::{DECOMPRESSED_BYTES_MAX, Fetched, FetchedBatch, Read};
+use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
+use chronik_client::peers::Purpose;
+use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::topic_client::{Attempt, Led, Results, Retry};
+use chronik_config::{TableConfig, TableMode};
+use chronik_iceberg::convert::{self, Converter, Halt};
+use chronik_iceberg::maintenance::day;
+use chronik_iceberg::manifest::{DataFile, PartitionValue};
+use chronik_iceberg::rows::Rows;
+use chronik_iceberg::table::Table;
+use chronik_iceberg::upsert::{Changes, Hasher, Key};
+use chronik_records::batch::{Entry, Record};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
+
+use crate::output::Output;
+use crate::progress::{Position, Progress};
+use crate::{Failure, SchemaLookup, Tables, planted};
+
+/// How long the leader of a partition is waited for.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// A round that takes longer is committed, and lets other tables have their turn.
+const ROUND_MAX: Duration = Duration::from_secs(10);
+const FETCH_BYTES: usize = 2 << 20;
+/// Partitions share a fetch while they are fewer than this, and have fewer records than that together.
+const GROUP_MAX: usize = 32;
+const GROUP_RECORDS_MAX: i64 = 4096;
+/// The most partitions of the table that have rows in memory, and the most files of a round.
+const OPEN_MAX: usize = 64;
+const FILES_MAX: usize = 512;
+/// What a record of an upsert table takes until its round ends, as a share of the memory for rows.
+const CHANGE_BYTES: usize = 16;
+
+/// Reads a topic.
+pub(crate) struct Ingest<'a> {
+    tables: &'a Tables,
+    topic: Name,
+    topic_id: TopicId,
+    /// `None` discards the rows, and reads to the end however long it takes.
+    output: Option<Output<'a>>,
+    /// It is taken while another thread has it.
+    batch: Option<Box<Batch>>,
+    pub(crate) progress: Progress,
+    /// The partitions that were read up to their ends.
+    pub(crate) reached: Vec<PartitionIndex>,
+    /// Why the first of the others has failed.
+    pub(crate) problem: Option<String>,
+}
+
+/// The rows that are not yet written, and what is known of all records of the round.
+pub(crate) struct Batch {
+    pub(crate) converter: Converter,
+    mode: TableMode,
+    hasher: Hasher,
+    rows: BTreeMap<PartitionValue, Rows>,
+    size_bytes: usize,
+    bytes_max: usize,
+    bad_records: u64,
+    records: usize,
+    /// For an upsert table, and if the rows are discarded.
+    pub(crate) changes: BTreeMap<PartitionIndex, Changes>,
+    /// The offset of each of those, if the rows are discarded.
+    pub(crate) offsets: Option<BTreeMap<PartitionIndex, Vec<Offset>>>,
+}
+
+/// Why the records of a fetch were not all converted.
+enum Pause {
+    /// Rows must be written first.
+    Full,
+    Halt(Halt),
+}
+
+/// A leader's answer for one partition.
+enum Answer {
+    Records(Fetched),
+    /// Its log lacks the last batch. This is the last epoch before, and where that ends.
+    Diverged(LeaderEpoch, Offset),
+}
+
+impl Tables {
+    /// Returns where the first `count` partitions of a topic end for a reader of committed records.
+    pub(crate) async fn stable_offsets(&self, topic_id: TopicId, count: usize) -> Results<Offset> {
+        let all: Vec<_> =
+            (0..count as i32).map(|index| TopicRef::Id(topic_id).partition(PartitionIndex(index))).collect();
+        self.client
+            .offsets(&all, Lookup { is_committed: true, ..Lookup::at(LATEST) }, Retry::within(TIMEOUT))
+            .await
+    }
+}
+
+impl<'a> Ingest<'a> {
+    pub(crate) fn new(
+        tables: &'a Tables,
+        (topic_id, topic): (TopicId, &Name),
+        (table, config): (&Table, &TableConfig),
+        (progress, hasher): (Progress, Hasher),
+        output: Option<Output<'a>>,
+    ) -> Ingest<'a> {
+        let batch = Batch {
+            converter: Converter::new(
+                &table.columns,
+                TableConfig { mode: Some(table.mode), ..config.clone() },
+            ),
+            mode: table.mode,
+            hasher,
+            rows: BTreeMap::new(),
+            size_bytes: 0,
+            bytes_max: tables.rows_bytes_max(),
+            bad_records: 0,
+            records: 0,
+            changes: BTreeMap::new(),
+            offsets: output.is_none().then(BTreeMap::new),
+        };
+        let topic = Arc::clone(topic);
+        Ingest {
+            tables,
+            topic,
+            topic_id,
+            output,
+            batch: Some(Box::new(batch)),
+            progress,
+            reached: Vec::new(),
+            problem: None,
+        }
+    }
+
+    fn batch(&mut self) -> &mut Batch {
+        self.batch.as_mut().expect("the other thread has returned it")
+    }
+
+    fn position(&self, index: PartitionIndex) -> Position {
+        self.progress.positions[index.0 as usize]
+    }
+
+    /// Reads each partition up to at least its offset, in this order. Returns those that a round's limits have left.
+    pub(crate) async fn read(
+        &mut self,
+        mut ends: VecDeque<(PartitionIndex, Offset)>,
+    ) -> Result<Vec<PartitionIndex>, Failure> {
+        let began = self.tables.env().elapsed();
+        while !ends.is_empty() {
+            let is_full = self.batch().records * CHANGE_BYTES >= self.batch().bytes_max;
+            let is_late = self.tables.env().elapsed() >= began + ROUND_MAX;
+            if self.output.as_ref().is_some_and(|output| is_full || is_late || output.count() >= FILES_MAX) {
+                break;
+            }
+            let mut records = 0;
+            let is_small = |(index, end): &&(PartitionIndex, Offset)| {
+                records += (end.0 - self.position(*index).next.0).max(0);
+                records <= GROUP_RECORDS_MAX
+            };
+            let count = ends.iter().take(GROUP_MAX).take_while(is_small).count().max(1);
+            let group: Vec<_> = ends.drain(..count).collect();
+            let answers = self.fetch(&group).await;
+            for ((index, end), answer) in group.into_iter().zip(answers) {
+                let before = self.position(index);
+                match self.take(index, answer).await? {
+                    Ok(true) if self.position(index).next >= end => self.reached.push(index),
+                    Ok(_) if self.position(index) != before => ends.push_front((index, end)),
+                    Ok(_) => {}
+                    Err(problem) => {
+                        self.problem.get_or_insert_with(|| format!("partition {index} {problem}"));
+                    }
+                }
+            }
+        }
+        Ok(ends.into_iter().map(|(index, _)| index).collect())
+    }
+
+    /// Writes the remaining rows, and returns the files.
+    pub(crate) async fn finish(&mut self) -> Result<(Vec<DataFile>, Box<Batch>), Failure> {
+        while !self.batch().rows.is_empty() {
+            self.flush().await?;
+        }
+        self.progress.bad_records += self.batch().bad_records;
+        let files = if let Some(output) = self.output.take() { output.finish().await? } else { Vec::new() };
+        Ok((files, self.batch.take().expect("the other thread has returned it")))
+    }
+
+    async fn fetch(&mut self, group: &[(PartitionIndex, Offset)]) -> Results<Answer> {
+        let client = &self.tables.client;
+        let bytes_max = FETCH_BYTES.min(self.tables.rows_bytes_max());
+        let is_committed = !planted!(self.tables, TableAbortedRecords);
+        let read = Read { bytes_max: bytes_max as i32, wait: Duration::ZERO, is_committed };
+        let partitions: Vec<PartitionRef> =
+            group.iter().map(|(index, _)| TopicRef::Id(self.topic_id).partition(*index)).collect();
+        let positions: Vec<_> = group.iter().map(|(index, _)| self.position(*index)).collect();
+        let names_epochs = !planted!(self.tables, SkipTableDivergence);
+        let call = |led: &Led| -> Attempt<Answer> {
+            let from: Vec<_> = led.positions.iter().map(|&at| positions[at].next.max(Offset::ZERO)).collect();
+            let mut request = read.request(&led.partitions, &from);
+            // The limit of the response must leave each partition its own.
+            request.max_bytes = request.max_bytes.saturating_mul(4);
+            for (wanted, &at) in
+                request.topics[0].partitions.iter_mut().zip(&led.positions).filter(|_| names_epochs)
+            {
+                wanted.last_fetched_epoch = positions[at].epoch;
+            }
+            let response = led.channel.request(i16::MAX, client.request_timeout, request);
+            let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
+            Box::pin(async move {
+                let response = response.await?;
+                Error::check(response.error_code, None)?;
+                let answers = response.responses.into_iter().flat_map(|topic| topic.partitions);
+                let mut answers: BTreeMap<_, _> = answers.map(|data| (data.partition_index, data)).collect();
+                let answer =
+                    |(index, from)| match answers.remove(&index).ok_or(ErrorCode::ThrottlingQuotaExceeded)? {
+                        data if data.diverging_epoch.end_offset >= Offset::ZERO => {
+                            Ok(Answer::Diverged(data.diverging_epoch.epoch, data.diverging_epoch.end_offset))
+                        }
+                        data => Fetched::of(from, data).and_then(Fetched::unless_stuck).map(Answer::Records),
+                    };
+                Ok(indexes.into_iter().zip(from).map(answer).collect())
+            })
+        };
+        // A read of the remote part may take longer than a leader is waited for.
+        let retry = Retry { abandons_calls: false, ..Retry::within(TIMEOUT) };
+        client.scatter(&partitions, Purpose::TopicFetches(client.user), retry, &call).await
+    }
+
+    /// Handles an answer. Returns whether the log has the partition's position, or else what keeps it from being read.
+    async fn take(
+        &mut self,
+        index: PartitionIndex,
+        answer: Result<Answer, Error>,
+    ) -> Result<Result<bool, String>, Failure> {
+        let position = self.position(index);
+        let failed = |error: &dyn std::fmt::Display| Ok(Err(format!("cannot be read: {error}")));
+        let to = match answer {
+            Ok(Answer::Records(fetched)) => {
+                return self.convert(fetched).await.map(|done| done.map(|()| true));
+            }
+            Ok(Answer::Diverged(epoch, end)) if epoch < position.epoch => end.min(position.epoch_start),
+            Ok(Answer::Diverged(_, end)) => end.min(position.next),
+            Err(error) if error.code() == ErrorCode::OffsetOutOfRange => {
+                let offset = |timestamp| self.tables.client.offset(self.topic_id, index, timestamp, TIMEOUT);
+                match (offset(EARLIEST).await, offset(LATEST).await) {
+                    (Ok(start), Ok(end)) => position.next.min(end).max(start),
+                    (Err(code), _) | (_, Err(code)) => return failed(&code),
+                }
+            }
+            Err(error) => return failed(&error),
+        };
+        self.progress.jump(index, to);
+        Ok(Ok(false))
+    }
+
+    async fn convert(&mut self, fetched: Fetched) -> Result<Result<(), String>, Failure> {
+        let at = fetched.index.0 as usize;
+        let mut position = Position { next: fetched.from, ..self.progress.positions[at] };
+        let fetched = Arc::new(fetched);
+        let mut schemas =
+            self.schemas(false).await.unwrap_or_else(|_| Arc::new(|_, _| convert::Lookup::Unknown));
+        loop {
+            let mut batch = self.batch.take().expect("the other thread has returned it");
+            let records = Arc::clone(&fetched);
+            let known = Arc::clone(&schemas);
+            let convert = move || {
+                let paused = batch.add(&records, &mut position, &known);
+                (Some(batch), position, paused)
+            };
+            let paused;
+            (self.batch, position, paused) = self.tables.files.compute(convert).await;
+            self.progress.positions[at] = position;
+            match paused {
+                ControlFlow::Continue(()) => return Ok(Ok(())),
+                ControlFlow::Break(Pause::Full) => self.flush().await?,
+                ControlFlow::Break(Pause::Halt(Halt::UnknownSchema)) => match self.schemas(true).await {
+                    Ok(current) => schemas = current,
+                    Err(why) => {
+                        return Ok(Err(format!("waits at offset {} for a schema: {why}", position.next)));
+                    }
+                },
+                ControlFlow::Break(Pause::Halt(Halt::Bad(why))) => {
+                    let advice = "set chronik.table.bad.records to row or skip";
+                    return Ok(Err(format!("has stopped at offset {}: {why}; {advice}", position.next)));
+                }
+            }
+        }
+    }
+
+    fn schemas(&self, is_current: bool) -> impl Future<Output = Result<SchemaLookup, String>> + use<> {
+        let asked = self
+            .tables
+            .registry
+            .clone()
+            .map(|registry| registry.schemas(Arc::clone(&self.topic), is_current));
+        let advice =
+            "this broker has no registry; set its chronik.registry.listener, or chronik.table.value=binary";
+        async move { asked.ok_or(advice)?.await }
+    }
+
+    /// Writes the rows of one partition of the table: the largest, or the first if there are too many.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let batch = self.batch();
+        let largest =
+            batch.rows.iter().max_by_key(|(_, rows)| rows.size_bytes()).map(|(partition, _)| *partition);
+        let chosen =
+            if batch.size_bytes >= batch.bytes_max { largest } else { batch.rows.keys().next().copied() };
+        let Some((partition, rows)) = chosen.and_then(|partition| batch.rows.remove_entry(&partition)) else {
+            return Ok(());
+        };
+        batch.size_bytes -= rows.size_bytes();
+        let columns = Arc::clone(batch.converter.columns());
+        match &mut self.output {
+            Some(output) => output.write(partition, &columns, rows).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl Batch {
+    /// Converts the records from `position` on, and advances that past each.
+    fn add(
+        &mut self,
+        fetched: &Fetched,
+        position: &mut Position,
+        schemas: &SchemaLookup,
+    ) -> ControlFlow<Pause> {
+        let mut batches = fetched.batches();
+        let outcome =
+            batches.try_for_each(|batch| self.add_batch(fetched.index, batch, &mut position.next, schemas));
+        if outcome.is_continue() {
+            position.next = fetched.next;
+        }
+        for entry in fetched.entries() {
+            if let Entry::Batch(batch) = entry
+                && batch.header().base_offset() < position.next
+                && batch.header().leader_epoch() > position.epoch
+            {
+                position.epoch = batch.header().leader_epoch();
+                position.epoch_start = batch.header().base_offset().max(fetched.from);
+            }
+        }
+        outcome
+    }
+
+    fn add_batch(
+        &mut self,
+        index: PartitionIndex,
+        batch: FetchedBatch<'_>,
+        next: &mut Offset,
+        schemas: &SchemaLookup,
+    ) -> ControlFlow<Pause> {
+        let end = batch.entry().next_offset();
+        if end <= *next {
+            return ControlFlow::Continue(());
+        }
+        let mut outcome = ControlFlow::Continue(());
+        let visited = batch.visit(DECOMPRESSED_BYTES_MAX, &mut |_, record| {
+            if record.offset >= *next {
+                outcome = self.add_record(index, &record, None, schemas);
+                *next = if outcome.is_continue() { record.offset.next() } else { record.offset };
+            }
+            if outcome.is_continue() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        // What is left of a batch that cannot be read becomes one bad record, at its last offset.
+        if let (Err(error), true) = (visited, *next < end) {
+            let offset = Offset(end.0 - 1);
+            let record = Record {
+                offset,
+                timestamp: Millis::NONE,
+                key: None,
+                value: None,
+                headers: Default::default(),
+            };
+            self.add_record(
+                index,
+                &record,
+                Some(format!("the batch that ends here cannot be read: {error}")),
+                schemas,
+            )?;
+            *next = end;
+        }
+        outcome
+    }
+
+    fn add_record(
+        &mut self,
+        index: PartitionIndex,
+        record: &Record<'_>,
+        damage: Option<String>,
+        schemas: &SchemaLookup,
+    ) -> ControlFlow<Pause> {
+        if self.size_bytes >= self.bytes_max || self.rows.len() > OPEN_MAX {
+            return ControlFlow::Break(Pause::Full);
+        }
+        let is_upsert = self.mode == TableMode::Upsert;
+        let partition = if is_upsert { Some(index.0) } else { convert::micros(record.timestamp).map(day) };
+        let rows = self.rows.entry(partition).or_default();
+        let before = rows.size_bytes();
+        let converted = match self.converter.convert(rows, (index, record), damage, &**schemas) {
+            Ok(converted) => converted,
+            Err(halt) => return ControlFlow::Break(Pause::Halt(halt)),
+        };
+        self.size_bytes += rows.size_bytes() - before;
+        self.bad_records += u64::from(converted.is_bad);
+        if is_upsert || self.offsets.is_some() {
+            let key = if is_upsert { self.hasher.key(record.key) } else { Key::NONE };
+            self.changes.entry(index).or_default().push((key, converted.has_row));
+            self.records += 1;
+        }
+        if let Some(offsets) = &mut self.offsets {
+            offsets.entry(index).or_default().push(record.offset);
+        }
+        ControlFlow::Continue(())
+    }
+}
