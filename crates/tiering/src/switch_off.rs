@@ -4,11 +4,13 @@
 //! the highest local start wins in the end. A new replica has skipped all that was uploaded, however young, and would
 //! take those records from the others. The controller knows no files, so the broker that gets the request asks every
 //! replica first.
+//!
+//! A schedule may lose no record at all, so each of its replicas must have recalled the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_client::offsets::{DEBUGGING_REPLICA, EARLIEST, EARLIEST_LOCAL, Lookup};
+use chronik_client::offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL, Lookup};
 use chronik_client::peers::Purpose;
 use chronik_client::route::Routed;
 use chronik_config::TopicConfig;
@@ -17,8 +19,8 @@ use chronik_host::replicas::Replicas;
 use chronik_state::cluster::{CommandError, Topic, has_tier_feature};
 use chronik_state::image::MetadataImage;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex, TopicId};
-use chronik_wire::messages::DescribeLogDirsRequest;
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use chronik_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use futures_util::future::BoxFuture;
 
 const PURPOSE: Purpose = Purpose::TopicRequests("tiering-off");
@@ -56,7 +58,7 @@ async fn survey(replicas: &Replicas, name: &Name) -> Result<(), CommandError> {
     }
     let survey = Survey { cluster, name, config };
     if survey.config.schedule.is_some() {
-        survey.find_remote(topic).await.map_err(|reason| {
+        survey.check_recalled(&image, topic).await.map_err(|reason| {
             let message = format!(
                 "Tiering of the schedule {name} stays on, because pending records could be lost: {reason}. `chronik \
                  tier recall {name} --disable` switches it off and keeps them."
@@ -90,13 +92,17 @@ fn replicas_to_ask(replicas: &Replicas, image: &MetadataImage, topic: &Topic) ->
         for &broker in &partition.replicas {
             if partition.isr.contains(&broker) {
                 asked.entry(broker).or_default().push(index);
-            } else if image.state.broker(broker).is_some_and(|broker| has_tier_feature(&broker.features)) {
-                // The replicas of a broker without a store are offline until tiering is off, and have skipped nothing.
+            } else if has_store(image, broker) {
                 return Err(format!("the replica of partition {index} on broker {broker} is not in sync"));
             }
         }
     }
     Ok(asked)
+}
+
+/// The replicas of a broker without a store are offline until tiering is off, and have skipped nothing.
+fn has_store(image: &MetadataImage, broker: NodeId) -> bool {
+    image.state.broker(broker).is_some_and(|broker| has_tier_feature(&broker.features))
 }
 
 struct Survey<'a> {
@@ -106,20 +112,27 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// Returns an error if an in-sync replica lacks some of the log on its disk.
-    async fn find_remote(&self, topic: &Topic) -> Result<(), String> {
+    /// Returns an error unless each replica has the whole log on its disk, and settings that keep it there. Otherwise
+    /// local retention could delete a segment before that replica learns that tiering is off.
+    async fn check_recalled(&self, image: &MetadataImage, topic: &Topic) -> Result<(), String> {
+        if !self.config.remote_copy_disabled {
+            return Err("local retention still applies to it".to_owned());
+        }
         let mut replicas = ByBroker::new();
-        for (index, partition) in &topic.partitions {
-            partition.isr.iter().for_each(|broker| replicas.entry(*broker).or_default().push(*index));
+        for (&index, partition) in &topic.partitions {
+            for &broker in &partition.replicas {
+                if partition.isr.contains(&broker) || has_store(image, broker) {
+                    replicas.entry(broker).or_default().push(index);
+                }
+            }
         }
         for (broker, partitions) in replicas {
-            let starts = self.offsets(broker, &partitions, EARLIEST).await?;
-            for (index, local) in self.offsets(broker, &partitions, EARLIEST_LOCAL).await? {
-                if starts.get(&index).is_none_or(|start| *start < local) {
-                    return Err(format!(
-                        "broker {broker} has partition {index} on disk only from offset {local}"
-                    ));
-                }
+            let response = self.describe(broker, partitions.clone()).await?;
+            let described = response.tier.iter().flat_map(|tier| &tier.replicas);
+            let recalled: BTreeSet<_> =
+                described.filter(|one| one.is_recalled).map(|one| one.partition_index).collect();
+            if let Some(index) = partitions.iter().find(|index| !recalled.contains(index)) {
+                return Err(format!("broker {broker} has not recalled partition {index}"));
             }
         }
         Ok(())
@@ -166,14 +179,21 @@ impl Survey<'_> {
     /// Whether a replica has all that `local.retention.bytes` lets it keep.
     async fn is_full(&self, broker: NodeId, index: PartitionIndex) -> Result<bool, String> {
         let Some(retention_bytes) = self.config.local_retention_bytes else { return Ok(false) };
-        let topics = Some(vec![DescribableLogDirTopic { topic: self.name.clone(), partitions: vec![index] }]);
-        let channel = self.cluster.channel_to(broker, PURPOSE).ok_or_else(|| silent(broker))?;
-        let response =
-            channel.ask(TIMEOUT, move |_| DescribeLogDirsRequest { topics, ..Default::default() }).await;
-        let response = response.map_err(|_| silent(broker))?;
+        let response = self.describe(broker, vec![index]).await?;
         let mut found =
             response.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
         Ok(found.any(|log| !log.is_future_key && log.partition_size >= retention_bytes.cast_signed()))
+    }
+
+    async fn describe(
+        &self,
+        broker: NodeId,
+        partitions: Vec<PartitionIndex>,
+    ) -> Result<DescribeLogDirsResponse, String> {
+        let topics = Some(vec![DescribableLogDirTopic { topic: self.name.clone(), partitions }]);
+        let channel = self.cluster.channel_to(broker, PURPOSE).ok_or_else(|| silent(broker))?;
+        let response = channel.ask(TIMEOUT, move |_| DescribeLogDirsRequest { topics, ..Default::default() });
+        response.await.map_err(|_| silent(broker))
     }
 
     /// Asks a broker's own replicas, whether or not they lead.
