@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use crate::Schedules;
 use crate::source::Source;
-use crate::status::Handle;
+use crate::status::{Handle, Query};
 use crate::store::{Fault, Limits, Log, Outcome, Retention, Round, Store};
 use crate::target::{Sender, Target, is_closed};
 
@@ -145,12 +145,16 @@ async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> R
         let began = cluster.env.elapsed();
         handle.watch.take();
         handle.progress.lock().busy_since = Some(began);
-        let passed = task.pass().await;
+        let queries = handle.take_queries();
+        let passed = task.pass(&queries).await;
         handle.progress.lock().busy_since = None;
-        let wake_at = match passed {
+        let interval = match passed {
             Err(fault @ Fault::Read { .. }) => {
                 source.offsets()?;
                 task.publish(Some(fault.to_string()));
+                for query in queries {
+                    query.answer(Err(fault.clone()));
+                }
                 cluster.env.sleep(Duration::from_millis(200)).await;
                 continue;
             }
@@ -161,9 +165,7 @@ async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> R
         }
         let changed = Wait::new();
         handle.watch.park(&changed);
-        let left =
-            |at: Millis| Duration::from_millis(at.0.saturating_sub(task.now().0).max(0).unsigned_abs());
-        match wake_at.map(left) {
+        match interval.map(|interval| interval.saturating_sub(cluster.env.elapsed().saturating_sub(began))) {
             Some(left) => drop(unless(changed.over(), cluster.env.sleep(left.min(SLEEP_MAX))).await),
             None => drop(changed.over().await),
         }
@@ -190,11 +192,12 @@ impl Task<'_> {
         now
     }
 
-    /// Makes one pass. Returns the time of the next, if one is needed although nothing is committed or asked.
-    async fn pass(&mut self) -> Result<Option<Millis>, Fault> {
+    /// Makes one pass. Returns the time from its beginning to the next, if one is needed although nothing is committed
+    /// or asked. That is measured from the same reading of the clock that decides what is due, so it is zero only if
+    /// this pass has left work.
+    async fn pass(&mut self, queries: &[Arc<Query>]) -> Result<Option<Duration>, Fault> {
         let settings = self.source.partition.settings();
         let topic = &settings.topic;
-        let queries = self.handle.take_queries();
         self.store.limits = limits(self.schedules);
         // The clock is read first, so that a cancellation that was committed before a record's time always counts.
         let now = self.now();
@@ -235,7 +238,8 @@ impl Task<'_> {
             _ if is_waiting => Some(Millis(now.0 + 250)),
             due_at => due_at.filter(|_| self.sending.is_none()),
         };
-        Ok([due_at, maintain_at, self.save_at].into_iter().flatten().min())
+        let next = [due_at, maintain_at, self.save_at].into_iter().flatten().min();
+        Ok(next.map(|at| Duration::from_millis(at.0.saturating_sub(now.0).max(0).unsigned_abs())))
     }
 
     /// Applies the outcome of the round, if it has one.
