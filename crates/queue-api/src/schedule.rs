@@ -42,14 +42,15 @@ pub struct Status {
     pub topic: String,
     pub partition: i32,
     pub target: String,
-    /// Whether the leader is still reading its state. The numbers then mean nothing.
+    /// Whether the leader is still reading its state. The counts then mean nothing.
     pub is_loading: bool,
     /// The records that are not in the target yet, without those that are set aside.
     pub pending: u64,
     pub aside: u64,
     /// When the next record is due. It may be the time of one that has been cancelled.
     pub next_due_ms: Option<i64>,
-    /// For how long the first pending record has been deliverable; 0 if none is.
+    /// For how long the first pending record has been deliverable; 0 if none is. A leader that is loading gives the
+    /// time since it began.
     pub late_ms: i64,
     /// Why records wait, and what to do about it.
     pub problem: Option<String>,

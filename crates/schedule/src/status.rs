@@ -119,8 +119,11 @@ impl Handle {
         let now = cluster.clocks.now(&*cluster.env);
         let progress = self.progress.lock();
         let late_from = progress.next_due.map(|due| due.max(progress.idle_at));
-        let is_stalled =
-            progress.busy_since.is_some_and(|since| cluster.env.elapsed() > since + STALLED_AFTER);
+        let late_ms = late_from.map_or(0, |from| now.0.saturating_sub(from.0).max(0));
+        let busy = progress.busy_since.map(|since| cluster.env.elapsed().saturating_sub(since));
+        let is_stalled = busy.is_some_and(|busy| busy > STALLED_AFTER);
+        // A leader that is loading does not know what is due.
+        let loading_ms = busy.filter(|_| progress.is_loading).map_or(0, |busy| busy.as_millis() as i64);
         Status {
             topic: self.name.topic.to_string(),
             partition: self.name.partition.0,
@@ -129,7 +132,7 @@ impl Handle {
             pending: progress.pending,
             aside: progress.aside,
             next_due_ms: progress.next_due.map(|due| due.0),
-            late_ms: late_from.map_or(0, |from| now.0.saturating_sub(from.0).max(0)),
+            late_ms: late_ms.max(loading_ms),
             problem: progress.problem.clone().or_else(|| is_stalled.then(|| STALLED.to_owned())),
         }
     }

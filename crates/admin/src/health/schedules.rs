@@ -65,3 +65,27 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
     }
     findings
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_types::{ErrorCode, TopicId};
+
+    use super::*;
+    use crate::Topic;
+    use crate::schedule::Status;
+
+    #[test]
+    fn a_leader_that_cannot_load_is_told() {
+        let is_wrong = |problem: Option<&str>| {
+            let name = "later".to_owned();
+            let error = ErrorCode::None;
+            let topic = Topic { name, id: TopicId::ZERO, is_internal: false, error, partitions: Vec::new() };
+            let problem = problem.map(str::to_owned);
+            let status = Status { is_loading: true, late_ms: 500, problem, ..Status::default() };
+            let findings = schedule(&Schedule::new(topic, "mails".to_owned(), vec![status]));
+            findings.iter().any(Finding::is_wrong)
+        };
+        assert!(is_wrong(Some("the schedule cannot be read")));
+        assert!(!is_wrong(None));
+    }
+}

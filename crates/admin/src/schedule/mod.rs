@@ -31,6 +31,8 @@ pub struct Schedule {
     pub target: String,
     /// What the leaders report, by partition. It lacks those that have no leader, or whose leader is still loading.
     pub reports: BTreeMap<i32, Status>,
+    /// The reports of the leaders that are still loading and name a problem. Their counts mean nothing.
+    stalled: Vec<Status>,
 }
 
 impl Schedule {
@@ -110,9 +112,11 @@ impl Schedule {
         reports.into_iter().filter_map(schedule).collect()
     }
 
-    fn new(topic: Topic, target: String, reports: Vec<Status>) -> Schedule {
-        let loaded = reports.into_iter().filter(|one| !one.is_loading);
-        Schedule { topic, target, reports: loaded.map(|one| (one.partition, one)).collect() }
+    pub(crate) fn new(topic: Topic, target: String, reports: Vec<Status>) -> Schedule {
+        let (mut stalled, loaded): (Vec<_>, Vec<_>) = reports.into_iter().partition(|one| one.is_loading);
+        stalled.retain(|one| one.problem.is_some());
+        let reports = loaded.into_iter().map(|one| (one.partition, one)).collect();
+        Schedule { topic, target, reports, stalled }
     }
 
     pub fn name(&self) -> &str {
@@ -139,12 +143,18 @@ impl Schedule {
     }
 
     pub fn late_ms(&self) -> Option<i64> {
-        self.reports.values().map(|one| one.late_ms).max()
+        self.reports.values().chain(&self.stalled).map(|one| one.late_ms).max()
     }
 
     /// Returns the distinct reasons for which records wait.
     pub fn problems(&self) -> BTreeSet<&str> {
-        self.reports.values().filter_map(|one| one.problem.as_deref()).collect()
+        self.reports.values().chain(&self.stalled).filter_map(|one| one.problem.as_deref()).collect()
+    }
+
+    /// Returns why the records of a partition wait.
+    pub fn problem(&self, partition: i32) -> Option<&str> {
+        let stalled = || self.stalled.iter().find(|one| one.partition == partition);
+        self.reports.get(&partition).or_else(stalled)?.problem.as_deref()
     }
 
     /// Says how many records are not delivered yet: `3 pending records`.

@@ -43,7 +43,7 @@ pub fn partitions(schedule: &Schedule) -> View<'_, Partition> {
         .column("Next due", Cell::Text, move |one| report(one)?.next_due_ms.map(time::until))
         .json("lateMs", move |one| Some(report(one)?.late_ms))
         .column("Late", Cell::Text, move |one| late(Some(report(one)?.late_ms)))
-        .json("problem", move |one| report(one)?.problem.as_ref())
+        .json("problem", move |one| schedule.problem(one.index))
 }
 
 pub fn records(all: &[Scheduled]) -> View<'_, Scheduled> {
