@@ -24,6 +24,8 @@ impl Operator {
             let mut rejected =
                 self.ledger.lock().queues.entry(job.group.clone()).or_default().rejected.clone();
             let (_, mut logs) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
+            // The wait for the queue may end its pauses, which excuses all of this round.
+            self.check_pauses(job)?;
             self.within(BOUND, |operator| operator.check_finished(job, &logs))?;
             // The cleaner or retention may have removed a record before the queue got to it.
             let (_, later) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;

@@ -16,7 +16,7 @@ use chronik_wire::messages::DescribeLogDirsRequest;
 use super::GRACE;
 use super::records::Log;
 use crate::excuses::{Excuse, Excuses};
-use crate::ledger::{Ending, Failure, Feature, Job, Ledger, Scheduled, When};
+use crate::ledger::{Ending, Failure, Feature, Job, Ledger, Scheduled, Sent, When};
 use crate::load::producer::LARGE_BYTES;
 use crate::load::read::Found;
 use crate::load::schedule::note_arrivals;
@@ -374,7 +374,10 @@ impl Judge<'_> {
                 && (self.excuses.covers(Excuse::Expire, self.target, record.sent.round)
                     || self.excuses.floor(self.target, log.partition) > 0)
         };
-        self.excuses.may_have_lost(self.target, record.sent.round) || self.logs.iter().any(is_trimmed)
+        let Sent { key, round, .. } = &record.sent;
+        // The cleaner removes the records without a key, which the target took before it was compacted.
+        let is_cleaned = key.is_empty() && self.excuses.covers(Excuse::Compact, self.target, *round);
+        is_cleaned || self.excuses.may_have_lost(self.target, *round) || self.logs.iter().any(is_trimmed)
     }
 
     fn covers(&self, excuse: Excuse, record: &Scheduled) -> bool {

@@ -34,7 +34,7 @@ pub(super) fn push(
         0..6 => When::At((now.0 + delay_ms) / GRID_MS * GRID_MS),
         _ => When::After(delay_ms),
     };
-    // Keys never repeat, so compaction removes no record from the target.
+    // Keys never repeat, so compaction removes no record from the target that has one.
     let key = (!dice.chance(5)).then(|| format!("s{number}").into_bytes());
     let schema_id = client.job.target.as_ref().and_then(|it| ledger.schema_ids.get(&format!("{it}-value")));
     let text = format!("scheduled {number}.{}", "x".repeat(if is_large { LARGE_BYTES } else { 40 }));
