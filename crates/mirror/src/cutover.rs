@@ -276,12 +276,13 @@ impl Cutover<'_> {
         partitions.into_iter().find(|partition| known[partition] < ends[partition])
     }
 
-    /// Waits until no transaction is open below `ends`.
-    async fn await_stable(&self, ends: &Ends) -> Result<(), String> {
+    /// Waits until no transaction is open below `ends`. Returns the last stable offsets. They are past the markers of
+    /// those transactions, unless another one has begun since.
+    async fn await_stable(&self, ends: &Ends) -> Result<Ends, String> {
         loop {
             let stable = self.ends(Lookup { is_committed: true, ..Lookup::at(LATEST) }).await?;
             if ends.iter().all(|(partition, end)| stable.get(partition) >= Some(end)) {
-                return Ok(());
+                return Ok(stable);
             }
             self.pause().await;
         }
@@ -294,7 +295,7 @@ impl Cutover<'_> {
         }
         // The coordinators' topics are created now rather than while producers are held.
         crate::follow::prepare(self.mirror).await;
-        self.await_stable(&self.ends(Lookup::at(LATEST)).await?).await
+        self.await_stable(&self.ends(Lookup::at(LATEST)).await?).await.map(drop)
     }
 
     /// Closes the source, and copies the rest. Returns the source's ends.
@@ -311,8 +312,9 @@ impl Cutover<'_> {
             let mut ends = self.log_ends().await?;
             loop {
                 let settled = self.mirror.env().sleep(SETTLE);
-                self.within(TRANSACTION_GRACE, open, self.await_stable(&ends)).await?;
-                self.await_copied(&ends).await?;
+                let stable = self.within(TRANSACTION_GRACE, open, self.await_stable(&ends)).await?;
+                // Without its marker, a transaction that the source has committed would be aborted here.
+                self.await_copied(&stable).await?;
                 self.finish().await?;
                 settled.await;
                 let later = self.log_ends().await?;
