@@ -111,8 +111,8 @@ impl Fetcher {
     }
 
     pub(super) fn want(&mut self, key: Key, source_epoch: LeaderEpoch, position: &Position) {
-        // Without an anchor to fetch, only a partition that is new to the session is certain to get an answer.
-        if position.anchor.is_none() && self.session.is_forgetting(key) {
+        // Only a partition that is new to the session is certain to get an answer: the source may lack even the anchor.
+        if self.session.is_forgetting(key) {
             if !self.session.is_empty() {
                 return self.due.push(key);
             }
