@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chronik_client::Error;
 use chronik_client::offsets::{LATEST, Lookup};
-use chronik_client::route::TopicRef;
+use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
 use chronik_config::MirrorState;
 use chronik_runtime::backoff::Backoff;
@@ -152,11 +152,17 @@ async fn known_ends(
     let named: Vec<_> =
         partitions.iter().map(|one| TopicRef::Name(one.topic.clone()).partition(one.partition)).collect();
     let is_transient = |error: &Error| may_pass(error) && !matches!(error, Error::Missing);
+    // The route remembers what the source lacks or hides. A broker that copies no batches has no other reason to ask again.
+    let is_unknown = |one: &PartitionRef| mirror.source.leader(one).is_err_and(|error| !is_transient(&error));
+    let unknown = partitions.iter().zip(&named).filter(|(_, named)| is_unknown(named));
+    let unknown: BTreeSet<Name> = unknown.map(|(one, _)| one.topic.clone()).collect();
+    let refreshed = mirror.source.refresh(unknown).await;
+    let mut problem =
+        refreshed.err().map(|error| Problem::at_source("the partitions cannot be listed", &error));
     let retry = Retry { when: is_transient, ..Retry::within(LOOKUP_MAX) };
     let found =
         mirror.source.client.offsets(&named, Lookup { is_committed, ..Lookup::at(LATEST) }, retry).await;
     let mut ends = Ends::new();
-    let mut problem = None;
     for (partition, end) in partitions.into_iter().zip(found) {
         match end {
             Ok(end) if end >= Offset::ZERO => _ = ends.insert(partition, end),
