@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use chronik_client::Error;
 use chronik_client::fetch::Read;
+use chronik_client::offsets::{EARLIEST, Lookup};
 use chronik_client::peers::{CallError, Purpose};
 use chronik_client::route::Leader;
 use chronik_client::topic_client::Retry;
@@ -74,7 +75,7 @@ pub(super) async fn truncate(
     }
 }
 
-/// Returns the first offset at which the log differs from the source's, if the source's epochs and batches agree on one.
+/// Returns the first offset at which the log may differ from the source's, if the source's epochs and batches agree on one.
 async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<Option<Offset>, Error> {
     let log = one.partition.with_log(|log, _| (log.epochs().to_vec(), log.start_offset(), log.end_offset()));
     let (epochs, start, end) = log.ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -112,7 +113,18 @@ async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<
         // If the source went on in the same epoch, a follower that is away would never see the difference.
         None => fetched.high_watermark == to && Some(leader.partition.leader_epoch) > own_epoch(to),
     };
-    Ok(is_confirmed.then_some(to))
+    if !is_confirmed || to == start {
+        return Ok(is_confirmed.then_some(to));
+    }
+    let earliest = Lookup::at(EARLIEST);
+    let source_start =
+        mirror.source.client.offsets(&[one.at_source()], earliest, Retry::NEVER).await.remove(0)?;
+    if to > source_start {
+        return Ok(Some(to));
+    }
+    // A log's start ends all earlier epochs, so the difference may begin anywhere before it. If the start here follows,
+    // those records are to go anyway.
+    Ok(mirror.view().config.follows_log_start().then_some(start))
 }
 
 async fn epoch_end(mirror: &Mirror, leader: &Leader, epoch: LeaderEpoch) -> Result<EpochEnd, Error> {
