@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use chronik_sim::cluster::Tally;
 use chronik_sim::controller_cost::{self, Size};
+use chronik_sim::invariants::mirror::Case;
 use chronik_sim::journal;
+use chronik_sim::scenarios::mirror::replay;
 use chronik_sim::scenarios::{self, Outcome, Scenario};
 use chronik_sim::world::quiet_halts;
 
@@ -141,9 +143,98 @@ fn a_node_reads_the_committed_records_of_a_second_cluster_with_a_login() {
 
 #[test]
 fn a_mirror_copies_forwards_and_stops() {
-    use chronik_sim::invariants::mirror::Case;
     let cases = [Case::Forwarded, Case::Cutover, Case::Failover, Case::Recovery];
     run_until_seen(scenarios::mirror::run, 1, |sum| cases.map(|case| sum.mirroring.0[case as usize]));
+}
+
+const ONE_NODE: &str = "voter+broker";
+const TWO_BROKERS: &str = "voter broker broker";
+
+#[test]
+fn a_cutover_copies_the_marker_of_a_transaction_that_meets_the_fence() {
+    // The first marker uses up the throttle, so the second is fetched seconds after it is written.
+    const SCRIPT: &str = "
+        copy chronik mirror create m --source n1:9092 --no-check
+        copy chronik mirror start m --topic orders
+        source begin 1
+        copy begin-cutover
+        copy wait 1000
+        source begin 2
+        copy wait 300
+        copy chronik mirror alter m --throttle 30
+        source commit 1
+        copy wait 1000
+        source commit 2
+        copy wait 3000";
+    let tally = run(|world, _, tally| replay(world, tally, [ONE_NODE; 2], SCRIPT), 0).tally;
+    assert_eq!([Case::Cutover, Case::Unfencing].map(|case| tally.mirroring.0[case as usize]), [1, 0]);
+}
+
+#[test]
+fn a_failback_keeps_nothing_that_the_source_is_too_short_to_confirm() {
+    // The clusters differ from offset 1 on, and the new source starts at 2.
+    const SCRIPT: &str = "
+        source write 0
+        copy chronik mirror create m --source n1:9092 --no-check
+        copy chronik mirror start m --topic orders
+        copy wait 500
+        copy chronik mirror stop m --yes
+        source write 0
+        source write 0
+        copy write 0
+        copy write 0
+        copy chronik topic trim orders --before 2 --partition 0 --execute
+        source chronik mirror create m --source n11:9092 --no-check
+        source mirror";
+    let tally = run(|world, _, tally| replay(world, tally, [ONE_NODE; 2], SCRIPT), 0).tally;
+    assert_eq!([Case::Truncation, Case::Failure].map(|case| tally.mirroring.0[case as usize]), [1, 0]);
+}
+
+#[test]
+fn a_recovery_gets_an_answer_from_a_source_that_has_lost_one_record() {
+    // The source has nothing to return for the anchor, and the partition comes back to a session that knows its end.
+    const SCRIPT: &str = "
+        source write 0
+        copy chronik mirror create m --source n2:9092,n3:9092 --no-check
+        copy chronik mirror start m --topic orders
+        source hold 3
+        source write 0
+        copy wait 2000
+        source hold 2
+        copy wait 1000
+        source elect unclean orders
+        copy wait 3000
+        copy chronik mirror pause m
+        copy chronik mirror resume m
+        copy wait 100
+        copy chronik mirror recover m --yes
+        source hold";
+    let tally = run(|world, _, tally| replay(world, tally, [TWO_BROKERS, ONE_NODE], SCRIPT), 0).tally;
+    assert_eq!(tally.mirroring.0[Case::Truncation as usize], 1);
+}
+
+#[test]
+fn offsets_of_an_added_partition_follow_to_a_coordinator_that_copies_no_batches() {
+    const SCRIPT: &str = "
+        source write 0
+        source commit-offset 0 0
+        copy chronik mirror create m --source n1:9092 --no-check
+        copy wait 100
+        copy chronik mirror start m --topic orders
+        copy wait 1000
+        copy reassign orders 0 12
+        copy reassign __consumer_offsets 0 13,12
+        copy wait 500
+        try copy elect preferred __consumer_offsets
+        copy chronik config set cordoned.log.dirs=/data --broker 13
+        source commit-offset 0 1
+        offsets-follow
+        source chronik topic alter orders --partitions 2
+        source write 1
+        source commit-offset 1 1
+        copy wait 6000
+        offsets-follow";
+    run(|world, _, tally| replay(world, tally, [ONE_NODE, TWO_BROKERS], SCRIPT), 0);
 }
 
 #[test]

@@ -48,24 +48,35 @@ impl Consumer {
         if std::mem::replace(position, next) == next {
             return Ok(());
         }
-        let commit = OffsetCommitRequestPartition {
-            partition_index,
-            committed_offset: next,
-            committed_metadata: Some(side.to_string().into()),
-            ..Default::default()
-        };
-        let topics = vec![OffsetCommitRequestTopic {
-            name: TOPIC.into(),
-            partitions: vec![commit],
-            ..Default::default()
-        }];
-        let coordinator = wire.coordinator(GROUP, group.into()).await?;
-        let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
-        let response = wire.call(&coordinator, 8, request).await?;
-        check("OffsetCommit", only(only(response.topics)?.partitions)?.error_code)?;
+        commit(wire, side, group, partition_index, next).await?;
         apps.lock().commits += 1;
         Ok(())
     }
+}
+
+/// Commits an offset in the cluster `side`, to which `wire` leads.
+///
+/// # Errors
+/// The coordinator does not answer, or refuses.
+pub async fn commit(
+    wire: &mut Wire,
+    side: Side,
+    group: &str,
+    partition_index: PartitionIndex,
+    committed_offset: Offset,
+) -> Result<(), Failure> {
+    let commit = OffsetCommitRequestPartition {
+        partition_index,
+        committed_offset,
+        committed_metadata: Some(side.to_string().into()),
+        ..Default::default()
+    };
+    let topics =
+        vec![OffsetCommitRequestTopic { name: TOPIC.into(), partitions: vec![commit], ..Default::default() }];
+    let coordinator = wire.coordinator(GROUP, group.into()).await?;
+    let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
+    let response = wire.call(&coordinator, 8, request).await?;
+    check("OffsetCommit", only(only(response.topics)?.partitions)?.error_code)
 }
 
 /// Returns a group's offsets, each with the cluster in which it was committed.

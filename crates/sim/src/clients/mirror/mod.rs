@@ -11,8 +11,8 @@ use std::time::Duration;
 use chronik_operator::{Failure, Wire};
 
 use self::consumer::Consumer;
-pub use self::consumer::{committed, read_all};
-use self::producer::Producer;
+pub use self::consumer::{commit, committed, read_all};
+pub use self::producer::Producer;
 use crate::invariants::mirror::{Shared, Side};
 use crate::world::{CLIENTS, World};
 

@@ -20,7 +20,8 @@ use crate::world::CLIENTS;
 
 const TRANSACTION_TIMEOUT_MS: i32 = 2500;
 
-pub(super) struct Producer {
+/// A producer, with its id and its sequence numbers.
+pub struct Producer {
     kind: Kind,
     name: Name,
     session: Option<Session>,
@@ -44,7 +45,8 @@ struct Unanswered {
 }
 
 impl Producer {
-    pub(super) fn new(kind: Kind, number: usize) -> Producer {
+    /// Creates the producer of the application with this number.
+    pub fn new(kind: Kind, number: usize) -> Producer {
         Producer { kind, name: format!("app-{number}").into(), session: None }
     }
 
@@ -80,6 +82,38 @@ impl Producer {
         };
         self.session = goes_on.then_some(session);
         outcome
+    }
+
+    /// Writes one record. A transaction stays open.
+    ///
+    /// # Errors
+    /// A request fails. The next call sends the same record.
+    pub async fn write_one(
+        &mut self,
+        apps: &Apps,
+        wire: &mut Wire,
+        side: Side,
+        partition: usize,
+    ) -> Result<(), Failure> {
+        let mut session = match self.session.take() {
+            Some(session) => session,
+            None => Session { adds_partitions: false, ..self.begin(apps, wire, side).await? },
+        };
+        if session.unanswered.is_none() {
+            session.unanswered = Some(self.make_batch(apps, wire, &mut session, partition, 1));
+        }
+        let outcome = self.write(apps, wire, side, &mut session, partition).await;
+        self.session = Some(session);
+        outcome
+    }
+
+    /// Commits what [`Producer::write_one`] has written.
+    ///
+    /// # Errors
+    /// The coordinator does not answer, or refuses.
+    pub async fn commit(&mut self, apps: &Apps, wire: &mut Wire) -> Result<(), Failure> {
+        let mut session = self.session.take().ok_or(Failure::Lost("no transaction is open".to_owned()))?;
+        self.end(apps, wire, &mut session, true).await
     }
 
     async fn begin(&self, apps: &Apps, wire: &mut Wire, side: Side) -> Result<Session, Failure> {
@@ -142,7 +176,17 @@ impl Producer {
         }
         let open_ms = apps.world.pick(&[0, 100, 400, 1200]).unwrap_or(0);
         apps.world.sleep(CLIENTS, Duration::from_millis(open_ms)).await;
-        let committed = apps.world.chance(70);
+        self.end(apps, wire, session, apps.world.chance(70)).await
+    }
+
+    async fn end(
+        &self,
+        apps: &Apps,
+        wire: &mut Wire,
+        session: &mut Session,
+        committed: bool,
+    ) -> Result<(), Failure> {
+        let coordinator = wire.coordinator(TRANSACTION, self.name.clone()).await?;
         let request = EndTxnRequest {
             transactional_id: self.name.clone(),
             producer_id: session.id,
@@ -170,14 +214,16 @@ impl Producer {
         partition: usize,
     ) -> Result<(), Failure> {
         let route = wire.route(TOPIC).await?;
-        let unanswered =
-            session.unanswered.take().unwrap_or_else(|| self.make_batch(apps, wire, session, partition));
+        let unanswered = session.unanswered.take().unwrap_or_else(|| {
+            self.make_batch(apps, wire, session, partition, 1 + apps.world.below(3) as usize)
+        });
         let Unanswered { partition, batch, serials } = session.unanswered.insert(unanswered).clone();
         let replicas = route
             .partitions
             .get(partition)
             .ok_or(Failure::Refused("Metadata", ErrorCode::InvalidPartitions))?;
-        let data = PartitionProduceData { index: PartitionIndex(partition as i32), records: Some(batch) };
+        let index = PartitionIndex(partition as i32);
+        let data = PartitionProduceData { index, records: Some(batch) };
         let topic_data = vec![TopicProduceData {
             name: route.name.clone(),
             topic_id: route.id,
@@ -193,7 +239,7 @@ impl Producer {
             wire.call(&replicas[0], if session.adds_partitions { 11 } else { 13 }, request).await?;
         let answer = only(only(response.responses)?.partition_responses)?;
         if answer.error_code == ErrorCode::OutOfOrderSequenceNumber && self.kind == Kind::Idempotent {
-            apps.history.judge(|history| history.check_out_of_order(side));
+            apps.history.judge(|history| history.check_out_of_order(side, index, &replicas[0].host));
         }
         check("Produce", answer.error_code)?;
         apps.history.judge(|history| history.check_acknowledged(side, serials.start, answer.base_offset));
@@ -202,8 +248,14 @@ impl Producer {
         Ok(())
     }
 
-    fn make_batch(&self, apps: &Apps, wire: &Wire, session: &mut Session, partition: usize) -> Unanswered {
-        let count = 1 + apps.world.below(3) as usize;
+    fn make_batch(
+        &self,
+        apps: &Apps,
+        wire: &Wire,
+        session: &mut Session,
+        partition: usize,
+        count: usize,
+    ) -> Unanswered {
         let first = apps.lock().serials;
         apps.lock().serials += count;
         let mut batch = BatchBuilder::new(Compression::of(if apps.world.chance(10) {

@@ -2,11 +2,12 @@
 //! lineage has a record twice, wherever its producer has sent it again. And a producer that moves keeps its sequence.
 
 use chronik_operator::Found;
-use chronik_types::Offset;
+use chronik_types::{Offset, PartitionIndex};
 
 use super::lineage::Batch;
 use super::{Case, History, Log, Side};
 use crate::invariants::Violation;
+use crate::plan::host;
 
 fn wrong(what: String) -> Result<(), Violation> {
     Err(Violation::new("acknowledged once", what))
@@ -41,12 +42,15 @@ impl History {
         Ok(())
     }
 
-    /// Checks that a cluster may refuse an idempotent producer's next sequence number.
+    /// Checks that the broker on the host `from` may refuse an idempotent producer's next sequence number. A deposed
+    /// leader may, since it lacks what its successor took. Real clients never go back to a lower leader epoch (KIP-320).
     ///
     /// # Errors
-    /// No record was ever lost or left behind.
-    pub fn check_out_of_order(&self, side: Side) -> Result<(), Violation> {
-        if self.has_forked || self.may_lose != [false; 2] {
+    /// It is the leader, and no record was ever lost or left behind.
+    pub fn check_out_of_order(&self, side: Side, index: PartitionIndex, from: &str) -> Result<(), Violation> {
+        let leader = self.topic(side).and_then(|topic| Some(topic.partition(index)?.leader));
+        let is_deposed = leader.is_some_and(|leader| *host(leader) != *from);
+        if is_deposed || self.has_forked || self.may_lose != [false; 2] {
             return Ok(());
         }
         wrong(format!("cluster {side} takes a producer's next batch for out of order"))

@@ -122,6 +122,17 @@ impl Lineages {
         self.back_from(last).take_while(|(_, one)| one.next >= self[batch].next).any(|(id, _)| id == batch)
     }
 
+    /// Whether any lineage has a committed record with the key of `record` after it.
+    pub(super) fn replaces(&self, record: &Found) -> bool {
+        let is_later = |other: &Found| other.key == record.key && other.offset > record.offset;
+        let holders: Vec<_> = record.serial().into_iter().flat_map(|serial| self.holding(serial)).collect();
+        self.batches.iter().enumerate().any(|(at, batch)| {
+            batch.committed != [None; 2]
+                && batch.records.iter().any(is_later)
+                && holders.iter().any(|holder| self.has(Some(BatchId(at)), *holder))
+        })
+    }
+
     /// Notes that the lineage of `last` is committed on a side.
     pub(super) fn commit(&mut self, mut last: Option<BatchId>, side: Side, now: Duration) {
         while let Some(batch) =

@@ -90,6 +90,8 @@ pub struct History {
     tips: BTreeMap<Key, Tip>,
     /// The end of the filler before a copy's first batch. The log's start follows, unless the mirror ends first.
     filled: BTreeMap<Key, Offset>,
+    /// The serial numbers of the records that a replica has ever had.
+    held: BTreeSet<(Key, usize)>,
     /// The highest start that a log had while it took writes.
     trimmed: BTreeMap<Origin, Offset>,
     deleted: BTreeSet<(Side, TopicId)>,
@@ -298,6 +300,7 @@ impl History {
             {
                 let batch = Batch::read(stored, key.0);
                 let next = batch.next;
+                self.held.extend(batch.records.iter().filter_map(|record| Some((key, record.serial()?))));
                 let placed = self.place(id, (key, origin), log, batch)?;
                 log.batches.extend(placed);
                 log.read = next;

@@ -1,5 +1,6 @@
 //! Once all is quiet, a consumer of committed records gets exactly those of its cluster's lineage. In a compacted topic it
-//! gets some of them, and ends with the same value for each key.
+//! gets some of them, and ends with the same value for each key. The exception is a record that the source had compacted
+//! away before it was copied, if a failover has left its successor behind.
 
 use std::collections::BTreeMap;
 
@@ -46,10 +47,16 @@ impl History {
         if self.was_compacted && self.may_lose != [false; 2] {
             return Ok(());
         }
+        let was_never_here = |record: &Found| {
+            let held = self.topic(side).zip(record.serial());
+            held.is_some_and(|(topic, serial)| !self.held.contains(&((side, topic.id, index), serial)))
+        };
         let is_needed = |at: usize, record: &Found| {
             let is_last = expected[at + 1..].iter().all(|later| later.key != record.key);
             let hides = || read.iter().any(|earlier| earlier.key == record.key && earlier.value.is_some());
-            !self.was_compacted || is_last && (record.value.is_some() || hides())
+            let is_left_behind =
+                || self.has_forked && was_never_here(record) && self.lineages.replaces(record);
+            !self.was_compacted || is_last && (record.value.is_some() || hides()) && !is_left_behind()
         };
         match expected
             .iter()

@@ -141,6 +141,7 @@ impl Operator {
             ["move-all"] => self.move_apps(side, true),
             ["fault"] => self.sites.clusters()[side].inject_random_fault()?,
             ["fault-at-leader"] => self.fault_at_leader(side),
+            ["begin-cutover"] => self.begin_cutover(side),
             ["fault-while-fencing"] => self.fault_while_fencing(side)?,
             ["store-fault"] => {
                 let condition =
@@ -161,6 +162,7 @@ impl Operator {
         {
             let history = &mut *self.sites.history.lock();
             history.starts_late |= line.contains("--from") && !line.contains("earliest");
+            history.may_lose[side] |= line.contains("elect unclean");
             history.accepts_gaps |= line.contains("--accept-gaps");
             history.may_truncate[side] |= line.contains("--failback") || line.contains("mirror recover");
         }
@@ -272,9 +274,14 @@ impl Operator {
         }
     }
 
+    /// Leaves the cut-over to the brokers.
+    fn begin_cutover(&mut self, side: Side) {
+        let _ = self.command(side, "chronik mirror cutover m --force --yes", Duration::from_millis(100));
+    }
+
     /// Begins a cut-over, and injects a fault into its last step.
     fn fault_while_fencing(&mut self, side: Side) -> Result<()> {
-        let _ = self.command(side, "chronik mirror cutover m --force --yes", Duration::from_millis(100));
+        self.begin_cutover(side);
         let until = self.world.now() + PATIENCE;
         while self.state() == Some(MirrorState::Stopping) && self.world.now() < until {
             self.sites.sleep(Duration::from_millis(10));
@@ -323,19 +330,21 @@ impl Operator {
             return self.lose_writes(side);
         };
         self.sites.history.lock().may_lose[side] = true;
-        let hold = |ids: &[NodeId]| {
-            let cluster = &mut self.sites.clusters()[side];
-            cluster.held = ids.iter().copied().collect();
-            for id in ids {
-                cluster.crash(*id, Death::Killed);
-            }
-            cluster.down().into_iter().try_for_each(|id| cluster.start(id))
-        };
-        hold(&followers[..1])?;
+        self.hold(side, &followers[..1])?;
         self.sites.sleep(Duration::from_millis(3500));
-        hold(&[leader])?;
+        self.hold(side, &[leader])?;
         self.sites.sleep(Duration::from_millis(3500));
         let _ = self.shells[side].run(&format!("elect unclean {TOPIC}"), PATIENCE);
-        hold(&[])
+        self.hold(side, &[])
+    }
+
+    /// Kills nodes and keeps them down. Starts all others.
+    pub(super) fn hold(&self, side: Side, ids: &[NodeId]) -> Result<()> {
+        let cluster = &mut self.sites.clusters()[side];
+        cluster.held = ids.iter().copied().collect();
+        for id in ids {
+            cluster.crash(*id, Death::Killed);
+        }
+        cluster.down().into_iter().try_for_each(|id| cluster.start(id))
     }
 }

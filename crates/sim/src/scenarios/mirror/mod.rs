@@ -4,6 +4,7 @@
 //! [`actions`] has what is done, [`settle`] ends each round, and [`crate::invariants::mirror`] has what must hold.
 
 mod actions;
+mod script;
 mod settle;
 mod sites;
 
@@ -16,6 +17,7 @@ use chronik_config::MirrorState;
 use chronik_operator::Shell;
 use chronik_runtime::PlantedFault;
 
+pub use self::script::replay;
 use self::sites::Sites;
 use crate::clients::mirror::{Apps, Kind, watch};
 use crate::cluster::Tally;
@@ -54,18 +56,33 @@ struct Operator {
 /// # Errors
 /// An invariant is violated, or the clusters do not settle.
 pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let sites = Sites::new(world, planted)?;
+    let sites = Sites::new(world, planted, [None; 2])?;
+    operate(&sites, tally, actions::features(world), Operator::work)
+}
+
+/// Creates the topic with the options `features`, and has an operator do `work`.
+fn operate(
+    sites: &Arc<Sites>,
+    tally: &mut Tally,
+    features: String,
+    work: impl FnOnce(&mut Operator) -> Result<()>,
+) -> Result<Vec<String>> {
+    let world = &sites.world;
     let mut operator = Operator {
         world: world.clone(),
         shells: [sites.shell(0), sites.shell(1)],
         apps: Apps::new(world, &sites.history),
-        sites: Arc::clone(&sites),
+        sites: Arc::clone(sites),
         copy: 1,
         has_begun: false,
-        features: actions::features(world),
+        features,
         undo: Vec::new(),
     };
-    let outcome = catch_unwind(AssertUnwindSafe(|| operator.work()));
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        operator.await_whole()?;
+        operator.create_topic()?;
+        work(&mut operator)
+    }));
     let outcome = outcome.unwrap_or_else(|panic| match panic.downcast::<String>() {
         Ok(violation) => Err(anyhow!(violation)),
         Err(panic) => resume_unwind(panic),
@@ -83,8 +100,6 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
 
 impl Operator {
     fn work(&mut self) -> Result<()> {
-        self.await_whole()?;
-        self.create_topic()?;
         for (kind, _) in APPS.into_iter().filter(|(_, percent)| self.world.chance(*percent)) {
             self.apps.start(kind, [self.shells[0].wire(), self.shells[1].wire()]);
         }

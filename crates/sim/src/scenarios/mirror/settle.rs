@@ -20,13 +20,17 @@ const BOUND: Duration = Duration::from_mins(1);
 /// How many remedies a copy may need in one round.
 const REMEDIES_MAX: usize = 4;
 
-fn failed(failure: Failure) -> anyhow::Error {
+pub(super) fn failed(failure: Failure) -> anyhow::Error {
     anyhow!("{failure}")
 }
 
 impl Operator {
     /// Repeats `attempt` until it succeeds. `what` names the violation if it never does.
-    fn within<T>(&mut self, what: &str, mut attempt: impl FnMut(&mut Operator) -> Result<T>) -> Result<T> {
+    pub(super) fn within<T>(
+        &mut self,
+        what: &str,
+        mut attempt: impl FnMut(&mut Operator) -> Result<T>,
+    ) -> Result<T> {
         let began = self.world.now();
         loop {
             let outcome = attempt(self);
@@ -162,15 +166,19 @@ impl Operator {
         Ok(())
     }
 
-    /// Waits until a group that has not moved has the same offsets in both clusters.
     fn check_offsets(&mut self) -> Result<()> {
         let source = 1 - self.copy;
         let is_followed = |app: &App| app.kind == Kind::Consumer(watch::FOLLOWED) && app.side == source;
         if !self.apps.lock().apps.iter().any(is_followed) || self.state() == Some(MirrorState::Stopped) {
             return Ok(());
         }
+        self.await_offsets()
+    }
+
+    /// Waits until a group that has not moved has the same offsets in both clusters.
+    pub(super) fn await_offsets(&mut self) -> Result<()> {
         self.within("offsets follow", |operator| {
-            let [theirs, own] = [source, operator.copy].map(|side| {
+            let [theirs, own] = [1 - operator.copy, operator.copy].map(|side| {
                 operator
                     .sites
                     .block_on(committed(&mut operator.shells[side].wire(), watch::FOLLOWED))

@@ -59,11 +59,11 @@ pub(super) struct Sites {
 fn build(
     world: &World,
     network: &Network,
-    side: Side,
+    (side, roles): (Side, Option<&str>),
     planted: Option<PlantedFault>,
     store: &SimStore,
 ) -> Result<Cluster> {
-    let roles = world.pick(&LAYOUTS).context("there are layouts")?;
+    let roles = roles.or_else(|| world.pick(&LAYOUTS)).context("there are layouts")?;
     let line = format!("cluster {roles} {SETTINGS} log.dirs={DATA} cluster.id={}", CLUSTER_IDS[side]);
     let Layout { nodes, file: mut common, .. } = line.parse()?;
     common.insert(USERS.0.to_owned(), USERS.1.to_owned());
@@ -89,12 +89,17 @@ fn build(
 }
 
 impl Sites {
-    pub(super) fn new(world: &World, planted: Option<PlantedFault>) -> Result<Arc<Sites>> {
+    /// A layout that is not given is drawn.
+    pub(super) fn new(
+        world: &World,
+        planted: Option<PlantedFault>,
+        layouts: [Option<&str>; 2],
+    ) -> Result<Arc<Sites>> {
         let network = Network::new(world);
         let stores = [SimStore::new(world), SimStore::new(world)];
         let clusters = [
-            build(world, &network, 0, planted, &stores[0])?,
-            build(world, &network, 1, planted, &stores[1])?,
+            build(world, &network, (0, layouts[0]), planted, &stores[0])?,
+            build(world, &network, (1, layouts[1]), planted, &stores[1])?,
         ];
         let outside = Outside::of(&clusters[0], CLIENTS);
         let history = Shared::default();
