@@ -32,7 +32,7 @@ pub struct Options {
 }
 
 /// The arguments of the simulator: (step, arguments in CI, arguments in the long run).
-const SIMULATIONS: [(&str, &str, &str); 11] = [
+const SIMULATIONS: [(&str, &str, &str); 12] = [
     ("single-node", "--scenario single-node --seeds 10", "--scenario single-node --seeds 200"),
     ("cluster", "--scenario cluster --seeds 14", "--scenario cluster --seeds 400"),
     ("groups", "--scenario groups --seeds 8", "--scenario groups --seeds 150"),
@@ -42,6 +42,7 @@ const SIMULATIONS: [(&str, &str, &str); 11] = [
     ("mirror", "--scenario mirror --seeds 4", "--scenario mirror --seeds 1000"),
     ("operator", "--scenario operator --seeds 24", "--scenario operator --seeds 1000"),
     ("queues", "--scenario queues --seeds 4", "--scenario queues --seeds 1000"),
+    ("tables", "--scenario tables --seeds 4", "--scenario tables --seeds 1000"),
     ("scenarios", "--seeds 1 --from 500", "--seeds 30 --from 500"),
     ("planted", "--find-planted --skip-slow", "--find-planted"),
 ];

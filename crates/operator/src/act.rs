@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use chronik_admin::{Changes, Error};
-use chronik_config::{Scope, find};
+use chronik_config::{Scope, TableMode, find};
 use chronik_state::cluster::InternalTopic;
 use chronik_types::NodeId;
 
@@ -47,6 +47,7 @@ impl Operator {
         if let Ok(topics) = self.client.all_topics() {
             self.topics = topics;
         }
+        self.read_tables();
         self.check_ends()
     }
 
@@ -81,8 +82,10 @@ impl Operator {
                 let node = NodeId(id.parse()?);
                 self.round.has_faults = true;
                 self.round.faulty_disks.extend(name.starts_with("disk-").then_some(node));
-                if name == "clock" {
-                    self.excuses.give(Excuse::Jump, ALL);
+                match name {
+                    "clock" => self.excuses.give(Excuse::Jump, ALL),
+                    "disk-full" => self.excuses.give(Excuse::Outrun, ALL),
+                    _ => {}
                 }
                 self.site.inject(name, node);
             }
@@ -216,6 +219,10 @@ impl Operator {
             ["schedule", verb @ ("cancel" | "deliver"), schedule, "--id", id, ..] => {
                 self.excuses.give(if verb == "cancel" { Excuse::Cancel } else { Excuse::Hurry }, id);
                 self.note_withdrawn(schedule, outcome);
+            }
+            ["table", "drop", topic, ..] => {
+                self.excuses.give(Excuse::Drop, &topic.replace('.', "_"));
+                self.settings.ask(Level::Topic(topic.into()), vec![(TableMode::KEY.to_owned(), None)]);
             }
             ["schedule", "cancel", schedule, "--aside", ..] => self.excuses.give(Excuse::Discard, schedule),
             ["group", "deliver", group, ..] => self.excuses.give(Excuse::Hurry, group),
@@ -416,6 +423,7 @@ fn is_forbidden(words: &[&str]) -> bool {
         }
         ["topic", "describe", name, ..]
         | ["consume", name, ..]
+        | ["table", "describe" | "verify" | "drop", name, ..]
         | ["schema", "register" | "delete", name, ..] => is_secret(name),
         ["cluster", "status" | "why" | "can-stop" | "features", ..] => words.contains(&"--downgrade"),
         ["cluster" | "elect" | "reassign" | "move-replica" | "subscription", ..]

@@ -74,6 +74,8 @@ pub struct Coverage {
     pub(crate) records: u64,
     /// The records that were found in the target of their schedule.
     pub(crate) scheduled: u64,
+    /// The commits of tables whose rows were judged.
+    pub(crate) commits: u64,
     /// The accepted changes, by level and key.
     pub(crate) keys: BTreeSet<(&'static str, &'static str)>,
     pub(crate) apis: BTreeSet<i16>,
@@ -91,6 +93,7 @@ impl Coverage {
         self.alarms += other.alarms;
         self.records += other.records;
         self.scheduled += other.scheduled;
+        self.commits += other.commits;
         self.keys.extend(&other.keys);
         self.apis.extend(&other.apis);
         self.pairs.extend(&other.pairs);
@@ -136,12 +139,13 @@ pub(crate) fn pairs(features: &[Feature]) -> impl Iterator<Item = (Feature, Feat
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Coverage { steps, refused, checks, alarms, records, scheduled, .. } = self;
+        let Coverage { steps, refused, checks, alarms, records, scheduled, commits, .. } = self;
         let keys = keys::all();
         write!(
             f,
             "{steps} actions ({refused} refused), {records} records acknowledged, {scheduled} delivered by schedules, \
-             {checks} checks ({alarms} with alarms), {} of {} keys changed under load at each of their levels, \
+             {commits} commits of tables read, {checks} checks ({alarms} with alarms), \
+             {} of {} keys changed under load at each of their levels, \
              {} of {} APIs called, {} of {} pairs of features met on one topic",
             keys.iter().filter(|(level, key)| self.keys.contains(&(level, key.name))).count(),
             keys.len(),

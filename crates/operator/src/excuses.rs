@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_state::cluster::REMOTE_LOG_METADATA_TOPIC;
+use chronik_state::cluster::{REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC};
 
 /// Stands for every topic and group.
 pub(crate) const ALL: &str = "*";
@@ -13,6 +13,7 @@ pub(crate) const TRANSACTIONS: &str = "__transaction_state";
 pub(crate) const SHARE_STATE: &str = "__share_group_state";
 pub(crate) const SCHEMAS: &str = "_schemas";
 pub(crate) const CATALOG: &str = REMOTE_LOG_METADATA_TOPIC;
+pub(crate) const TABLES: &str = TABLES_TOPIC;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Excuse {
@@ -46,6 +47,16 @@ pub(crate) enum Excuse {
     Refuse,
     /// The topic may have got more partitions.
     Grow,
+    /// Retention and compaction may not have waited for the topic's table.
+    Outrun,
+    /// The topic's append table may have dropped old rows.
+    Outdate,
+    /// The topic's table may have left out the records that it cannot decode.
+    Skip,
+    /// The table of this name may be gone.
+    Drop,
+    /// The topic may be restored, with fewer records than its table has.
+    Restore,
 }
 
 #[derive(Default)]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, TopicId};
 use parking_lot::Mutex;
 
+use crate::load::tables::Seen;
 use crate::site::User;
 
 /// The header in which a record carries its index in [`Ledger::records`].
@@ -28,6 +29,7 @@ pub(crate) struct Ledger {
     pub(crate) clients: Vec<Status>,
     /// By group.
     pub(crate) queues: BTreeMap<String, Queue>,
+    pub(crate) tables: Seen,
     /// The schema id that producers use, by subject.
     pub(crate) schema_ids: BTreeMap<String, i32>,
     /// The acknowledged commits that were gone later in this round: the client's index, and a description.
@@ -203,10 +205,11 @@ pub(crate) enum Feature {
     KeyOrder,
     /// The topic is a schedule, or its target.
     Schedules,
+    Tables,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 13] = [
+    pub(crate) const ALL: [Feature; 14] = [
         Feature::Transactions,
         Feature::Compaction,
         Feature::Tiering,
@@ -220,6 +223,7 @@ impl Feature {
         Feature::Pauses,
         Feature::KeyOrder,
         Feature::Schedules,
+        Feature::Tables,
     ];
 }
 

@@ -42,6 +42,8 @@ pub enum Focus {
     All,
     /// Records that wait: pauses, order by key, and schedules.
     Queues,
+    /// The Iceberg table of one topic.
+    Tables,
 }
 
 /// When a drawn script ends.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_admin::platform::Platform;
 use chronik_client::Address;
+use chronik_runtime::store::Store;
 use chronik_types::NodeId;
 
 /// The number of log directories of a broker. The first also holds the metadata log.
@@ -86,6 +87,11 @@ pub trait Site {
 
     /// Returns the names of the files and folders in the log directories and in the store.
     fn file_names(&self) -> BTreeSet<String>;
+
+    /// Returns the store as it truly is: it answers at once, and has no faults. Without it, no table's files are read.
+    fn objects(&self) -> Option<Arc<dyn Store>> {
+        None
+    }
 
     /// Adds a line to the history of the run.
     fn note(&self, line: &str);

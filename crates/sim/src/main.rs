@@ -7,7 +7,7 @@
 //! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
 //! detected, except those in [`search::SLOW`] with `--skip-slow`, or only the one that `--planted` names.
 //!
-//! A failing seed of `operator` or `queues` is shrunk to a script if it is run alone, unless `--echo` is given.
+//! A failing seed of `operator`, `queues` or `tables` that is run alone is shrunk to a script, unless `--echo` is given.
 //! `--script FILE` runs a script with the timing of the seeds. `--cover` runs `operator` until nothing is missing
 //! from its summary, and fails if `--seeds` are not enough.
 //!
@@ -33,7 +33,7 @@ const TWICE: u64 = 16;
 /// How many seeds `--cover` runs between two looks at the summary.
 const COVER_BATCH: usize = 4;
 /// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 21] = [
+const SCENARIOS: [(&str, Scenario); 22] = [
     ("single-node", scenarios::single_node::run),
     ("cluster", scenarios::cluster::run),
     ("groups", scenarios::groups::run),
@@ -55,6 +55,7 @@ const SCENARIOS: [(&str, Scenario); 21] = [
     ("mirror", scenarios::mirror::run),
     ("operator", scenarios::operator::run),
     ("queues", scenarios::operator::run_queues),
+    ("tables", scenarios::operator::run_tables),
 ];
 
 fn main() -> ExitCode {

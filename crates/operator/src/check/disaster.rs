@@ -32,6 +32,7 @@ impl Operator {
         let uploaded = self.within(BOUND, Operator::uploaded)?;
         let former = self.topics.clone();
         self.settings_excuse();
+        let tables = self.append_tables();
         self.site.note("the cluster is lost");
         self.site.lose_cluster();
         self.stopped = self.layout.nodes.keys().copied().collect();
@@ -42,7 +43,7 @@ impl Operator {
         // A broker may describe a topic as read-only for a moment longer.
         self.client.sleep(Duration::from_secs(1));
         self.settings.checked = self.within(BOUND, Operator::overrides)?;
-        for excuse in [Excuse::Delete, Excuse::Tear, Excuse::Move] {
+        for excuse in [Excuse::Delete, Excuse::Tear, Excuse::Move, Excuse::Restore, Excuse::Outrun] {
             self.excuses.give(excuse, ALL);
         }
         let id_in = |topics: &[chronik_admin::Topic], name: &str| {
@@ -66,7 +67,8 @@ impl Operator {
             // Nothing is saved while no topic is tiered.
             self.excuses.give(Excuse::Lose, SCHEMAS);
         }
-        self.check(false)
+        self.check(false)?;
+        self.check_restored_tables(&tables)
     }
 
     /// Returns the last uploaded offset of each partition that has one.

@@ -12,6 +12,8 @@ mod pauses;
 mod queues;
 mod records;
 mod schedules;
+mod table_rows;
+mod tables;
 mod undo;
 
 use std::collections::BTreeSet;
@@ -45,6 +47,7 @@ impl Operator {
         self.check_schedules()?;
         self.check_queues()?;
         self.check_commits()?;
+        self.check_tables()?;
         self.within(BOUND, Operator::check_schemas)?;
         self.within(BOUND, |operator| {
             operator.remedy()?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::{Changes, Owner, Source};
+use chronik_config::{TableConfig, TableMode};
 use chronik_state::cluster::InternalTopic;
 use chronik_types::ErrorCode;
 
@@ -94,7 +95,8 @@ impl Operator {
                 }
                 (None, Some(DEAD_LETTERS)) => key == TIERING,
                 (None, Some(_)) => {
-                    key == TIERING || FEATURES.iter().flat_map(|all| all.split(' ')).any(|it| it == setting)
+                    [TIERING, TableMode::KEY, TableConfig::ORIGIN].contains(&key)
+                        || FEATURES.iter().flat_map(|all| all.split(' ')).any(|it| it == setting)
                 }
                 (None, None) => QUEUE_SETTINGS.contains(&&*setting),
             }

@@ -66,6 +66,11 @@ const ACTIONS: &[(usize, &str)] = &[
         "chronik group waiting {group}; chronik group deliver {group} --all; chronik group cancel {group} --all --yes",
     ),
     (1, "chronik schedule {deliver|cancel} {schedule} --id {id}"),
+    (
+        1,
+        "chronik topic alter {topic} --set chronik.table={append|upsert|off} --set chronik.table.interval.ms=2000",
+    ),
+    (1, "chronik table {verify|describe} {topic}; chronik table drop {topic} --yes"),
     (1, "as alice chronik topic create later --config chronik.schedule.target=secret"),
     (
         1,

@@ -1,10 +1,10 @@
 //! The dynamic keys of the configuration table, and the values that are tried for each.
 
-use chronik_config::{Key, Kind, MirrorConfig, Scope, Support, UpdateMode, Valid, keys};
+use chronik_config::{Key, Kind, MirrorConfig, Scope, Support, TableConfig, UpdateMode, Valid, keys};
 
 /// Returns each dynamic key at each level where it can be set. A key that needs a feature which Chronik lacks is left
 /// out, since no value of it is accepted. So are the keys of mirrors, which need a second cluster: the scenario `mirror`
-/// sets them.
+/// sets them. Only a restore sets the origin of a table.
 pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
     let mut all = Vec::new();
     for (level, scope) in [
@@ -19,7 +19,8 @@ pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
             "cluster" => key.update == UpdateMode::ClusterWide,
             _ => key.is_dynamic() && key.valid != Valid::TopicRules,
         };
-        let unmirrored = keys(scope).filter(|key| !MirrorConfig::owns(key.name));
+        let unmirrored =
+            keys(scope).filter(|key| !MirrorConfig::owns(key.name) && key.name != TableConfig::ORIGIN);
         all.extend(unmirrored.filter(is_served).filter(is_allowed).map(|key| (level, key)));
     }
     all

@@ -9,15 +9,16 @@ mod actions;
 pub(crate) mod keys;
 mod names;
 mod queues;
+mod tables;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use chronik_admin::text::joined;
-use chronik_config::Key;
+use chronik_config::{Key, TableMode};
 use chronik_types::NodeId;
 
 use crate::dice::Dice;
-use crate::excuses::{CATALOG, OFFSETS, SCHEMAS, SHARE_STATE, TRANSACTIONS};
+use crate::excuses::{CATALOG, OFFSETS, SCHEMAS, SHARE_STATE, TABLES, TRANSACTIONS};
 use crate::layout::{Layout, Roles};
 use crate::load::library::ROLES;
 use crate::operator::{Focus, Length, Operator, SECRET};
@@ -102,10 +103,11 @@ impl Draw {
         let counts: &[usize] = match focus {
             Focus::All => &[1, 2, 3, 3, 3, 4, 4, 4, 5, 6, 7],
             Focus::Queues => &[1, 2, 2, 3, 3, 3, 3],
+            Focus::Tables => &[1, 2, 2, 2, 3, 3],
         };
         let cluster = Layout::draw(&mut dice, counts);
         let draw = Draw {
-            has_disaster: dice.chance(15),
+            has_disaster: dice.chance(if focus == Focus::Tables { 70 } else { 15 }),
             dice,
             seed,
             length,
@@ -130,6 +132,7 @@ impl Draw {
             match self.focus {
                 Focus::All => self.set_up(operator),
                 Focus::Queues => self.set_up_queues(operator),
+                Focus::Tables => self.set_up_tables(operator),
             }
         }
         while self.due.is_empty() && !self.has_ended {
@@ -166,9 +169,10 @@ impl Draw {
 
     /// Chooses the actions, and the share of the keys.
     fn weigh(&mut self, operator: &Operator) {
-        if self.focus == Focus::Queues {
+        if self.focus != Focus::All {
             self.actions.clear();
-            for (weight, steps) in queues::ACTIONS {
+            let own = if self.focus == Focus::Queues { queues::ACTIONS } else { tables::ACTIONS };
+            for (weight, steps) in own {
                 let factor = self.dice.pick(&[0, 1, 1, 3]);
                 self.actions.extend(std::iter::repeat_n((*steps).to_owned(), weight * factor));
             }
@@ -205,6 +209,9 @@ impl Draw {
             if self.dice.chance(percent) {
                 steps.push(format!("chronik schema register {topic}-value $FILES/order1.avsc"));
                 features += " --config chronik.value.validation=payload";
+            }
+            if at == 0 && self.dice.chance(percent / 4) {
+                features = format!("{features} {}", self.table());
             }
             steps.push(format!("chronik topic create {topic} {features}"));
             let user = if self.dice.chance(percent) { "as app " } else { "" };
@@ -296,6 +303,7 @@ impl Draw {
         all.retain(|(level, key)| match self.focus {
             Focus::All => levels.contains(level) && key.support == chronik_config::Support::Acts,
             Focus::Queues => queues::KEYS.iter().any(|prefix| key.name.starts_with(prefix)),
+            Focus::Tables => key.name.starts_with(TableMode::KEY),
         });
         let (level, key) = all[self.dice.below(all.len())];
         self.setting(operator, level, key).pop()
@@ -375,6 +383,7 @@ impl Draw {
                 0..90 => self.topics.clone(),
                 _ => texts(&[SHARE_STATE]),
             },
+            "topic" if self.focus == Focus::Tables => self.topics.clone(),
             "topic" => match self.dice.below(100) {
                 0..60 => vec![self.topics[0].clone()],
                 60..72 => self.topics.clone(),
@@ -386,6 +395,7 @@ impl Draw {
                     CATALOG,
                     CATALOG,
                     SCHEMAS,
+                    TABLES,
                     "__meta",
                     SECRET,
                     DEAD_LETTERS,
@@ -396,6 +406,8 @@ impl Draw {
             "partition" | "replica" | "leader" | "follower" | "offset" => {
                 self.of_partition(operator, name, values)?
             }
+            "seat" | "committer" => tables::of_committer(operator, name),
+            "table" => vec![self.table()],
             "features" => vec![self.features(operator, 40)],
             "feature" => FEATURES
                 .iter()

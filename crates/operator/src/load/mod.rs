@@ -12,6 +12,8 @@ pub(crate) mod producer;
 mod queue;
 pub mod read;
 pub(crate) mod schedule;
+pub(crate) mod table_files;
+pub(crate) mod tables;
 pub mod wire;
 
 use std::sync::Arc;

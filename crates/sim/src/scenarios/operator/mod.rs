@@ -29,11 +29,20 @@ pub fn run_queues(world: &World, planted: Option<PlantedFault>, tally: &mut Tall
     Ok(run_drawn(world, planted, tally, Focus::Queues))
 }
 
+/// Runs a script that is only about the table of one topic, and so costs less.
+///
+/// # Errors
+/// None: a violation is returned as such.
+pub fn run_tables(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, planted, tally, Focus::Tables))
+}
+
 /// Returns the focus of the scenario with this name, if it is one of these.
 pub fn focus_of(name: &str) -> Option<Focus> {
     match name {
         "operator" => Some(Focus::All),
         "queues" => Some(Focus::Queues),
+        "tables" => Some(Focus::Tables),
         _ => None,
     }
 }
@@ -60,7 +69,7 @@ fn run_drawn(world: &World, planted: Option<PlantedFault>, tally: &mut Tally, fo
 
 fn drawn(seed: u64, focus: Focus) -> Script {
     // With few features, only some seeds need a second round, which a disaster may precede.
-    let rounds = if focus == Focus::Queues && seed % 4 != 3 { 1 } else { 2 };
+    let rounds = if focus != Focus::All && seed % 4 != 3 { 1 } else { 2 };
     Script::Drawn { seed, length: Length::Rounds(rounds), focus }
 }
 

@@ -276,6 +276,10 @@ impl Site for SimSite {
         names
     }
 
+    fn objects(&self) -> Option<Arc<dyn Store>> {
+        Some(Arc::new(self.store.objects.clone()))
+    }
+
     fn note(&self, line: &str) {
         journal::step(self.tools.cluster().world.now(), CLIENTS);
         journal::note(line);

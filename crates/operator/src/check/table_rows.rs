@@ -1,0 +1,274 @@
+//! At each commit a table reflects every committed record below its next offsets exactly once, and none above. An
+//! upsert table has the last record of each key. Its next offsets never go back.
+//!
+//! It may differ from its topic only where it records a gap, and a gap needs an excuse.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail, ensure};
+
+use super::records::Log;
+use crate::excuses::{Excuse, Excuses};
+use crate::ledger::{Ending, Ledger, Sent};
+use crate::load::table_files::{Gap, Row, View};
+use crate::load::tables::History;
+
+/// Judges the views of one table.
+pub(super) struct Judge<'a> {
+    ledger: &'a Ledger,
+    excuses: &'a Excuses,
+    table: &'a History,
+    topic: &'a str,
+    /// What the topic has now; empty if that is unknown.
+    logs: &'a [Log],
+    /// The records of the ledger that are certain to be in the topic, or to have been.
+    committed: Vec<Due<'a>>,
+    gaps: BTreeSet<Gap>,
+    /// The lowest offset of each partition that has had a row.
+    firsts: BTreeMap<i32, i64>,
+}
+
+/// A committed record.
+#[derive(Clone, Copy)]
+struct Due<'a> {
+    partition: i32,
+    offset: i64,
+    key: &'a [u8],
+    value: Option<&'a [u8]>,
+    round: u32,
+}
+
+impl Due<'_> {
+    fn is(&self, row: &Row) -> bool {
+        (self.partition, self.offset, self.key) == (row.partition, row.offset, &row.key)
+            && has_value(row, self.value)
+    }
+}
+
+/// Whether a row has a record's value, or the string behind its schema id and length.
+fn has_value(row: &Row, value: Option<&[u8]>) -> bool {
+    match (row.value.as_deref(), value) {
+        (Some(own), Some(framed @ [0, _, _, _, _, length, rest @ ..])) => {
+            own == framed || own == &rest[usize::from(*length >= 128)..]
+        }
+        (own, value) => own == value,
+    }
+}
+
+impl<'a> Judge<'a> {
+    pub(super) fn new(
+        ledger: &'a Ledger,
+        excuses: &'a Excuses,
+        table: &'a History,
+        logs: &'a [Log],
+    ) -> Judge<'a> {
+        let topic = table.entry.topic.as_str();
+        let is_certain = |sent: &&Sent| {
+            table.entry.is_of(sent.topic_id)
+                && (sent.was_read || ledger.ending(sent) == Ending::Committed)
+                && (sent.is_sent_by_id || !excuses.covers(Excuse::Delete, topic, 0))
+                && (sent.transaction.is_none() || !excuses.may_be_torn(topic, sent.round))
+        };
+        let committed = ledger.records.iter().filter(is_certain).filter_map(|sent| {
+            let Sent { partition, round, .. } = *sent;
+            Some(Due { partition, offset: sent.offset?, key: &sent.key, value: sent.value.as_deref(), round })
+        });
+        let mut firsts = BTreeMap::new();
+        for row in table.views.iter().flat_map(|view| &view.rows) {
+            let first = firsts.entry(row.partition).or_insert(row.offset);
+            *first = row.offset.min(*first);
+        }
+        let gaps = table.views.iter().flat_map(|view| view.gaps.iter().copied()).collect();
+        Judge { ledger, excuses, table, topic, logs, committed: committed.collect(), gaps, firsts }
+    }
+
+    /// Checks all views. One that precedes a loss of records cannot be compared with the records after it.
+    pub(super) fn check_history(&self) -> Result<()> {
+        self.gaps.iter().try_for_each(|gap| self.check_gap(gap))?;
+        for (before, after) in self.table.views.iter().zip(self.table.views.iter().skip(1)) {
+            self.check_step(before, after)?;
+        }
+        let rows: BTreeSet<&Row> =
+            self.table.views.iter().flat_map(|view| &view.rows).map(|row| &**row).collect();
+        rows.into_iter().try_for_each(|row| self.check_origin(row))?;
+        self.table.views.iter().try_for_each(|view| {
+            self.check_once(view)?;
+            if self.ever(Excuse::Lose) { Ok(()) } else { self.check_due(view, &self.committed) }
+        })
+    }
+
+    /// Checks a view that has seen every loss of records.
+    pub(super) fn check_settled(&self, view: &View) -> Result<()> {
+        self.check_due(view, &[])
+    }
+
+    fn ever(&self, excuse: Excuse) -> bool {
+        self.excuses.covers(excuse, self.topic, 0)
+    }
+
+    /// Whether a record may have been at another offset than the ledger says.
+    fn may_move(&self) -> bool {
+        [Excuse::Repeat, Excuse::Lose, Excuse::Delete].iter().any(|excuse| self.ever(*excuse))
+    }
+
+    fn is_in_gap(&self, partition: i32, offset: i64, is_divergence: bool) -> bool {
+        let mut gaps =
+            self.gaps.iter().filter(|gap| (gap.partition, gap.is_divergence) == (partition, is_divergence));
+        gaps.any(|gap| (gap.first..=gap.last).contains(&offset))
+    }
+
+    /// Whether a record of `round` may have been deleted before the table had it.
+    fn may_be_deleted(&self, partition: i32, offset: i64, round: u32) -> bool {
+        offset < self.excuses.floor(self.topic, partition)
+            || self.ever(Excuse::Lose)
+            || [Excuse::Outrun, Excuse::Expire].iter().all(|it| self.excuses.covers(*it, self.topic, round))
+    }
+
+    fn check_gap(&self, gap: &Gap) -> Result<()> {
+        let is_excused = if gap.is_divergence {
+            self.ever(Excuse::Lose) || self.ever(Excuse::Restore)
+        } else {
+            self.may_be_deleted(gap.partition, gap.last, 0)
+        };
+        ensure!(is_excused, "table has a gap: {} has {gap:?}", self.topic);
+        Ok(())
+    }
+
+    fn check_step(&self, before: &View, after: &View) -> Result<()> {
+        let goes_back = after.version < before.version
+            || after.next_offsets.len() < before.next_offsets.len()
+            || after.diverged_offsets <= before.diverged_offsets
+                && after.next_offsets.iter().zip(&before.next_offsets).any(|(next, former)| next < former);
+        ensure!(
+            !goes_back,
+            "table goes back: {} from {:?} in version {} to {:?} in {}",
+            self.topic,
+            before.next_offsets,
+            before.version,
+            after.next_offsets,
+            after.version
+        );
+        if self.table.entry.mode == "append" && !self.ever(Excuse::Outdate) {
+            let kept: BTreeSet<_> = after.rows.iter().collect();
+            if let Some(row) = before.rows.iter().find(|row| !kept.contains(row)) {
+                bail!("table loses a row: {} is not in version {}", self.place(row), after.version);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a row which a producer of the load has caused is one of its committed records.
+    fn check_origin(&self, row: &Row) -> Result<()> {
+        let is_torn = self.excuses.may_be_torn(self.topic, 0);
+        let may_move = self.may_move();
+        let text = String::from_utf8_lossy(row.value.as_deref().unwrap_or_default());
+        let serial = text.split_once("record ").and_then(|(_, rest)| rest.split_once(" of ")?.0.parse().ok());
+        let named: Option<&Sent> = serial.and_then(|serial: usize| self.ledger.records.get(serial));
+        let is_here = |sent: &&Sent| {
+            self.table.entry.is_of(sent.topic_id)
+                && (sent.partition, sent.offset) == (row.partition, Some(row.offset))
+        };
+        let placed = || self.ledger.records.iter().find(is_here).filter(|_| !may_move);
+        let Some(sent) = named.filter(|sent| sent.topic == self.topic).or_else(placed) else { return Ok(()) };
+        let place = self.place(row);
+        let is_same =
+            (sent.partition, &sent.key) == (row.partition, &row.key) && has_value(row, sent.value.as_deref());
+        ensure!(is_same, "table differs: the row of {place} is not what was sent");
+        ensure!(
+            may_move || sent.offset.is_none_or(|offset| offset == row.offset),
+            "table differs: the row of {place} has the record at {:?}",
+            sent.offset
+        );
+        let is_aborted = self.ledger.ending(sent) == Ending::Uncommitted && !is_torn;
+        ensure!(!is_aborted, "table has an aborted record: {place} was never committed");
+        Ok(())
+    }
+
+    fn check_once(&self, view: &View) -> Result<()> {
+        let mut offsets = BTreeSet::new();
+        let mut keys = BTreeSet::new();
+        for row in &view.rows {
+            let is_below =
+                view.next_offsets.get(row.partition as usize).is_some_and(|next| row.offset < *next);
+            let is_first = offsets.insert((row.partition, row.offset));
+            let has_diverged = self.is_in_gap(row.partition, row.offset, true);
+            let place = || format!("{} in version {}", self.place(row), view.version);
+            ensure!(is_below || has_diverged, "table is ahead: {} has a row", place());
+            ensure!(is_first || has_diverged, "table repeats: {} has two rows", place());
+            let is_keyed = self.table.entry.mode == "upsert" && !row.key.is_empty();
+            ensure!(
+                !is_keyed || keys.insert((row.partition, &row.key)),
+                "table keeps a replaced row: the key of {} has another",
+                place()
+            );
+        }
+        Ok(())
+    }
+
+    /// Checks that the records of the logs, and `others`, are reflected if they are below the next offsets.
+    fn check_due(&self, view: &View, others: &[Due<'_>]) -> Result<()> {
+        let logged = self.logs.iter().flat_map(|log| {
+            log.records.iter().map(|record| Due {
+                partition: log.partition,
+                offset: record.offset,
+                key: &record.key,
+                value: record.value.as_deref(),
+                round: record.serial().map_or(0, |serial| self.ledger.records[serial].round),
+            })
+        });
+        let mut by_key = BTreeMap::<_, Vec<&Row>>::new();
+        for row in &view.rows {
+            by_key.entry((row.partition, &row.key[..])).or_default().push(row);
+        }
+        for due in logged.chain(others.iter().copied()) {
+            let Some(next) = view.next_offsets.get(due.partition as usize).filter(|next| due.offset < **next)
+            else {
+                continue;
+            };
+            let rows = by_key.get(&(due.partition, due.key)).map_or(&[][..], Vec::as_slice);
+            let place =
+                || format!("{}-{}@{} in version {}", self.topic, due.partition, due.offset, view.version);
+            let is_upsert = self.table.entry.mode == "upsert" && !due.key.is_empty();
+            match rows {
+                [row] if is_upsert && row.offset > due.offset => {}
+                [] if is_upsert && (due.value.is_none() || self.may_be_erased(&due, *next)) => {}
+                _ if rows.iter().any(|row| due.is(row)) && !(is_upsert && due.value.is_none()) => {}
+                _ if self.may_be_missed(view, &due) => {}
+                [row] if is_upsert => {
+                    bail!("table keeps a replaced row: {} follows {}", place(), self.place(row))
+                }
+                _ => bail!("table lacks a record: {} has no row", place()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a tombstone below `next` may have followed a record.
+    fn may_be_erased(&self, due: &Due<'_>, next: i64) -> bool {
+        let may_move = self.may_move();
+        let mut own =
+            self.ledger.records.iter().filter(|it| it.topic == self.topic && it.partition == due.partition);
+        own.any(|sent| {
+            sent.value.is_none()
+                && sent.key == due.key
+                && (may_move || sent.offset.is_none_or(|offset| (due.offset..next).contains(&offset)))
+                && (self.ledger.ending(sent) != Ending::Uncommitted
+                    || self.excuses.may_be_torn(self.topic, 0))
+        })
+    }
+
+    fn may_be_missed(&self, view: &View, due: &Due<'_>) -> bool {
+        let covers = |excuse| self.excuses.covers(excuse, self.topic, due.round);
+        // A table begins at the start of the log, and records no gap for what was deleted before.
+        let is_before_first = self.firsts.get(&due.partition).is_none_or(|first| due.offset < *first);
+        self.is_in_gap(due.partition, due.offset, false)
+            || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round)
+            || covers(Excuse::Outrun) && covers(Excuse::Compact)
+            || covers(Excuse::Outdate) && self.table.entry.mode == "append"
+            || self.ever(Excuse::Skip) && view.bad_records > 0
+    }
+
+    fn place(&self, row: &Row) -> String {
+        format!("{}-{}@{}", self.topic, row.partition, row.offset)
+    }
+}
