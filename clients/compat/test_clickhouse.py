@@ -10,15 +10,13 @@ from harness import client, install, proc
 from harness.tools import chronik
 
 pytestmark = [pytest.mark.long, pytest.mark.chronik_only]
-CHDB = "chdb-core==26.11.1"
 SCHEMA = {"type": "record", "name": "Order",
           "fields": [{"name": "item", "type": "string"}, {"name": "count", "type": "int"}]}
 ITEMS, COUNT = ["tea", "coffee", "milk", "water"], 10_000
 
 
 def test_orders_are_summed(servers):
-    # Only its DataFrames need the packages that it depends on.
-    packages = install.pip("clickhouse", "--no-deps", CHDB)
+    packages = install.clickhouse()
     broker = servers.broker().with_registry().start()
     orders, sums = (client.create_topic(broker.bootstrap, name, 3) for name in ("orders", "sums"))
     schema = servers.directory / "order.avsc"

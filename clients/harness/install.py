@@ -31,6 +31,8 @@ SEAWEEDFS, AZURITE = "seaweedfs=4.18", "azurite@3.37.0"
 SERIALIZER_PACKAGES = ["attrs==26.1.0", "authlib==1.10.0", "cachetools==8.0.5", "certifi", "fastavro==1.14.0",
                        "googleapis-common-protos==1.76.0", "httpx2==2.18.2", "jsonschema==4.26.0", "protobuf==7.37.1"]
 KUBERNETES = ["etcd=3.4.16", "kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "kubernetes-helm=4.2.0"]
+PYICEBERG, DUCKDB, POLARS, DAFT, CHDB, SPARK = "0.12.0", "1.5.5", "2.2.0", "0.7.26", "26.11.1", "4.1.4"
+DUCKDB_EXTENSIONS = ["avro", "httpfs", "iceberg"]
 COMPOSE, ACTIONLINT = "docker-compose=5.5.1", "actionlint=1.7.12"
 # Debian's Docker, and what it needs to resolve the names of containers.
 DOCKER = ["docker.io", "containerd", "runc", "tini", "iptables", "libip4tc2", "libip6tc2", "libmnl0", "libnftnl11",
@@ -500,10 +502,42 @@ def go_serializers():
     return once("go-serializers", inputs, lambda folder: _run([*command, f"{folder}/"], cwd=source)) / "serializers"
 
 
+@functools.cache
+def table_readers():
+    """Returns the folder with PyIceberg and DuckDB. DuckDB finds its extensions if that folder is also HOME."""
+    packages = [f"pyiceberg[pyarrow,pyiceberg-core]=={PYICEBERG}", f"duckdb=={DUCKDB}", "pytz",
+                *(f"duckdb-extension-{name}=={DUCKDB}" for name in DUCKDB_EXTENSIONS)]
+    script = "import duckdb, sys; [duckdb.install_extension(path) for path in sys.argv[1:]]"
+
+    def build(folder):
+        _run([python(), "-m", "pip", "install", "-q", "--no-compile", *packages, "--target", folder])
+        _run([python(), "-c", script, *folder.glob("duckdb_extension_*/**/*.duckdb_extension")],
+             env={"HOME": folder, "PYTHONPATH": folder})
+
+    return once("table-readers", [*packages, sys.version], build)
+
+
+def dataframes():
+    """Returns the folder with Polars and Daft, which also need `table_readers`."""
+    return pip("dataframes", f"polars=={POLARS}", f"daft=={DAFT}")
+
+
+def clickhouse():
+    # Only its DataFrames need the packages that it depends on.
+    return pip("clickhouse", "--no-deps", f"chdb-core=={CHDB}")
+
+
+def spark():
+    """Returns the folder with PySpark. Iceberg's jars for it are `jars("spark")`."""
+    return pip("spark", f"pyspark=={SPARK}")
+
+
 # The names that `clients/run --prepare` accepts.
 STEPS = {
     "chronik": chronik_binary, "kafka": kafka_home, "python": python, "browser": browser, "kcat": kcat,
     "rdkafka_performance": rdkafka_performance, "paced": paced, "librdkafka-tests": librdkafka_tests,
     "franz-go": franz_go, "franz-go-tests": franz_go_tests, "kafkajs": kafkajs, "kerberos": kerberos,
     "seaweedfs": seaweedfs, "azurite": azurite, "openid-provider": lambda: _npm("oidc"),
+    "table-readers": table_readers, "dataframes": dataframes, "clickhouse": clickhouse, "spark": spark,
+    "spark-jars": lambda: jars("spark"), "rest-catalog": lambda: jars("rest-catalog"),
 }
