@@ -18,7 +18,7 @@ use crate::evolve::{self, Names};
 use crate::rows::{RowSink, Rows, Slot};
 
 /// The most plans that are kept.
-const PLANS_MAX: usize = 64;
+const PLANS_MAX: usize = 256;
 const ERROR_CHARS_MAX: usize = 1000;
 /// The years 1 to 9999, in ms since 1970. Some readers fail on a table with a partition beyond them.
 const TIMES: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
@@ -204,14 +204,13 @@ impl Converter {
             decoding => self.prepare(Part::Key, decoding, record, schemas)?,
         };
         let value = self.prepare(Part::Value, self.config.value, record, schemas)?;
-        let before = rows.size_bytes();
         rows.add_rows(1, self.width);
         let outcome = key.map_or(Ok(false), |key| self.read(rows, key));
         let outcome = outcome.and_then(|_| value.map_or(Ok(true), |value| self.read(rows, value)));
         if outcome.is_err() || (outcome == Ok(true) && self.config.mode == Some(TableMode::Upsert)) {
             let slots =
                 [key, value].map(|payload| payload.map_or(&[][..], |payload| &self.bound(payload).1.slots));
-            rows.pop(&slots, before);
+            rows.pop(&slots);
         }
         outcome.map_err(Halt::Bad)
     }
@@ -248,7 +247,7 @@ impl Converter {
         let mut changed = None;
         if compiled.binding.is_none() {
             compiled
-                .read(source, bytes, &mut RowSink::new(&mut Rows::default(), &[], NOT_WATCHED))
+                .read(source, bytes, &mut RowSink::new(&mut Rows::default(), &[], NOT_WATCHED, bytes))
                 .map_err(|error| bad(&error))?;
             let plain =
                 Shape::of(if source == Source::String { Primitive::String } else { Primitive::Binary });
@@ -298,7 +297,7 @@ impl Converter {
     fn read(&self, rows: &mut Rows, payload: Payload<'_>) -> Result<bool, String> {
         let (compiled, binding) = self.bound(payload);
         let (part, source) = payload.plan;
-        let mut sink = RowSink::new(rows, &binding.slots, binding.watched);
+        let mut sink = RowSink::new(rows, &binding.slots, binding.watched, payload.bytes);
         compiled
             .read(source, payload.bytes, &mut sink)
             .map_err(|error| format!("the {}: {error}", part.name()))?;

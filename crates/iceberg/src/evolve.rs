@@ -3,6 +3,8 @@
 //! No column is dropped or renamed, and no name is used twice: readers would filter wrongly. So a field whose type
 //! cannot be widened to that of its column, nor the other way round, gets another column, such as `price__string`.
 
+use std::collections::BTreeSet;
+
 use chronik_schema::columns::{Field, Node, NodeId, Shape};
 
 use crate::columns::{Column, ColumnId, Columns, OWN_PREFIX, Primitive, Type};
@@ -45,6 +47,10 @@ pub(crate) fn bind(
     names: Names,
     slots: &mut [Option<Slot>],
 ) -> Result<(), String> {
+    let too_wide = || Err(format!("the table would have more than {WIDTH_MAX} columns"));
+    if fields.len() > WIDTH_MAX {
+        return too_wide();
+    }
     let mut top = columns.fields.clone();
     let mut binder = Binder { shape, slots, last_id: columns.last_id };
     binder.fields(&mut top, fields, Parent::Row, names);
@@ -52,7 +58,7 @@ pub(crate) fn bind(
     // What a bad record needs is added however wide the table is.
     let is_bounded = names == Names::Writer || fields.len() == 1;
     if is_bounded && is_wider && top.iter().map(Column::width).sum::<usize>() > WIDTH_MAX {
-        return Err(format!("the table would have more than {WIDTH_MAX} columns"));
+        return too_wide();
     }
     *columns = Columns { fields: top, last_id: binder.last_id };
     Ok(())
@@ -186,10 +192,7 @@ fn new_name(siblings: &[Column], field: &Field, keyword: &str, (parent, names): 
     if is_variant && stem.starts_with(OWN_PREFIX) == (names == Names::Own) {
         stem = format!("{stem}__{keyword}");
     }
-    let is_taken = |name: &str| {
-        let name = name.to_lowercase();
-        siblings.iter().any(|other| other.name.to_lowercase() == name)
-    };
+    let taken: BTreeSet<_> = siblings.iter().map(|other| other.name.to_lowercase()).collect();
     let lower = stem.to_lowercase();
     let is_reserved = parent == Parent::Row
         && names == Names::Writer
@@ -197,5 +200,7 @@ fn new_name(siblings: &[Column], field: &Field, keyword: &str, (parent, names): 
     let ending = if names == Names::Own { "_" } else { "" };
     let numbered = (1..=siblings.len() + 1).map(|number| format!("{stem}_{number}{ending}"));
     let mut candidates = (!is_reserved).then(|| stem.clone()).into_iter().chain(numbered);
-    candidates.find(|name| !is_taken(name)).expect("there are more candidates than siblings")
+    candidates
+        .find(|name| !taken.contains(&name.to_lowercase()))
+        .expect("there are more candidates than siblings")
 }

@@ -99,7 +99,8 @@ pub fn is_garbage(key: &str, modified: Millis, version: u64, now: Millis) -> boo
         Some(own) => own <= version,
         // An outside catalog deletes its own metadata, and names statistics where they are not looked for.
         None => {
-            matches!(key.rsplit('.').next(), Some("parquet" | "avro"))
+            let folder = key.rsplit('/').nth(1);
+            (key.rsplit('.').next() == Some(if folder == Some("metadata") { "avro" } else { "parquet" }))
                 && modified.0 < now.0.saturating_sub(FOREIGN_ORPHAN_MS)
         }
     }

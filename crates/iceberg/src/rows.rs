@@ -8,7 +8,10 @@ use chronik_schema::columns::{NodeId, Sink, TooLarge, Value};
 
 use crate::columns::ColumnId;
 
-/// The most that one value may take in memory, and in levels when it is written.
+/// The most that one value may take in memory, and in levels when it is written: some for any payload, more for
+/// each of its bytes, and a ceiling. Items without bytes would otherwise let a few bytes keep a thread busy.
+const VALUE_BYTES_BASE: usize = 128 << 10;
+const VALUE_BYTES_PER_BYTE: usize = 512;
 const VALUE_BYTES_MAX: usize = 64 << 20;
 /// What a value takes besides its bytes.
 const CELL_BYTES: usize = 12;
@@ -101,6 +104,7 @@ impl Rows {
     pub(crate) fn buffer_mut(&mut self, id: ColumnId) -> &mut Buffer {
         let at = index(id);
         if at >= self.buffers.len() {
+            self.size_bytes += (at + 1 - self.buffers.len()) * size_of::<Buffer>();
             self.buffers.resize_with(at + 1, Buffer::default);
         }
         &mut self.buffers[at]
@@ -162,11 +166,10 @@ impl Rows {
         self.push_item_at(slot.id, self.count_of(Parent::Struct(slot.id)) - 1, slot.width);
     }
 
-    /// Removes the last row, before which the size was `size_bytes`. Its values are all in `slots`, in which parts come
-    /// before what they are part of.
-    pub(crate) fn pop(&mut self, slots: &[&[Option<Slot>]], size_bytes: usize) {
+    /// Removes the last row. Its values are all in `slots`, in which parts come before what they are part of. They still
+    /// count for the size, as their memory is not freed.
+    pub(crate) fn pop(&mut self, slots: &[&[Option<Slot>]]) {
         self.count -= 1;
-        self.size_bytes = size_bytes;
         for slot in slots.iter().flat_map(|slots| slots.iter().rev().flatten()) {
             let parents = self.count_of(slot.parent);
             let buffer = self.buffer_mut(slot.id);
@@ -185,20 +188,26 @@ impl Rows {
 pub(crate) struct RowSink<'a> {
     rows: &'a mut Rows,
     slots: &'a [Option<Slot>],
-    spent: usize,
+    bytes_left: usize,
     /// A node without a slot, and the first byte of its value, or 0 for a struct.
     pub(crate) watched: [(NodeId, Option<u8>); 2],
 }
 
 impl<'a> RowSink<'a> {
-    pub(crate) fn new(rows: &'a mut Rows, slots: &'a [Option<Slot>], watched: [NodeId; 2]) -> RowSink<'a> {
-        RowSink { rows, slots, spent: 0, watched: watched.map(|node| (node, None)) }
+    pub(crate) fn new(
+        rows: &'a mut Rows,
+        slots: &'a [Option<Slot>],
+        watched: [NodeId; 2],
+        payload: &[u8],
+    ) -> RowSink<'a> {
+        let bytes_left = (VALUE_BYTES_BASE + payload.len() * VALUE_BYTES_PER_BYTE).min(VALUE_BYTES_MAX);
+        RowSink { rows, slots, bytes_left, watched: watched.map(|node| (node, None)) }
     }
 
     #[inline]
     fn spend(&mut self, bytes: usize) -> Result<(), TooLarge> {
-        self.spent += CELL_BYTES + bytes;
-        if self.spent > VALUE_BYTES_MAX { Err(TooLarge) } else { Ok(()) }
+        self.bytes_left = self.bytes_left.checked_sub(CELL_BYTES + bytes).ok_or(TooLarge)?;
+        Ok(())
     }
 
     #[inline]

@@ -192,8 +192,10 @@ impl Table {
             return refuse("files with another partitioning");
         }
         let mut deletes = Deletes { own: BTreeMap::new(), shared: BTreeMap::new() };
+        let mut paths = BTreeSet::new();
         for entry in self.entries() {
             match (entry.file.content, &entry.file.target) {
+                _ if !paths.insert(&entry.file.path) => return refuse("files twice"),
                 _ if !entry.file.format.eq_ignore_ascii_case("parquet") => {
                     return refuse("files that are not Parquet");
                 }

@@ -381,5 +381,6 @@ fn only_the_files_of_decided_commits_are_garbage() {
         |key: &str, age_days: i64| maintenance::is_garbage(key, Millis(0), 5, Millis(age_days * 86_400_000));
     assert!(is_garbage(&own(5), 0) && !is_garbage(&own(6), 9));
     assert!(is_garbage("t/data/00000-0-a.parquet", 4) && !is_garbage("t/data/00000-0-a.parquet", 2));
+    assert!(!is_garbage("t/metadata/partition-stats-1.parquet", 9));
     assert!(!is_garbage("t/metadata/00001-8a7c1d2e-0000-4000-8000-000000000000.metadata.json", 9));
 }

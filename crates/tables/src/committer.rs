@@ -43,6 +43,9 @@ struct Committer<'a> {
     table: Arc<Table>,
     progress: Progress,
     cache: KeyCache,
+    /// Whether no commit of an earlier committer can still succeed. An outside catalog may take one until it has a
+    /// snapshot of this one, and the files of a merge are named for an earlier version than the merge gets.
+    is_decided: bool,
     /// By partition: the leader epoch in which its log was last seen to have the table's position.
     checked: Vec<LeaderEpoch>,
     /// The partition with which the next round begins.
@@ -170,6 +173,7 @@ impl<'a> Committer<'a> {
         let mut committer = Committer {
             tables,
             handle,
+            is_decided: entry.outside.is_none(),
             entry,
             table: Arc::new(table),
             progress,
@@ -333,7 +337,9 @@ impl<'a> Committer<'a> {
         let Some(outside) = &self.entry.outside else { return Ok(()) };
         let loaded =
             Client::new(self.tables, outside)?.load(outside.name.as_deref().unwrap_or_default()).await?;
-        let is_same = loaded.is_some_and(|loaded| loaded.snapshots == self.table.metadata.snapshots);
+        let own = &self.table.metadata;
+        let is_same = loaded
+            .is_some_and(|loaded| loaded.snapshots.len() == own.snapshots.len() && loaded.refs == own.refs);
         if is_same { Ok(()) } else { Err(changed_by_others()) }
     }
 
@@ -369,7 +375,8 @@ impl<'a> Committer<'a> {
         let table = Arc::clone(&self.table);
         let entry = self.entry.clone();
         let may_start = tables.env().elapsed() >= self.jobs.resumes;
-        let is_sweep_due = self.jobs.sweeps.front().is_some_and(|due| *due <= table.version());
+        let is_sweep_due =
+            self.is_decided && self.jobs.sweeps.front().is_some_and(|due| *due <= table.version());
         // Sweeps and merges take turns, so that neither starves.
         if may_start && is_sweep_due && (self.jobs.was_merge || merges.is_empty()) {
             self.start(
@@ -397,6 +404,8 @@ impl<'a> Committer<'a> {
         if expired.is_empty() || !config.is_maintained {
             return Ok(());
         }
+        // Somebody may have tagged one of them.
+        self.check_unchanged().await?;
         // An outside catalog orders only the commits that add a snapshot, so no other may count as a version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
         let updates = version.into_iter().chain([Update::RemoveSnapshots(expired)]).collect();
@@ -435,6 +444,7 @@ impl<'a> Committer<'a> {
         for gap in before.iter().flat_map(|before| self.progress.gaps_since(before)) {
             tracing::warn!(topic = %self.handle.topic, gap, "the table differs from its topic");
         }
+        self.is_decided = true;
         self.cache.retain(Some(&self.table));
         Ok(())
     }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::catalog::Outside;
 use crate::outside::Client;
-use crate::progress::Progress;
+use crate::progress::{Position, Progress};
 use crate::status::Handle;
 use crate::{Entry, Failure, Tables, table_name};
 
@@ -123,17 +123,22 @@ impl Tables {
                 .await?;
             handle.changed.notify();
         }
+        let mut owns_folder = entry.outside.is_none();
         if let Some(outside) = &entry.outside {
             let client = Client::new(self, outside)?;
             for name in [table_name(&entry.topic), entry.suffixed_name()] {
                 if client.load(&name).await?.is_some_and(|metadata| is_own(&metadata, entry)) {
                     client.remove(&name).await?;
+                    owns_folder = true;
                 }
             }
         }
         // No file was written where a catalog has put a table outside of the store.
         if self.files.key(&entry.location).is_ok() {
-            self.files.delete(&self.files.list(&entry.location).await?).await?;
+            let mut objects = self.files.list(&entry.location).await?;
+            // A catalog that has lost the table may have given its folder to another.
+            objects.retain(|object| owns_folder || names::version(&object.key).is_some());
+            self.files.delete(&objects).await?;
         }
         self.record(handle.seat, handle.topic_id, None).await?;
         tracing::info!(topic = entry.topic, location = entry.location, "the table is dropped");
@@ -182,7 +187,7 @@ impl Tables {
             .ok_or_else(|| failed(&"its properties are malformed"))?;
         for index in (0..progress.positions.len() as i32).map(PartitionIndex) {
             let end = self.restored_end(handle, index)?;
-            progress.jump(index, progress.positions[index.0 as usize].next.min(end));
+            progress.jump(index, Position::at(progress.positions[index.0 as usize].next.min(end)));
         }
         let groups: Vec<_> = source.data_files().map(|entry| vec![Arc::clone(entry)]).collect();
         let added = self

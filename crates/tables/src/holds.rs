@@ -1,7 +1,7 @@
 //! Tells this broker's replicas how far their tables are, so that retention and compaction go no further.
 //!
-//! A log of a topic with a table keeps everything until it is told. A full disk lifts that: the table then records what
-//! it has missed.
+//! A log of a topic with a table keeps everything until it is told. A full disk lifts that, and the table then records
+//! what it has missed; but not for a compacted topic, where it could not tell.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,7 +74,7 @@ fn hold_topic(tables: &Tables, topic_id: TopicId) {
         let partition = tables.coordinators.replicas.partitions.get(topic_id, PartitionIndex(at as i32));
         let Some(partition) = partition.filter(|partition| !partition.dir().is_hanging()) else { continue };
         let topic = &partition.settings().topic;
-        let is_lifted = partition.dir().is_full()
+        let is_lifted = (partition.dir().is_full() && !topic.cleanup_compact)
             || topic.writer == Writer::Restore
             || planted!(tables, ExpireAheadOfTable);
         let needed_from = match &entry {

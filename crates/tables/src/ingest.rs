@@ -15,7 +15,7 @@ use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
 use chronik_client::peers::Purpose;
 use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Results, Retry};
-use chronik_config::{TableConfig, TableMode};
+use chronik_config::{RegistryConfig, TableConfig, TableMode};
 use chronik_iceberg::convert::{self, Converter, Halt};
 use chronik_iceberg::maintenance::day;
 use chronik_iceberg::manifest::{DataFile, PartitionValue};
@@ -23,6 +23,7 @@ use chronik_iceberg::rows::Rows;
 use chronik_iceberg::table::Table;
 use chronik_iceberg::upsert::{Changes, Hasher, Key};
 use chronik_records::batch::{Entry, Record};
+use chronik_runtime::env::Env;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
 
 use crate::output::Output;
@@ -37,8 +38,9 @@ const FETCH_BYTES: usize = 2 << 20;
 /// Partitions share a fetch while they are fewer than this, and have fewer records than that together.
 const GROUP_MAX: usize = 32;
 const GROUP_RECORDS_MAX: i64 = 4096;
-/// The most partitions of the table that have rows in memory, and the most files of a round.
-const OPEN_MAX: usize = 64;
+/// The limits of a round are looked at once in so many records.
+const CHECK_RECORDS: usize = 32;
+/// A round ends once it has written so many files.
 const FILES_MAX: usize = 512;
 /// What a record of an upsert table takes until its round ends, as a share of the memory for rows.
 const CHANGE_BYTES: usize = 16;
@@ -69,6 +71,9 @@ pub(crate) struct Batch {
     bytes_max: usize,
     bad_records: u64,
     records: usize,
+    env: Arc<dyn Env>,
+    /// The elapsed time at which the round ends; `None` if it has no limits.
+    deadline: Option<Duration>,
     /// For an upsert table, and if the rows are discarded.
     pub(crate) changes: BTreeMap<PartitionIndex, Changes>,
     /// The offset of each of those, if the rows are discarded.
@@ -77,7 +82,7 @@ pub(crate) struct Batch {
 
 /// Why the records of a fetch were not all converted.
 enum Pause {
-    /// Rows must be written first.
+    /// Rows must be written first, or the round is over.
     Full,
     Halt(Halt),
 }
@@ -120,6 +125,8 @@ impl<'a> Ingest<'a> {
             bytes_max: tables.rows_bytes_max(),
             bad_records: 0,
             records: 0,
+            env: Arc::clone(&tables.cluster.env),
+            deadline: output.is_some().then(|| tables.env().elapsed() + ROUND_MAX),
             changes: BTreeMap::new(),
             offsets: output.is_none().then(BTreeMap::new),
         };
@@ -144,18 +151,17 @@ impl<'a> Ingest<'a> {
         self.progress.positions[index.0 as usize]
     }
 
+    /// Whether the round has reached one of its limits.
+    fn is_over(&mut self) -> bool {
+        self.batch().is_over() || self.output.as_ref().is_some_and(|output| output.count() >= FILES_MAX)
+    }
+
     /// Reads each partition up to at least its offset, in this order. Returns those that a round's limits have left.
     pub(crate) async fn read(
         &mut self,
         mut ends: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Vec<PartitionIndex>, Failure> {
-        let began = self.tables.env().elapsed();
-        while !ends.is_empty() {
-            let is_full = self.batch().records * CHANGE_BYTES >= self.batch().bytes_max;
-            let is_late = self.tables.env().elapsed() >= began + ROUND_MAX;
-            if self.output.as_ref().is_some_and(|output| is_full || is_late || output.count() >= FILES_MAX) {
-                break;
-            }
+        while !ends.is_empty() && !self.is_over() {
             let mut records = 0;
             let is_small = |(index, end): &&(PartitionIndex, Offset)| {
                 records += (end.0 - self.position(*index).next.0).max(0);
@@ -168,7 +174,9 @@ impl<'a> Ingest<'a> {
                 let before = self.position(index);
                 match self.take(index, answer).await? {
                     Ok(true) if self.position(index).next >= end => self.reached.push(index),
-                    Ok(_) if self.position(index) != before => ends.push_front((index, end)),
+                    Ok(_) if self.position(index) != before || self.is_over() => {
+                        ends.push_front((index, end))
+                    }
                     Ok(_) => {}
                     Err(problem) => {
                         self.problem.get_or_insert_with(|| format!("partition {index} {problem}"));
@@ -206,7 +214,7 @@ impl<'a> Ingest<'a> {
             for (wanted, &at) in
                 request.topics[0].partitions.iter_mut().zip(&led.positions).filter(|_| names_epochs)
             {
-                wanted.last_fetched_epoch = positions[at].epoch;
+                wanted.last_fetched_epoch = positions[at].epoch();
             }
             let response = led.channel.request(i16::MAX, client.request_timeout, request);
             let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
@@ -242,12 +250,11 @@ impl<'a> Ingest<'a> {
             Ok(Answer::Records(fetched)) => {
                 return self.convert(fetched).await.map(|done| done.map(|()| true));
             }
-            Ok(Answer::Diverged(epoch, end)) if epoch < position.epoch => end.min(position.epoch_start),
-            Ok(Answer::Diverged(_, end)) => end.min(position.next),
+            Ok(Answer::Diverged(epoch, end)) => position.diverged(epoch, end),
             Err(error) if error.code() == ErrorCode::OffsetOutOfRange => {
                 let offset = |timestamp| self.tables.client.offset(self.topic_id, index, timestamp, TIMEOUT);
                 match (offset(EARLIEST).await, offset(LATEST).await) {
-                    (Ok(start), Ok(end)) => position.next.min(end).max(start),
+                    (Ok(start), Ok(end)) => Position::at(position.next.min(end).max(start)),
                     (Err(code), _) | (_, Err(code)) => return failed(&code),
                 }
             }
@@ -259,7 +266,8 @@ impl<'a> Ingest<'a> {
 
     async fn convert(&mut self, fetched: Fetched) -> Result<Result<(), String>, Failure> {
         let at = fetched.index.0 as usize;
-        let mut position = Position { next: fetched.from, ..self.progress.positions[at] };
+        let mut position = self.progress.positions[at];
+        position.next = fetched.from;
         let fetched = Arc::new(fetched);
         let mut schemas =
             self.schemas(false).await.unwrap_or_else(|_| Arc::new(|_, _| convert::Lookup::Unknown));
@@ -276,6 +284,7 @@ impl<'a> Ingest<'a> {
             self.progress.positions[at] = position;
             match paused {
                 ControlFlow::Continue(()) => return Ok(Ok(())),
+                ControlFlow::Break(Pause::Full) if self.is_over() => return Ok(Ok(())),
                 ControlFlow::Break(Pause::Full) => self.flush().await?,
                 ControlFlow::Break(Pause::Halt(Halt::UnknownSchema)) => match self.schemas(true).await {
                     Ok(current) => schemas = current,
@@ -299,17 +308,25 @@ impl<'a> Ingest<'a> {
             .map(|registry| registry.schemas(Arc::clone(&self.topic), is_current));
         let advice =
             "this broker has no registry; set its chronik.registry.listener, or chronik.table.value=binary";
-        async move { asked.ok_or(advice)?.await }
+        let has_schemas =
+            self.tables.cluster.image().state.topic_named(RegistryConfig::DEFAULT_TOPIC).is_some();
+        async move {
+            match asked {
+                Some(asked) => asked.await,
+                None if has_schemas => Err(advice.to_owned()),
+                // In a cluster without any registry, a value only looks as if it named a schema.
+                None => Ok(Arc::new(|_, _| convert::Lookup::Opaque) as SchemaLookup),
+            }
+        }
     }
 
-    /// Writes the rows of one partition of the table: the largest, or the first if there are too many.
+    /// Writes the rows of that partition of the table which has the most.
     async fn flush(&mut self) -> Result<(), Failure> {
         let batch = self.batch();
         let largest =
             batch.rows.iter().max_by_key(|(_, rows)| rows.size_bytes()).map(|(partition, _)| *partition);
-        let chosen =
-            if batch.size_bytes >= batch.bytes_max { largest } else { batch.rows.keys().next().copied() };
-        let Some((partition, rows)) = chosen.and_then(|partition| batch.rows.remove_entry(&partition)) else {
+        let Some((partition, rows)) = largest.and_then(|partition| batch.rows.remove_entry(&partition))
+        else {
             return Ok(());
         };
         batch.size_bytes -= rows.size_bytes();
@@ -322,6 +339,12 @@ impl<'a> Ingest<'a> {
 }
 
 impl Batch {
+    /// A round takes some records however long it has waited for them.
+    fn is_over(&self) -> bool {
+        let is_full = self.mode == TableMode::Upsert && self.records * CHANGE_BYTES >= self.bytes_max;
+        self.deadline.is_some_and(|deadline| is_full || (self.records > 0 && self.env.elapsed() >= deadline))
+    }
+
     /// Converts the records from `position` on, and advances that past each.
     fn add(
         &mut self,
@@ -338,10 +361,8 @@ impl Batch {
         for entry in fetched.entries() {
             if let Entry::Batch(batch) = entry
                 && batch.header().base_offset() < position.next
-                && batch.header().leader_epoch() > position.epoch
             {
-                position.epoch = batch.header().leader_epoch();
-                position.epoch_start = batch.header().base_offset().max(fetched.from);
+                position.note(batch.header().leader_epoch(), batch.header().base_offset().max(fetched.from));
             }
         }
         outcome
@@ -394,23 +415,25 @@ impl Batch {
         damage: Option<String>,
         schemas: &SchemaLookup,
     ) -> ControlFlow<Pause> {
-        if self.size_bytes >= self.bytes_max || self.rows.len() > OPEN_MAX {
+        let is_over = self.records % CHECK_RECORDS == CHECK_RECORDS - 1 && self.is_over();
+        if is_over || self.size_bytes >= self.bytes_max {
             return ControlFlow::Break(Pause::Full);
         }
         let is_upsert = self.mode == TableMode::Upsert;
         let partition = if is_upsert { Some(index.0) } else { convert::micros(record.timestamp).map(day) };
         let rows = self.rows.entry(partition).or_default();
         let before = rows.size_bytes();
-        let converted = match self.converter.convert(rows, (index, record), damage, &**schemas) {
+        let converted = self.converter.convert(rows, (index, record), damage, &**schemas);
+        self.size_bytes += rows.size_bytes() - before;
+        let converted = match converted {
             Ok(converted) => converted,
             Err(halt) => return ControlFlow::Break(Pause::Halt(halt)),
         };
-        self.size_bytes += rows.size_bytes() - before;
+        self.records += 1;
         self.bad_records += u64::from(converted.is_bad);
         if is_upsert || self.offsets.is_some() {
             let key = if is_upsert { self.hasher.key(record.key) } else { Key::NONE };
             self.changes.entry(index).or_default().push((key, converted.has_row));
-            self.records += 1;
         }
         if let Some(offsets) = &mut self.offsets {
             offsets.entry(index).or_default().push(record.offset);

@@ -232,11 +232,12 @@ impl Tables {
     }
 }
 
-/// Returns the settings of a topic's table. A deleted topic has the defaults.
+/// Returns the settings of a topic's table. That of a deleted topic stays as it is.
 fn config_of(state: &ClusterState, topic_id: TopicId) -> TableConfig {
-    let overrides =
-        state.topic(topic_id).and_then(|topic| state.config(&ConfigResource::topic(Arc::clone(&topic.name))));
-    overrides.map_or_else(|| TableConfig::resolve(&NoOverrides), |overrides| TableConfig::resolve(overrides))
+    let topic = state.topic(topic_id);
+    let own = topic.and_then(|topic| state.config(&ConfigResource::topic(Arc::clone(&topic.name))));
+    let config = own.map_or_else(|| TableConfig::resolve(&NoOverrides), |own| TableConfig::resolve(own));
+    TableConfig { is_maintained: config.is_maintained && topic.is_some(), ..config }
 }
 
 /// Returns the name of a topic's table. Some readers take a dot for the end of a namespace, and Kafka lets no two topics

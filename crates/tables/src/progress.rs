@@ -13,6 +13,9 @@ const DIVERGED: &str = "chronik.diverged-offsets";
 const GAPS: &str = "chronik.gaps";
 /// How many of the last gaps are described.
 const GAPS_MAX: usize = 20;
+/// How many epochs of a partition are remembered.
+const EPOCHS_MAX: usize = 4;
+const NO_EPOCH: (LeaderEpoch, Offset) = (LeaderEpoch::NONE, Offset::NONE);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
@@ -29,15 +32,38 @@ pub(crate) struct Progress {
 pub(crate) struct Position {
     /// [`Offset::NONE`] stands for the log's start, wherever that is.
     pub(crate) next: Offset,
-    /// The leader epoch of the last batch, by which the leader tells whether its log still has that batch.
-    pub(crate) epoch: LeaderEpoch,
-    /// Where that epoch began to be read.
-    pub(crate) epoch_start: Offset,
+    /// The leader epochs of the last batches, the newest first, each with the offset from which it was read. The leader
+    /// tells by them whether its log still has those batches.
+    epochs: [(LeaderEpoch, Offset); EPOCHS_MAX],
 }
 
 impl Position {
     pub(crate) fn at(next: Offset) -> Position {
-        Position { next, epoch: LeaderEpoch::NONE, epoch_start: next }
+        Position { next, epochs: [NO_EPOCH; EPOCHS_MAX] }
+    }
+
+    /// Returns the epoch of the last batch, or [`LeaderEpoch::NONE`].
+    pub(crate) fn epoch(&self) -> LeaderEpoch {
+        self.epochs[0].0
+    }
+
+    /// Notes a batch that is read from `start` on.
+    pub(crate) fn note(&mut self, epoch: LeaderEpoch, start: Offset) {
+        if epoch > self.epoch() {
+            self.epochs.rotate_right(1);
+            self.epochs[0] = (epoch, start);
+        }
+    }
+
+    /// Returns the position after a leader has answered that the last epoch which it may share is `epoch`, and ends at
+    /// `end`. As for a follower (KIP-279), the next fetch may find that the logs differ even earlier.
+    pub(crate) fn diverged(mut self, epoch: LeaderEpoch, end: Offset) -> Position {
+        self.next = self.next.min(end);
+        while self.epochs[0] != NO_EPOCH && (self.epoch() > epoch || self.epochs[0].1 >= self.next) {
+            self.next = self.next.min(std::mem::replace(&mut self.epochs[0], NO_EPOCH).1);
+            self.epochs.rotate_left(1);
+        }
+        self
     }
 }
 
@@ -48,12 +74,14 @@ impl Progress {
             properties.get(key).map_or_else(|| Some(T::default()), |text| serde_json::from_str(text).ok())
         }
         let next: Vec<i64> = read(properties, NEXT_OFFSETS)?;
-        let epochs: Vec<(i32, i64)> =
+        let epochs: Vec<Vec<(i32, i64)>> =
             read(properties, EPOCHS).filter(|epochs: &Vec<_>| epochs.len() == next.len())?;
-        let position = |(next, (epoch, start))| Position {
-            next: Offset(next),
-            epoch: LeaderEpoch(epoch),
-            epoch_start: Offset(start),
+        let position = |(next, epochs): (i64, Vec<_>)| {
+            let mut position = Position::at(Offset(next));
+            for (epoch, start) in epochs {
+                position.note(LeaderEpoch(epoch), Offset(start));
+            }
+            position
         };
         Some(Progress {
             positions: next.into_iter().zip(epochs).map(position).collect(),
@@ -65,7 +93,15 @@ impl Progress {
     }
 
     pub(crate) fn properties(&self) -> Properties {
-        let epochs: Vec<_> = self.positions.iter().map(|one| (one.epoch.0, one.epoch_start.0)).collect();
+        let known = |one: &Position| -> Vec<_> {
+            one.epochs
+                .iter()
+                .rev()
+                .filter(|epoch| **epoch != NO_EPOCH)
+                .map(|(epoch, start)| (epoch.0, start.0))
+                .collect()
+        };
+        let epochs: Vec<_> = self.positions.iter().map(known).collect();
         let all = [
             (NEXT_OFFSETS, json!(self.next_offsets())),
             (EPOCHS, json!(epochs)),
@@ -88,8 +124,9 @@ impl Progress {
     }
 
     /// Continues a partition at `to`, and records the offsets that this skips or reads again.
-    pub(crate) fn jump(&mut self, index: PartitionIndex, to: Offset) {
-        let from = std::mem::replace(&mut self.positions[index.0 as usize], Position::at(to)).next;
+    pub(crate) fn jump(&mut self, index: PartitionIndex, position: Position) {
+        let to = position.next;
+        let from = std::mem::replace(&mut self.positions[index.0 as usize], position).next;
         if from == Offset::NONE || from == to {
             return;
         }
@@ -110,5 +147,26 @@ impl Progress {
     /// Returns the descriptions of the gaps that `before` lacks.
     pub(crate) fn gaps_since<'a>(&'a self, before: &'a Progress) -> impl Iterator<Item = &'a String> {
         self.gaps.iter().filter(|gap| !before.gaps.contains(gap))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_divergence_is_followed_back_through_the_epochs() {
+        let mut position = Position::at(Offset(20));
+        position.note(LeaderEpoch(1), Offset(0));
+        position.note(LeaderEpoch(3), Offset(10));
+        let mut progress = Progress { positions: vec![position], ..Progress::default() };
+        assert_eq!(Progress::of(&progress.properties()), Some(progress.clone()));
+        // The leader has epoch 1 up to 5, and then an epoch 2 that the table has never seen.
+        for (epoch, end, next) in [(2, 30, 10), (1, 5, 5)] {
+            position = position.diverged(LeaderEpoch(epoch), Offset(end));
+            assert_eq!((position.next, position.epoch()), (Offset(next), LeaderEpoch(1)));
+            progress.jump(PartitionIndex(0), position);
+        }
+        assert_eq!(progress.diverged_offsets, 15);
     }
 }

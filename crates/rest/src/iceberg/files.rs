@@ -111,6 +111,12 @@ impl<'a> Signature<'a> {
                 .collect::<Vec<_>>()
                 .join(",")
         };
+        // Otherwise a header could be named, and copied, thousands of times.
+        if !self.headers.split(';').is_sorted_by(|one, next| one < next)
+            || self.headers.contains(char::is_uppercase)
+        {
+            return false;
+        }
         let time = header("x-amz-date");
         let signed_at = jiff::fmt::strtime::parse("%Y%m%dT%H%M%S%z", time.replace('Z', "+0000"))
             .and_then(|time| time.to_timestamp());

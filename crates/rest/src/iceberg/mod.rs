@@ -106,11 +106,11 @@ async fn listed(call: &Call<'_>) -> Result<Vec<(String, Arc<Entry>)>, Reply> {
     let Some(tables) = call.client.tables() else { return Ok(Vec::new()) };
     let mut all = tables.list().await.map_err(unavailable)?;
     let client = call.client.clone();
-    let filter = move |_: &_| {
+    let listed = call.client.run(move |_| {
         all.retain(|(_, entry)| client.may_describe(&entry.topic));
         all
-    };
-    Ok(call.client.run(filter).await)
+    });
+    Ok(listed.await)
 }
 
 /// Some clients take the dots of a topic's name for levels of the namespace.
