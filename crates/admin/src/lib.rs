@@ -21,6 +21,7 @@ pub mod schedule;
 pub mod schemas;
 pub mod scram;
 pub mod sizes;
+pub mod table;
 pub mod text;
 pub mod tier;
 pub mod transactions;

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::{
     Printer, acl, apply, cluster, completions, config, consume, debug, doctor, group, health, metadata,
-    mirror, produce, quota, recover, schedule, schema, strimzi, tier, top, topic, transaction, user,
+    mirror, produce, quota, recover, schedule, schema, strimzi, table, tier, top, topic, transaction, user,
 };
 
 /// A command with its arguments.
@@ -25,6 +25,8 @@ pub enum Command {
     Group(group::Arguments),
     /// Show the records that wait for delivery at a given time; cancel them, or deliver them now
     Schedule(schedule::Arguments),
+    /// Show the Iceberg tables of topics and how to query them; verify or drop one
+    Table(table::Arguments),
     /// Show the cluster's nodes and quorum, change voters, move replicas, and explain the state of a
     /// partition
     Cluster(cluster::Arguments),
@@ -77,6 +79,7 @@ impl Command {
             Command::Schema(arguments) => schema::run(arguments, printer),
             Command::Group(arguments) => group::run(arguments, printer),
             Command::Schedule(arguments) => schedule::run(arguments, printer),
+            Command::Table(arguments) => table::run(arguments, printer),
             Command::Cluster(arguments) => cluster::run(arguments, printer),
             Command::Transaction(arguments) => transaction::run(arguments, printer),
             Command::Tier(arguments) => tier::run(arguments, printer),

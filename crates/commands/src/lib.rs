@@ -32,6 +32,7 @@ pub mod recover;
 pub mod schedule;
 pub mod schema;
 pub mod strimzi;
+pub mod table;
 mod terminal;
 pub mod tier;
 pub mod top;

@@ -33,6 +33,7 @@ mod schemas;
 mod session;
 mod settings;
 mod table;
+mod tables;
 mod topics;
 mod transactions;
 mod trends;
@@ -101,6 +102,8 @@ const PAGES: &[(&str, Page)] = &[
     ("/schedules", schedules::show::list),
     ("/schedule", schedules::show::show),
     ("/schedule/change", schedules::change::ask),
+    ("/tables", tables::list),
+    ("/table", tables::show),
     ("/transactions", transactions::list),
     ("/mirrors", mirrors::show::list),
     ("/mirror", mirrors::show::show),

@@ -15,6 +15,7 @@ const SECTIONS: &[(&str, &str, &[&str])] = &[
     ("/topics", "Topics", &["/topic", "/record"]),
     ("/groups", "Groups", &["/group"]),
     ("/schedules", "Schedules", &["/schedule"]),
+    ("/tables", "Tables", &["/table"]),
     ("/transactions", "Transactions", &["/transactions"]),
     ("/schemas", "Schemas", &["/schema"]),
     ("/mirrors", "Mirrors", &["/mirror"]),

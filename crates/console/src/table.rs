@@ -79,6 +79,13 @@ fn text(cell: Cell, value: &Value) -> String {
     }
 }
 
+/// Renders the one row of a view as a list of facts.
+pub(crate) fn facts(view: &Grid<'_>) -> Markup {
+    html! { dl.facts { @for column in view.columns() {
+        div { dt { (column.heading.unwrap_or_default()) } dd { (render_value(column.cell, &(column.values)(0))) } }
+    } } }
+}
+
 /// Renders a value of a view, as a link if it has a page.
 pub(crate) fn render_value(cell: Cell, value: &Value) -> Markup {
     let text = text(cell, value);

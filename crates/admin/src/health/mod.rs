@@ -9,6 +9,7 @@ mod deferred;
 mod finding;
 mod mirrors;
 mod schedules;
+mod tables;
 mod tier;
 mod transactions;
 mod way_back;
@@ -18,6 +19,7 @@ pub use deferred::deferred;
 pub use finding::{Finding, Severity};
 pub use mirrors::{colliding_producers, mirror, try_source};
 pub use schedules::schedule;
+pub use tables::{has_tables, table, tables};
 pub use tier::try_stores;
 pub use way_back::way_back;
 
@@ -35,6 +37,9 @@ pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     findings.extend(mirrors::check(client));
     let brokers = answering(facts);
     findings.extend(schedules::check(client, facts, &brokers));
+    if has_tables(facts) {
+        findings.extend(tables(client, facts));
+    }
     findings.extend(deferred::check(client, &brokers));
     findings.extend(dead_letters::check(client, is_in_trouble));
     findings

@@ -1,8 +1,9 @@
-//! Names the waiting records and the settings that Kafka would ignore if it took the cluster back.
+//! Names the waiting records, the tables and the settings that Kafka would ignore if it took the cluster back.
 
-use super::{Finding, answering};
+use super::{Finding, answering, has_tables};
 use crate::facts::Facts;
 use crate::schedule::Schedule;
+use crate::table::{State, Table};
 use crate::text::named;
 use crate::{Client, Owner, Source};
 
@@ -14,7 +15,8 @@ const GROUP_PREFIX: &str = "chronik.share.";
 pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let schedules = Schedule::among(client, &facts.topics, &answering(facts));
     let schedules = schedules.iter().map(|one| format!("{} ({})", one.name(), one.undelivered())).collect();
-    let remarks: [(&str, Vec<String>); 2] = [
+    let remarks: [(&str, Vec<String>); 3] = [
+        ("before going back to Kafka, which writes no tables, switch off", tables(client, facts)),
         ("before going back to Kafka, drain and delete the schedules", schedules),
         (
             "Kafka would retry at once, and in no order, in the groups with chronik.share settings",
@@ -23,6 +25,12 @@ pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     ];
     let remarks = remarks.into_iter().filter(|(_, names)| !names.is_empty());
     remarks.map(|(text, names)| Finding::fine(ABOUT, text).because(named(&names))).collect()
+}
+
+fn tables(client: &mut Client, facts: &Facts) -> Vec<String> {
+    let all =
+        if has_tables(facts) { Table::among(client, &facts.topics, &answering(facts)) } else { Vec::new() };
+    all.into_iter().filter(|one| one.status.state == State::Active).map(|one| one.status.name).collect()
 }
 
 fn groups(client: &mut Client) -> Vec<String> {

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
+use chronik_config::{TableConfig, TableMode};
+use chronik_queue_api::table;
 use chronik_tier::PartitionId;
 use chronik_tier::restore::{Obstacle, Present, Step};
 use chronik_types::{Offset, PartitionIndex, TopicId};
@@ -118,12 +120,22 @@ impl<'a> Target<'a> {
     }
 
     /// Returns a topic's own settings, and those that it had from its brokers where ours would keep other records.
+    /// One with a table is also told where that was.
     pub(super) fn settings(&self, contents: &Contents, source: &SourceTopic) -> Settings {
         let defaults = contents.saved.iter().flat_map(|saved| &saved.topics.defaults);
         let differing = defaults.filter(|(key, value)| self.defaults.get(*key) != Some(*value));
         let all =
             differing.chain(&source.saved.settings).filter(|(key, _)| !NOT_RESTORED.contains(&key.as_str()));
-        all.map(|(key, value)| (key.clone(), value.clone())).collect()
+        let mut settings: Settings = all.map(|(key, value)| (key.clone(), value.clone())).collect();
+        // A topic that itself followed another has no table yet, and its origin stays.
+        let has_followed = settings.get(READ_ONLY_KEY).is_some_and(|limit| limit == "0");
+        if TableMode::of(&settings).is_none() {
+            settings.remove(TableConfig::ORIGIN);
+        } else if !(has_followed && settings.contains_key(TableConfig::ORIGIN)) {
+            let origin = format!("{}{}", contents.prefix, table::folder(&source.saved.name, source.id));
+            settings.insert(TableConfig::ORIGIN.to_owned(), origin);
+        }
+        settings
     }
 
     fn create(&mut self, contents: &Contents, source: &SourceTopic, brokers: usize) -> Result<(), Error> {

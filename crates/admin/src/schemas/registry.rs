@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use chronik_config::SecurityProtocol;
 use chronik_registry::api::CONTENT_TYPE;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::{Content, SchemaId, name};
 use chronik_schema::{Checks, Dependency, Json, Schema};
+use chronik_types::NodeId;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::verdict;
@@ -95,21 +97,30 @@ impl Registry {
     }
 
     /// Returns the URL of the cluster's own registry; `None` if no broker has `chronik.registry.listener`.
-    pub fn url_of(client: &mut Client, security: Option<&Security>) -> Result<Option<String>> {
-        let scheme =
-            if security.is_some_and(|security| security.protocol.has_tls()) { "https" } else { "http" };
+    pub fn url_of(client: &mut Client, protocol: SecurityProtocol) -> Result<Option<String>> {
         let mut failure = None;
         for broker in client.brokers()? {
             let listener = client.setting(Owner::Broker(broker), "chronik.registry.listener");
             let listener = listener.map_err(|error| failure = Some(error)).unwrap_or_default();
-            let port =
-                listener.as_deref().and_then(|listener| listener.rsplit_once(':')).map(|(_, port)| port);
-            if let Some((port, host)) = port.filter(|port| *port != "0").zip(client.host_of(broker)) {
-                let host = if host.contains(':') { format!("[{host}]") } else { host.to_string() };
-                return Ok(Some(format!("{scheme}://{host}:{port}")));
+            let port = listener.and_then(|listener| listener.rsplit_once(':')?.1.parse().ok());
+            if let Some(url) = port.and_then(|port| Registry::url_at(client, broker, port, protocol)) {
+                return Ok(Some(url));
             }
         }
         failure.map_or(Ok(None), |error| Err(error.into()))
+    }
+
+    /// Returns the URL of the registry on this port of a broker. Port 0 has none, since the system chooses it.
+    pub(crate) fn url_at(
+        client: &Client,
+        broker: NodeId,
+        port: u16,
+        protocol: SecurityProtocol,
+    ) -> Option<String> {
+        let scheme = if protocol.has_tls() { "https" } else { "http" };
+        let host = client.host_of(broker).filter(|_| port != 0)?;
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_string() };
+        Some(format!("{scheme}://{host}:{port}"))
     }
 
     pub fn url(&self) -> &str {

@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod groups;
 pub mod mirrors;
 pub mod schedules;
+pub mod tables;
 pub mod topics;
 
 use std::ops::Deref;

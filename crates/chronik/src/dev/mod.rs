@@ -1,8 +1,8 @@
 //! `chronik dev`: starts a cluster of up to nine nodes in one process, without setup, in about a second.
 //!
 //! Every node is both broker and controller, and listens on the loopback interface. The data is in a temporary
-//! directory that is removed on exit, or in `--data-dir`, where the next run reuses it. Configuration from the
-//! environment is ignored, so that the cluster is the same on every machine.
+//! directory that is removed on exit, or in `--data-dir`, where the next run reuses it. A folder in it is the object
+//! store. Configuration from the environment is ignored, so that the cluster is the same on every machine.
 //!
 //! If a command is given, the cluster runs until the command exits, and only the command writes to stdout.
 //! [`chaos`] injects faults, at random or on request.
@@ -70,6 +70,9 @@ const RESERVED_KEYS: &[&str] = &[
     "chronik.http.listener",
     "chronik.registry.listener",
 ];
+/// The config keys with which `--set` chooses another object store, or none.
+const STORE_KEYS: &[&str] =
+    &["chronik.tier.url", "remote.log.storage.system.enable", "remote.log.storage.manager.class.name"];
 /// The environment variables that pass the bootstrap servers to the command: the common names, Spring Boot's, and
 /// Chronik's.
 const SERVERS: &[&str] = &[
@@ -164,10 +167,12 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
     let console =
         arguments.command.is_empty().then(|| hold_http(arguments, CONSOLE_PORT, &mut held[0])).transpose()?;
     let registry = hold_http(arguments, REGISTRY_PORT, &mut held[0])?;
+    let store = own_store(arguments, &root)?;
     let mut launches = Vec::new();
     for (at, held) in held.into_iter().enumerate() {
         let mut settings = settings(arguments, &root, &ports, at, cluster_id.as_deref());
         settings.extend(secured.iter().flat_map(Secured::settings));
+        settings.extend(store.clone().map(|url| (STORE_KEYS[0], url)));
         if let Some(port) = console.filter(|_| at == 0) {
             settings.push(("chronik.http.listener", format!("localhost:{port}")));
         }
@@ -242,8 +247,7 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
 }
 
 fn reject_reserved_keys(settings: &[String]) -> Result<()> {
-    for setting in settings {
-        let key = setting.split('=').next().unwrap_or_default().trim();
+    for key in keys(settings) {
         if RESERVED_KEYS.contains(&key) {
             bail!(
                 "--set {key}: `chronik dev` decides this itself; use `chronik start` to configure nodes yourself"
@@ -251,6 +255,17 @@ fn reject_reserved_keys(settings: &[String]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn keys(settings: &[String]) -> impl Iterator<Item = &str> {
+    settings.iter().map(|setting| setting.split('=').next().unwrap_or_default().trim())
+}
+
+/// Returns the URL of the object store in `root`, unless the user has chosen another.
+fn own_store(arguments: &Arguments, root: &Path) -> Result<Option<String>> {
+    let folder = std::path::absolute(root.join("bucket")).context("find the current directory")?;
+    let is_chosen = keys(&arguments.set).any(|key| STORE_KEYS.contains(&key));
+    Ok((!is_chosen).then(|| format!("file://{}", folder.display())))
 }
 
 fn node_dir(root: &Path, at: usize) -> PathBuf {
@@ -417,6 +432,7 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
         "nodes": each.collect::<Vec<_>>(),
         "console": place.console.map(|port| format!("http://localhost:{port}")),
         "schemaRegistry": place.registry,
+        "icebergCatalog": format!("{}/iceberg", place.registry),
         "chaosUrl": place.chaos,
         "dataDir": place.root,
         "commandConfig": place.client_file,
@@ -428,6 +444,7 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
     printer.line(format!("data in {}, {kept}", place.root.display()))?;
     printer.line(format!("bootstrap servers: {bootstrap}"))?;
     printer.line(format!("schema registry: {}", place.registry))?;
+    printer.line(format!("iceberg catalog: {}/iceberg", place.registry))?;
     if let Some(port) = place.console {
         printer.line(format!("console: http://localhost:{port}"))?;
     }

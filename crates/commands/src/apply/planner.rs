@@ -106,11 +106,12 @@ impl Planner<'_> {
                 }
             }
         }
-        // Moves of replicas set and remove their throttles themselves.
+        // Moves of replicas set and remove their throttles themselves, and a restore sets the origin of a table.
         let is_pruned = |key: &&String| {
             self.pruning.covers(Kind::Settings, name)
                 && filled.is_none()
                 && !MirrorConfig::owns(key)
+                && *key != chronik_config::TableConfig::ORIGIN
                 && !key.ends_with(".throttled.replicas")
                 && wanted.iter().all(|(other, _)| other != *key)
         };

@@ -50,6 +50,9 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
     if findings.iter().all(|finding| finding.about != "tiering") {
         findings.extend(health::try_stores(&mut client, &facts));
     }
+    if !health::has_tables(&facts) {
+        findings.extend(health::tables(&mut client, &facts));
+    }
     findings.extend(health::way_back(&mut client, &facts));
     findings.extend(single_copies(&facts));
     if findings.iter().all(|finding| !["listeners", "brokers"].contains(&finding.about)) {

@@ -11,6 +11,7 @@ use chronik_admin::facts::Facts;
 use chronik_admin::health::{self, Finding};
 use chronik_admin::text::time;
 use chronik_admin::{Address, Client, ClientOptions, Error, Security};
+use chronik_config::SecurityProtocol;
 use clap::Parser;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 
@@ -150,6 +151,11 @@ impl Connect {
     /// Returns the credentials from the profile or `--command-config`, if any.
     pub fn security(&self) -> Option<Security> {
         self.identity.security()
+    }
+
+    /// Returns the `security.protocol` of those credentials.
+    pub fn protocol(&self) -> SecurityProtocol {
+        self.security().map_or(SecurityProtocol::Plaintext, |security| security.protocol)
     }
 
     /// Returns a copy of these options with another server and other credentials.

@@ -35,7 +35,7 @@ impl Location {
             return Ok(Some(registry));
         }
         let security = connect.security();
-        let url = Registry::url_of(&mut connect.client(), security.as_ref()).context(
+        let url = Registry::url_of(&mut connect.client(), connect.protocol()).context(
             "the brokers do not say where the schema registry is: name it with --registry or schema.registry.url",
         )?;
         Ok(url.map(|url| Registry::new(&url, security.as_ref())))

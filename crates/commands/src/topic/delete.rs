@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use chronik_admin::schedule::Schedule;
+use chronik_admin::table::Table;
 use chronik_admin::text::named;
 use chronik_admin::view::View;
 use chronik_admin::{Client, Error, note};
@@ -49,6 +50,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         Schedule::concerning(&client, &listed).iter().filter_map(|one| one.deletion_warning(&listed))
     {
         note!("warning: {warning}");
+    }
+    for table in Table::concerning(&client, &listed) {
+        note!("warning: {}", table.deletion_warning());
     }
     if arguments.dry_run || !arguments.execute && arguments.names.iter().any(is_pattern) {
         let hint = if arguments.dry_run { "" } else { "; use --execute to do it" };

@@ -3,6 +3,7 @@
 use anyhow::Result;
 use chronik_admin::mirror::{self, MirrorConfig, MirroredTopic};
 use chronik_admin::schedule::Schedule;
+use chronik_admin::table::Table;
 use chronik_admin::view;
 use chronik_admin::{
     At, Client, Error, FoundOffsets, Owner, Partition, Source, Topic, Wanted, led_partitions, note,
@@ -30,8 +31,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
     let settings = client.settings_of(&owners, None)?;
     let [starts, ends] = offsets(&mut client, &topics)?;
-    let schedules =
-        Schedule::concerning(&client, &topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>());
+    let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    let schedules = Schedule::concerning(&client, &names);
+    let tables = Table::concerning(&client, &names);
     let mut documents = Vec::new();
     for (at, (topic, mut configs)) in topics.iter().zip(settings).enumerate() {
         configs.retain(|setting| setting.source == Source::Topic);
@@ -58,6 +60,13 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         }
         for line in schedules.iter().filter_map(|schedule| role(schedule, &topic.name)) {
             printer.line(line)?;
+        }
+        for table in tables.iter().filter(|table| table.status.topic == topic.name) {
+            printer.line(format!(
+                "table    {}; see `chronik table describe {}`",
+                table.summary(),
+                table.status.name
+            ))?;
         }
         for (at, (key, value)) in configs.filter(|(key, _)| !MirrorConfig::owns(key)).enumerate() {
             printer.line(format!("{}  {key}={value}", if at == 0 { "configs" } else { "       " }))?;

@@ -4,8 +4,9 @@ use anyhow::{Result, bail};
 use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Span, positions};
 use chronik_admin::schedule::TARGET_KEY;
+use chronik_admin::table::Table;
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Error, Isolation, Owner};
+use chronik_admin::{Error, Isolation, Owner, note};
 use chronik_types::Offset;
 use serde_json::json;
 
@@ -59,6 +60,13 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     if client.setting(Owner::Topic(topic.name.clone()), TARGET_KEY).unwrap_or_default().is_some() {
         bail!("topic {} is a schedule, and cannot be trimmed; see `chronik schedule cancel`", topic.name);
+    }
+    for table in Table::concerning(&client, &[&topic.name]) {
+        if let Some(warning) =
+            table.trim_warning(doomed.iter().map(|range| (range.partition, range.next, range.end)))
+        {
+            note!("warning: {warning}");
+        }
     }
     if arguments.execute {
         let starts = doomed.iter().map(|range| (range.partition, Offset(range.end)));

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use super::change;
 use crate::page;
 use crate::parts::{command, explained, live, quoted, status};
-use crate::table::{Table, render_value};
+use crate::table::{Table, facts};
 use crate::visit::{Answer, Visit, link};
 
 /// The most records in each table of a schedule's page.
@@ -54,9 +54,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
             a.button href=(link("/topic", &[("name", name)])) { "Topic" }
         }
         (explained(&findings))
-        dl.facts { @for column in totals.columns() {
-            div { dt { (column.heading.unwrap_or_default()) } dd { (render_value(column.cell, &(column.values)(0))) } }
-        } }
+        (facts(&totals))
         (records)
         section { h2 { "Partitions" } (partitions.render()) }
     };

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use chronik_admin::schedule::Schedule;
+use chronik_admin::table::Table;
 use maud::html;
 
 use super::show::{find, offsets, sizes};
@@ -26,6 +27,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
             @for warning in Schedule::concerning(&client, &[name]).iter().filter_map(|one| one.deletion_warning(&[name])) {
                 p.bad { (warning) "." }
             }
+            @for table in Table::concerning(&client, &[name]) { p { "Note: " (table.deletion_warning()) "." } }
             (confirm_by_name(visit, "/topic/delete", name, "Delete topic"))
             p { a href=(link("/topic", &[("name", name)])) { "Cancel" } }
             (command(visit, &format!("topic delete {}", quoted(name))))

@@ -4,6 +4,7 @@
 use anyhow::Result;
 use chronik_admin::Owner;
 use chronik_admin::schedule::TARGET_KEY;
+use chronik_admin::table::Table;
 use chronik_types::Offset;
 use maud::html;
 
@@ -20,7 +21,9 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
     let mut client = visit.client();
     let topic = find(&mut client, name)?;
-    let records: i64 = offsets(&mut client, &topic).values().map(|(first, end)| end - first).sum();
+    let offsets = offsets(&mut client, &topic);
+    let doomed = || offsets.iter().map(|(partition, (first, end))| (*partition, *first, *end));
+    let records: i64 = offsets.values().map(|(first, end)| end - first).sum();
     let policy = client.setting(Owner::Topic(name.to_owned()), "cleanup.policy").ok().flatten();
     let target = client.setting(Owner::Topic(name.to_owned()), TARGET_KEY).ok().flatten();
     let body = html! {
@@ -36,6 +39,9 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
                     ", and those that are written until you confirm. This cannot be undone."
                 }
                 p { "The topic and its settings stay, and offsets continue from the end. Consumers that lag continue according to their auto.offset.reset." }
+                @for warning in Table::concerning(&client, &[name]).iter().filter_map(|one| one.trim_warning(doomed())) {
+                    p.bad { "Warning: " (warning) "." }
+                }
                 (confirm_by_name(visit, "/topic/empty", name, "Delete all records"))
             }
             p { a href=(link("/topic", &[("name", name)])) { "Cancel" } }

@@ -18,7 +18,7 @@ use crate::registry::{Registry, latest};
 use crate::table::Table;
 use crate::trends::rate;
 use crate::visit::{Answer, Visit, link};
-use crate::{mirrors, page, schedules, settings};
+use crate::{mirrors, page, schedules, settings, tables};
 
 /// Fetches a topic's metadata.
 ///
@@ -87,6 +87,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let content = html! {
         (title(&topic, &marks, &schema_links(visit, &mut client, &topic).unwrap_or_default()))
         (facts(visit, &topic, &offsets, sizes.values().sum()))
+        @for one in chronik_admin::table::Table::concerning(&client, &[name]) { (tables::section(&one)) }
         (traffic::consumers(visit, &mut client, &topic))
         (traffic::producers(visit, &mut client, &topic))
         section { h2 { "Partitions" }

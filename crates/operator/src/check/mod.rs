@@ -214,7 +214,7 @@ impl Operator {
         if self.schemas.is_empty() || self.may_have_lost_schemas() {
             return Ok(());
         }
-        let url = Registry::url_of(&mut self.client, None)
+        let url = Registry::url_of(&mut self.client, chronik_config::SecurityProtocol::Plaintext)
             .context("schemas")?
             .context("schemas: there is no registry")?;
         let mut registry = Registry::new(&url, None);

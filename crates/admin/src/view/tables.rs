@@ -1,0 +1,64 @@
+//! Views of the topics' Iceberg tables.
+
+use super::{Cell, View};
+use crate::table::{State, Status, Table};
+use crate::text::time::lag;
+
+/// The columns that only the page of one table has.
+const DETAILS: [&str; 7] = [
+    "Committer",
+    "Last commit",
+    "Snapshots",
+    "Delete files",
+    "Missed offsets",
+    "Diverged offsets",
+    "Location",
+];
+
+/// Returns the list of tables. Its JSON has all fields.
+pub fn tables(all: &[Table]) -> View<'_, Table> {
+    fields(all)
+        .shown_if(false, &DETAILS)
+        .shown_if(all.iter().any(|one| one.status.problem.is_some()), &["Problem"])
+}
+
+/// Returns all that is known of one table, but for its problem, which is a finding.
+pub fn table(one: &Table) -> View<'_, Table> {
+    fields(std::slice::from_ref(one)).shown_if(false, &["Problem"])
+}
+
+fn fields(all: &[Table]) -> View<'_, Table> {
+    fn active(one: &Table) -> Option<&Status> {
+        one.reported().filter(|status| status.state == State::Active)
+    }
+    let totals = |one: &Table| Some(one.reported()?.totals);
+    View::of(all)
+        .field("name", "Table", Cell::Text, |one| &one.status.name)
+        .json("id", |one| Some(&one.status.id).filter(|id| !id.is_empty()))
+        .field("topic", "Topic", Cell::Topic, |one| &one.status.topic)
+        .field("mode", "Mode", Cell::Text, |one| &one.status.mode)
+        .field("state", "State", Cell::Text, Table::state)
+        .field("committer", "Committer", Cell::Broker, |one| one.committer.map(|id| id.0))
+        .field("lag", "Lag", Cell::Count, |one| Some(active(one)?.lag))
+        .json("behindMs", |one| Some(active(one)?.behind_ms))
+        .column("Behind", Cell::Text, |one| Some(lag(Some(active(one)?.behind_ms as i64))))
+        .json("intervalMs", |one| Some(active(one)?.interval_ms))
+        .json("nextOffsets", |one| Some(&one.reported()?.next_offsets))
+        .field("committedMs", "Last commit", Cell::Time, move |one| {
+            Some(totals(one)?.committed_ms).filter(|ms| *ms > 0)
+        })
+        .field("rows", "Rows", Cell::Count, move |one| Some(totals(one)?.rows))
+        .field("dataFiles", "Data files", Cell::Count, move |one| Some(totals(one)?.data_files))
+        .field("deleteFiles", "Delete files", Cell::Count, move |one| Some(totals(one)?.delete_files))
+        .field("bytes", "Size", Cell::Bytes, move |one| Some(totals(one)?.bytes))
+        .field("snapshots", "Snapshots", Cell::Count, move |one| Some(totals(one)?.snapshots))
+        .field("badRecords", "Bad records", Cell::Count, move |one| Some(totals(one)?.bad_records))
+        .field("missedOffsets", "Missed offsets", Cell::Count, move |one| Some(totals(one)?.missed_offsets))
+        .field("divergedOffsets", "Diverged offsets", Cell::Count, move |one| {
+            Some(totals(one)?.diverged_offsets)
+        })
+        .field("location", "Location", Cell::Code, |one| {
+            Some(&one.status.location).filter(|url| !url.is_empty())
+        })
+        .field("problem", "Problem", Cell::Text, |one| &one.status.problem)
+}
