@@ -98,8 +98,9 @@ def test_every_metric_in_the_rules_and_the_dashboard_is_served(broker):
     command(broker, "consume", "orders", "--group", "shop")
     command(broker, "group", "reset", "audit", "--topic", "orders:0", "--to-earliest", "--execute")
     command(broker, "topic", "create", "orders", expect="failure")
-    # The suites `mirror-tools` and `schedule-tools` check the metrics of mirrors and of schedules.
-    named = set(re.findall(r"(?:chronik|process)_(?!mirror_|schedule_)\w+", RULES.read_text() + DASHBOARD.read_text()))
+    # The suites `mirror-tools`, `schedule-tools` and `table-tools` check the metrics of their features.
+    named = set(re.findall(r"(?:chronik|process)_(?!mirror_|schedule_|table_)\w+",
+                           RULES.read_text() + DASHBOARD.read_text()))
     proc.eventually(check)
 
 
@@ -112,7 +113,8 @@ def test_every_rule_fires_for_the_cluster_that_has_its_cause(tmp_path):
     """In production every metric that a rule reads is wrong. In staging all are as in a healthy cluster."""
     named = set(re.findall(r"chronik_\w+", RULES.read_text())) | {"up"}
     healthy = {"up": 1, "chronik_controller_active": 1, "chronik_log_dir_free_bytes": 50}
-    wrong = {"up": 0, "chronik_controller_active": 0, "chronik_log_dir_free_bytes": 5}
+    wrong = {"up": 0, "chronik_controller_active": 0, "chronik_log_dir_free_bytes": 5,
+             "chronik_table_interval_seconds": 60}
     series = [{"series": 'up{job="chronik",namespace="lost",instance="a"}', "values": "0x70"}]
     for labelled in 'chronik_mirror_problem{area="writes"', 'chronik_mirror_partitions_failed{state="paused"':
         series.append({"series": labelled + ',job="chronik",namespace="prod",instance="a"}', "values": "1x70"})

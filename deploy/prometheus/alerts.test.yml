@@ -115,6 +115,23 @@ tests:
             exp_annotations:
               summary: "3 records of the schedule later are set aside: its target refuses them"
               todo: "chronik schedule describe later --aside"
+  - name: a table with old bad records changes its committer, another gets new ones, and a third has a long interval
+    interval: 1m
+    input_series:
+      - { series: 'chronik_table_bad_records_total{instance="a",topic="moved"}', values: "5x20 stale" }
+      - { series: 'chronik_table_bad_records_total{instance="b",topic="moved"}', values: "_x21 0 5x10" }
+      - { series: 'chronik_table_bad_records_total{instance="a",topic="orders"}', values: "0x20 1x10" }
+      - { series: 'chronik_table_behind_seconds{instance="a",topic="hourly"}', values: "0+60x30" }
+      - { series: 'chronik_table_interval_seconds{instance="a",topic="hourly"}', values: "3600x30" }
+    alert_rule_test:
+      - { eval_time: 30m, alertname: ChronikTableBehind }
+      - eval_time: 25m
+        alertname: ChronikTableBadRecords
+        exp_alerts:
+          - exp_labels: { severity: ticket, topic: orders }
+            exp_annotations:
+              summary: "Records of orders cannot be decoded for its table"
+              todo: "chronik table describe orders"
   - name: the object store fails once for one broker, and for good for another
     interval: 1m
     input_series:

@@ -157,7 +157,7 @@ ingress:
   secretName: ""
 
 registry:
-  # Serve the schema registry and records over HTTP on port 8081.
+  # Serve the schema registry, records over HTTP and the catalog of tables on port 8081.
   enabled: false
 
 tier:

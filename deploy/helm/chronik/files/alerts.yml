@@ -177,6 +177,37 @@ groups:
         annotations:
           summary: "{{ $value }} records of the schedule {{ $labels.topic }} are set aside: its target refuses them"
           todo: "chronik schedule describe {{ $labels.topic }} --aside"
+      - alert: ChronikTableFailing
+        expr: max by (cluster, namespace, job, topic) (chronik_table_has_problem) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The table of {{ $labels.topic }} is not written or not maintained, and retention waits for it"
+          todo: "chronik table describe {{ $labels.topic }}"
+      - alert: ChronikTableBehind
+        expr: max by (cluster, namespace, job, topic) (chronik_table_behind_seconds - chronik_table_interval_seconds) > 900
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The table of {{ $labels.topic }} is {{ $value | humanizeDuration }} overdue, and retention waits for it"
+          todo: "chronik table describe {{ $labels.topic }}"
+      # These counters move from broker to broker with their table, which increase() would misread.
+      - alert: ChronikTableMissedRecords
+        expr: >-
+          max by (cluster, namespace, job, topic) (chronik_table_missed_offsets_total)
+          > max by (cluster, namespace, job, topic) (max_over_time(chronik_table_missed_offsets_total[1h] offset 15m))
+        labels: { severity: ticket }
+        annotations:
+          summary: "Records of {{ $labels.topic }} were deleted before its table had them"
+          todo: "chronik table describe {{ $labels.topic }}"
+      - alert: ChronikTableBadRecords
+        expr: >-
+          max by (cluster, namespace, job, topic) (chronik_table_bad_records_total)
+          > max by (cluster, namespace, job, topic) (max_over_time(chronik_table_bad_records_total[1h] offset 15m))
+        labels: { severity: ticket }
+        annotations:
+          summary: "Records of {{ $labels.topic }} cannot be decoded for its table"
+          todo: "chronik table describe {{ $labels.topic }}"
       - alert: ChronikBrokerFenced
         expr: max by (cluster, namespace, job) (chronik_brokers_fenced) > 0
         for: 10m
