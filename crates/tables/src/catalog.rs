@@ -179,7 +179,9 @@ pub(crate) async fn run(tables: Arc<Tables>) {
         drop(image);
         tables.catalog.reset(Some(id), count);
         let from = (0..count as i32).map(|index| (PartitionIndex(index), Offset::ZERO)).collect();
-        let mut follower = tables.client.follow(&cluster.tasks, TopicRef::Id(id), &from, READ);
+        // Its fetches wait at the leaders, so those of a round must not queue behind them on one connection.
+        let client = cluster.topic_client("tables-catalog");
+        let mut follower = client.follow(&cluster.tasks, TopicRef::Id(id), &from, READ);
         let follow = async {
             loop {
                 match follower.next(Retry::NEVER).await {
