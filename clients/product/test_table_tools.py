@@ -35,7 +35,7 @@ def commands(broker):
     return lambda line, **process: chronik(*line.split(), "-b", broker.bootstrap, **process)
 
 
-def await_table(run, name, **expected):
+def await_table(run, name, /, **expected):
     def check():
         found = json.loads(run(f"table describe {name} -o json"))
         assert {key: found[key] for key in expected} == expected
