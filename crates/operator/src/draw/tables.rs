@@ -15,17 +15,22 @@ pub(super) const ACTIONS: &[(usize, &str)] = &[
     (2, "reassign {topic} {partition} {brokers}; wait 500; elect preferred {topic}"),
     (1, "reassign __tables {seat} {brokers}; wait 500; elect preferred __tables"),
     (
-        1,
-        "chronik topic alter __tables --set min.insync.replicas=3; node {broker} stop; wait 5000; node {broker} start",
+        3,
+        "chronik topic alter __tables --set min.insync.replicas=3; node {broker} stop; wait 6000; node {broker} start",
     ),
     (
-        2,
+        4,
         "node {follower} stop; wait 2500; node {leader} stop; node {follower} start; wait 2500; elect unclean {topic}",
     ),
     (1, "node {broker} replace-disk"),
     (3, "{setting}"),
     (2, "chronik topic alter {topic} {feature}"),
-    (2, "chronik topic alter {topic} --set retention.ms={1|2000}"),
+    (3, "chronik topic alter {topic} --set retention.ms={1|2000}; fault store-down {node}; wait {100|5000}"),
+    (
+        4,
+        "chronik topic alter {topic} --set chronik.table.interval.ms=100 --set chronik.table.snapshot.retention.ms=0; \
+         fault store-lies {node}; wait 4000",
+    ),
     (1, "chronik topic alter {topic} --set chronik.table=off"),
     (2, "chronik topic alter {topic} --set chronik.table={append|upsert}"),
     (2, "chronik topic alter {topic} --set chronik.table.interval.ms={100|300|6000}"),
