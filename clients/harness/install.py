@@ -491,6 +491,11 @@ def python_serializers():
     return pip("python-serializers", *SERIALIZER_PACKAGES)
 
 
+def protoc():
+    """Returns the folder with Protobuf's compiler, as the module `grpc_tools.protoc`."""
+    return pip("protoc", "--no-deps", "grpcio-tools==1.86.1")
+
+
 def node_serializers():
     return ["env", f"NODE_PATH={_npm('serializers')}/node_modules", "node", PROGRAMS / "serializers/order.js"]
 
