@@ -73,6 +73,9 @@ def _from_avro(schema, value, around=()):
 
 
 def _avro(schema, payload):
+    # These stay as they are stored.
+    for name in ("fixed-duration", "long-timestamp-nanos"):
+        library("fastavro.read").LOGICAL_READERS.pop(name, None)
     stream = io.BytesIO(payload)
     value = library("fastavro").schemaless_reader(stream, schema)
     if stream.read():

@@ -139,7 +139,7 @@ def own_fault(reader, case, path, kind, how):
     return None
 
 
-@pytest.mark.parametrize("case", short_form(CASES, *(CASES.keys() - {"merged-avro"})))
+@pytest.mark.parametrize("case", short_form(CASES, *(case for case in CASES if case != "merged-avro")))
 @pytest.mark.parametrize("name", short_form(READERS, "PyIceberg", "DuckDB"))
 def test_answers_equal_those_of_a_consumer(node, filled, readers, name, case, rng):
     topic, notes = filled(case), set()

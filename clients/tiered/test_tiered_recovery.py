@@ -1,17 +1,15 @@
 """What comes back from the bucket: a lost cluster with all that its records depend on, and a lost catalog."""
 
-import contextlib
 import json
 import shutil
 
 import pytest
-import zstandard
 
 from harness import client, proc
 from harness.asserts import assert_contains
 from harness.registry import ORDER, Registry
 from tiered import tiering
-from tiered.tiering import AT_ONCE, QUICK, commands, create, folder
+from tiered.tiering import AT_ONCE, QUICK, commands, create, folder, is_saved
 
 pytestmark = pytest.mark.chronik_only
 ROLLING = QUICK | {"chronik.tier.upload.interval.ms": 100}
@@ -29,15 +27,6 @@ def producer_id(broker):
         return answer["producer_id"]
 
     return proc.eventually(attempt)
-
-
-def is_saved(servers, text, times=1):
-    """Whether the JSON that some broker has saved for a restore has this text so many times."""
-    for path in (servers.directory / "bucket/.chronik/saved").rglob("*.zst"):
-        with contextlib.suppress(FileNotFoundError), zstandard.open(path, "rt") as saved:
-            if saved.read().count(text) >= times:
-                return True
-    return False
 
 
 def wait_restorable(broker, *parts):

@@ -1,6 +1,9 @@
 """What the suites of tiered storage share: settings that make it quick, and ways to see how far it has come."""
 
+import contextlib
 import os
+
+import zstandard
 
 from harness import client, proc
 from harness.tools import chronik
@@ -71,3 +74,12 @@ def segment_keys(keys):
 def segments(bucket):
     """Returns the segments in a bucket's folder. A broker may remove folders meanwhile, which `rglob` fails on."""
     return [name for _, _, names in os.walk(bucket) for name in names if name.endswith(".log")]
+
+
+def is_saved(servers, text, times=1):
+    """Whether the JSON that some broker has saved for a restore has this text so many times."""
+    for path in (servers.directory / "bucket/.chronik/saved").rglob("*.zst"):
+        with contextlib.suppress(FileNotFoundError), zstandard.open(path, "rt") as saved:
+            if saved.read().count(text) >= times:
+                return True
+    return False

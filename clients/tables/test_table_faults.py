@@ -1,0 +1,199 @@
+"""A table reflects each record once, and leaves no file behind, while nodes are killed and the store is away.
+
+That holds in the built-in catalog, and in Iceberg's own REST catalog while Spark compacts the same tables.
+CHRONIK_KILLS is the number of kills, and CHRONIK_COMMITS that of the commits after which a table must still be small.
+"""
+
+import itertools
+import json
+import os
+import shutil
+import time
+
+import pytest
+
+from harness import client, install, load, proc, stores
+from harness.asserts import assert_contains, assert_same
+from harness.brokers import REPLICATED
+from harness.tools import chronik
+from mirror import sites
+from tables import rows, tabling
+from tables.tabling import APPEND, UPSERT, Catalog, Reader, ReaderFailed
+from tiered import tiering
+
+pytestmark = [pytest.mark.long, pytest.mark.chronik_only]
+KILLS, COMMITS = int(os.environ.get("CHRONIK_KILLS", 20)), int(os.environ.get("CHRONIK_COMMITS", 1000))
+EXPIRING = {"chronik.table.snapshot.retention.ms": 5000}
+FILES_MAX, METADATA_BYTES_MAX = 1000, 100_000
+
+
+def assert_equal(reader, catalog, topic, wanted):
+    """A query fails if its snapshot expires meanwhile, and is then repeated."""
+    found = proc.eventually(lambda: reader(catalog, "rows", topic, ["_kafka_partition", "_kafka_offset", "value"]),
+                            retry_on=ReaderFailed, timeout=30)
+    assert_same(*(sorted((*rows.position(row), row["value"]) for row in table) for table in (found, wanted)))
+
+
+def start_rest_catalog(servers, store):
+    [port] = proc.free_ports(1)
+    properties = {"s3.endpoint": f"http://127.0.0.1:{store.port}", "s3.path-style-access": "true",
+                  "s3.access-key-id": store.KEY, "s3.secret-access-key": store.SECRET, "client.region": "us-east-1"}
+    own = {"uri": f"jdbc:sqlite:{servers.directory}/catalog.db", "warehouse": "s3://tier/warehouse", "clients": "1",
+           "io-impl": "org.apache.iceberg.aws.s3.S3FileIO", "jdbc.schema-version": "V1"}
+    command = install.java_with(install.jars("rest-catalog"), "RestCatalog", port,
+                                *map("=".join, (properties | own).items()))
+    servers.program("catalog", command).wait_for_output("listening")
+    return Catalog(f"http://127.0.0.1:{port}", None, tuple(properties.items()))
+
+
+class Compactor(load.Background):
+    """Has Spark rewrite all files of the tables in turn. It loses many races with the committer."""
+
+    def __init__(self, servers, catalog, topics):
+        self.spark, self.catalog, self.topics = Reader(servers, "Spark"), catalog, itertools.cycle(topics)
+        self.rewrites, self.last_error = dict.fromkeys(topics, 0), None
+        super().__init__(servers)
+
+    def step(self):
+        topic = next(self.topics)
+        try:
+            self.rewrites[topic] += self.spark(self.catalog, "compact", topic) > 0
+        except ReaderFailed as error:
+            self.last_error = error
+        self.stopping.wait(2)
+
+
+@pytest.mark.parametrize("where", ["built-in", "outside"])
+def test_each_record_is_one_row_after_kills_and_an_outage(servers, rng, where):
+    def keyed():
+        return {"key": b"%d" % rng.randrange(500), "value": None if rng.random() < 0.2 else rng.randbytes(9)}
+
+    def commits():
+        return catalog.metadata(append)["last-sequence-number"]
+
+    proxy = stores.Proxy(servers, (store := stores.SeaweedFs(servers)).port)
+    outside = start_rest_catalog(servers, store) if where == "outside" else None
+    cluster = servers.cluster(REPLICATED | store.properties(proxy.port) | tiering.BROKER
+                              | ({"chronik.tables.catalog.url": outside.url} if outside else {}))
+    for node in cluster.nodes.values():
+        node.with_registry()
+    catalog = outside or Catalog.of(cluster.nodes[1])
+    cluster.start()
+    topics = append, upsert = [client.create_topic(cluster.bootstrap, name, 2, 3, config | EXPIRING)
+                               for name, config in (("events", APPEND), ("stock", UPSERT))]
+    writers = [load.Writer(servers, cluster.bootstrap, load.partitions(topic, 2), rate=100, record=record)
+               for topic, record in ((append, None), (upsert, keyed))]
+    compactor = outside and Compactor(servers, catalog, topics)
+    for kill in range(KILLS):
+        before = commits()
+        proc.wait_until("the table grows", lambda: commits() > before + 2, every=0.2)
+        proxy.is_down = kill == KILLS // 2
+        cluster.crash_one(rng)
+        load.wait_for_progress(writers)
+        client.wait_in_sync(cluster)
+        time.sleep(10 if proxy.is_down else rng.uniform(0, 0.3))
+        proxy.is_down = False
+    if compactor:
+        # Spark can win only against a committer that pauses.
+        for topic in topics:
+            tabling.alter(cluster.bootstrap, topic, {"chronik.table.interval.ms": 8000,
+                                                     "chronik.table.snapshot.retention.ms": 60_000})
+        before = dict(compactor.rewrites)
+        try:
+            proc.wait_until("Spark has compacted both",
+                            lambda: all(compactor.rewrites[it] > before[it] for it in topics))
+        finally:
+            print(f"Spark's rewrites: {compactor.rewrites}; its last error: {compactor.last_error!s:.500}")
+        compactor.stop()
+        for topic in topics:
+            tabling.alter(cluster.bootstrap, topic, {"chronik.table.interval.ms": 100} | EXPIRING)
+    before = commits()
+    proc.wait_until(f"{COMMITS} commits", lambda: commits() >= max(COMMITS, before + 20), every=1, timeout=3000)
+    sizes = {topic: (len(json.dumps(catalog.metadata(topic))), catalog.summary(topic)) for topic in topics}
+    for writer, topic in zip(writers, topics):
+        writer.stop()
+        catalog.wait_current(cluster.bootstrap, topic, every=0.5)
+
+    pyiceberg = Reader(servers, "PyIceberg")
+    load.verify(cluster.bootstrap, append, writers[:1])
+    for topic in topics:
+        assert_equal(pyiceberg, catalog, topic, rows.expected(cluster.bootstrap, topic, is_upsert=topic == upsert))
+        # Another engine's files are swept only after days, and a catalog's metadata is its own.
+        stored = tabling.wait_no_orphans(pyiceberg, catalog, topic, store.keys,
+                                         lambda key: outside and not key.rsplit("/", 1)[1].startswith("v"))
+        own = [key for key in stored if not outside or key.rsplit("/", 1)[1].startswith("v")]
+        size, summary = sizes[topic]
+        print(f"{topic}: {catalog.metadata(topic)['last-sequence-number']} commits, {summary['total-data-files']} data "
+              f"files, {summary['total-delete-files']} delete files, {len(own)} objects, {size} bytes of metadata")
+        assert int(summary["total-data-files"]) <= 60 and len(own) <= FILES_MAX and size <= METADATA_BYTES_MAX
+
+
+def fill(bootstrap, topic, count=100):
+    client.produce(bootstrap, topic, ({"value": os.urandom(20)} for _ in range(count)))
+
+
+def test_retention_waits_while_the_store_is_down(servers):
+    def start(topic):
+        return tiering.offset(node.bootstrap, topic, tiering.EARLIEST)
+
+    proxy = stores.Proxy(servers, (store := stores.SeaweedFs(servers)).port)
+    node = servers.broker(store.properties(proxy.port) | tiering.BROKER).with_registry().start()
+    short, catalog = {"retention.ms": 500, "segment.ms": 500}, Catalog.of(node)
+    topic, plain = (client.create_topic(node.bootstrap, "short", config=config) for config in (APPEND | short, short))
+    catalog.load(topic)
+    proxy.is_down = True
+    fill(node.bootstrap, topic)
+    # The topic without a table shows that retention has run, twice.
+    for end in (100, 200):
+        fill(node.bootstrap, plain)
+        proc.wait_until("the other topic loses its records", lambda: start(plain) == end)
+    assert start(topic) == 0
+    wanted, proxy.is_down = rows.expected(node.bootstrap, topic), False
+    proc.wait_until("retention goes on", lambda: start(topic) == 100)
+    assert_equal(Reader(servers, "DuckDB"), catalog, topic, wanted)
+
+
+def test_a_table_is_filled_from_the_remote_part_and_survives_a_restore(servers):
+    def start():
+        properties = tiering.QUICK | tiering.folder(servers) | {"chronik.tier.upload.interval.ms": 100}
+        return servers.broker(properties).with_registry().start()
+
+    old, duckdb = start(), Reader(servers, "DuckDB")
+    topic = client.create_topic(old.bootstrap, "orders", config=tiering.AT_ONCE)
+    for _ in range(3):
+        fill(old.bootstrap, topic)
+        tiering.wait_offloaded(old.bootstrap, topic)
+    tabling.alter(old.bootstrap, topic, APPEND | {"chronik.table.interval.ms": 123})
+    Catalog.of(old).wait_current(old.bootstrap, topic)
+    assert_equal(duckdb, Catalog.of(old), topic, before := rows.expected(old.bootstrap, topic))
+    # From here on only the table has the first records.
+    chronik("topic", "alter", topic, "--set", "retention.bytes=1", "-b", old.bootstrap)
+    proc.wait_until("records are deleted", lambda: tiering.offset(old.bootstrap, topic, tiering.EARLIEST) > 0)
+    chronik("topic", "alter", topic, "--set", "retention.bytes=987654321", "-b", old.bootstrap)
+    fill(old.bootstrap, topic)
+    tiering.wait_offloaded(old.bootstrap, topic)
+    proc.wait_until("the topic is saved", lambda: tiering.is_saved(servers, "987654321"))
+    proc.eventually(lambda: assert_contains(tiering.tier(old, "restore", "--dry-run"), topic))
+    old.kill()
+    shutil.rmtree(old.data)
+
+    tiering.tier(new := start(), "restore")
+    fill(new.bootstrap, topic)
+    Catalog.of(new).wait_current(new.bootstrap, topic)
+    later = [{"_kafka_partition": 0, "_kafka_offset": message.offset(), "value": message.value()}
+             for message in client.read_messages(new.bootstrap, topic) if message.offset() >= len(before)]
+    assert len(later) == 200
+    assert_equal(duckdb, Catalog.of(new), topic, before + later)
+
+
+def test_a_mirrored_topic_has_a_table(servers):
+    source, target = sites.site(servers).start(), sites.site(servers, properties=tiering.folder(servers))
+    catalog = Catalog.of(target.nodes[1].with_registry())
+    fill(source.bootstrap, topic := sites.create_topic(source, "orders", 2))
+    (mirror := sites.Mirror(target.start(), "old", source.bootstrap)).start(topic)
+    mirror.wait_copied(source, [topic])
+    tabling.alter(target.bootstrap, topic, {"chronik.table": "append", "chronik.table.interval.ms": 100})
+    fill(source.bootstrap, topic)
+    mirror.wait_copied(source, [topic])
+    catalog.wait_current(target.bootstrap, topic)
+    assert_equal(Reader(servers, "DuckDB"), catalog, topic, rows.expected(source.bootstrap, topic))
