@@ -184,6 +184,9 @@ pub(crate) async fn answer(
     let denied = |message: &str| error(403, "AccessDenied", message);
     client.authorize_read(&entry.topic).map_err(|_| denied("Reading a table needs Read on its topic."))?;
     let url = format!("s3:/{}", percent_decode_str(head.uri.path()).decode_utf8_lossy());
+    // ClickHouse takes the bucket and key of the metadata for a path within the table's folder.
+    let repeated = format!("{}/", entry.location.replacen("s3://", "/", 1));
+    let url = url.replacen(&format!("{}{repeated}", entry.location), &format!("{}/", entry.location), 1);
     let name = ["/data/", "/metadata/"]
         .iter()
         .find_map(|folder| url.strip_prefix(&entry.location)?.strip_prefix(folder));
