@@ -186,13 +186,13 @@ def schema_of(metadata):
     return current
 
 
-def comparable(value, kind, has_null_parents=True):
+def comparable(value, kind, lacks_null=lambda _: False):
     """Returns a value of an Iceberg type in one form for all readers.
 
-    Without `has_null_parents`, a list, map or struct that is null equals one that has nothing in it.
+    A list, map or struct of a type that `lacks_null` counts as empty where it is null.
     """
-    inner = functools.partial(comparable, has_null_parents=has_null_parents)
-    if value is None and (has_null_parents or isinstance(kind, str)):
+    inner = functools.partial(comparable, lacks_null=lacks_null)
+    if value is None and (isinstance(kind, str) or not lacks_null(kind)):
         return None
     match kind if isinstance(kind, str) else kind["type"]:
         case "struct":
@@ -236,9 +236,9 @@ def _is_same(found, wanted):
     return found == wanted
 
 
-def differences(found, wanted, schema, has_null_parents=True):
+def differences(found, wanted, schema, **leniency):
     """Describes the first difference in each column. Of an error it only counts that there is one."""
-    found, wanted = (sorted((comparable(row, schema, has_null_parents) for row in rows), key=position)
+    found, wanted = (sorted((comparable(row, schema, **leniency) for row in rows), key=position)
                      for rows in (found, wanted))
     if [*map(position, found)] != [*map(position, wanted)]:
         odd = sorted({*map(position, found)} ^ {*map(position, wanted)})

@@ -66,7 +66,7 @@ class Compactor(load.Background):
 @pytest.mark.parametrize("where", ["built-in", "outside"])
 def test_each_record_is_one_row_after_kills_and_an_outage(servers, rng, where):
     def keyed():
-        return {"key": b"%d" % rng.randrange(500), "value": None if rng.random() < 0.2 else rng.randbytes(9)}
+        return {"key": b"%d" % rng.randrange(500), "value": None if rng.random() < 0.2 else str(rng.random())}
 
     def commits():
         return catalog.metadata(append)["last-sequence-number"]
@@ -129,7 +129,7 @@ def test_each_record_is_one_row_after_kills_and_an_outage(servers, rng, where):
 
 
 def fill(bootstrap, topic, count=100):
-    client.produce(bootstrap, topic, ({"value": os.urandom(20)} for _ in range(count)))
+    client.produce(bootstrap, topic, ({"value": os.urandom(10).hex()} for _ in range(count)))
 
 
 def test_retention_waits_while_the_store_is_down(servers):

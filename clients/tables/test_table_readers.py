@@ -46,6 +46,11 @@ CASES = {
     "merged-changes": ("changed fields, after merges and expiry", cases.changes, True),
     "merged-upserts": ("upserts, after merges and expiry", cases.upserts, True),
 }
+# The types whose null a reader returns as empty, with the number of the page's note on that.
+LACKS_NULL = {
+    "PyIceberg": (1, lambda kind: isinstance(kind.get("element"), dict) and kind["element"]["type"] == "struct"),
+    "ClickHouse": (2, lambda _: True),
+}
 OPERATORS = {"=": operator.eq, ">=": operator.ge, "<": operator.lt}
 
 
@@ -134,9 +139,13 @@ def matches(row, path, how, value):
     return found is None if how == "is null" else found not in (None, "NaN") and OPERATORS[how](found, value)
 
 
-def own_fault(reader, case, path, kind, how):
+def own_fault(reader, case, path, kind):
     """Returns the number of the page's note on a fault of the reader that this filter meets, if any."""
-    return None
+    if reader == "ClickHouse" and isinstance(kind, dict):
+        return 2
+    if case != "changes" or len(path) == 1:
+        return None
+    return 3 if reader == "ClickHouse" or (reader == "Daft" and path[1] in ("country", "zip__string")) else None
 
 
 @pytest.mark.parametrize("case", short_form(CASES, *(case for case in CASES if case != "merged-avro")))
@@ -144,14 +153,16 @@ def own_fault(reader, case, path, kind, how):
 def test_answers_equal_those_of_a_consumer(node, filled, readers, name, case, rng):
     topic, notes = filled(case), set()
     ask, kinds = functools.partial(readers(name), Catalog.of(node, ALICE)), dict(columns(topic.schema))
-    # ClickHouse has no null for a list, a map or a struct.
-    wrong = rows.differences(ask("rows", topic.name), topic.rows, topic.schema, name != "ClickHouse")
+    found = ask("rows", topic.name)
+    if (wrong := rows.differences(found, topic.rows, topic.schema)) and name in LACKS_NULL:
+        note, lacks_null = LACKS_NULL[name]
+        wrong, notes = rows.differences(found, topic.rows, topic.schema, lacks_null=lacks_null), {note}
     assert ask("count", topic.name) == len(topic.rows)
     table = [rows.comparable(row, topic.schema) for row in topic.rows]
     chosen = list(filters(table, topic.schema, rng))
     for conditions in sized(rng.sample(chosen, 5), chosen):
-        path, how, _ = conditions[0]
-        if note := own_fault(name, case, path, kinds[path], how):
+        path = conditions[0][0]
+        if note := own_fault(name, case, path, kinds[path]):
             notes.add(note)
             continue
         wanted = sorted(rows.position(row) for row in table if all(matches(row, *one) for one in conditions))
@@ -161,7 +172,7 @@ def test_answers_equal_those_of_a_consumer(node, filled, readers, name, case, rn
         except ReaderFailed as error:
             wrong.append(f"{conditions}: {error!s:.300}")
     assert not wrong, "\n".join(wrong)
-    if options.long and PAGE.exists():
+    if options.long:
         check_page(CASES[case][0], name, "equal" + "".join(f" ({note})" for note in sorted(notes)))
 
 
@@ -172,7 +183,8 @@ def check_page(title, reader, result):
     cells[1 + READERS.index(reader)] = result
     if os.environ.get("UPDATE_EXPECT"):
         PAGE.write_text(page.replace(line, f"| {' | '.join(cells)} |"))
-    assert f"| {' | '.join(cells)} |" in PAGE.read_text(), "run this with UPDATE_EXPECT=1"
+    else:
+        assert line == f"| {' | '.join(cells)} |", "run this with UPDATE_EXPECT=1"
 
 
 @pytest.fixture(scope="module")
