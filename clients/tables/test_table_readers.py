@@ -148,7 +148,7 @@ def own_fault(reader, case, path, kind):
     return 3 if reader == "ClickHouse" or (reader == "Daft" and path[1] in ("country", "zip__string")) else None
 
 
-@pytest.mark.parametrize("case", short_form(CASES, *(case for case in CASES if case != "merged-avro")))
+@pytest.mark.parametrize("case", short_form(CASES, "avro", "protobuf", "json", "bad", "upserts", "merged-changes"))
 @pytest.mark.parametrize("name", short_form(READERS, "PyIceberg", "DuckDB"))
 def test_answers_equal_those_of_a_consumer(node, filled, readers, name, case, rng):
     topic, notes = filled(case), set()
