@@ -9,8 +9,8 @@ use std::sync::Arc;
 use chronik_config::{BadRecords, Decoding, TableConfig, TableMode};
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Framed, Identifier, Part};
-use chronik_schema::Schema;
-use chronik_schema::columns::{Field, Node, NodeId, Plan, Shape, Sink, TooLarge, Value};
+use chronik_schema::columns::{Field, Node, NodeId, Shape, Sink, TooLarge, Value};
+use chronik_schema::{Plan, Schema};
 use chronik_types::{Millis, PartitionIndex};
 
 use crate::columns::{self, Column, Columns, Primitive};

@@ -1,3 +1,5 @@
+//! Tests of columns, files and commits, from records on.
+
 use std::sync::Arc;
 
 use bytes::Bytes;

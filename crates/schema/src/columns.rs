@@ -1,10 +1,8 @@
 //! Reads payloads into columns, without building a value.
 //!
-//! A schema is compiled once into a [`Plan`]. Its [`Shape`] is a finite tree of types that all three formats share, and
+//! A schema is compiled once into a [`crate::Plan`]. Its [`Shape`] is a finite tree of types that all three formats share, and
 //! reading a payload tells a [`Sink`] which nodes of that tree have a value. What is null is not mentioned.
 //! docs/use/tables.md lists the type that each type of a schema becomes.
-
-use crate::{avro, json_schema, protobuf};
 
 /// The most nodes of a shape.
 const NODES_MAX: usize = 4000;
@@ -100,20 +98,6 @@ pub trait Sink {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the schema has more than {NODES_MAX} fields, counting each use of a type")]
 pub struct TooWide;
-
-/// How the payloads of one schema are read. It is valid only for that schema.
-#[derive(Debug)]
-pub struct Plan {
-    pub shape: Shape,
-    pub(crate) steps: Steps,
-}
-
-#[derive(Debug)]
-pub(crate) enum Steps {
-    Avro(avro::columns::Step),
-    Json(json_schema::columns::Step),
-    Protobuf(protobuf::Step),
-}
 
 impl Field {
     pub fn new(name: &str, node: NodeId) -> Field {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::columns::{Plan, Sink, Steps, TooWide};
+use crate::columns::{Shape, Sink, TooWide};
 use crate::{Hazard, Incompatibility, Json, avro, json_schema, protobuf};
 
 /// The language of a schema.
@@ -134,6 +134,20 @@ impl fmt::Display for InvalidPayload {
             path => write!(out, "field {path}: {}", self.problem),
         }
     }
+}
+
+/// How the payloads of one schema are read into columns. It is valid only for that schema.
+#[derive(Debug)]
+pub struct Plan {
+    pub shape: Shape,
+    steps: Steps,
+}
+
+#[derive(Debug)]
+enum Steps {
+    Avro(avro::columns::Step),
+    Json(json_schema::columns::Step),
+    Protobuf(protobuf::Step),
 }
 
 /// A parsed schema, together with the schemas that it refers to.
@@ -313,9 +327,14 @@ impl Schema {
     /// Compiles the plan for payloads of which [`Schema::message_of`] has returned `message`.
     pub fn plan(&self, message: usize) -> Result<Plan, TooWide> {
         match &self.0 {
-            Parsed::Avro(schema) => avro::columns::plan(schema),
-            Parsed::Json(schema) => json_schema::columns::plan(schema),
-            Parsed::Protobuf(schema) => schema.plan(message),
+            Parsed::Avro(schema) => {
+                avro::columns::plan(schema).map(|(shape, step)| Plan { shape, steps: Steps::Avro(step) })
+            }
+            Parsed::Json(schema) => json_schema::columns::plan(schema)
+                .map(|(shape, step)| Plan { shape, steps: Steps::Json(step) }),
+            Parsed::Protobuf(schema) => {
+                schema.plan(message).map(|(shape, step)| Plan { shape, steps: Steps::Protobuf(step) })
+            }
         }
     }
 

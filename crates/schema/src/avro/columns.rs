@@ -1,11 +1,11 @@
-//! The [`Plan`] of an Avro schema.
+//! The [`crate::Plan`] of an Avro schema.
 
 use super::binary::{Fault, Input};
 use super::logical::{Clock, Logical};
 use super::types::{Kind, Record, TypeId, Types};
 use super::{Schema, decode};
 use crate::columns::{
-    self, DEPTH_MAX, Field, Node, NodeId, Plan, Primitive, Shape, Sink, Steps, TooLarge, TooWide, Value,
+    self, DEPTH_MAX, Field, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value,
 };
 use crate::{InvalidPayload, Json, Notation};
 
@@ -46,10 +46,10 @@ enum How {
     Union(Vec<Option<Step>>),
 }
 
-pub(crate) fn plan(schema: &Schema) -> Result<Plan, TooWide> {
+pub(crate) fn plan(schema: &Schema) -> Result<(Shape, Step), TooWide> {
     let mut compiler = Compiler { types: &schema.types, shape: Shape::default(), open: Vec::new() };
     let step = compiler.step(schema.root, 0)?;
-    Ok(Plan { shape: Shape { root: step.node, ..compiler.shape }, steps: Steps::Avro(step) })
+    Ok((Shape { root: step.node, ..compiler.shape }, step))
 }
 
 struct Compiler<'a> {

@@ -1,4 +1,4 @@
-//! The [`Plan`] of a JSON Schema.
+//! The [`crate::Plan`] of a JSON Schema.
 //!
 //! Only a subschema that allows one type besides null gets a type of its own. A payload is checked against those types,
 //! and against no other keyword.
@@ -9,9 +9,7 @@ use jiff::fmt::temporal::Pieces;
 
 use super::graph::{self, Combinator, Graph, Type};
 use super::{Schema, invalid};
-use crate::columns::{
-    DEPTH_MAX, Field, Node, NodeId, Plan, Primitive, Shape, Sink, Steps, TooLarge, TooWide, Value,
-};
+use crate::columns::{DEPTH_MAX, Field, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value};
 use crate::json::Members;
 use crate::{InvalidPayload, Json};
 
@@ -40,14 +38,14 @@ enum How {
     Object(IndexMap<String, Step>),
 }
 
-pub(crate) fn plan(schema: &Schema) -> Result<Plan, TooWide> {
+pub(crate) fn plan(schema: &Schema) -> Result<(Shape, Step), TooWide> {
     let mut compiler = Compiler { graph: &schema.graph, shape: Shape::default(), open: Vec::new() };
     let step = compiler.step(schema.graph.root)?;
     let mut shape = Shape { root: step.node, ..compiler.shape };
     if shape.nodes.iter().any(|node| matches!(node, Node::Struct(_))) {
         shape.extra = Some(shape.leaf(Primitive::String)?);
     }
-    Ok(Plan { shape, steps: Steps::Json(step) })
+    Ok((shape, step))
 }
 
 struct Compiler<'a> {

@@ -26,7 +26,7 @@ use indexmap::IndexMap;
 use self::built_in::BUILT_IN;
 use self::link::Linker;
 use self::syntax::{Enum, File, Message, Origin, Scalar, Syntax, Type};
-use crate::columns::{Plan, Sink, TooWide};
+use crate::columns::{Shape, Sink, TooWide};
 use crate::{
     Checks, Dependency, Hazard, Incompatibility, InvalidPayload, InvalidSchema, Json, Policy, Rendering,
     Tagged,
@@ -168,7 +168,7 @@ impl Schema {
         self.codec().message_of(message, payload)
     }
 
-    pub(crate) fn plan(&self, message: usize) -> Result<Plan, TooWide> {
+    pub(crate) fn plan(&self, message: usize) -> Result<(Shape, Step), TooWide> {
         self.codec().plan(message)
     }
 

@@ -1,13 +1,11 @@
-//! The [`Plan`] of a Protobuf message. It reads payloads that are valid.
+//! The [`crate::Plan`] of a Protobuf message. It reads payloads that are valid.
 
 use std::collections::BTreeMap;
 
 use super::decode::{self, Found, last, values};
 use super::scalar::unzigzag;
 use super::*;
-use crate::columns::{
-    DEPTH_MAX, Field, Node, NodeId, Plan, Primitive, Shape, Sink, Steps, TooLarge, TooWide, Value,
-};
+use crate::columns::{DEPTH_MAX, Field, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value};
 use crate::protobuf::wire::{Raw, Reader};
 
 /// Reads the values of one field into a node.
@@ -49,10 +47,10 @@ impl Codec {
         self.choose(indexes, payload).map_err(|fault| *fault.0)
     }
 
-    pub(in crate::protobuf) fn plan(&self, message: MessageId) -> Result<Plan, TooWide> {
+    pub(in crate::protobuf) fn plan(&self, message: MessageId) -> Result<(Shape, Step), TooWide> {
         let mut compiler = Compiler { codec: self, shape: Shape::default(), open: Vec::new() };
         let step = compiler.single(Kind::Message(message), 0)?;
-        Ok(Plan { shape: Shape { root: step.node, ..compiler.shape }, steps: Steps::Protobuf(step) })
+        Ok((Shape { root: step.node, ..compiler.shape }, step))
     }
 
     pub(in crate::protobuf) fn read_columns(
