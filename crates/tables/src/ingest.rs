@@ -175,7 +175,7 @@ impl<'a> Ingest<'a> {
                 match self.take(index, answer).await? {
                     Ok(true) if self.position(index).next >= end => self.reached.push(index),
                     Ok(_) if self.position(index) != before || self.is_over() => {
-                        ends.push_front((index, end))
+                        ends.push_front((index, end));
                     }
                     Ok(_) => {}
                     Err(problem) => {
