@@ -23,6 +23,8 @@ const BACKOFF: Backoff = Backoff::from_millis(10, 1000);
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 /// How long a round waits for the markers of the transactions that are open at the source.
 const MARKERS_MAX: Duration = Duration::from_secs(2);
+/// How long a copy is waited for before the source is asked whether it still has the records.
+const DOUBT: Duration = Duration::from_secs(2);
 /// How long an arriving group waits for topics in which it has no offsets. After that, any wait is reported.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -100,7 +102,12 @@ pub(super) async fn pass(
     }
     let mut passed = Ends::new();
     let mut backoff = BACKOFF;
+    let mut asked = mirror.env().elapsed();
     loop {
+        if mirror.env().elapsed() > asked + DOUBT {
+            check_still_at_source(mirror, &pending).await?;
+            asked = mirror.env().elapsed();
+        }
         let view = mirror.view();
         let names: BTreeSet<Name> = pending.keys().map(|one| one.topic.clone()).collect();
         let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
@@ -131,6 +138,16 @@ pub(super) async fn pass(
     moved.retain(|one| needed.contains(&one.topic));
     passed.extend(cuts(mirror, moved).await?);
     Ok(passed)
+}
+
+/// Fails if the source no longer reaches one of `ends`: it has lost records, or its topic was made again. The copy might
+/// never get there, and the reading is out of date.
+async fn check_still_at_source(mirror: &Mirror, ends: &Ends) -> Result<(), Problem> {
+    let (now, _) = known_ends(mirror, ends.keys().cloned().collect(), false).await;
+    now.iter().find(|(one, end)| **end < ends[*one]).map_or(Ok(()), |(one, end)| {
+        let text = format!("the end of {one} at the source went back from {} to {end}", ends[one]);
+        Err(Problem { text, may_pass: true })
+    })
 }
 
 /// Returns the source's high watermarks, or its last stable offsets. Partitions that it lacks or hides are left out.
