@@ -12,8 +12,9 @@ mod status;
 mod stop;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use chronik_config::matches_pattern;
 pub use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_state::mirror::{Action, Refusal};
@@ -21,7 +22,7 @@ pub use chronik_state::mirror::{GroupStatus, PartitionStatus, Remedy, UnmovedPro
 use chronik_types::ErrorCode;
 
 use crate::text::named;
-use crate::{Client, Error, Owner, Setting, Topic};
+use crate::{Client, Error, Owner, Setting, Topic, platform};
 
 pub use cutover::{Cutover, QUIET};
 pub use definition::Definition;
@@ -34,6 +35,9 @@ pub use stop::{Aborted, Stopped};
 const PARTITIONS_MAX: usize = 10_000;
 /// A topic's settings take as much room in a change as this many partitions.
 const TOPIC_WEIGHT: usize = 10;
+/// How long a broker may take to notice a new mirror, and the pause before it is asked again.
+const NOTICED_WITHIN: Duration = Duration::from_secs(2);
+const NOTICE_PAUSE: Duration = Duration::from_millis(50);
 
 /// A mirror, with the topics that it fills or has filled.
 #[derive(Clone)]
@@ -164,8 +168,14 @@ impl Mirror {
     /// # Errors
     /// There is no such mirror, or a name or pattern matches none of its topics.
     pub fn named(client: &mut Client, name: &str, wanted: &[String]) -> Result<Mirror> {
-        let found = Mirror::all(client)?.into_iter().find(|one| *one.config.name == *name);
-        let mut mirror = found.with_context(|| missing(name))?;
+        let deadline = platform::elapsed() + NOTICED_WITHIN;
+        let mut mirror = loop {
+            match Mirror::all(client)?.into_iter().find(|one| *one.config.name == *name) {
+                Some(mirror) => break mirror,
+                None if platform::elapsed() < deadline => client.sleep(NOTICE_PAUSE),
+                None => bail!(missing(name)),
+            }
+        };
         let matches = |pattern: &String, one: &Mirrored| matches_pattern(pattern, &one.topic.name);
         if let Some(pattern) =
             wanted.iter().find(|one| !mirror.topics.iter().any(|topic| matches(one, topic)))

@@ -1,19 +1,15 @@
 //! Begins to mirror topics: a broker finds them at the source, and the controller creates them.
 
-use std::time::Duration;
-
 use anyhow::{Result, bail};
 use chronik_config::{RegistryConfig, matches_pattern};
 use chronik_state::mirror::{Action, Query, Refusal, SourceTopic, Survey};
 use chronik_types::Millis;
 
-use super::{Mirror, MirrorConfig, fitting, is_pattern};
+use super::{Mirror, MirrorConfig, NOTICE_PAUSE, NOTICED_WITHIN, fitting, is_pattern};
 use crate::text::{named, time};
 use crate::{Client, Error, Owner, platform};
 
 const SCHEMAS: &str = RegistryConfig::DEFAULT_TOPIC;
-/// How long a broker may take to notice a new mirror.
-const NOTICED_WITHIN: Duration = Duration::from_secs(2);
 
 /// What to mirror.
 #[derive(Clone, Debug, Default)]
@@ -100,7 +96,7 @@ impl Mirror {
                 Err(Error::Mirror(why))
                     if why.starts_with("There is no mirror") && platform::elapsed() < deadline =>
                 {
-                    client.sleep(Duration::from_millis(20));
+                    client.sleep(NOTICE_PAUSE);
                 }
                 answer => return answer,
             }
