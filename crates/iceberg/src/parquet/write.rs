@@ -20,7 +20,8 @@ use crate::columns::{Column, ColumnId, Columns, OWN_PREFIX, Primitive, Type};
 use crate::rows::{Buffer, Rows};
 use crate::{Error, checksum};
 
-const ZSTD_LEVEL: i32 = 3;
+/// The default of 3 is slower, and makes columns of counters and of random ids larger: it takes short matches by chance.
+const ZSTD_LEVEL: i32 = 1;
 /// How many of the value's columns have metrics in manifests.
 const MEASURED_MAX: usize = 100;
 /// A column has a dictionary unless nine in ten of this many values differ.
