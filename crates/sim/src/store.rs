@@ -38,6 +38,8 @@ pub enum Condition {
     Hanging,
     /// Some requests fail or time out, with or without effect. Some reads are short, damaged or find nothing.
     Lying,
+    /// No request fails, so long jobs get to their end. Some reads are damaged.
+    Garbling,
 }
 
 /// What the store has done, for the invariants and the statistics.
@@ -176,14 +178,15 @@ impl Store for SimStore {
             let is_unchecked = key.starts_with("kafka-tiered-storage/")
                 && !key.contains(".log")
                 && !key.contains(".chronik/");
-            if bytes.is_empty() || is_unchecked || !store.lies() {
+            let is_garbled = store.condition() == Condition::Garbling && store.world.chance(LIES);
+            if bytes.is_empty() || is_unchecked || !(is_garbled || store.lies()) {
                 return Ok(bytes);
             }
             store.lock().events.lies += 1;
             let at = store.world.below(bytes.len() as u64) as usize;
             let (lie, answer) = match store.world.below(3) {
-                0 => ("missing", Err(StoreError::NotFound(key.clone()))),
-                1 => ("cut", Ok(bytes.slice(..at))),
+                0 if !is_garbled => ("missing", Err(StoreError::NotFound(key.clone()))),
+                1 if !is_garbled => ("cut", Ok(bytes.slice(..at))),
                 _ => {
                     let mut damaged = bytes.to_vec();
                     damaged[at] = !damaged[at];

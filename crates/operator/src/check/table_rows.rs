@@ -128,7 +128,11 @@ impl<'a> Judge<'a> {
         let is_excused = if gap.is_divergence {
             self.ever(Excuse::Lose) || self.ever(Excuse::Restore)
         } else {
-            self.may_be_deleted(gap.partition, gap.last, 0)
+            let is_in = |due: &&Due<'_>| {
+                due.partition == gap.partition && (gap.first..=gap.last).contains(&due.offset)
+            };
+            let round = self.committed.iter().filter(is_in).map(|due| due.round).max();
+            self.may_be_deleted(gap.partition, gap.last, round.unwrap_or(0))
         };
         ensure!(is_excused, "table has a gap: {} has {gap:?}", self.topic);
         Ok(())

@@ -27,9 +27,9 @@ pub(super) const ACTIONS: &[(usize, &str)] = &[
     (2, "chronik topic alter {topic} {feature}"),
     (3, "chronik topic alter {topic} --set retention.ms={1|2000}; fault store-down {node}; wait {100|5000}"),
     (
-        4,
+        6,
         "chronik topic alter {topic} --set chronik.table.interval.ms=100 --set chronik.table.snapshot.retention.ms=0; \
-         fault store-lies {node}; wait 4000",
+         fault {store-lies|store-garbles} {node}; wait 4000",
     ),
     (1, "chronik topic alter {topic} --set chronik.table=off"),
     (2, "chronik topic alter {topic} --set chronik.table={append|upsert}"),

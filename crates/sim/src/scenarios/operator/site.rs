@@ -54,6 +54,7 @@ const FAULTS: &[&str] = &[
     "store-down",
     "store-hangs",
     "store-lies",
+    "store-garbles",
 ];
 
 pub(super) struct SimSite {
@@ -231,6 +232,7 @@ impl Site for SimSite {
             "store-down" => self.store.set_condition(Condition::Down, duration),
             "store-hangs" => self.store.set_condition(Condition::Hanging, duration),
             "store-lies" => self.store.set_condition(Condition::Lying, duration),
+            "store-garbles" => self.store.set_condition(Condition::Garbling, duration),
             other => panic!("there is no fault {other}"),
         }
         drop(cluster);
