@@ -6,6 +6,8 @@
 
 /// The most nodes of a shape.
 const NODES_MAX: usize = 4000;
+/// The most memory for the names of a shape's fields.
+const NAME_BYTES_MAX: usize = 512 << 10;
 /// A value that is nested deeper becomes a string of JSON.
 pub(crate) const DEPTH_MAX: usize = 16;
 
@@ -62,6 +64,8 @@ pub struct Shape {
     pub root: NodeId,
     /// A string beside the root, with the members of a JSON value that its schema does not declare.
     pub extra: Option<NodeId>,
+    /// The memory that the names of its fields take, as far as a compiler has counted it.
+    pub name_bytes: usize,
 }
 
 /// The value of a primitive node.
@@ -96,7 +100,7 @@ pub trait Sink {
 
 /// A schema has too many fields for columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the schema has more than {NODES_MAX} fields, counting each use of a type")]
+#[error("the schema has more than {NODES_MAX} fields or 512 KiB of names, counting each use of a type")]
 pub struct TooWide;
 
 impl Field {
@@ -108,12 +112,19 @@ impl Field {
 impl Shape {
     /// Returns the shape of a value without parts.
     pub fn of(primitive: Primitive) -> Shape {
-        Shape { nodes: vec![Node::Primitive(primitive)], root: 0, extra: None }
+        Shape { nodes: vec![Node::Primitive(primitive)], ..Shape::default() }
     }
 
     pub(crate) fn add(&mut self, node: Node) -> Result<NodeId, TooWide> {
         self.nodes.push(node);
         if self.nodes.len() > NODES_MAX { Err(TooWide) } else { Ok(self.nodes.len() - 1) }
+    }
+
+    /// Counts the names of a field, which are copied for each use of its type.
+    pub(crate) fn field(&mut self, field: Field) -> Result<Field, TooWide> {
+        let names = [&field.name].into_iter().chain(&field.number).chain(&field.aliases);
+        self.name_bytes += names.map(|name| size_of::<String>() + name.len()).sum::<usize>();
+        if self.name_bytes > NAME_BYTES_MAX { Err(TooWide) } else { Ok(field) }
     }
 
     pub(crate) fn leaf(&mut self, primitive: Primitive) -> Result<NodeId, TooWide> {

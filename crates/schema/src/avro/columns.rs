@@ -126,10 +126,8 @@ impl Compiler<'_> {
         for (position, (name, field)) in record.fields.iter().enumerate() {
             if !self.is_null(field.ty) {
                 let step = self.step(field.ty, depth + 1)?;
-                fields.push(Field {
-                    aliases: field.aliases.iter().cloned().collect(),
-                    ..Field::new(name, step.node)
-                });
+                let aliases = field.aliases.iter().cloned().collect();
+                fields.push(self.shape.field(Field { aliases, ..Field::new(name, step.node) })?);
                 steps.push((position, step));
             }
         }
@@ -151,7 +149,10 @@ impl Compiler<'_> {
             // The full name tells two branches apart that differ only in their namespace.
             let name = ty.named.as_ref().map_or(ty.label(), |named| named.name.simple());
             let number = ty.named.as_ref().map(|named| format!("{}#", named.name.full()));
-            fields.extend(step.as_ref().map(|step| Field { number, ..Field::new(name, step.node) }));
+            if let Some(step) = &step {
+                let field = Field { number, ..Field::new(name, step.node) };
+                fields.push(if is_optional { field } else { self.shape.field(field)? });
+            }
             steps.push(step);
         }
         Ok(match fields.as_slice() {
@@ -181,7 +182,7 @@ pub(crate) fn read(
         with_length.extend_from_slice(payload);
         input = Input(&with_length);
     }
-    let mut reader = Reader { types: &schema.types, input, sink };
+    let mut reader = Reader { types: &schema.types, steps_left: decode::steps_for(input.0), input, sink };
     reader.read(step)?;
     Ok(reader.input.end()?)
 }
@@ -189,6 +190,8 @@ pub(crate) fn read(
 struct Reader<'a, 's> {
     types: &'a Types,
     input: Input<'a>,
+    /// What the values that become text may still cost together.
+    steps_left: usize,
     sink: &'s mut dyn Sink,
 }
 
@@ -223,7 +226,9 @@ impl<'a> Reader<'a, '_> {
                 Value::Bytes(values.symbols[self.input.index(values.symbols.len(), "symbol")?].as_bytes())
             }
             How::Text(id) | How::Json(id) => {
-                let text = match decode::next(self.types, *id, &mut self.input, Notation::Plain)? {
+                let (value, steps) = decode::next(self.types, *id, &mut self.input, Notation::Plain)?;
+                self.steps_left = self.steps_left.checked_sub(steps).ok_or(TooLarge)?;
+                let text = match value {
                     Json::String(text) if matches!(step.how, How::Text(_)) => text,
                     other => other.to_string(),
                 };

@@ -29,22 +29,28 @@ pub(super) fn decode(schema: &Schema, payload: &[u8], notation: Notation) -> Res
     if schema.is_bare_bytes() {
         return Ok(Decoder::new(&schema.types, input, notation).shown(schema.root, latin1(payload))?);
     }
-    let value = next(&schema.types, schema.root, &mut input, notation)?;
+    let (value, _) = next(&schema.types, schema.root, &mut input, notation)?;
     input.end()?;
     Ok(value)
 }
 
-/// Decodes the value at the start of `input`.
+/// Returns the steps that a payload may take, without the ceiling.
+pub(super) fn steps_for(payload: &[u8]) -> usize {
+    payload.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_BASE)
+}
+
+/// Decodes the value at the start of `input`. Returns it with the steps that it has taken.
 pub(super) fn next(
     types: &Types,
     id: TypeId,
     input: &mut Input<'_>,
     notation: Notation,
-) -> Result<Json, Fault> {
+) -> Result<(Json, usize), Fault> {
     let mut decoder = Decoder::new(types, Input(input.0), notation);
+    let before = decoder.budget.left();
     let value = decoder.value(id, 0)?;
     input.take(input.0.len() - decoder.input.0.len())?;
-    Ok(value)
+    Ok((value, before - decoder.budget.left()))
 }
 
 pub(super) fn latin1(bytes: &[u8]) -> Json {
@@ -60,7 +66,7 @@ struct Decoder<'a> {
 
 impl<'a> Decoder<'a> {
     fn new(types: &'a Types, input: Input<'a>, notation: Notation) -> Decoder<'a> {
-        let steps = input.0.len().saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_BASE).min(STEPS_MAX);
+        let steps = steps_for(input.0).min(STEPS_MAX);
         Decoder { types, input, budget: Budget::new(steps), is_plain: notation == Notation::Plain }
     }
 

@@ -132,7 +132,7 @@ impl Schema {
 
     pub(crate) fn decode_next(&self, bytes: &mut &[u8]) -> Result<Json, InvalidPayload> {
         let mut input = binary::Input(bytes);
-        let value = decode::next(&self.types, self.root, &mut input, Notation::Standard)?;
+        let (value, _) = decode::next(&self.types, self.root, &mut input, Notation::Standard)?;
         *bytes = input.0;
         Ok(value)
     }

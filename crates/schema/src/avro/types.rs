@@ -243,6 +243,10 @@ impl Budget {
         !self.is_spent()
     }
 
+    pub(super) fn left(&self) -> usize {
+        self.0.unwrap_or(0)
+    }
+
     pub(super) fn is_spent(&self) -> bool {
         self.0.is_none()
     }

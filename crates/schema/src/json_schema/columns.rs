@@ -63,7 +63,13 @@ impl Compiler<'_> {
             let mut types = node.types.clone();
             if types.is_empty() {
                 let values = node.enumeration.iter().chain(&node.constant).flat_map(|values| &values.list);
-                types.extend(values.map(Type::of));
+                types.extend(values.map(|value| match value {
+                    Json::Number(text) if text.parse::<i64>().is_ok() => Type::Integer,
+                    other => Type::of(other),
+                }));
+                if types.contains(&Type::Number) {
+                    types.retain(|one| *one != Type::Integer);
+                }
                 types.extend(node.object.is_some().then_some(Type::Object));
             }
             types.retain(|one| *one != Type::Null);
@@ -112,9 +118,13 @@ impl Compiler<'_> {
                 Step { node: self.shape.add(Node::List(item.node))?, how: How::Array(Box::new(item)) }
             }
             (Type::Object, _, Some(properties)) if may_nest => {
-                let steps = properties.iter().map(|(name, id)| Ok((name.clone(), self.step(*id)?)));
-                let steps: IndexMap<_, _> = steps.collect::<Result<_, _>>()?;
-                let fields = steps.iter().map(|(name, step)| Field::new(name, step.node)).collect();
+                let mut steps = IndexMap::new();
+                let mut fields = Vec::new();
+                for (name, id) in properties {
+                    let step = self.step(*id)?;
+                    fields.push(self.shape.field(Field::new(name, step.node))?);
+                    steps.insert(name.clone(), step);
+                }
                 Step { node: self.shape.add(Node::Struct(fields))?, how: How::Object(steps) }
             }
             _ => self.leaf(Primitive::String, How::Json)?,
@@ -221,6 +231,8 @@ impl<'a> Reader<'a, '_> {
                 self.read(step, value)?;
                 self.path.pop();
             } else {
+                // Otherwise two members could have one path.
+                let name = if name.contains(['.', '[', '"']) { Json::String(name).to_string() } else { name };
                 let path = if self.path.is_empty() { name } else { format!("{}.{name}", self.path()) };
                 self.path_bytes += path.len();
                 if self.path_bytes > PATH_BYTES_MAX {
