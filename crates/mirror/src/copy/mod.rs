@@ -82,8 +82,10 @@ struct Copy {
     earlier_record: Option<Millis>,
     /// When the log was last seen empty.
     was_empty: Option<Millis>,
-    /// Where the log is to start.
+    /// Where the log must start for the copy to go on.
     start: Offset,
+    /// The source's log start, which this one follows.
+    source_start: Offset,
 }
 
 enum Step {
@@ -252,6 +254,7 @@ impl Copies {
                 if of.state == MirrorState::Recovering {
                     copy.failure = None;
                     copy.start = Offset::ZERO;
+                    copy.source_start = Offset::ZERO;
                     copy.lag = Lag::default();
                     copy.earlier_record = None;
                 }
@@ -269,6 +272,7 @@ impl Copies {
                     earlier_record: None,
                     was_empty: None,
                     start: Offset::ZERO,
+                    source_start: Offset::ZERO,
                 };
                 self.copies.insert(&key, copy);
             }
@@ -404,12 +408,17 @@ impl Copies {
     fn raise_starts<'a>(&mut self, mirror: &'a Mirror, running: &Running<'a>) {
         let mut raised = Vec::new();
         self.raising.retain(|key| {
-            let Some(Copy { assigned: Assigned { partition, epoch, .. }, start, .. }) = self.copies.get(key)
+            let Some(Copy { assigned: Assigned { partition, epoch, .. }, start, source_start, .. }) =
+                self.copies.get(key)
             else {
                 return false;
             };
+            let has_table = partition.settings().topic.has_table;
             let raise = |log: &mut chronik_log::Log, committed: Offset| {
-                (log.delete_records(committed.min(*start)), log.start_offset() < log.end_offset().min(*start))
+                // The source's retention must not outrun the topic's table here.
+                let needed = if has_table { log.needed_from() } else { *source_start };
+                let has_risen = log.delete_records(needed.min(*source_start).max(*start).min(committed));
+                (has_risen, log.start_offset() < log.end_offset().min(*start.max(source_start)))
             };
             let outcome = partition.check_leads(*epoch).ok().and_then(|()| partition.with_log(raise));
             let (has_risen, is_pending) = outcome.unwrap_or_default();
@@ -604,9 +613,14 @@ impl Copies {
             return;
         }
         if view.config.follows_log_start() && applied.source_start <= position.end.min(applied.source_end) {
-            copy.start = copy.start.max(applied.source_start);
+            copy.source_start = copy.source_start.max(applied.source_start);
         }
-        if copy.assigned.partition.offsets().is_ok_and(|offsets| offsets.log_start < copy.start) {
+        if copy
+            .assigned
+            .partition
+            .offsets()
+            .is_ok_and(|offsets| offsets.log_start < copy.start.max(copy.source_start))
+        {
             self.raising.insert(key);
         }
         let behind = applied.source_end.0 - position.end.0;
