@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_config::{Schedule, TableConfig};
+use chronik_config::{Schedule, TableConfig, TableMode};
 use chronik_host::cluster::Cluster;
 use chronik_state::acl::CLUSTER_NAME;
 use chronik_state::cluster::{
@@ -91,6 +91,7 @@ pub(super) fn authorize_dead_letters<'a>(
 
 /// Authorizes the writes that a topic's settings have the brokers make: whoever names the target of a schedule needs
 /// Write on that target. If the topic exists he also needs Read on it, or he could send its records to himself.
+/// So does whoever switches a table on, which an outside catalog shows to others.
 /// Whoever names the origin of a table could read any table, so that needs Alter on the cluster.
 /// `set` has the keys that the request sets, with their values.
 ///
@@ -107,6 +108,14 @@ pub(super) fn authorize_target<'a>(
         let message =
             "chronik.table.origin has the brokers copy another table: that needs Alter on the cluster.";
         return Err(CommandError::new(ErrorCode::ClusterAuthorizationFailed, message));
+    }
+    let is_table = |(key, value): (&str, Option<&str>)| {
+        key == TableMode::KEY && value.is_some_and(|value| !value.trim().eq_ignore_ascii_case("off"))
+    };
+    if context.header.api != ApiKey::CreateTopics && set.clone().any(is_table) {
+        context.authorize_topic(Operation::Read, topic).map_err(|code| {
+            CommandError::new(code, format!("A table copies the records of {topic}: that needs Read on it."))
+        })?;
     }
     let is_target = |(key, _): &(&str, _)| {
         *key == Schedule::TARGET && ResourceKind::from_code(kind) == ResourceKind::Topic

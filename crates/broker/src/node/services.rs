@@ -12,6 +12,8 @@ use chronik_shares::Shares;
 use chronik_tables::Tables;
 use chronik_tiering::Tiering;
 
+use super::table_schemas::TableSchemas;
+
 /// The services of a node, and by name those that requests call.
 pub(super) struct Services {
     pub(super) all: Vec<Arc<dyn Service>>,
@@ -30,8 +32,9 @@ impl Services {
         let shares = Shares::new(&host.coordinators, registry.clone().map(|registry| registry as _));
         let mirrors = Mirrors::new(&host.coordinators);
         let schedules = Schedules::new(&host.coordinators);
-        let schemas =
-            registry.clone().map(|registry| Arc::new(super::table_schemas::TableSchemas(registry)) as _);
+        let schemas = registry.clone().map(|registry| {
+            Arc::new(TableSchemas { registry, cluster: Arc::clone(&host.coordinators.cluster) }) as _
+        });
         let tables = Tables::new(&host.coordinators, schemas);
         let rows = [
             row(Some(&host.replicas)),

@@ -1,14 +1,59 @@
 //! Gives the tables the schemas of this node's registry.
+//!
+//! A table shows the names and symbols of every schema that a record names. So where ACLs are enforced, it gets only
+//! the schemas of its own topic, and those that every user may read.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use chronik_config::{RegistryConfig, Writer};
+use chronik_host::cluster::Cluster;
 use chronik_iceberg::convert::Lookup;
+use chronik_registry::api::{Access, Right, may_read};
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::validation::Subjects;
+use chronik_registry::{State, Version};
 use chronik_registry_service::Registry;
+use chronik_security::Principal;
+use chronik_security::acl::{self, Action, Requester};
 use chronik_tables::{SchemaLookup, SchemaSource};
 use chronik_types::Name;
+use chronik_types::acl::{Operation, ResourceType};
 use futures_util::future::BoxFuture;
 
-pub(super) struct TableSchemas(pub(super) Arc<Registry>);
+/// How long a mirrored record waits for its schema, which is copied apart from it.
+const MIRROR_WAIT: Duration = Duration::from_secs(2);
+const FOREIGN: &str = "it belongs to another topic; register it under a subject of this one, or allow User:* to \
+                       describe the other";
+
+pub(super) struct TableSchemas {
+    pub(super) registry: Arc<Registry>,
+    pub(super) cluster: Arc<Cluster>,
+}
+
+/// The rights of the table of a topic.
+struct TableAccess<'a>(&'a Cluster, &'a str);
+
+impl Access for TableAccess<'_> {
+    fn may(&self, _: Right, topic: Option<&str>) -> bool {
+        let TableAccess(cluster, own) = *self;
+        let (Some(rules), Some(name)) = (&cluster.options.authorizer, topic) else { return topic.is_some() };
+        let anybody = Requester { principal: &Principal::user("*"), address: Ipv4Addr::UNSPECIFIED.into() };
+        let action = Action { operation: Operation::Describe, resource: ResourceType::Topic, name };
+        name == own || acl::authorize(rules, &cluster.image().state, anybody, action).is_allowed
+    }
+}
+
+impl TableSchemas {
+    fn may_use(&self, state: &State, (topic, part): (&str, Part), version: &Version, id: Identifier) -> bool {
+        // The subject `TOPIC-RECORD`. The name of a record has no hyphen.
+        let record = version.subject.strip_prefix(topic).and_then(|rest| rest.strip_prefix('-'));
+        record.is_some_and(|record| !record.contains('-'))
+            || state.version_of_record(topic, part, id, Subjects::OfTopic).is_some()
+            || may_read(state, &TableAccess(&self.cluster, topic), version)
+    }
+}
 
 impl SchemaSource for TableSchemas {
     fn schemas(
@@ -17,11 +62,17 @@ impl SchemaSource for TableSchemas {
         is_current: bool,
     ) -> BoxFuture<'static, Result<SchemaLookup, String>> {
         Box::pin(async move {
+            let is_mirrored = |topic: &Name| {
+                self.cluster.topic_config(&self.cluster.image(), topic).writer == Writer::Mirror
+            };
+            if is_current && is_mirrored(&topic) && is_mirrored(&RegistryConfig::DEFAULT_TOPIC.into()) {
+                self.cluster.env.sleep(MIRROR_WAIT).await;
+            }
             // Records without a schema must not wait for a registry that is still loading.
             let snapshot = if is_current {
-                Some(self.0.catch_up().await.map_err(|error| error.message)?)
+                Some(self.registry.catch_up().await.map_err(|error| error.message)?)
             } else {
-                self.0.snapshot()
+                self.registry.snapshot()
             };
             let lookup = move |part, identifier| {
                 let Some(state) = snapshot.as_ref().map(|snapshot| &snapshot.state) else {
@@ -29,8 +80,16 @@ impl SchemaSource for TableSchemas {
                 };
                 match state.version_to_decode((&topic, part), identifier) {
                     Some(version) if version.has_opaque_payloads() => Lookup::Opaque,
+                    // A later state may have it under the topic's subject.
+                    Some(version) if !self.may_use(state, (&topic, part), version, identifier) => {
+                        if is_current {
+                            Lookup::Unusable(FOREIGN.to_owned())
+                        } else {
+                            Lookup::Unknown
+                        }
+                    }
                     Some(version) => self
-                        .0
+                        .registry
                         .parse(state, version)
                         .map_or_else(|error| Lookup::Unusable(error.message), Lookup::Found),
                     None if is_current => Lookup::Unusable("it is not registered".to_owned()),

@@ -39,6 +39,8 @@ const SKEW_MAX_MS: i64 = 15 * 60_000;
 const REGION: &str = "us-east-1";
 /// How much of a file is fetched from the store at a time.
 const PIECE_BYTES: u64 = 4 << 20;
+/// What a request costs of the fetch quota besides its content, since it may make the node ask the store.
+const REQUEST_BYTES: usize = 1024;
 /// How long a piece waits for memory, and how often it looks.
 const MEMORY_WAIT: Duration = Duration::from_secs(20);
 const MEMORY_POLL: Duration = Duration::from_millis(20);
@@ -197,9 +199,7 @@ pub(crate) async fn answer(
     let name = name.filter(is_plain).filter(|_| matches!(head.method, Method::GET | Method::HEAD));
     let name = name.ok_or_else(|| denied("These keys only read the files of one table."))?;
     let tag = HeaderValue::try_from(format!("\"{name}\"")).expect("the name is printable");
-    if let Some(debt) = client.quota_debt(true) {
-        tokio::time::sleep(debt.min(MEMORY_WAIT)).await;
-    }
+    client.charge_read(REQUEST_BYTES).await;
     let tables = client.tables().ok_or_else(|| denied("This node has no tables."))?;
     let size = tables.file_size(&url).await.map_err(unavailable)?;
     let size =
@@ -257,6 +257,8 @@ impl Download {
     async fn next(&mut self) -> Result<Bytes, Reply> {
         let piece = self.range.start..self.range.end.min(self.range.start + PIECE_BYTES);
         let length = (piece.end - piece.start) as usize;
+        // A reader that waits for its quota holds no memory.
+        self.client.for_next_request().charge_read(length).await;
         let reservation = self.memory.reserve(self.client.party());
         let reserve = async {
             while reservation.resize(length).is_err() {
@@ -268,7 +270,6 @@ impl Download {
         self.range.start = piece.end;
         let tables = self.client.tables().expect("the request was authenticated by them");
         let bytes = tables.read_file(&self.url, piece).await.map_err(unavailable)?;
-        self.client.for_next_request().charge_read(length).await;
         Ok(reservation.hold(bytes))
     }
 }

@@ -140,9 +140,11 @@ async fn load(call: &Call<'_>, levels: &str, name: &str, is_tls: bool) -> Result
         )
     };
     call.client.authorize_read(&entry.topic).map_err(refused)?;
+    let size = tables.file_size(entry.metadata.as_deref().unwrap_or_default()).await.map_err(unavailable)?;
+    let size = size.unwrap_or(0) as usize;
+    call.client.charge_read(size).await;
+    call.memory.resize(size)?;
     let metadata = tables.metadata(entry).await.map_err(unavailable)?;
-    call.memory.resize(metadata.len())?;
-    call.client.charge_read(metadata.len()).await;
     let header = |name: &str| call.head.headers.get(name).and_then(|value| value.to_str().ok());
     let scheme = if is_tls || header("x-forwarded-proto") == Some("https") { "https" } else { "http" };
     let endpoint = format!("{scheme}://{}", header(header::HOST.as_str()).unwrap_or("localhost"));
