@@ -153,6 +153,36 @@ def test_retention_waits_while_the_store_is_down(servers):
     assert_equal(Reader(servers, "DuckDB"), catalog, topic, wanted)
 
 
+def test_a_round_that_keeps_failing_does_not_fill_the_store(servers):
+    def files():
+        return set((servers.directory / "bucket").glob("**/data/*.parquet"))
+
+    node = servers.broker(tiering.folder(servers) | {"chronik.tables.cache.bytes": 0}).with_registry().start()
+    topic, catalog = client.create_topic(node.bootstrap, "stock", config=UPSERT), Catalog.of(node)
+    client.produce(node.bootstrap, topic, [{"key": "tea", "value": "7"}])
+    catalog.wait_current(node.bootstrap, topic)
+    [old] = files()
+    good = old.read_bytes()
+    old.write_bytes(bytes(len(good)))
+    client.produce(node.bootstrap, topic, [{"key": "tea", "value": "6"}])
+    seen = set()
+    proc.wait_until("five attempts have failed", lambda: seen.update(files()) or len(seen) > 5)
+    assert len(files()) <= 2
+    with pytest.raises(Exception, match="cannot read"):
+        chronik("table", "verify", topic, "-b", node.bootstrap)
+    old.write_bytes(good)
+    catalog.wait_current(node.bootstrap, topic)
+    assert_equal(Reader(servers, "DuckDB"), catalog, topic, rows.expected(node.bootstrap, topic, is_upsert=True))
+
+
+def test_one_round_reads_all_partitions_of_large_records(servers):
+    node = servers.broker(tiering.folder(servers)).with_registry().start()
+    topic, catalog = client.create_topic(node.bootstrap, "videos", 12), Catalog.of(node)
+    client.produce(node.bootstrap, topic, ({"partition": at % 12, "value": b"x" * 900_000} for at in range(36)))
+    tabling.alter(node.bootstrap, topic, APPEND | {"chronik.table.interval.ms": 3_600_000})
+    catalog.wait_current(node.bootstrap, topic)
+
+
 def test_a_table_is_filled_from_the_remote_part_and_survives_a_restore(servers):
     def start():
         properties = tiering.QUICK | tiering.folder(servers) | {"chronik.tier.upload.interval.ms": 100}

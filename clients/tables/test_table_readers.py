@@ -10,6 +10,7 @@ import functools
 import hashlib
 import hmac
 import http.client
+import json
 import math
 import operator
 import os
@@ -23,6 +24,7 @@ from harness import client, install, proc
 from harness.brokers import AUTHORIZER, SCRAM_LISTENER
 from harness.marks import short_form
 from harness.options import options, sized
+from harness.registry import framed
 from harness.tools import chronik
 from tables import cases, rows, tabling
 from tables.tabling import APPEND, READERS, UPSERT, Catalog, Reader, ReaderFailed
@@ -258,6 +260,18 @@ def test_a_login_reads_only_its_own_tables_and_writes_nothing(module_servers, no
 
     chronik("acl", "add", "bob", "read", f"topic:{mine.name}", "--deny", "-b", node.bootstrap)
     proc.wait_until("the keys are refused", lambda: s3(keys, "GET", file)[0] == 403)
+
+
+def test_a_table_shows_no_schema_that_its_readers_may_not_read(node, readers):
+    topic, subject = cases.Topic(node, ADMIN, None, "prying", APPEND), client.unique("payroll")
+    schema_id = topic.registry.register(f"{subject}-value", json.dumps(cases.record("Pay", salary="int")))
+    topic.commit([framed(schema_id, b"\2")])
+    assert "salary" not in json.dumps(topic.catalog.metadata(topic.name))
+    [row] = readers("PyIceberg")(topic.catalog, "rows", topic.name)
+    assert "it belongs to another topic" in row["_kafka_error"]
+    chronik("acl", "add", "*", "describe", f"topic:{subject}", "-b", node.bootstrap)
+    proc.wait_until("the schema is used", lambda: topic.commit([framed(schema_id, b"\2")])
+                    or "salary" in json.dumps(topic.catalog.metadata(topic.name)))
 
 
 def test_files_count_against_the_fetch_quota(node, readers, rng):

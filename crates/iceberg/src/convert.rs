@@ -19,6 +19,8 @@ use crate::rows::{RowSink, Rows, Slot};
 
 /// The most plans that are kept.
 const PLANS_MAX: usize = 256;
+/// A header of two bytes takes a hundred until it is written.
+const HEADERS_MAX: usize = 10_000;
 const ERROR_CHARS_MAX: usize = 1000;
 /// The years 1 to 9999, in ms since 1970. Some readers fail on a table with a partition beyond them.
 const TIMES: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
@@ -177,6 +179,9 @@ impl Converter {
             None if is_upsert && record.value.is_none() => {
                 return Ok(Converted { has_row: false, is_bad: false });
             }
+            None if record.headers.len() > HEADERS_MAX => {
+                Err(Halt::Bad(format!("the record has more than {HEADERS_MAX} headers")))
+            }
             None => self.decode(rows, record, schemas),
         };
         let (is_tombstone, error) = match (outcome, self.config.bad_records) {
@@ -333,7 +338,7 @@ impl Converter {
             rows.push(*slot, value);
         }
         rows.push(headers, None);
-        for one in &record.headers {
+        for one in record.headers.iter().take(HEADERS_MAX) {
             rows.push_item(headers);
             rows.push(header, None);
             rows.push(header_key, Some(Value::Bytes(String::from_utf8_lossy(one.key).as_bytes())));

@@ -13,8 +13,9 @@ use crate::rows::{Parent, Slot};
 /// The most primitive columns of a table.
 const WIDTH_MAX: usize = 2000;
 const NAME_CHARS_MAX: usize = 128;
-/// The most names and numbers that a column remembers.
+/// The most names and numbers that a column remembers, and their most bytes in a table, whose metadata has them all.
 const SOURCES_MAX: usize = 32;
+const SOURCE_BYTES_MAX: usize = 1 << 20;
 /// The columns that Iceberg's engines add themselves.
 const RESERVED: [&str; 10] = [
     "_change_ordinal",
@@ -60,8 +61,16 @@ pub(crate) fn bind(
     if is_bounded && is_wider && top.iter().map(Column::width).sum::<usize>() > WIDTH_MAX {
         return too_wide();
     }
+    if names == Names::Writer && source_bytes(&top) > SOURCE_BYTES_MAX.max(source_bytes(&columns.fields)) {
+        return Err("the names of the table's fields would have more than 1 MiB".to_owned());
+    }
     *columns = Columns { fields: top, last_id: binder.last_id };
     Ok(())
+}
+
+fn source_bytes(columns: &[Column]) -> usize {
+    let own = |column: &Column| column.sources.iter().map(String::len).sum::<usize>();
+    columns.iter().map(|column| own(column) + source_bytes(column.children())).sum()
 }
 
 struct Binder<'a> {

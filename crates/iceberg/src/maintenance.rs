@@ -45,6 +45,15 @@ pub fn merges(table: &Table, deletes: &Deletes, now: Millis) -> Vec<Vec<Arc<Entr
         };
         classes.entry((file.partition, class)).or_default().push(Arc::clone(entry));
     }
+    // A few late records are not worth rewriting their day.
+    for (_, files) in classes.iter_mut().filter(|((_, (fan_in, _)), _)| *fan_in == FAN_IN_PAST) {
+        files.sort_by_key(|entry| entry.file.size_bytes);
+        let mut bytes: u64 = files.iter().map(|entry| entry.file.size_bytes).sum();
+        let dominates = |own: u64, all: u64| own > (all - own) * FAN_IN as u64;
+        while let Some(largest) = files.pop_if(|entry| dominates(entry.file.size_bytes, bytes)) {
+            bytes -= largest.file.size_bytes;
+        }
+    }
     let mut groups = Vec::new();
     let mut bytes = 0;
     let mut count = 0;

@@ -198,6 +198,37 @@ fn items_without_bytes_cannot_fill_the_memory() {
     assert_eq!(topic.columns(), "");
 }
 
+#[test]
+fn names_cannot_fill_the_memory_or_the_metadata() {
+    let inner =
+        |name: &str| format!(r#"{{"type":"record","name":"I","fields":[{{"name":"{name}","type":"int"}}]}}"#);
+    let twice = record(&format!(
+        r#"{{"name":"a","type":{}}},{{"name":"b","type":"I"}}"#,
+        inner(&"n".repeat(300_000))
+    ));
+    let others = ["x", "y", "z"].map(|letter| inner(&letter.repeat(400_000)));
+    let mut topic = Topic::new(&[], Format::Avro, &[&twice, &others[0], &others[1], &others[2]]);
+    assert!(topic.add_bytes(&[0; 7]).is_bad);
+    assert_eq!(
+        [1, 2, 3, 1].map(|id| topic.add_bytes(&[0, 0, 0, 0, id, 0]).is_bad),
+        [false, false, true, false]
+    );
+}
+
+#[test]
+fn an_enum_of_integers_is_a_long_and_undeclared_members_differ() {
+    let schema = r#"{"properties":{"a":{"properties":{"n":{"enum":[1,2]}}},"x":{"enum":[1,0.5,2]}}}"#;
+    let mut topic = Topic::new(&[], Format::Json, &[schema]);
+    topic.add_bytes(b"\0\0\0\0\0{\"a\":{\"b\":1},\"a.b\":2}");
+    assert!(
+        topic.columns().contains("n long") && topic.columns().contains("x double"),
+        "{}",
+        topic.columns()
+    );
+    let extra = topic.rows.slices(topic.converter.columns().own("_kafka_extra").unwrap());
+    assert_eq!(extra.collect::<Vec<_>>(), [(0, &br#"{"a.b":1,"\"a.b\"":2}"#[..])]);
+}
+
 const NESTED: [&str; 2] = [
     r#"{"name":"l","type":["null",{"type":"array","items":["null",{"type":"record","name":"I","fields":[
         {"name":"a","type":["null","int"]},{"name":"m","type":["null",{"type":"map","values":{"type":"array","items":["null","string"]}}]}]}]}]}"#,
@@ -374,6 +405,25 @@ fn maintenance_bounds_the_files_and_the_snapshots() {
         maintenance::outdated(&table, &deletes, 1000, Millis(1006)).len() as u64,
         table.sums().data_files
     );
+}
+
+#[test]
+fn late_records_are_merged_without_the_large_file_of_their_day() {
+    let metadata =
+        Metadata::new("id".into(), "s3://b/t".into(), TableMode::Append, Properties::new(), Millis(0));
+    let table = Table::new(metadata, TableMode::Append).unwrap();
+    let mut topic = Topic::new(&[], Format::Avro, &[r#""int""#]);
+    topic.add(0, "1");
+    let (_, mut written) = topic.file();
+    let mut namer = table.namer(0);
+    let added = [50 << 20, 900, 1000, 1100, 1200].map(|size_bytes| {
+        written.size_bytes = size_bytes;
+        DataFile::new(Content::Data, namer.data(), Some(0), &written, table.timestamps)
+    });
+    let now = Millis(2 * 86_400_000);
+    let table = commit(&table, Change { added: added.into(), ..Change::default() }, now);
+    let merged = maintenance::merges(&table, &table.deletes().unwrap(), now).concat();
+    assert_eq!(merged.iter().map(|entry| entry.file.size_bytes).sum::<u64>(), 4200);
 }
 
 #[test]

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::{TableConfig, TableMode, Writer};
-use chronik_iceberg::maintenance;
 use chronik_iceberg::manifest::{Content, Manifest};
 use chronik_iceberg::metadata::Update;
 use chronik_iceberg::table::{Change, Table};
+use chronik_iceberg::{maintenance, names};
 use chronik_queue_api::table::Totals;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::tasks::Tasks;
@@ -26,7 +26,7 @@ use crate::ingest::Ingest;
 use crate::output::Output;
 use crate::outside::Client;
 use crate::progress::Progress;
-use crate::status::Handle;
+use crate::status::{Handle, Round};
 use crate::upsert::{KeyCache, Upsert};
 use crate::{Entry, Failure, Tables, config_of, planted};
 
@@ -59,10 +59,12 @@ struct Committer<'a> {
 struct Jobs {
     tasks: Arc<Tasks>,
     running: Option<Outcome>,
-    /// Whether that job, or else the last, is a merge.
-    was_merge: bool,
+    /// That job, or else the last.
+    last: Job,
     /// The versions from which on a sweep is due, ascending.
     sweeps: VecDeque<u64>,
+    /// The last kind that has failed. Only a job of that kind ends the problem.
+    failed: Option<Job>,
     backoff: Backoff,
     /// The elapsed time before which none begins, after one has failed.
     resumes: Duration,
@@ -70,11 +72,24 @@ struct Jobs {
 
 type Outcome = Arc<Mutex<Option<Result<Done, Failure>>>>;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Job {
+    Merge,
+    Sweep,
+    Verify,
+}
+
 enum Done {
     Merged(Change),
     /// Up to this version.
     Swept(u64),
     Verified,
+}
+
+impl Jobs {
+    fn is_merging(&self) -> bool {
+        self.running.is_some() && self.last == Job::Merge
+    }
 }
 
 impl Drop for Jobs {
@@ -87,16 +102,19 @@ impl Drop for Jobs {
 pub(crate) async fn run(tables: Arc<Tables>, handle: Arc<Handle>) {
     let mut backoff = Backoff::from_millis(50, 5000);
     loop {
-        let before = handle.state.lock().rounds;
+        let before = handle.state.lock().passes;
         let failure = match Box::pin(lead(&tables, &handle)).await {
             Ok(()) => continue,
             Err(failure) => failure,
         };
-        if handle.state.lock().rounds != before {
+        if handle.state.lock().passes != before {
             backoff.reset();
         }
         // The first failures are changes of leader, or commits of other engines.
         if backoff.pause() >= Duration::from_millis(400) {
+            if handle.state.lock().wants_verdict {
+                handle.note_verdict(Err(failure.clone()), tables.env().elapsed());
+            }
             handle.report(Some(failure.0));
             tables.measure_lag(&handle).await;
         } else {
@@ -165,8 +183,9 @@ impl<'a> Committer<'a> {
         let jobs = Jobs {
             tasks: handle.tasks.child(),
             running: None,
-            was_merge: false,
+            last: Job::Sweep,
             sweeps,
+            failed: None,
             backoff,
             resumes: Duration::ZERO,
         };
@@ -189,14 +208,15 @@ impl<'a> Committer<'a> {
 
     async fn run(mut self) -> Result<Infallible, Failure> {
         let env = self.tables.env();
+        self.clear_up().await?;
         loop {
             let woken = self.handle.woken.next();
             self.finish_job().await?;
             let config = config_of(&self.tables.cluster.image().state, self.handle.topic_id);
             let mut wait = Duration::from_millis(config.snapshot_retention_ms / 4).clamp(TICK_MIN, TICK_MAX);
             // A merge of an upsert table could not be committed after a round had deleted more of its rows.
-            let is_held =
-                self.table.mode == TableMode::Upsert && self.jobs.running.is_some() && self.jobs.was_merge;
+            let is_held = self.table.mode == TableMode::Upsert && self.jobs.is_merging();
+            let mut round = None;
             match self.tables.active_config(self.handle) {
                 Some(_) if is_held => {}
                 Some(config) => {
@@ -205,21 +225,45 @@ impl<'a> Committer<'a> {
                         last.map_or(Duration::ZERO, |last| last.saturating_add(interval))
                     };
                     if due(self.last_round) <= env.elapsed() {
-                        self.round(&config).await?;
+                        round = Some(self.round(&config).await?);
                     }
                     wait = wait.min(due(self.last_round).saturating_sub(env.elapsed()));
                 }
                 None => {
                     self.cache.retain(None);
-                    self.handle.note_round(env.elapsed(), true, None);
+                    round = Some(Round { began: env.elapsed(), is_complete: true, problem: None });
                 }
             }
             self.maintain(&config).await?;
+            // Only now, so that a commit of the maintenance that keeps failing counts as one failure after another.
+            self.handle.state.lock().passes += u64::from(!self.jobs.is_merging());
+            if let Some(round) = round {
+                self.handle.note_round(round);
+            }
             if let Some(pause) = self.jobs.resumes.checked_sub(env.elapsed()) {
                 wait = wait.min(pause.max(TICK_MIN));
             }
             unless(woken.over(), env.sleep(wait)).await;
         }
+    }
+
+    /// Deletes the files of attempts that have failed. They count as garbage only once their version is decided, so a
+    /// table that fails again and again would fill the store. No round and no job may be running.
+    async fn clear_up(&mut self) -> Result<(), Failure> {
+        let objects = self.tables.files.list(&self.table.metadata.location).await.unwrap_or_default();
+        if objects.iter().all(|object| names::version(&object.key) <= Some(self.table.version())) {
+            return Ok(());
+        }
+        if self.entry.outside.is_some() {
+            self.commit(Change::default(), None).await?;
+        } else {
+            self.publish(vec![self.table.next_version()], self.table.manifests.clone()).await?;
+        }
+        // A store that refuses deletions must not stop the table. The next sweep reports it.
+        if self.tables.sweep(&self.table, &self.entry).await.is_err() {
+            self.jobs.sweeps.push_front(0);
+        }
+        Ok(())
     }
 
     /// Fails if the table must not get rows.
@@ -235,11 +279,15 @@ impl<'a> Committer<'a> {
                 self.table.mode.name()
             ));
         }
+        if self.table.mode == TableMode::Upsert && !self.is_decided {
+            // Another engine may have written deletes that cannot be applied here.
+            self.table.deletes().map_err(|error| error.0)?;
+        }
         Ok(())
     }
 
     /// Adds the topic's new records to the table.
-    async fn round(&mut self, config: &TableConfig) -> Result<(), Failure> {
+    async fn round(&mut self, config: &TableConfig) -> Result<Round, Failure> {
         let tables = &**self.tables;
         let handle = self.handle;
         let began = tables.env().elapsed();
@@ -252,8 +300,7 @@ impl<'a> Committer<'a> {
         let ends = tables.stable_offsets(handle.topic_id, epochs.len()).await;
         handle.state.lock().ends = ends.iter().map(|end| end.clone().unwrap_or_default()).collect();
         if let Err(problem) = self.check_allowed(config) {
-            handle.note_round(began, false, Some(problem));
-            return Ok(());
+            return Ok(Round { began, is_complete: false, problem: Some(problem) });
         }
         if self.progress.positions.is_empty()
             && let Some((change, progress)) = tables.copy_origin(handle, &self.table, config).await?
@@ -303,8 +350,7 @@ impl<'a> Committer<'a> {
             self.first = left.get(1).copied().unwrap_or(PartitionIndex(unfinished.0 + 1));
             self.last_round = None;
         }
-        handle.note_round(began, left.is_empty(), problem);
-        Ok(())
+        Ok(Round { began, is_complete: left.is_empty(), problem })
     }
 
     /// Commits what a job that has ended has left.
@@ -322,14 +368,19 @@ impl<'a> Committer<'a> {
             }
             Ok(Done::Merged(change)) => self.commit(change, None).await?,
             Err(failure) => {
+                jobs.failed = Some(jobs.last);
                 jobs.resumes = self.tables.env().elapsed() + jobs.backoff.fail();
                 self.handle.report_maintenance(Some(failure.0));
                 // Another engine may have expired the snapshots that the job was reading.
-                return self.check_unchanged().await;
+                self.check_unchanged().await?;
+                return if self.jobs.last == Job::Merge { self.clear_up().await } else { Ok(()) };
             }
         }
-        self.jobs.backoff.reset();
-        self.handle.report_maintenance(None);
+        if self.jobs.failed.is_none_or(|job| job == self.jobs.last) {
+            self.jobs.failed = None;
+            self.jobs.backoff.reset();
+            self.handle.report_maintenance(None);
+        }
         Ok(())
     }
 
@@ -377,24 +428,31 @@ impl<'a> Committer<'a> {
         let may_start = tables.env().elapsed() >= self.jobs.resumes;
         let is_sweep_due =
             self.is_decided && self.jobs.sweeps.front().is_some_and(|due| *due <= table.version());
-        // Sweeps and merges take turns, so that neither starves.
-        if may_start && is_sweep_due && (self.jobs.was_merge || merges.is_empty()) {
+        if merges.is_empty() && self.jobs.failed.take_if(|job| *job == Job::Merge).is_some() {
+            self.handle.report_maintenance(None);
+        }
+        let may_merge = may_start && !merges.is_empty();
+        // The jobs take turns, so that none starves.
+        if may_start && is_sweep_due && (self.jobs.last == Job::Merge || !may_merge) {
             self.start(
-                false,
+                Job::Sweep,
                 Box::pin(
                     async move { tables.sweep(&table, &entry).await.map(|()| Done::Swept(table.version())) },
                 ),
             );
-        } else if self.handle.state.lock().wants_verdict {
+        } else if self.handle.state.lock().wants_verdict && (self.jobs.last != Job::Verify || !may_merge) {
             let handle = Arc::clone(self.handle);
             let progress = self.progress.clone();
             let verify = async move {
                 handle.note_verdict(tables.verify(&table, &entry, &progress).await, tables.env().elapsed());
                 Ok(Done::Verified)
             };
-            self.start(false, Box::pin(verify));
-        } else if may_start && !merges.is_empty() {
-            self.start(true, Box::pin(async move { tables.merge(&table, &merges).await.map(Done::Merged) }));
+            self.start(Job::Verify, Box::pin(verify));
+        } else if may_merge {
+            self.start(
+                Job::Merge,
+                Box::pin(async move { tables.merge(&table, &merges).await.map(Done::Merged) }),
+            );
         }
         Ok(())
     }
@@ -406,6 +464,10 @@ impl<'a> Committer<'a> {
         }
         // Somebody may have tagged one of them.
         self.check_unchanged().await?;
+        if !self.is_decided {
+            // No sweep could follow.
+            self.commit(Change::default(), None).await?;
+        }
         // An outside catalog orders only the commits that add a snapshot, so no other may count as a version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
         let updates = version.into_iter().chain([Update::RemoveSnapshots(expired)]).collect();
@@ -414,13 +476,13 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
-    fn start(&mut self, is_merge: bool, work: BoxFuture<'static, Result<Done, Failure>>) {
+    fn start(&mut self, job: Job, work: BoxFuture<'static, Result<Done, Failure>>) {
         let outcome = Outcome::default();
         self.jobs.running = Some(Arc::clone(&outcome));
-        self.jobs.was_merge = is_merge;
+        self.jobs.last = job;
         let tables = Arc::clone(self.tables);
         let handle = Arc::clone(self.handle);
-        let holds_rounds = is_merge && self.table.mode == TableMode::Upsert;
+        let holds_rounds = job == Job::Merge && self.table.mode == TableMode::Upsert;
         self.jobs.tasks.spawn(async move {
             // Rounds must not wait for the long jobs of other tables.
             let _permit = if holds_rounds { &tables.rounds } else { &tables.jobs }.acquire().await;

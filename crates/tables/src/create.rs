@@ -123,7 +123,8 @@ impl Tables {
                 .await?;
             handle.changed.notify();
         }
-        let mut owns_folder = entry.outside.is_none();
+        // A catalog that has lost the table may have given a folder of its own choice to another.
+        let mut owns_folder = entry.location.trim_end_matches('/').ends_with(&entry.id);
         if let Some(outside) = &entry.outside {
             let client = Client::new(self, outside)?;
             for name in [table_name(&entry.topic), entry.suffixed_name()] {
@@ -134,11 +135,14 @@ impl Tables {
             }
         }
         // No file was written where a catalog has put a table outside of the store.
-        if self.files.key(&entry.location).is_ok() {
-            let mut objects = self.files.list(&entry.location).await?;
-            // A catalog that has lost the table may have given its folder to another.
-            objects.retain(|object| owns_folder || names::version(&object.key).is_some());
-            self.files.delete(&objects).await?;
+        if owns_folder && self.files.key(&entry.location).is_ok() {
+            self.files.delete(&self.files.list(&entry.location).await?).await?;
+        } else {
+            tracing::warn!(
+                topic = entry.topic,
+                location = entry.location,
+                "the folder of a dropped table stays"
+            );
         }
         self.record(handle.seat, handle.topic_id, None).await?;
         tracing::info!(topic = entry.topic, location = entry.location, "the table is dropped");

@@ -349,6 +349,10 @@ impl Tables {
         if let Some(known) = self.files.sizes.lock().get(url) {
             return Ok(Some(*known));
         }
+        // The beginning of many names would list them all.
+        if names::version(url).is_none() {
+            return Ok(None);
+        }
         let key = self.files.key(url)?;
         let found = self.files.store.list(key).await?.into_iter().find(|object| object.key == key);
         Ok(found.map(|object| object.size_bytes).inspect(|size| remember(&self.files.sizes, url, *size)))

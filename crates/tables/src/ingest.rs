@@ -38,6 +38,8 @@ const FETCH_BYTES: usize = 2 << 20;
 /// Partitions share a fetch while they are fewer than this, and have fewer records than that together.
 const GROUP_MAX: usize = 32;
 const GROUP_RECORDS_MAX: i64 = 4096;
+/// After so many fetches in a row without a record, a partition is left to the next round.
+const IDLE_FETCHES_MAX: usize = 20;
 /// The limits of a round are looked at once in so many records.
 const CHECK_RECORDS: usize = 32;
 /// A round ends once it has written so many files.
@@ -161,7 +163,9 @@ impl<'a> Ingest<'a> {
         &mut self,
         mut ends: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Vec<PartitionIndex>, Failure> {
+        let mut idle_fetches = 0;
         while !ends.is_empty() && !self.is_over() {
+            idle_fetches += 1;
             let mut records = 0;
             let is_small = |(index, end): &&(PartitionIndex, Offset)| {
                 records += (end.0 - self.position(*index).next.0).max(0);
@@ -172,12 +176,20 @@ impl<'a> Ingest<'a> {
             let answers = self.fetch(&group).await;
             for ((index, end), answer) in group.into_iter().zip(answers) {
                 let before = self.position(index);
-                match self.take(index, answer).await? {
+                let taken = self.take(index, answer).await?;
+                if self.position(index) != before {
+                    idle_fetches = 0;
+                }
+                match taken {
                     Ok(true) if self.position(index).next >= end => self.reached.push(index),
                     Ok(_) if self.position(index) != before || self.is_over() => {
                         ends.push_front((index, end));
                     }
-                    Ok(_) => {}
+                    // Others have filled the response, or a read of the remote part has not ended yet.
+                    Ok(_) if idle_fetches < IDLE_FETCHES_MAX => ends.push_back((index, end)),
+                    Ok(_) => {
+                        self.problem.get_or_insert_with(|| format!("partition {index} returns no records"));
+                    }
                     Err(problem) => {
                         self.problem.get_or_insert_with(|| format!("partition {index} {problem}"));
                     }
@@ -341,7 +353,10 @@ impl<'a> Ingest<'a> {
 impl Batch {
     /// A round takes some records however long it has waited for them.
     fn is_over(&self) -> bool {
-        let is_full = self.mode == TableMode::Upsert && self.records * CHANGE_BYTES >= self.bytes_max;
+        let is_full = match self.mode {
+            TableMode::Upsert => self.records * CHANGE_BYTES >= self.bytes_max,
+            TableMode::Append => self.rows.len() >= FILES_MAX,
+        };
         self.deadline.is_some_and(|deadline| is_full || (self.records > 0 && self.env.elapsed() >= deadline))
     }
 
@@ -359,8 +374,9 @@ impl Batch {
             position.next = fetched.next;
         }
         for entry in fetched.entries() {
+            // The position may be past a gap of compaction, in which the last epoch has ended.
             if let Entry::Batch(batch) = entry
-                && batch.header().base_offset() < position.next
+                && batch.header().base_offset() <= position.next
             {
                 position.note(batch.header().leader_epoch(), batch.header().base_offset().max(fetched.from));
             }

@@ -118,6 +118,8 @@ pub struct Tables {
     session: Mutex<Option<outside::Session>>,
     /// The tables that this broker commits to, by the id of their topic.
     committers: Mutex<BTreeMap<TopicId, Arc<Handle>>>,
+    /// The topics that wait for their table because `__tables` cannot be created.
+    waiting: Mutex<Vec<Name>>,
     rounds: Semaphore,
     jobs: Semaphore,
     /// What the keys of upsert tables take.
@@ -132,7 +134,7 @@ impl Service for Tables {
     }
 
     fn metrics(&self) -> String {
-        status::page(&self.status(|_| true))
+        status::page(&self.status(|_| true), &self.waiting.lock())
     }
 }
 
@@ -152,6 +154,7 @@ impl Tables {
             catalog: catalog::Catalog::default(),
             session: Mutex::default(),
             committers: Mutex::default(),
+            waiting: Mutex::default(),
             rounds: Semaphore::new(ROUNDS_MAX),
             jobs: Semaphore::new(1),
             cached_bytes: Arc::default(),
@@ -194,8 +197,10 @@ impl Tables {
             let is_missing = !topics.is_empty() && state.topic_named(TABLES_TOPIC).is_none();
             self.reconcile(state, topics).await;
             if !is_missing {
+                self.waiting.lock().clear();
                 unless(image_changed.over(), listed.over()).await;
             } else if self.coordinators.topics.ensure(CoordinatorTopic::TABLES).await.is_err() {
+                self.waiting.lock().clone_from(&names);
                 self.env().sleep(CREATION_PAUSE).await;
             }
         }

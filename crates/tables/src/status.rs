@@ -36,8 +36,8 @@ pub(crate) struct Handle {
 
 #[derive(Default)]
 pub(crate) struct Shared {
-    /// The number of rounds that have ended.
-    pub(crate) rounds: u64,
+    /// How often the committer has done all that was due.
+    pub(crate) passes: u64,
     /// The last stable offsets, when they were last asked for.
     pub(crate) ends: Vec<Offset>,
     /// The table has all that was stable at this elapsed time, or the committer has started then.
@@ -49,6 +49,15 @@ pub(crate) struct Shared {
     pub(crate) wants_verdict: bool,
     /// With the elapsed time at which it was reached.
     verdict: Option<(Result<Verdict, Failure>, Duration)>,
+}
+
+/// How a round has ended.
+pub(crate) struct Round {
+    /// In elapsed time.
+    pub(crate) began: Duration,
+    /// Whether its limits have left nothing for the next one.
+    pub(crate) is_complete: bool,
+    pub(crate) problem: Option<String>,
 }
 
 impl Handle {
@@ -88,15 +97,11 @@ impl Handle {
         }
     }
 
-    /// Notes the end of the round that `began` at this elapsed time.
-    pub(crate) fn note_round(&self, began: Duration, is_complete: bool, problem: Option<String>) {
-        let mut state = self.state.lock();
-        state.rounds += 1;
-        if is_complete && problem.is_none() {
-            state.current_at = began;
+    pub(crate) fn note_round(&self, round: Round) {
+        if round.is_complete && round.problem.is_none() {
+            self.state.lock().current_at = round.began;
         }
-        drop(state);
-        self.report(problem);
+        self.report(round.problem);
     }
 
     pub(crate) fn note_verdict(&self, verdict: Result<Verdict, Failure>, at: Duration) {
@@ -217,7 +222,8 @@ impl Tables {
 }
 
 /// Returns the tables' lines of the metrics page. Those of deleted topics have none: a name may be in use again.
-pub(crate) fn page(tables: &[Status]) -> String {
+/// The topics in `waiting` have a problem, and no table.
+pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> String {
     type Read = fn(&Status) -> f64;
     const METRICS: [(&str, &str, Read); 10] = [
         ("lag_offsets", "Stable offsets of the topic that its table lacks", |one| one.lag as f64),
@@ -243,11 +249,18 @@ pub(crate) fn page(tables: &[Status]) -> String {
     ];
     let shown: Vec<_> = tables.iter().filter(|one| matches!(one.state, State::Active | State::Off)).collect();
     let mut page = String::new();
-    for (name, help, read) in METRICS.into_iter().filter(|_| !shown.is_empty()) {
+    for (name, help, read) in METRICS {
+        let waiting = if name == "has_problem" { waiting } else { &[] };
+        if shown.is_empty() && waiting.is_empty() {
+            continue;
+        }
         let name = format!("chronik_table_{name}");
         let mut family = Family::new(&mut page, &name, help);
         for table in &shown {
             family.sample(&[("topic", &table.topic)], &read(table));
+        }
+        for topic in waiting {
+            family.sample(&[("topic", topic)], &1.0);
         }
     }
     page

@@ -70,7 +70,7 @@ impl Table {
         let (mut tables, _) = reports(client, &brokers, None);
         add_unreported(client, &mut tables, [name]);
         tables.retain(|one| one.status.name == name || one.status.topic == name);
-        let best = tables.into_iter().min_by_key(|one| (!one.has_topic(), one.status.name != name));
+        let best = tables.into_iter().min_by_key(|one| (one.status.name != name, !one.has_topic()));
         best.with_context(|| {
             format!(
                 "there is no table {name}; see `chronik table list`, or give a topic one with `chronik topic alter \
@@ -173,13 +173,14 @@ impl Table {
         if self.has_topic() {
             let owner = Owner::Topic(self.status.topic.clone());
             let keys = [MODE_KEY, TableConfig::ORIGIN];
-            let settings = match client.settings_of(std::slice::from_ref(&owner), Some(&keys)) {
-                Err(error) if error.is_denied() && !is_on => return Ok(()),
-                settings => settings?,
-            };
-            if is_on || settings.iter().flatten().any(|one| one.source == Source::Topic) {
-                client.alter_settings(&[(owner, Changes::from(keys.map(|key| (key.to_owned(), None))))])?;
-            }
+            let unset = client.settings_of(std::slice::from_ref(&owner), Some(&keys)).and_then(|settings| {
+                if !is_on && settings.iter().flatten().all(|one| one.source != Source::Topic) {
+                    return Ok(());
+                }
+                client.alter_settings(&[(owner, Changes::from(keys.map(|key| (key.to_owned(), None))))])
+            });
+            // A table that was off is dropped already.
+            unset.or_else(|error| if error.is_denied() && !is_on { Ok(()) } else { Err(error) })?;
         }
         if is_on { request(client) } else { Ok(()) }
     }
