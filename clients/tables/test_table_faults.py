@@ -168,8 +168,7 @@ def test_a_round_that_keeps_failing_does_not_fill_the_store(servers):
     seen = set()
     proc.wait_until("five attempts have failed", lambda: seen.update(files()) or len(seen) > 5)
     assert len(files()) <= 2
-    with pytest.raises(Exception, match="cannot read"):
-        chronik("table", "verify", topic, "-b", node.bootstrap)
+    assert_contains(chronik("table", "verify", topic, "-b", node.bootstrap, expect="failure"), "cannot read")
     old.write_bytes(good)
     catalog.wait_current(node.bootstrap, topic)
     assert_equal(Reader(servers, "DuckDB"), catalog, topic, rows.expected(node.bootstrap, topic, is_upsert=True))

@@ -4,7 +4,7 @@
 //! it, and its rows and its next offsets are one change. After any failure the table is loaded again, and all work
 //! since its last commit is done again: nothing is ever committed twice, because nothing is ever retried.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,10 @@ use crate::{Entry, Failure, Tables, config_of, planted};
 
 /// After so many commits without an expiry there is a sweep even so, for the old files of metadata.
 const SWEEP_COMMITS: u64 = 200;
+/// What failed attempts may leave in an outside catalog, where it takes a snapshot to delete it.
+const LEFT_FILES_MAX: usize = 100;
+const LEFT_BYTES_MAX: u64 = 256 << 20;
+const JOB_BACKOFF: Backoff = Backoff::from_millis(500, 600_000);
 /// The bounds of the time between two looks at what has expired.
 const TICK_MIN: Duration = Duration::from_millis(250);
 const TICK_MAX: Duration = Duration::from_mins(10);
@@ -63,16 +67,13 @@ struct Jobs {
     last: Job,
     /// The versions from which on a sweep is due, ascending.
     sweeps: VecDeque<u64>,
-    /// The last kind that has failed. Only a job of that kind ends the problem.
-    failed: Option<Job>,
-    backoff: Backoff,
-    /// The elapsed time before which none begins, after one has failed.
-    resumes: Duration,
+    /// The kinds whose last job has failed, each with the elapsed time before which no other begins.
+    failing: BTreeMap<Job, (Backoff, Duration)>,
 }
 
 type Outcome = Arc<Mutex<Option<Result<Done, Failure>>>>;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Job {
     Merge,
     Sweep,
@@ -179,15 +180,12 @@ impl<'a> Committer<'a> {
         let progress = Progress::of(&table.metadata.properties).ok_or_else(malformed)?;
         // What an earlier committer has left is garbage now, or once the next commit is decided.
         let sweeps = VecDeque::from([table.version(), table.version() + 1]);
-        let backoff = Backoff::from_millis(500, 600_000);
         let jobs = Jobs {
             tasks: handle.tasks.child(),
             running: None,
             last: Job::Sweep,
             sweeps,
-            failed: None,
-            backoff,
-            resumes: Duration::ZERO,
+            failing: BTreeMap::new(),
         };
         let mut committer = Committer {
             tables,
@@ -240,7 +238,9 @@ impl<'a> Committer<'a> {
             if let Some(round) = round {
                 self.handle.note_round(round);
             }
-            if let Some(pause) = self.jobs.resumes.checked_sub(env.elapsed()) {
+            for pause in
+                self.jobs.failing.values().filter_map(|(_, resumes)| resumes.checked_sub(env.elapsed()))
+            {
                 wait = wait.min(pause.max(TICK_MIN));
             }
             unless(woken.over(), env.sleep(wait)).await;
@@ -250,14 +250,18 @@ impl<'a> Committer<'a> {
     /// Deletes the files of attempts that have failed. They count as garbage only once their version is decided, so a
     /// table that fails again and again would fill the store. No round and no job may be running.
     async fn clear_up(&mut self) -> Result<(), Failure> {
-        let objects = self.tables.files.list(&self.table.metadata.location).await.unwrap_or_default();
-        if objects.iter().all(|object| names::version(&object.key) <= Some(self.table.version())) {
-            return Ok(());
-        }
-        if self.entry.outside.is_some() {
-            self.commit(Change::default(), None).await?;
-        } else {
+        let tables = self.tables;
+        let mut left = tables.files.list(&self.table.metadata.location).await.unwrap_or_default();
+        left.retain(|object| names::version(&object.key) > Some(self.table.version()));
+        let bytes: u64 = left.iter().map(|object| object.size_bytes).sum();
+        if self.entry.outside.is_none() && !left.is_empty() {
             self.publish(vec![self.table.next_version()], self.table.manifests.clone()).await?;
+        } else if left.len() >= LEFT_FILES_MAX || bytes >= LEFT_BYTES_MAX {
+            self.commit(Change::default(), None).await?;
+            let config = config_of(&tables.cluster.image().state, self.handle.topic_id);
+            self.expire(&config, tables.cluster.clocks.now(tables.env())).await?;
+        } else {
+            return Ok(());
         }
         // A store that refuses deletions must not stop the table. The next sweep reports it.
         if self.tables.sweep(&self.table, &self.entry).await.is_err() {
@@ -279,7 +283,7 @@ impl<'a> Committer<'a> {
                 self.table.mode.name()
             ));
         }
-        if self.table.mode == TableMode::Upsert && !self.is_decided {
+        if self.table.mode == TableMode::Upsert && self.entry.outside.is_some() {
             // Another engine may have written deletes that cannot be applied here.
             self.table.deletes().map_err(|error| error.0)?;
         }
@@ -368,20 +372,24 @@ impl<'a> Committer<'a> {
             }
             Ok(Done::Merged(change)) => self.commit(change, None).await?,
             Err(failure) => {
-                jobs.failed = Some(jobs.last);
-                jobs.resumes = self.tables.env().elapsed() + jobs.backoff.fail();
+                let (backoff, resumes) =
+                    jobs.failing.entry(jobs.last).or_insert((JOB_BACKOFF, Duration::ZERO));
+                *resumes = self.tables.env().elapsed() + backoff.fail();
                 self.handle.report_maintenance(Some(failure.0));
                 // Another engine may have expired the snapshots that the job was reading.
                 self.check_unchanged().await?;
                 return if self.jobs.last == Job::Merge { self.clear_up().await } else { Ok(()) };
             }
         }
-        if self.jobs.failed.is_none_or(|job| job == self.jobs.last) {
-            self.jobs.failed = None;
-            self.jobs.backoff.reset();
+        self.note_success(self.jobs.last);
+        Ok(())
+    }
+
+    fn note_success(&mut self, job: Job) {
+        self.jobs.failing.remove(&job);
+        if self.jobs.failing.is_empty() {
             self.handle.report_maintenance(None);
         }
-        Ok(())
     }
 
     async fn check_unchanged(&self) -> Result<(), Failure> {
@@ -425,15 +433,16 @@ impl<'a> Committer<'a> {
         self.expire(config, now).await?;
         let table = Arc::clone(&self.table);
         let entry = self.entry.clone();
-        let may_start = tables.env().elapsed() >= self.jobs.resumes;
         let is_sweep_due =
             self.is_decided && self.jobs.sweeps.front().is_some_and(|due| *due <= table.version());
-        if merges.is_empty() && self.jobs.failed.take_if(|job| *job == Job::Merge).is_some() {
-            self.handle.report_maintenance(None);
+        if merges.is_empty() && self.jobs.failing.contains_key(&Job::Merge) {
+            self.note_success(Job::Merge);
         }
-        let may_merge = may_start && !merges.is_empty();
+        let may_start =
+            |job| self.jobs.failing.get(&job).is_none_or(|(_, resumes)| *resumes <= tables.env().elapsed());
+        let may_merge = may_start(Job::Merge) && !merges.is_empty();
         // The jobs take turns, so that none starves.
-        if may_start && is_sweep_due && (self.jobs.last == Job::Merge || !may_merge) {
+        if may_start(Job::Sweep) && is_sweep_due && (self.jobs.last == Job::Merge || !may_merge) {
             self.start(
                 Job::Sweep,
                 Box::pin(
@@ -464,14 +473,14 @@ impl<'a> Committer<'a> {
         }
         // Somebody may have tagged one of them.
         self.check_unchanged().await?;
-        if !self.is_decided {
-            // No sweep could follow.
-            self.commit(Change::default(), None).await?;
-        }
         // An outside catalog orders only the commits that add a snapshot, so no other may count as a version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
         let updates = version.into_iter().chain([Update::RemoveSnapshots(expired)]).collect();
         self.publish(updates, self.table.manifests.clone()).await?;
+        if !self.is_decided {
+            // No sweep could follow.
+            self.commit(Change::default(), None).await?;
+        }
         self.jobs.sweeps.push_front(0);
         Ok(())
     }

@@ -129,14 +129,15 @@ impl Tables {
             let client = Client::new(self, outside)?;
             for name in [table_name(&entry.topic), entry.suffixed_name()] {
                 if client.load(&name).await?.is_some_and(|metadata| is_own(&metadata, entry)) {
+                    // If this is cut short after the removal, the next attempt may not touch the folder.
+                    self.delete_files(entry, |key| names::version(key).is_some()).await?;
                     client.remove(&name).await?;
                     owns_folder = true;
                 }
             }
         }
-        // No file was written where a catalog has put a table outside of the store.
-        if owns_folder && self.files.key(&entry.location).is_ok() {
-            self.files.delete(&self.files.list(&entry.location).await?).await?;
+        if owns_folder {
+            self.delete_files(entry, |_| true).await?;
         } else {
             tracing::warn!(
                 topic = entry.topic,
@@ -147,6 +148,16 @@ impl Tables {
         self.record(handle.seat, handle.topic_id, None).await?;
         tracing::info!(topic = entry.topic, location = entry.location, "the table is dropped");
         Ok(())
+    }
+
+    async fn delete_files(&self, entry: &Entry, is_doomed: fn(&str) -> bool) -> Result<(), Failure> {
+        // No file was written where a catalog has put a table outside of the store.
+        if self.files.key(&entry.location).is_err() {
+            return Ok(());
+        }
+        let mut objects = self.files.list(&entry.location).await?;
+        objects.retain(|object| is_doomed(&object.key));
+        self.files.delete(&objects).await
     }
 
     /// Returns the first commit of a restored topic's table: a copy of the table that it had in the other cluster, if

@@ -15,7 +15,7 @@ use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
 use chronik_client::peers::Purpose;
 use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Results, Retry};
-use chronik_config::{RegistryConfig, TableConfig, TableMode};
+use chronik_config::{RegistryConfig, TableConfig, TableMode, Writer};
 use chronik_iceberg::convert::{self, Converter, Halt};
 use chronik_iceberg::maintenance::day;
 use chronik_iceberg::manifest::{DataFile, PartitionValue};
@@ -34,6 +34,8 @@ use crate::{Failure, SchemaLookup, Tables, planted};
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A round that takes longer is committed, and lets other tables have their turn.
 const ROUND_MAX: Duration = Duration::from_secs(10);
+/// How long a mirrored record waits for its schema, which is copied apart from it.
+const MIRROR_WAIT: Duration = Duration::from_secs(2);
 const FETCH_BYTES: usize = 2 << 20;
 /// Partitions share a fetch while they are fewer than this, and have fewer records than that together.
 const GROUP_MAX: usize = 32;
@@ -52,6 +54,8 @@ pub(crate) struct Ingest<'a> {
     tables: &'a Tables,
     topic: Name,
     topic_id: TopicId,
+    /// The elapsed time at which the round began.
+    began: Duration,
     /// `None` discards the rows, and reads to the end however long it takes.
     output: Option<Output<'a>>,
     /// It is taken while another thread has it.
@@ -137,6 +141,7 @@ impl<'a> Ingest<'a> {
             tables,
             topic,
             topic_id,
+            began: tables.env().elapsed(),
             output,
             batch: Some(Box::new(batch)),
             progress,
@@ -322,7 +327,17 @@ impl<'a> Ingest<'a> {
             "this broker has no registry; set its chronik.registry.listener, or chronik.table.value=binary";
         let has_schemas =
             self.tables.cluster.image().state.topic_named(RegistryConfig::DEFAULT_TOPIC).is_some();
+        let cluster = &self.tables.cluster;
+        let is_mirrored =
+            |topic: &Name| cluster.topic_config(&cluster.image(), topic).writer == Writer::Mirror;
+        let may_lag =
+            is_current && is_mirrored(&self.topic) && is_mirrored(&RegistryConfig::DEFAULT_TOPIC.into());
+        let wait = (self.began + MIRROR_WAIT).checked_sub(cluster.env.elapsed()).filter(|_| may_lag);
+        let copied = wait.map(|wait| cluster.env.sleep(wait));
         async move {
+            if let Some(copied) = copied {
+                copied.await;
+            }
             match asked {
                 Some(asked) => asked.await,
                 None if has_schemas => Err(advice.to_owned()),

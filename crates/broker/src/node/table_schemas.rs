@@ -5,13 +5,12 @@
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use chronik_config::{RegistryConfig, Writer};
 use chronik_host::cluster::Cluster;
 use chronik_iceberg::convert::Lookup;
 use chronik_registry::api::{Access, Right, may_read};
 use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::model::name;
 use chronik_registry::validation::Subjects;
 use chronik_registry::{State, Version};
 use chronik_registry_service::Registry;
@@ -22,8 +21,6 @@ use chronik_types::Name;
 use chronik_types::acl::{Operation, ResourceType};
 use futures_util::future::BoxFuture;
 
-/// How long a mirrored record waits for its schema, which is copied apart from it.
-const MIRROR_WAIT: Duration = Duration::from_secs(2);
 const FOREIGN: &str = "it belongs to another topic; register it under a subject of this one, or allow User:* to \
                        describe the other";
 
@@ -47,11 +44,16 @@ impl Access for TableAccess<'_> {
 
 impl TableSchemas {
     fn may_use(&self, state: &State, (topic, part): (&str, Part), version: &Version, id: Identifier) -> bool {
-        // The subject `TOPIC-RECORD`. The name of a record has no hyphen.
-        let record = version.subject.strip_prefix(topic).and_then(|rest| rest.strip_prefix('-'));
-        record.is_some_and(|record| !record.contains('-'))
-            || state.version_of_record(topic, part, id, Subjects::OfTopic).is_some()
-            || may_read(state, &TableAccess(&self.cluster, topic), version)
+        let is_allowed = |version: &Arc<Version>| {
+            // The subject `TOPIC-RECORD`. The name of a record has no hyphen.
+            let record =
+                name::plain(&version.subject).strip_prefix(topic).and_then(|rest| rest.strip_prefix('-'));
+            record.is_some_and(|record| !record.contains('-'))
+                || may_read(state, &TableAccess(&self.cluster, topic), version)
+        };
+        // Equal schemas have one id, whatever their subjects are.
+        state.version_of_record(topic, part, id, Subjects::OfTopic).is_some()
+            || state.with_id(version.context(), version.id).iter().any(is_allowed)
     }
 }
 
@@ -62,12 +64,6 @@ impl SchemaSource for TableSchemas {
         is_current: bool,
     ) -> BoxFuture<'static, Result<SchemaLookup, String>> {
         Box::pin(async move {
-            let is_mirrored = |topic: &Name| {
-                self.cluster.topic_config(&self.cluster.image(), topic).writer == Writer::Mirror
-            };
-            if is_current && is_mirrored(&topic) && is_mirrored(&RegistryConfig::DEFAULT_TOPIC.into()) {
-                self.cluster.env.sleep(MIRROR_WAIT).await;
-            }
             // Records without a schema must not wait for a registry that is still loading.
             let snapshot = if is_current {
                 Some(self.registry.catch_up().await.map_err(|error| error.message)?)

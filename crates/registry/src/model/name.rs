@@ -28,7 +28,7 @@ pub fn split(subject: &str) -> (&str, &str) {
 }
 
 /// Returns a subject's name without its context.
-pub(crate) fn plain(subject: &str) -> &str {
+pub fn plain(subject: &str) -> &str {
     split(subject).1
 }
 
