@@ -51,6 +51,8 @@ def start_sink(servers, node, topic):
     """The sink's release does not start on Connect 4.4.0, so its jars include an older one."""
     libs, [port] = install.jars("iceberg-sink"), proc.free_ports(1)
     worker = {"bootstrap.servers": node.bootstrap, "listeners": f"http://127.0.0.1:{port}",
+              # A task without records takes part in a commit only when this wakes it.
+              "offset.flush.interval.ms": 2000,
               "plugin.discovery": "service_load", "offset.storage.file.filename": servers.directory / "offsets",
               **dict.fromkeys(["key.converter", "value.converter"], "org.apache.kafka.connect.storage.StringConverter")}
     sink = {"name": "sink", "connector.class": "org.apache.iceberg.connect.IcebergSinkConnector", "tasks.max": 1,

@@ -68,7 +68,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::ReplaceOnlyInMemory, scenarios::operator::run_queues, "replaced"),
     (PlantedFault::DeliverScheduledEarly, scenarios::operator::run_queues, "early"),
     (PlantedFault::TableAbortedRecords, scenarios::operator::run_tables, "table has an aborted record"),
-    (PlantedFault::ExpireAheadOfTable, scenarios::operator::run_tables, "table has a gap"),
+    (PlantedFault::ExpireAheadOfTable, scenarios::operator::run_tables, "table lacks a record"),
     (PlantedFault::TrustTableFiles, scenarios::operator::run_tables, "table "),
     (PlantedFault::AssumeTableCommit, scenarios::operator::run_tables, "table lacks a file"),
     (PlantedFault::SweepUndecidedFiles, scenarios::operator::run_tables, "table lacks a file"),

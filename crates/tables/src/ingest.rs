@@ -36,7 +36,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const ROUND_MAX: Duration = Duration::from_secs(10);
 /// How long a mirrored record waits for its schema, which is copied apart from it.
 const MIRROR_WAIT: Duration = Duration::from_secs(2);
-const FETCH_BYTES: usize = 2 << 20;
+/// A fetch is copied by the threads that serve producers, so a large one delays them.
+const FETCH_BYTES: usize = 512 << 10;
 /// Partitions share a fetch while they are fewer than this, and have fewer records than that together.
 const GROUP_MAX: usize = 32;
 const GROUP_RECORDS_MAX: i64 = 4096;

@@ -22,6 +22,8 @@ use crate::{Error, checksum};
 
 /// The default of 3 is slower, and makes columns of counters and of random ids larger: it takes short matches by chance.
 const ZSTD_LEVEL: i32 = 1;
+/// Below 256 KiB zstd takes even fewer such matches. A page may exceed this by a thousand values.
+const PAGE_BYTES: usize = 192 << 10;
 /// How many of the value's columns have metrics in manifests.
 const MEASURED_MAX: usize = 100;
 /// A column has a dictionary unless nine in ten of this many values differ.
@@ -63,6 +65,7 @@ impl FileWriter {
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
             .set_statistics_enabled(EnabledStatistics::Chunk)
             .set_offset_index_disabled(true)
+            .set_data_page_size_limit(PAGE_BYTES)
             .set_data_page_row_count_limit(usize::MAX);
         let mut collectors = BTreeMap::new();
         for column in &columns.fields {

@@ -74,6 +74,7 @@ impl Operator {
     /// Returns the last uploaded offset of each partition that has one.
     fn uploaded(&mut self) -> Result<BTreeMap<(String, i32), i64>> {
         let wire = &mut self.wire;
+        wire.forget_routes();
         let topics = &self.topics;
         let uploaded = self.client.block_on(async {
             let mut uploaded = BTreeMap::new();
