@@ -48,7 +48,11 @@ impl Consumer {
         if std::mem::replace(position, next) == next {
             return Ok(());
         }
-        commit(wire, side, group, partition_index, next).await?;
+        let outcome = commit(wire, side, group, partition_index, next).await;
+        if group == super::watch::FOLLOWED {
+            apps.history.lock().last_commit[side] = Some(apps.world.now());
+        }
+        outcome?;
         apps.lock().commits += 1;
         Ok(())
     }

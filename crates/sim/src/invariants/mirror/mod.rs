@@ -76,6 +76,8 @@ pub struct History {
     pub has_lost_marker: bool,
     /// The most by which any clock has been wrong.
     pub skew: Duration,
+    /// When the consumer of the followed group has last tried to commit in each cluster.
+    pub last_commit: [Option<Duration>; 2],
     pub cases: Cases,
     /// What a client has found.
     pub violation: Option<Violation>,
@@ -158,6 +160,13 @@ impl History {
     /// Returns what that topic's keys say of its mirror.
     pub fn mirrored(&self, side: Side) -> Option<MirroredTopic> {
         self.newest[side].as_ref()?.state.mirrored(TOPIC)
+    }
+
+    /// Whether the followed group's last commit in a cluster may, by the nodes' clocks, be later than its failback.
+    pub fn may_have_committed_since_failback(&self, side: Side) -> bool {
+        let Some(at) = self.last_commit[side] else { return false };
+        let latest_ms = crate::world::EPOCH_MS + (at + self.skew).as_millis() as i64;
+        self.mirrored(side).is_some_and(|of| (1..=latest_ms).contains(&of.failback.0))
     }
 
     /// Returns the offset up to which one of its partitions is committed.

@@ -185,11 +185,14 @@ impl Operator {
                     .map_err(failed)
             });
             let own = own?;
+            // A commit that is stamped after the failback ends the following (docs/design/mirror-following.md).
+            let has_moved = own.values().any(|(_, made_in)| *made_in == operator.copy)
+                && operator.sites.history.lock().may_have_committed_since_failback(operator.copy);
             for (index, (offset, _)) in theirs? {
                 let due = offset.min(operator.sites.history.lock().copied_end(operator.copy, index));
                 let found = own.get(&index).map_or(Offset::ZERO, |(offset, _)| *offset);
                 ensure!(
-                    (due..=offset).contains(&found),
+                    has_moved || (due..=offset).contains(&found),
                     "partition {index} has {found}, and at the source {offset}"
                 );
             }
