@@ -71,12 +71,17 @@ impl Producer {
         };
         let may_be_skipped = || {
             let history = apps.history.lock();
+            let is_skipped = |sent: &Unanswered| {
+                history.is_skipped(side, PartitionIndex(sent.partition as i32), sent.serials.start)
+            };
             history.starts_late && history.may_lose[1 - side]
+                || session.unanswered.as_ref().is_some_and(is_skipped)
         };
         let goes_on = match &outcome {
             Ok(()) => true,
             Err(Failure::Lost(_)) => self.kind != Kind::Plain,
-            // A source that has lost records may have put the batch below the start of a copy. It never comes back.
+            // A batch below the start of a copy never comes back. A source that has lost records may have put it there,
+            // or the copy was made anew since it was first sent.
             Err(Failure::Refused(_, ErrorCode::NotEnoughReplicasAfterAppend)) if may_be_skipped() => false,
             Err(Failure::Refused(_, code)) => self.kind != Kind::Plain && code.is_retriable(),
         };

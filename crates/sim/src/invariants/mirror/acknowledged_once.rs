@@ -42,6 +42,12 @@ impl History {
         Ok(())
     }
 
+    /// Whether the batch with the record `serial` was written below the offset at which this cluster's copy began.
+    pub fn is_skipped(&self, side: Side, index: PartitionIndex, serial: usize) -> bool {
+        let first = self.first(side, index);
+        self.lineages.holding(serial).any(|id| self.lineages[id].next <= first)
+    }
+
     /// Checks that the broker on the host `from` may refuse an idempotent producer's next sequence number. A deposed
     /// leader may, since it lacks what its successor took. Real clients never go back to a lower leader epoch (KIP-320).
     ///
