@@ -43,6 +43,8 @@ struct Committed {
     led_epoch: LeaderEpoch,
     /// Whether a replica has been seen with settings that commit records before they are synced.
     was_relaxed: bool,
+    /// Whether a replica has been seen with compaction on. The others may learn of that setting later.
+    was_compacted: bool,
 }
 
 impl Replicas {
@@ -90,6 +92,7 @@ impl Replicas {
         let key = (replica.topic_id, replica.name.partition);
         let committed = self.partitions.entry(key).or_default();
         committed.was_relaxed |= !replica.is_durable_first;
+        committed.was_compacted |= replica.is_compacted;
         if replica.high_watermark > committed.held(replica) {
             return wrong(format!(
                 "committed up to {}, on disk up to {}",
@@ -131,7 +134,7 @@ impl Replicas {
                 }
                 at = header.next_offset();
                 let base = header.base_offset();
-                let what = if replica.is_compacted {
+                let what = if committed.was_compacted {
                     committed.compare_compacted(base, at)
                 } else {
                     committed.compare(base, at, batch.as_bytes())

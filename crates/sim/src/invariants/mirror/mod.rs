@@ -91,6 +91,7 @@ pub struct History {
     logs: BTreeMap<(NodeId, Key), Log>,
     tips: BTreeMap<Key, Tip>,
     /// The end of the filler before a copy's first batch. The log's start follows, unless the mirror ends first.
+    /// A copy of such a copy inherits it, since compaction may have removed the filler.
     filled: BTreeMap<Key, Offset>,
     /// The serial numbers of the records that a replica has ever had.
     held: BTreeSet<(Key, usize)>,
@@ -246,6 +247,14 @@ impl History {
         let is_newest = self.newest[side].as_ref().is_none_or(|newest| newest.end < image.end);
         if let Some(topic) = image.state.topic_named(TOPIC) {
             let origin = copied.and_then(|of| self.origins.get(&(1 - side, of.source_id))).copied();
+            let is_new_copy = origin.is_some() && self.origins.get(&(side, topic.id)).copied() != origin;
+            if let Some(of) = copied.filter(|_| is_new_copy) {
+                for index in topic.partitions.keys() {
+                    if let Some(first) = self.filled.get(&(1 - side, of.source_id, *index)).copied() {
+                        self.filled.entry((side, topic.id, *index)).or_insert(first);
+                    }
+                }
+            }
             let known = self.origins.entry((side, topic.id)).or_insert(origin.unwrap_or(topic.id));
             *known = origin.filter(|_| is_newest).unwrap_or(*known);
             for (index, partition) in &topic.partitions {
