@@ -101,11 +101,14 @@ impl Entry {
 impl Seen {
     fn apply(&mut self, partition: i32, record: &Found) {
         let topic_id = String::from_utf8_lossy(&record.key).into_owned();
-        for table in self.tables.values_mut().filter(|table| table.entry.partition == partition) {
+        // The offsets of a lost catalog say nothing about this one.
+        let is_here =
+            |table: &&mut History| table.entry.partition == partition && table.state != State::Forgotten;
+        for table in self.tables.values_mut().filter(is_here) {
             for damage in table.damage.iter_mut().filter(|damage| damage.next == record.offset) {
                 damage.next_ms = Some(record.timestamp_ms);
             }
-            if table.entry.topic_id == topic_id && table.state != State::Forgotten {
+            if table.entry.topic_id == topic_id {
                 table.state = State::Dropped;
             }
         }
