@@ -41,7 +41,7 @@ class Topic:
     def register(self, schema, kind="AVRO", **names):
         """Each schema has a subject of its own, so that no rule of compatibility applies."""
         text = schema if kind == "PROTOBUF" else json.dumps(schema)
-        schema_id = self.registry.register(f"{self.name}-Row{len(self.names)}", text, kind)
+        schema_id = self.registry.register(f"{self.name}-Row{uuid.uuid4().hex}", text, kind)
         self.names[schema_id] = names
         return schema_id
 
