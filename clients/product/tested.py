@@ -58,7 +58,7 @@ def sections():
              "faults/flink*"),
             ("Apache Iceberg's sink", maven("java/iceberg-pom.xml", "iceberg"), "each record is one row, with kills",
              "faults/iceberg*"),
-            ("ClickHouse, as chDB", pinned("harness/install.py", "chdb-core=="),
+            ("ClickHouse, as chDB", install.CHDB,
              "its Kafka engine reads Avro through the registry, and writes", "compat/clickhouse*"),
             ("Spring Boot", pinned("../docs/use/testing.md", r"starter-parent</artifactId>\s*<version>"),
              "a template and a listener", "product/testing*"),
