@@ -59,7 +59,8 @@ OPERATORS = {"=": operator.eq, ">=": operator.ge, "<": operator.lt}
 @pytest.fixture(scope="module")
 def node(module_servers):
     properties = {**AUTHORIZER, **SCRAM_LISTENER, **tiering.folder(module_servers),
-                  "super.users": "User:ANONYMOUS;User:admin", "transaction.state.log.num.partitions": 1}
+                  "super.users": "User:ANONYMOUS;User:admin", "transaction.state.log.num.partitions": 1,
+                  "chronik.audit.log": module_servers.directory / "audit.log"}
     node = module_servers.broker(properties, listeners={"SECURED": "SASL_PLAINTEXT"}).with_registry().start()
     for user in ("admin", "alice"):
         client.create_user(node.bootstrap, user, "secret")
@@ -243,7 +244,9 @@ def test_a_login_reads_only_its_own_tables_and_writes_nothing(module_servers, no
 
     keys, file, folder = loaded["config"], loaded["metadata-location"], loaded["metadata"]["location"]
     assert s3(keys, "GET", file)[0] == 200
-    assert s3(keys, "GET", file, secret="wrong")[0] == 403
+    # The audit log leaves out refusals that follow each other closely.
+    proc.wait_until("wrong keys are refused and audited", lambda: s3(keys, "GET", file, secret="wrong")[0] == 403
+                    and "keys for the files of a table" in (module_servers.directory / "audit.log").read_text())
     assert s3(foreign["config"], "GET", file)[0] == 403
     assert s3(foreign["config"], "GET", foreign["metadata-location"], secret=keys["s3.secret-access-key"])[0] == 403
     [secret] = (module_servers.directory / "bucket" / folder.split("/", 3)[3] / "keys").iterdir()

@@ -4,6 +4,7 @@
 //! any partition, also if a Kafka broker leads it. ACLs and quotas are applied on this node, by the functions that
 //! apply them to Kafka's requests.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,19 +149,25 @@ impl HttpClient {
             Some(identity)
         };
         let identity = heavy::run(&cluster.env, &owner, Duration::MAX, check).await;
-        let audit = |principal, outcome| {
-            cluster.env.audit(&AuditEvent { principal, address: peer.address, api: HTTP, outcome });
-        };
-        match &identity {
-            Some(identity) => audit(Some(&identity.principal), Outcome::LoggedIn),
-            None => {
-                if let Some(left_out) = logins.failed.take(cluster.env.elapsed()) {
-                    audit(None, Outcome::NotLoggedIn { because: "wrong credentials", left_out });
-                }
-                cluster.env.sleep(delay).await;
-            }
+        if let Some(identity) = &identity {
+            self.audit_login(Some(&identity.principal), Outcome::LoggedIn);
+        } else {
+            self.audit_failed_login("wrong credentials");
+            cluster.env.sleep(delay).await;
         }
         identity
+    }
+
+    /// Records in the audit log that credentials were refused, unless too many were lately.
+    pub fn audit_failed_login(&self, because: &str) {
+        if let Some(left_out) = self.context.shared.logins.failed.take(self.context.cluster().env.elapsed()) {
+            self.audit_login(None, Outcome::NotLoggedIn { because, left_out });
+        }
+    }
+
+    fn audit_login(&self, principal: Option<&dyn Display>, outcome: Outcome<'_>) {
+        let address = self.context.client.peer.address;
+        self.context.cluster().env.audit(&AuditEvent { principal, address, api: HTTP, outcome });
     }
 
     /// Runs work that may take long on another thread, in the client's turn and within the budget of its request.

@@ -94,6 +94,11 @@ impl Session {
         }
     }
 
+    /// Records in the audit log that the caller has refused a request's credentials.
+    pub(crate) fn audit_failed_login(&self, because: &str) {
+        self.connected.audit_failed_login(because);
+    }
+
     /// Returns the client of this connection with a principal that the caller has authenticated.
     pub(crate) fn client_as(&self, principal: Principal) -> HttpClient {
         self.node.http_client(Arc::clone(&self.peer.listener_name), self.peer.address, Arc::new(principal))

@@ -141,6 +141,7 @@ impl<'a> Signature<'a> {
 /// Returns the table that a request has the keys for, and the client that was given them.
 async fn authenticate(session: &Session, head: &Parts) -> Result<(Arc<Entry>, HttpClient), Reply> {
     let refused = || {
+        session.audit_failed_login("wrong or expired keys for the files of a table");
         error(
             403,
             "SignatureDoesNotMatch",
