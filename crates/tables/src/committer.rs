@@ -99,8 +99,22 @@ impl Drop for Jobs {
     }
 }
 
+/// Reports a panic of the committer, which ends its task and nothing else.
+struct PanicReport<'a>(&'a Handle);
+
+impl Drop for PanicReport<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let problem =
+                "a bug has ended its committer; report the error in this broker's log, and restart it";
+            self.0.report(Some(problem.to_owned()));
+        }
+    }
+}
+
 /// Runs until it is cancelled.
 pub(crate) async fn run(tables: Arc<Tables>, handle: Arc<Handle>) {
+    let _panic = PanicReport(&handle);
     let mut backoff = Backoff::from_millis(50, 5000);
     loop {
         let before = handle.state.lock().passes;
