@@ -4,6 +4,7 @@
 //! it would once its condition has lasted. Only the rules about the nodes' own state count: `doctor` judges neither
 //! Prometheus' scrapes nor how fast consumers are, and only warns of the records that a schedule has set aside.
 
+use crate::excuses::{ALL, Excuse};
 use crate::operator::Operator;
 use crate::site::User;
 
@@ -39,6 +40,13 @@ impl Operator {
             wrong.or(doctor.result.err().filter(|_| findings.is_empty()).map(|error| error.to_string()));
         let status = self.command(User::Admin, "cluster status").result.err().map(|error| error.to_string());
         let earlier = std::mem::replace(pages, self.site.metrics());
+        // A clock stays wrong. If it is behind by more than `retention.ms`, that does hold up the node's retention.
+        if self.excuses.covers(Excuse::Jump, ALL, 0) {
+            for page in pages.iter_mut() {
+                *page =
+                    page.split_inclusive('\n').filter(|line| !line.contains("future_timestamp")).collect();
+            }
+        }
         let group = RULES.split("- name: ").find(|group| group.starts_with("chronik-nodes\n"));
         let lines = group.expect("the rules have a group about nodes").lines();
         let rules = lines.filter_map(|line| line.trim().strip_prefix("expr: "));

@@ -10,6 +10,7 @@ use anyhow::{Result, bail, ensure};
 use super::records::Log;
 use crate::excuses::{Excuse, Excuses};
 use crate::ledger::{Ending, Ledger, Sent};
+use crate::load::read::Found;
 use crate::load::table_files::{Gap, Row, View};
 use crate::load::tables::History;
 
@@ -212,7 +213,11 @@ impl<'a> Judge<'a> {
     /// Checks that the records of the logs, and `others`, are reflected if they are below the next offsets.
     fn check_due(&self, view: &View, others: &[Due<'_>]) -> Result<()> {
         let logged = self.logs.iter().flat_map(|log| {
-            log.records.iter().map(|record| Due {
+            let was_aborted = move |record: &&Found| {
+                let sent = record.serial().map(|serial| &self.ledger.records[serial]);
+                sent.is_some_and(|sent| self.has_lost_abort(sent, log.partition, record.offset))
+            };
+            log.records.iter().filter(move |record| !was_aborted(record)).map(|record| Due {
                 partition: log.partition,
                 offset: record.offset,
                 key: &record.key,
@@ -245,6 +250,17 @@ impl<'a> Judge<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the table may have read an abort marker for a record, which the topic has then lost. The producer's
+    /// next commit makes such a record visible to consumers.
+    fn has_lost_abort(&self, sent: &Sent, partition: i32, offset: i64) -> bool {
+        sent.transaction.is_some()
+            && self.ledger.ending(sent) == Ending::Uncommitted
+            && self
+                .gaps
+                .iter()
+                .any(|gap| gap.is_divergence && gap.partition == partition && offset < gap.first)
     }
 
     /// Whether a tombstone below `next` may have followed a record.
