@@ -9,6 +9,7 @@ import json
 import os
 import re
 import sys
+import time
 
 import pytest
 from confluent_kafka import Producer
@@ -23,44 +24,67 @@ PAGE = install.ROOT / "docs/use/queues.md"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.M | re.S)
 
 
-@pytest.mark.parametrize("language", ["Java", "Python"])
-def test_worker_retries_and_gets_the_dead_letters_back(servers, language):
-    def run(text, expected=""):
-        printed = proc.run(["bash", "-ec", text], cwd=home, env=env)
+class Guide:
+    """A broker with the page's queue and its three jobs."""
+
+    def __init__(self, servers):
+        self.servers, self.broker, self.home = servers, servers.broker().start(), servers.directory
+        self.sections = dict(section.split("\n", 1) for section in PAGE.read_text().split("\n## ")[1:])
+        (self.home / "tools").mkdir()
+        (self.home / "tools/chronik").symlink_to(install.chronik_binary())
+        self.env = {"PATH": f"{self.home}/tools:{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
+                    "CHRONIK_BOOTSTRAP_SERVER": self.broker.bootstrap, "KAFKA_HOME": install.kafka_home(),
+                    "JDK_JAVA_OPTIONS": " ".join(install.LIGHT_JVM)}
+        for text in self.blocks("Create the queue"):
+            self.run(text)
+
+    def run(self, text, expected=""):
+        printed = proc.run(["bash", "-ec", text], cwd=self.home, env=self.env)
         pattern = r"\s+".join(re.escape(word).replace("…", ".*") for word in expected.split())
         assert re.search(pattern, printed), f"expected:\n{expected}\nprinted:\n{printed}"
 
-    def blocks(title):
-        return [text.replace("localhost:9092", broker.bootstrap) for _, text in BLOCK.findall(sections[title])]
+    def blocks(self, title):
+        found = BLOCK.findall(self.sections[title])
+        return [text.replace("localhost:9092", self.broker.bootstrap) for _, text in found]
 
-    broker, home = servers.broker().start(), servers.directory
-    sections = dict(section.split("\n", 1) for section in PAGE.read_text().split("\n## ")[1:])
-    (home / "tools").mkdir()
-    (home / "tools/chronik").symlink_to(install.chronik_binary())
-    env = {"PATH": f"{home}/tools:{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
-           "CHRONIK_BOOTSTRAP_SERVER": broker.bootstrap, "KAFKA_HOME": install.kafka_home(),
-           "JDK_JAVA_OPTIONS": " ".join(install.LIGHT_JVM)}
-    for text in blocks("Create the queue"):
-        run(text)
+    def start_worker(self, language):
+        source, command, printed = self.blocks(f"A worker in {language}")
+        assert len([line for line in source.splitlines()[1:] if line]) <= 20
+        (self.home / source.split()[1]).write_text(source)
+        worker = self.servers.program("worker", ["bash", "-ec", command], cwd=self.home, env=self.env)
+        worker.wait_for_output(printed)
+        return worker
 
-    source, command, printed = blocks(f"A worker in {language}")
-    assert len([line for line in source.splitlines()[1:] if line]) <= 20
-    (home / source.split()[1]).write_text(source)
-    worker = servers.program("worker", ["bash", "-ec", command], cwd=home, env=env)
-    worker.wait_for_output(printed)
-    proc.eventually(lambda: run(*blocks("Watch the queue")))
 
-    waiting, paused, mend = blocks("Retries with a pause")
-    proc.eventually(lambda: run(waiting, paused))
-    run(mend)
+@pytest.mark.parametrize("language", ["Java", "Python"])
+def test_worker_retries_and_gets_the_dead_letters_back(servers, language):
+    guide = Guide(servers)
+    worker = guide.start_worker(language)
+    proc.eventually(lambda: guide.run(*guide.blocks("Watch the queue")))
+
+    waiting, paused, mend = guide.blocks("Retries with a pause")
+    proc.eventually(lambda: guide.run(waiting, paused))
+    guide.run(mend)
     worker.wait_for_output("late.txt: 81")
-    run(*blocks("Order by key"))
+    guide.run(*guide.blocks("Order by key"))
 
-    look, letters, redrive, result = blocks("Put dead letters back")
-    run(look, letters)
-    run(redrive, result)
+    look, letters, redrive, result = guide.blocks("Put dead letters back")
+    guide.run(look, letters)
+    guide.run(redrive, result)
     worker.wait_for_output("bad.txt: 64")
-    run(redrive, "put no dead letters")
+    guide.run(redrive, "put no dead letters")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("language", ["Java", "Python"])
+def test_worker_outlasts_an_outage_of_a_minute(servers, language):
+    guide = Guide(servers)
+    worker = guide.start_worker(language)
+    guide.run("yes late.txt | head -n 999 | chronik produce jobs")
+    time.sleep(60)
+    guide.run("echo 9 > late.txt")
+    proc.wait_until("all jobs are done", lambda: worker.output().count("late.txt: 81") >= 1000, timeout=200, every=0.5)
+    assert [letter.value() for letter in client.read_messages(guide.broker.bootstrap, "dlq.jobs")] == [b"bad.txt"]
 
 
 def make_queue(bootstrap, partitions=1):
