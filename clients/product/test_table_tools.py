@@ -140,7 +140,10 @@ def test_each_command_needs_the_rights_that_the_guide_names(broker, run, tmp_pat
     for line in "table verify hers", "table drop hers --yes":
         assert_contains(as_alice(line, expect="failure"), "TOPIC_AUTHORIZATION_FAILED")
     await_table(run, "hers", state="active")
+    as_alice("topic alter hers --set chronik.table=off")
+    assert_contains(as_alice("topic alter hers --set chronik.table=append", expect="failure"), "needs Read")
     allow("read")
+    proc.eventually(lambda: as_alice("topic alter hers --set chronik.table=append"))
     proc.eventually(lambda: assert_contains(as_alice("table verify hers", expect=None), "0 differences"))
     program = as_alice("table describe hers --reader pyiceberg").replace("USER:PASSWORD", "alice:hers")
     assert_contains(proc.run([sys.executable, "-c", program], env={"PYTHONPATH": install.table_readers()}), "secret")
