@@ -15,6 +15,7 @@ import pytest
 from harness import client, install, load, proc, stores
 from harness.asserts import assert_contains, assert_same
 from harness.brokers import REPLICATED
+from harness.registry import ORDER, Registry, order
 from harness.tools import chronik
 from mirror import sites
 from tables import rows, tabling
@@ -215,14 +216,31 @@ def test_a_table_is_filled_from_the_remote_part_and_survives_a_restore(servers):
     assert_equal(duckdb, Catalog.of(new), topic, before + later)
 
 
-def test_a_mirrored_topic_has_a_table(servers):
-    source, target = sites.site(servers).start(), sites.site(servers, properties=tiering.folder(servers))
-    catalog = Catalog.of(target.nodes[1].with_registry())
-    fill(source.bootstrap, topic := sites.create_topic(source, "orders", 2))
-    (mirror := sites.Mirror(target.start(), "old", source.bootstrap)).start(topic)
-    mirror.wait_copied(source, [topic])
+def test_a_mirrored_topic_has_a_table_and_its_log_start_waits_for_it(servers):
+    def write(counts):
+        client.produce(source.bootstrap, topic, ({"partition": count % 2, "value": order(schema_id, count=count)}
+                                                 for count in counts))
+
+    def starts():
+        return [sites.offset(target, topic, index, tiering.EARLIEST) for index in range(2)]
+
+    proxy = stores.Proxy(servers, (store := stores.SeaweedFs(servers)).port)
+    source, target = sites.site(servers), sites.site(servers, properties=store.properties(proxy.port) | tiering.BROKER)
+    registry, catalog = Registry(source.nodes[1].with_registry().registry), Catalog.of(target.nodes[1].with_registry())
+    topic, schema_id = sites.create_topic(source.start(), "orders", 2), registry.register("orders-value", ORDER)
+    write(range(100))
+    (mirror := sites.Mirror(target.start(), "old", source.bootstrap)).start(topic, "_schemas")
+    mirror.wait_copied(source, [topic, "_schemas"])
     tabling.alter(target.bootstrap, topic, {"chronik.table": "append", "chronik.table.interval.ms": 100})
-    fill(source.bootstrap, topic)
-    mirror.wait_copied(source, [topic])
     catalog.wait_current(target.bootstrap, topic)
-    assert_equal(Reader(servers, "DuckDB"), catalog, topic, rows.expected(source.bootstrap, topic))
+    proxy.is_down = True
+    write(range(100, 200))
+    mirror.wait_copied(source, [topic])
+    chronik("topic", "trim", topic, "--before", "end", "--execute", "-b", source.bootstrap)
+    mirror.wait_until("the records that the table has are deleted", lambda: min(starts()) >= 50)
+    assert starts() == [50, 50]
+    proxy.is_down = False
+    mirror.wait_until("the others are deleted too", lambda: starts() == [100, 100])
+    found = Reader(servers, "DuckDB")(catalog, "rows", topic)
+    assert_same(sorted((*rows.position(row), row["count"], row["_kafka_error"]) for row in found),
+                sorted((count % 2, count // 2, count, None) for count in range(200)))
