@@ -4,11 +4,14 @@ That holds in the built-in catalog, and in Iceberg's own REST catalog while Spar
 CHRONIK_KILLS is the number of kills, and CHRONIK_COMMITS that of the commits after which a table must still be small.
 """
 
+import http.server
 import itertools
 import json
 import os
 import shutil
+import threading
 import time
+import urllib.parse
 
 import pytest
 
@@ -244,3 +247,61 @@ def test_a_mirrored_topic_has_a_table_and_its_log_start_waits_for_it(servers):
     found = Reader(servers, "DuckDB")(catalog, "rows", topic)
     assert_same(sorted((*rows.position(row), row["count"], row["_kafka_error"]) for row in found),
                 sorted((count % 2, count // 2, count, None) for count in range(200)))
+
+
+class Login(http.server.ThreadingHTTPServer):
+    """Stands before a REST catalog, gives a token for CREDENTIAL, and forwards only the requests that have `token`."""
+
+    CREDENTIAL = "broker:a secret+with:signs&such"
+
+    def __init__(self, servers, catalog):
+        super().__init__(("127.0.0.1", 0), LoginHandler)
+        self.catalog, self.token, self.url = catalog, "first", f"http://127.0.0.1:{self.server_port}"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+        servers.defer(self.server_close)
+        servers.defer(self.shutdown)
+
+
+class LoginHandler(http.server.BaseHTTPRequestHandler):
+    def answer(self, path, body):
+        if path == "oauth/tokens":
+            form = dict(urllib.parse.parse_qsl(body))
+            if (form["grant_type"], "{client_id}:{client_secret}".format(**form)) != ("client_credentials",
+                                                                                      Login.CREDENTIAL):
+                return 401, {"error": "invalid_client"}
+            return 200, {"access_token": self.server.token, "token_type": "bearer"}
+        if self.headers["Authorization"] != f"Bearer {self.server.token}":
+            return 401, {"error": {"message": "unknown token", "type": "NotAuthorizedException", "code": 401}}
+        return self.server.catalog.send(self.command, path, json.loads(body or "null"))
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        status, answer = self.answer(self.path.removeprefix("/v1/"), body)
+        self.send_response(status)
+        self.send_header("Content-Length", len(page := json.dumps(answer).encode()))
+        self.end_headers()
+        self.wfile.write(page)
+
+    do_GET = do_POST
+
+    def log_message(self, *_):
+        pass
+
+
+def test_an_outside_catalog_refuses_a_secret_and_revokes_a_token(servers):
+    def describe():
+        return chronik("table", "describe", topic, "-b", node.bootstrap, expect=None)
+
+    login = Login(servers, catalog := start_rest_catalog(servers, store := stores.SeaweedFs(servers)))
+    node = servers.broker(store.properties() | tiering.BROKER | {
+        "chronik.tables.catalog.url": login.url, "chronik.tables.catalog.credential": "broker:hunter2"}).start()
+    topic = client.create_topic(node.bootstrap, "orders", config=APPEND)
+    proc.eventually(lambda: assert_contains(describe(), "chronik.tables.catalog.credential (401): invalid_client"))
+    assert "hunter2" not in describe() + node.output()
+    node.stop()
+    node.properties["chronik.tables.catalog.credential"] = Login.CREDENTIAL
+    node.start()
+    for login.token in ("first", "second"):
+        fill(node.bootstrap, topic)
+        catalog.wait_current(node.bootstrap, topic)
+    assert_equal(Reader(servers, "PyIceberg"), catalog, topic, rows.expected(node.bootstrap, topic))
