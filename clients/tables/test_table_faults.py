@@ -305,3 +305,18 @@ def test_an_outside_catalog_refuses_a_secret_and_revokes_a_token(servers):
         fill(node.bootstrap, topic)
         catalog.wait_current(node.bootstrap, topic)
     assert_equal(Reader(servers, "PyIceberg"), catalog, topic, rows.expected(node.bootstrap, topic))
+
+
+def test_a_table_catches_up_after_kafka_has_had_the_directory(servers):
+    node = servers.broker(tiering.folder(servers)).with_registry().start()
+    topic, catalog = client.create_topic(node.bootstrap, "orders", config=APPEND), Catalog.of(node)
+    fill(node.bootstrap, topic)
+    catalog.wait_current(node.bootstrap, topic)
+    node.stop()
+    kafka = servers.successor(node, "kafka")
+    kafka.properties = {key: value for key, value in kafka.properties.items() if not key.startswith("chronik.")}
+    fill(kafka.start().bootstrap, topic)
+    assert len(wanted := rows.expected(kafka.bootstrap, topic)) == 200
+    kafka.stop()
+    catalog.wait_current(node.start().bootstrap, topic)
+    assert_equal(Reader(servers, "DuckDB"), catalog, topic, wanted)
