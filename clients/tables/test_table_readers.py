@@ -20,7 +20,7 @@ import time
 
 import pytest
 
-from harness import client, install, proc
+from harness import client, install, proc, stores
 from harness.brokers import AUTHORIZER, SCRAM_LISTENER
 from harness.marks import short_form
 from harness.options import options, sized
@@ -53,6 +53,7 @@ LACKS_NULL = {
     "PyIceberg": (1, lambda kind: isinstance(kind.get("element"), dict) and kind["element"]["type"] == "struct"),
     "ClickHouse": (2, lambda _: True),
 }
+UNMAINTAINED = {"chronik.table.maintenance": "false"}
 OPERATORS = {"=": operator.eq, ">=": operator.ge, "<": operator.lt}
 
 
@@ -74,25 +75,29 @@ def readers(module_servers):
     return functools.cache(lambda name: Reader(module_servers, name))
 
 
+def maintain(topic, pyiceberg, keys):
+    def is_merged():
+        return [one["summary"]["operation"] for one in topic.catalog.metadata(topic.name)["snapshots"]] == ["replace"]
+
+    tabling.alter(topic.node.bootstrap, topic.name, {"chronik.table.maintenance": "true",
+                                                     "chronik.table.snapshot.retention.ms": 0})
+    proc.wait_until("the files are merged and the old snapshots expire", is_merged)
+    tabling.wait_no_orphans(pyiceberg, topic.catalog, topic.name, keys)
+
+
 @pytest.fixture(scope="module")
 def filled(module_servers, node, readers):
     """Returns the topic of a case, which is filled on first use, with the `rows` and the `schema` of its table."""
-    def is_merged(topic):
-        return [one["summary"]["operation"] for one in topic.catalog.metadata(topic.name)["snapshots"]] == ["replace"]
-
     def keys(bucket=module_servers.directory / "bucket"):
         return [os.path.relpath(f"{folder}/{name}", bucket) for folder, _, names in os.walk(bucket) for name in names]
 
     @functools.cache
     def fill(case):
         _, write, is_maintained = CASES[case]
-        config = (UPSERT if write is cases.upserts else APPEND) | {"chronik.table.maintenance": "false"}
+        config = (UPSERT if write is cases.upserts else APPEND) | UNMAINTAINED
         write(topic := cases.Topic(node, ADMIN, random.Random(options.seed), f"open-{case}", config))
         if is_maintained:
-            tabling.alter(node.bootstrap, topic.name, {"chronik.table.maintenance": "true",
-                                                       "chronik.table.snapshot.retention.ms": 0})
-            proc.wait_until("the files are merged and the old snapshots expire", lambda: is_merged(topic))
-            tabling.wait_no_orphans(readers("PyIceberg"), topic.catalog, topic.name, keys)
+            maintain(topic, readers("PyIceberg"), keys)
         topic.rows, topic.schema = topic.expected(), rows.schema_of(topic.catalog.metadata(topic.name))
         return topic
 
@@ -202,6 +207,17 @@ def open_node(module_servers):
 def test_a_cluster_without_logins_needs_only_its_url(open_node, readers, name):
     found = readers(name)(Catalog.of(open_node), "rows", open_node.topic.name)
     assert sorted(bytes(row["value"]) for row in found) == [b"coffee", b"tea"]
+
+
+@pytest.mark.long
+def test_a_table_on_azure_is_maintained_and_served(servers, readers, rng):
+    store = stores.Azurite(servers)
+    node = servers.broker(store.properties() | tiering.BROKER).with_registry().start()
+    cases.upserts(topic := cases.Topic(node, None, rng, "stock", UPSERT | UNMAINTAINED))
+    maintain(topic, readers("PyIceberg"), store.keys)
+    schema = rows.schema_of(topic.catalog.metadata(topic.name))
+    for name in ("PyIceberg", "DuckDB"):
+        assert not rows.differences(readers(name)(topic.catalog, "rows", topic.name), topic.expected(), schema)
 
 
 def s3(config, method, url, secret=None):
