@@ -117,10 +117,13 @@ impl Shared {
     pub(super) async fn list(&self, prefix: &str) -> Result<Vec<Object>, Failure> {
         let mut objects = Vec::new();
         let mut token = None;
+        // The client for Azure leaves out an object whose key is the whole prefix.
+        let is_azure = matches!(self.config.store, StoreConfig::Azure(_));
+        let wanted = prefix.strip_suffix(|last| is_azure && last != '/').unwrap_or(prefix);
+        let wanted = Some(wanted).filter(|wanted| !wanted.is_empty());
         loop {
             // Unlike `ObjectStore::list`, this takes a prefix that ends within a part of the path.
             let options = PaginatedListOptions { page_token: token.clone(), ..Default::default() };
-            let wanted = Some(prefix).filter(|prefix| !prefix.is_empty());
             let page = self.timed(0, self.client().list_paginated(wanted, options)).await?;
             let listed = page.result.objects.into_iter().map(|found| Object {
                 key: found.location.into(),
