@@ -9,6 +9,7 @@ import os
 import random
 import statistics
 import struct
+import sys
 import time
 
 import pytest
@@ -27,6 +28,15 @@ SCHEMA = json.dumps(cases.record("Request", id="long", time="long", user="string
 ENCODERS = {int: long, float: struct.Struct("<d").pack, str: lambda text: long(len(text)) + text.encode()}
 # The options of Kafka's own start script.
 SHIPPED_JVM = ("-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35")
+# Computes and pauses as a conversion does between its fetches.
+BUSY = """
+import time
+while True:
+    end = time.monotonic() + 0.02
+    while time.monotonic() < end:
+        pass
+    time.sleep(0.001)
+"""
 
 
 def requests(schema_id, first):
@@ -126,6 +136,7 @@ def test_a_record_can_be_queried_within_two_intervals(servers):
 
 
 def test_a_producer_of_another_topic_keeps_its_latency_during_a_backfill(servers):
+    """A process that never talks to the broker shows what the machine's scheduler adds to any such work."""
     def start_producer(seconds):
         command = [install.paced(), node.bootstrap, hot, 100, 500, int(500 * seconds), "all"]
         return servers.program(client.unique("paced"), command)
@@ -144,14 +155,19 @@ def test_a_producer_of_another_topic_keeps_its_latency_during_a_backfill(servers
     node = servers.broker(tiering.folder(servers)).with_registry().start()
     topic, hot = (client.create_topic(node.bootstrap, name) for name in ("requests", "hot"))
     fill(node, topic, 0)
-    seconds, alone, beside = backfill(), [], []
+    seconds, alone, floor, beside = backfill(), [], [], []
     for _ in range(3):
         drop()
         os.sync()
         alone += start_producer(seconds).finish().split()
+        busy = servers.program(client.unique("busy"), ["nice", "-n", 15, sys.executable, "-c", BUSY])
+        floor += start_producer(seconds).finish().split()
+        busy.kill()
         producer = start_producer(seconds)
         backfill()
         beside += producer.finish().split()
-    alone, beside = (statistics.quantiles(map(int, micros), n=100)[-1] / 1000 for micros in (alone, beside))
-    print(f"\na producer's p99: {alone:.1f} ms alone, {beside:.1f} ms during backfills of {seconds:.1f} s")
-    assert beside <= 2 * alone
+    alone, floor, beside = (statistics.quantiles(map(int, micros), n=100)[-1] / 1000
+                            for micros in (alone, floor, beside))
+    print(f"\na producer's p99: {alone:.1f} ms alone, {floor:.1f} ms beside another busy process, "
+          f"{beside:.1f} ms during backfills of {seconds:.1f} s")
+    assert beside <= 2 * max(alone, floor)
