@@ -61,7 +61,10 @@ def test_leaving_a_hosted_kafka(servers):
     address = sites.admit_mirror(old, servers.directory / "old.properties")
     fill(old)
     new = sites.site(servers, 3).start()
-    list(follow(servers, "leave-hosted-kafka.md", {"OLD": address, "CHRONIK_BOOTSTRAP_SERVER": new.bootstrap}))
+    for title in follow(servers, "leave-hosted-kafka.md", {"OLD": address, "CHRONIK_BOOTSTRAP_SERVER": new.bootstrap}):
+        if title == "Move the applications":
+            proc.wait_until("the copy has caught up",
+                            lambda: len(list(client.read_messages(new.bootstrap, "orders"))) == 10)
     old.kill()
     assert_result(new, "written here", "only here")
 
