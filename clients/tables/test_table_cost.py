@@ -141,6 +141,9 @@ def test_a_producer_of_another_topic_keeps_its_latency_during_a_backfill(servers
         command = [install.paced(), node.bootstrap, hot, 100, 500, int(500 * seconds), "all"]
         return servers.program(client.unique("paced"), command)
 
+    def p99_ms(producer):
+        return statistics.quantiles(map(int, producer.finish().split()), n=100)[-1] / 1000
+
     def backfill():
         """Fills a new table, and returns how long that took."""
         began = time.monotonic()
@@ -156,18 +159,17 @@ def test_a_producer_of_another_topic_keeps_its_latency_during_a_backfill(servers
     topic, hot = (client.create_topic(node.bootstrap, name) for name in ("requests", "hot"))
     fill(node, topic, 0)
     seconds, alone, floor, beside = backfill(), [], [], []
-    for _ in range(3):
+    for _ in range(5):
         drop()
         os.sync()
-        alone += start_producer(seconds).finish().split()
+        alone.append(p99_ms(start_producer(seconds)))
         busy = servers.program(client.unique("busy"), ["nice", "-n", 15, sys.executable, "-c", BUSY])
-        floor += start_producer(seconds).finish().split()
+        floor.append(p99_ms(start_producer(seconds)))
         busy.kill()
         producer = start_producer(seconds)
         backfill()
-        beside += producer.finish().split()
-    alone, floor, beside = (statistics.quantiles(map(int, micros), n=100)[-1] / 1000
-                            for micros in (alone, floor, beside))
+        beside.append(p99_ms(producer))
+    alone, floor, beside = map(statistics.median, (alone, floor, beside))
     print(f"\na producer's p99: {alone:.1f} ms alone, {floor:.1f} ms beside another busy process, "
           f"{beside:.1f} ms during backfills of {seconds:.1f} s")
     assert beside <= 2 * max(alone, floor)
