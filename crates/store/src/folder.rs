@@ -9,7 +9,7 @@
 //! inside the other, of which all but the last end with `+`.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Seek, Write};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -166,8 +166,7 @@ impl FolderUpload {
 impl Upload for FolderUpload {
     fn write(&mut self, bytes: Bytes) -> Pending<'_, ()> {
         Box::pin(async move {
-            let written =
-                self.with_file(move |mut partial, _, _| partial.file.write_all(&bytes).map(|()| partial));
+            let written = self.with_file(move |mut partial, _, _| partial.append(&bytes).map(|()| partial));
             self.partial = Some(written.await?);
             Ok(())
         })
@@ -207,6 +206,15 @@ impl Partial {
         // A deletion may remove a folder that is still empty.
         let file = attempt().or_else(|_| attempt()).or_else(|_| attempt())?;
         Ok(Partial { file, path })
+    }
+
+    /// Also starts writing to the disk. One large sync at the end would hold up the syncs of logs on the same disk.
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let at = self.file.stream_position()?;
+        self.file.write_all(bytes)?;
+        // Dirty pages are written, not dropped. If the advice fails, the sync writes them.
+        let _ = rustix::fs::fadvise(&self.file, at, None, rustix::fs::Advice::DontNeed);
+        Ok(())
     }
 
     fn publish(self, root: &Path, key: &str) -> io::Result<()> {
