@@ -239,6 +239,10 @@ def s3(config, method, url, secret=None):
 
 
 def test_a_login_reads_only_its_own_tables_and_writes_nothing(module_servers, node, readers):
+    def is_refusal_audited(keys, file):
+        assert s3(keys, "GET", file, secret="wrong")[0] == 403
+        return "keys for the files of a table" in (module_servers.directory / "audit.log").read_text()
+
     mine, other = (cases.Topic(node, ADMIN, None, name, APPEND) for name in ("mine", "other"))
     for topic in (mine, other):
         topic.commit([b"tea"])
@@ -261,8 +265,7 @@ def test_a_login_reads_only_its_own_tables_and_writes_nothing(module_servers, no
     keys, file, folder = loaded["config"], loaded["metadata-location"], loaded["metadata"]["location"]
     assert s3(keys, "GET", file)[0] == 200
     # The audit log leaves out refusals that follow each other closely.
-    proc.wait_until("wrong keys are refused and audited", lambda: s3(keys, "GET", file, secret="wrong")[0] == 403
-                    and "keys for the files of a table" in (module_servers.directory / "audit.log").read_text())
+    proc.wait_until("wrong keys are audited", lambda: is_refusal_audited(keys, file))
     assert s3(foreign["config"], "GET", file)[0] == 403
     assert s3(foreign["config"], "GET", foreign["metadata-location"], secret=keys["s3.secret-access-key"])[0] == 403
     [secret] = (module_servers.directory / "bucket" / folder.split("/", 3)[3] / "keys").iterdir()
