@@ -312,11 +312,15 @@ def test_a_table_catches_up_after_kafka_has_had_the_directory(servers):
     topic, catalog = client.create_topic(node.bootstrap, "orders", config=APPEND), Catalog.of(node)
     fill(node.bootstrap, topic)
     catalog.wait_current(node.bootstrap, topic)
+    table = catalog.metadata(topic)["table-uuid"]
+    tabling.alter(node.bootstrap, topic, {"chronik.table": "off"})
     node.stop()
     kafka = servers.successor(node, "kafka")
     kafka.properties = {key: value for key, value in kafka.properties.items() if not key.startswith("chronik.")}
     fill(kafka.start().bootstrap, topic)
     assert len(wanted := rows.expected(kafka.bootstrap, topic)) == 200
     kafka.stop()
-    catalog.wait_current(node.start().bootstrap, topic)
+    tabling.alter(node.start().bootstrap, topic, APPEND)
+    catalog.wait_current(node.bootstrap, topic)
+    assert catalog.metadata(topic)["table-uuid"] == table
     assert_equal(Reader(servers, "DuckDB"), catalog, topic, wanted)
