@@ -216,6 +216,7 @@ pub(super) fn of_quorum(
                 default_replication_factor: creation.default_replication_factor.unwrap_or(1) as i16,
                 file: options.file.clone(),
                 step_partitions: env.step_partitions().unwrap_or(STEP_PARTITIONS),
+                ignores_case: ignores_case(options),
                 #[cfg(debug_assertions)]
                 unguarded_topic: (env.planted_fault() == Some(chronik_runtime::PlantedFault::ExposeCatalog))
                     .then_some(chronik_tier::METADATA_TOPIC),
@@ -234,6 +235,12 @@ pub(super) fn of_quorum(
         }),
         now: env.now(),
     }
+}
+
+/// Whether one of the node's formatted directories finds its `meta.properties` under another case.
+fn ignores_case(options: &NodeOptions) -> bool {
+    let finds = |dir: &Path| options.disk.exists(&dir.join("META.PROPERTIES")).unwrap_or(false);
+    storage::directories(&options.config).iter().any(|dir| finds(dir))
 }
 
 fn raft_options(env: &dyn Env, config: &NodeConfig, directory_id: Uuid, cluster_id: &str) -> RaftOptions {

@@ -17,6 +17,8 @@ pub struct ClusterOptions {
     pub file: BTreeMap<String, String>,
     /// The most partitions that one step of a broker event changes; at least 1.
     pub step_partitions: usize,
+    /// Whether this node's file system takes names that differ only in case for the same.
+    pub ignores_case: bool,
     /// A planted fault: the internal topic that is neither guarded nor given its pinned settings.
     #[cfg(debug_assertions)]
     pub unguarded_topic: Option<&'static str>,
@@ -42,6 +44,7 @@ impl Default for ClusterOptions {
             default_replication_factor: 1,
             file: BTreeMap::new(),
             step_partitions: super::STEP_PARTITIONS,
+            ignores_case: false,
             #[cfg(debug_assertions)]
             unguarded_topic: None,
             #[cfg(debug_assertions)]

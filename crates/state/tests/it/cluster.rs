@@ -759,3 +759,17 @@ fn a_stopped_broker_still_gets_replicas() {
     assert_eq!(cluster.partition("t", 0).replicas.len(), 3);
     assert_ne!(cluster.partition("t", 0).leader, NodeId(1));
 }
+
+#[test]
+fn names_that_differ_only_in_case_are_refused_where_they_would_share_folders() {
+    for ignores_case in [false, true] {
+        let mut cluster = Cluster::of(1).with_options(ClusterOptions { ignores_case, ..options() });
+        cluster.ask(create(vec![topic("orders", 1, 1)]));
+        let names = ["Mails", "mails", "Orders", "__Cluster_Metadata", "__Consumer_Offsets"];
+        let answers = cluster.ask(create(names.map(|name| topic(name, 1, 1)).to_vec()));
+        let codes: Vec<_> =
+            answers.into_iter().map(|(_, answer)| answer.err().map(|error| error.code)).collect();
+        let refusal = ignores_case.then_some(ErrorCode::InvalidTopicException);
+        assert_eq!(codes, [None, refusal, refusal, refusal, refusal]);
+    }
+}

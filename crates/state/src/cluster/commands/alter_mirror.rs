@@ -17,6 +17,7 @@ use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionInd
 use super::alter_configs::{self, record};
 use super::assignment::Assigner;
 use super::create_topics::{self, PARTITIONS_MAX, excessive};
+use super::guard_case::TakenNames;
 use super::policy::Policy;
 use super::{Change, CommandError, Context, Decision, create_acls, create_partitions, guard_internal_topics};
 use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configuration};
@@ -49,6 +50,7 @@ struct Planner<'a> {
     mirror: MirrorConfig,
     policy: Policy<'a>,
     assigner: Assigner<'a>,
+    taken: TakenNames,
     random: Random,
     now: Millis,
 }
@@ -62,7 +64,8 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
     };
     let policy = Policy::new(context, principal);
     let assigner = Assigner::new(context);
-    let mut planner = Planner { context, mirror, policy, assigner, random: Random::new(seed), now };
+    let taken = TakenNames::new(context);
+    let mut planner = Planner { context, mirror, policy, assigner, taken, random: Random::new(seed), now };
     match action {
         Action::Start { survey, from_ms, is_failback } => {
             planner.start_all(&survey, from_ms, is_failback).unwrap_or_else(whole)
@@ -372,6 +375,7 @@ impl<'a> Planner<'a> {
         let partitions = assigned
             .into_iter()
             .map(|replicas| Partition { leader_epoch, ..self.assigner.partition(replicas) });
+        self.taken.take(&name)?;
         Ok(create_topics::records(self.context, &name, id, &overrides, partitions))
     }
 

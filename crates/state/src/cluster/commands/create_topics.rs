@@ -12,6 +12,7 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 
 use super::alter_configs::record;
 use super::assignment::{self, Assigner};
+use super::guard_case::TakenNames;
 use super::policy::Policy;
 use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
 use crate::cluster::ConfigResource;
@@ -72,11 +73,12 @@ pub(super) fn decide(context: &Context<'_>, command: CreateTopics) -> Decision<C
     let mut random = Random::new(command.seed);
     let assigner = Assigner::new(context);
     let policy = Policy::new(context, command.principal);
+    let mut taken = TakenNames::new(context);
     each_once(
         command.topics,
         |topic| topic.name.clone(),
         command.validate_only,
-        |topic, changes| create(context, &assigner, &policy, topic, &mut random, changes),
+        |topic, changes| create(context, &assigner, &policy, topic, &mut random, &mut taken, changes),
     )
 }
 
@@ -102,6 +104,7 @@ fn create(
     policy: &Policy<'_>,
     topic: &NewTopic,
     random: &mut Random,
+    taken: &mut TakenNames,
     changes: &mut Vec<Change>,
 ) -> Result<CreatedTopic, CommandError> {
     check_name(context, &topic.name)?;
@@ -124,6 +127,7 @@ fn create(
         &topic.name,
         TopicChange::Create { partitions: assigned.len(), replicas, overrides: &overrides },
     )?;
+    taken.take(&topic.name)?;
     let mut id = TopicId(random.id());
     while context.state.topic(id).is_some() {
         id = TopicId(random.id());

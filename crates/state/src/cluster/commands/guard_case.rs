@@ -1,0 +1,38 @@
+//! Refuses topic names that differ only in case, where the file system ignores case, as it does by default on macOS.
+//!
+//! The partitions of `orders` and `Orders` would share their folders there, and overwrite each other's records.
+
+use std::collections::BTreeMap;
+
+use chronik_types::{ErrorCode, Name};
+
+use super::{CommandError, Context, METADATA_TOPIC};
+use crate::cluster::InternalTopic;
+
+/// The names that are taken during one request, by their lower-case form. `None` if the file system tells them apart.
+pub(super) struct TakenNames(Option<BTreeMap<String, Name>>);
+
+impl TakenNames {
+    pub(super) fn new(context: &Context<'_>) -> TakenNames {
+        TakenNames(context.options.ignores_case.then(|| {
+            let internal = InternalTopic::all(&context.options.file).map(|(name, _)| name);
+            let reserved = internal.chain([METADATA_TOPIC]).map(Name::from);
+            let names = reserved.chain(context.state.topics().map(|topic| topic.name.clone()));
+            names.map(|name| (name.to_ascii_lowercase(), name)).collect()
+        }))
+    }
+
+    /// Takes the name of a topic that has passed all other checks.
+    pub(super) fn take(&mut self, name: &Name) -> Result<(), CommandError> {
+        let Some(taken) = &mut self.0 else { return Ok(()) };
+        let other = taken.entry(name.to_ascii_lowercase()).or_insert_with(|| name.clone());
+        if other == name {
+            return Ok(());
+        }
+        let message = format!(
+            "{name} and the topic {other} would share their folders, because the file system of the log directory \
+             ignores case. Choose another name."
+        );
+        Err(CommandError::new(ErrorCode::InvalidTopicException, message))
+    }
+}
