@@ -1,16 +1,16 @@
 # The image that `cargo xtask image` writes without an engine, for where there is one. In the checkout's root:
 #   docker build --file deploy/Dockerfile --tag chronik .
-FROM rust:1-alpine AS build
-RUN apk add --no-cache ca-certificates musl-dev
+FROM rust:1-bookworm AS build
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked --package chronik --bin chronik && mkdir --parents /root-fs/var/lib/chronik \
-    && strip -o /root-fs/chronik target/dist/chronik
+RUN cargo build --release --locked --features ring && mkdir /root-fs /data \
+    && strip -o /root-fs/chronik target/release/chronik \
+    && ldd /root-fs/chronik | grep --only-matching '/[^ ]*' | xargs cp --parents --target-directory /root-fs
 
 FROM scratch
-COPY --from=build /root-fs/chronik /chronik
+COPY --from=build /root-fs /
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build --chown=65532:65532 /root-fs/var/lib/chronik /var/lib/chronik
+COPY --from=build --chown=65532:65532 /data /var/lib/chronik
 USER 65532:65532
 WORKDIR /var/lib/chronik
 ENV KAFKA_LOG_DIRS=/var/lib/chronik PATH=/bin:/usr/bin:/usr/sbin

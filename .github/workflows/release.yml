@@ -1,4 +1,4 @@
-# For a tag such as v0.1.0: builds the release on x86-64 and on Arm, and drafts a GitHub release with the files of both.
+# For a tag such as v0.1.0: builds for Linux on x86-64 and Arm and for macOS, and drafts a GitHub release of all.
 name: release
 
 on:
@@ -12,7 +12,7 @@ jobs:
   build:
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
@@ -21,20 +21,27 @@ jobs:
           persist-credentials: false
       - name: Check that the tag is the version
         run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-      - name: Install the tools
+      - name: Install BusyBox
+        if: runner.os == 'Linux'
         run: |
           sudo apt-get update
           sudo apt-get install --yes busybox-static
+      - name: Install Rust
+        run: |
           rustup toolchain install 1.95 --profile minimal
           rustup default 1.95
       - name: Build
         run: cargo xtask release --out target/files
-      - name: Start what was built
+      - name: Start the wheel's binary
         working-directory: target/files
         run: |
           python3 -m venv "$RUNNER_TEMP/python"
           "$RUNNER_TEMP/python/bin/pip" install ./chronik-*.whl
           "$RUNNER_TEMP/python/bin/chronik" dev -- "$RUNNER_TEMP/python/bin/chronik" topic create orders
+      - name: Start the image
+        if: runner.os == 'Linux'
+        working-directory: target/files
+        run: |
           docker load --input chronik-image-*.tar
           docker compose --file docker-compose.cluster.yml up --wait
           curl --fail --silent --show-error --output /dev/null http://localhost:9404/

@@ -133,7 +133,7 @@ def chronik_binary():
     """Returns CHRONIK_BIN, or builds this tree: in release mode for the long form, else in the working profile."""
     if os.environ.get("CHRONIK_BIN"):
         return pathlib.Path(os.environ["CHRONIK_BIN"]).resolve()
-    release = ["--release", "--locked"] if options.long else []
+    release = ["--release", "--locked", "--features=ring"] if options.long else []
     subprocess.run(["cargo", "build", "--package", "chronik", *release], cwd=ROOT, check=True)
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / sized("debug", "release") / "chronik"
 
@@ -158,7 +158,7 @@ def xtask(*args, is_shipped):
     """Runs an xtask command that packages a binary: the one that is shipped, which it builds, or the one under test."""
     program = os.environ.get("CHRONIK_XTASK")
     command = [os.path.abspath(program)] if program else ["cargo", "xtask"]
-    return _run([*command, *args, *([] if is_shipped else ["--dynamic", chronik_binary()])], cwd=ROOT)
+    return _run([*command, *args, *([] if is_shipped else ["--binary", chronik_binary()])], cwd=ROOT)
 
 
 @functools.cache

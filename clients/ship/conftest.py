@@ -8,7 +8,7 @@ import tarfile
 import pytest
 
 from harness import install, proc
-from harness.options import options
+from harness.options import options, sized
 
 
 @pytest.fixture(scope="session")
@@ -26,7 +26,7 @@ def release(tmp_path_factory):
     else:
         install.apt("busybox", "busybox-static")
         folder = tmp_path_factory.mktemp("release")
-        install.xtask("release", "--out", folder, is_shipped=options.long)
+        install.xtask("release", "--out", folder, *sized(["--uncompressed"], []), is_shipped=options.long)
     return find
 
 
@@ -42,5 +42,5 @@ def unpacked(release, tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def libraries(unpacked):
-    """The paths of the shared libraries that the release's binary needs. The shipped one needs none."""
+    """The paths of the shared libraries that the release's binary needs."""
     return re.findall(r"/\S+", proc.run(["ldd", unpacked / "chronik"], expect=None))

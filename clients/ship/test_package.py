@@ -37,6 +37,14 @@ def test_symbols_belong_to_the_binary(release, unpacked, tmp_path):
     assert 'Symbol "main" is' in proc.run([*gdb, shutil.copy(unpacked / "chronik", tmp_path)])
 
 
+@pytest.mark.long
+def test_binary_needs_no_newer_glibc_than_the_docs_name(release, unpacked):
+    named = re.search(r"glibc 2\.(\d+) or newer", (install.ROOT / "README.md").read_text())[1]
+    needed = re.findall(r"GLIBC_2\.(\d+)", proc.run(["objdump", "--dynamic-syms", unpacked / "chronik"]))
+    assert max(map(int, needed)) == int(named)
+    assert f"manylinux_2_{named}_" in release("*.whl").name
+
+
 def test_helm_reads_the_chart(release, unpacked):
     version = unpacked.name.split("-")[1]
     rendered = proc.run([install.kubernetes() / "helm", "template", "kafka", release("chronik-*.tgz"),
@@ -56,8 +64,8 @@ def test_wheel_has_the_command_and_the_fixture_of_the_docs(release, tmp_path):
 
 
 @pytest.mark.long
-def test_actionlint_accepts_the_workflow():
-    proc.run([install.actionlint(), install.ROOT / ".github/workflows/release.yml"])
+def test_actionlint_accepts_the_workflows():
+    proc.run([install.actionlint(), *install.ROOT.glob(".github/workflows/*.yml")])
 
 
 def test_archive_runs_where_it_is_unpacked_and_accepts_its_samples(unpacked):

@@ -48,9 +48,7 @@ fn program() -> Result<PathBuf, String> {
     if runs(&on_path) {
         return Ok(on_path);
     }
-    let home =
-        std::env::var_os("HOME").ok_or("cargo-deny is missing, and there is no HOME to install it in")?;
-    let folder = Path::new(&home).join(".cache/chronik-tools").join(PACKAGE);
+    let folder = crate::tools::cache().map_err(|error| error.to_string())?.join(PACKAGE);
     let cached = folder.join("bin/cargo-deny");
     if runs(&cached) {
         return Ok(cached);

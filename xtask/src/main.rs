@@ -12,10 +12,12 @@ mod ci;
 mod deny;
 mod fuzz;
 mod image;
+mod macos;
 mod release;
 mod repo;
 mod step;
 mod tidy;
+mod tools;
 
 use std::process::ExitCode;
 
@@ -38,9 +40,11 @@ enum Command {
     Ci(ci::Options),
     /// Check licences, sources and known vulnerabilities of the dependencies
     Deny,
+    /// Check on Linux that the tree compiles for macOS
+    CheckMacos(macos::Options),
     /// Build the fuzz targets and run them for a bounded time on the checked-in corpus
     Fuzz(fuzz::Options),
-    /// Build the static binary and one container image, without a container engine
+    /// Build the binary and one container image, without a container engine
     Image(image::Options),
     /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences and checksums
     Release(release::Options),
@@ -63,6 +67,7 @@ fn run(command: Command) -> Result<()> {
         Command::Tidy => tidy::run(),
         Command::Ci(options) => ci::run(&options),
         Command::Deny => deny::run(),
+        Command::CheckMacos(options) => macos::run(&options),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::Image(options) => image::run(&options),
         Command::Release(options) => release::run(&options),

@@ -1,5 +1,5 @@
-//! The files in an image: the program, the public root certificates and the data directory. The test image adds a
-//! shell, and the scripts with which Testcontainers' modules start Kafka.
+//! The files in an image: the program, its C library, the public root certificates and the data directory. The test
+//! image adds a shell, and the scripts with which Testcontainers' modules start Kafka.
 //!
 //! Paths are sorted, so that a directory precedes its contents and the image is reproducible.
 

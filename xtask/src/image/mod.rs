@@ -1,6 +1,6 @@
 //! `cargo xtask image`: builds one container image without a container engine.
 //!
-//! It builds the static binary, lays out the root file system, and writes an archive that `docker load`, `podman load`
+//! It builds the binary, lays out the root file system, and writes an archive that `docker load`, `podman load`
 //! and any OCI tool can read. The output is reproducible. `--for-tests` builds the variant that Testcontainers can
 //! start, and `--for-strimzi` the one for Strimzi's operator.
 
@@ -39,6 +39,7 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
+    build::check_glibc()?;
     let repo = Repo::open()?;
     let out = options.out.clone().unwrap_or(repo.target_dir()?.join("image"));
     let kind = match (options.for_tests, options.for_strimzi) {
@@ -69,6 +70,6 @@ pub fn contents(kind: Kind, binary: &Binary, choice: &Choice) -> Result<Contents
         Kind::ForTests => contents::for_tests(program, choice.busybox()?),
         Kind::ForStrimzi => contents::for_strimzi(program),
     };
-    contents::add_libraries(&mut contents, &binary.libraries)?;
+    contents::add_libraries(&mut contents, &binary.libraries()?)?;
     Ok(contents)
 }

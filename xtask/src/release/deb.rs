@@ -1,48 +1,38 @@
-//! Builds the `.deb`: an `ar` archive of the format version, dpkg's control files (`deb(5)`), and the files to install.
+//! Lays out the files of the `.deb`, which `dpkg-deb` packs.
 
 use anyhow::Result;
 
-use super::{Files, LICENCES, Parts, tar_gz};
+use super::{Files, LICENCES, Parts, pack};
+use crate::image::config::ARCHITECTURE;
 use crate::repo::Repo;
+use crate::step::Step;
 
-/// The CPU architecture, by its Debian name.
-const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 const CONFIGURATION: &str = "etc/chronik/server.properties";
 
-/// Returns the package's file name, following Debian's convention.
-pub fn file_name(version: &str) -> String {
-    format!("chronik_{version}_{ARCHITECTURE}.deb")
-}
-
-/// Builds the package.
+/// Builds the package, and returns its file's name and content.
 ///
 /// # Errors
-/// A file is missing from the repository.
-pub fn build(repo: &Repo, parts: &Parts) -> Result<Vec<u8>> {
-    let files = files(repo, parts)?;
+/// A file is missing from the repository, or `dpkg-deb` is not installed.
+pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
+    let mut files = files(repo, parts)?;
     let bytes: usize = files.values().map(|(_, content)| content.len()).sum();
     let control = format!(
         "Package: chronik\nVersion: {}\nArchitecture: {ARCHITECTURE}\nMaintainer: The Chronik authors <chronik@localhost>\n\
-         Installed-Size: {}\nDepends: passwd\nSection: net\nPriority: optional\n\
+         Installed-Size: {}\nDepends: libc6 (>= 2.{}), passwd\nSection: net\nPriority: optional\n\
          Description: Apache Kafka, node for node, in one small binary\n \
          A broker and controller that speaks Kafka's protocol, and keeps Kafka's files.\n",
         parts.version,
-        bytes.div_ceil(1024)
+        bytes.div_ceil(1024),
+        parts.binary.glibc_minor()?
     );
-    let mut control_files = Files::from([
-        ("control".to_owned(), (false, control.into_bytes())),
-        ("conffiles".to_owned(), (false, format!("/{CONFIGURATION}\n").into_bytes())),
-    ]);
+    files.insert("DEBIAN/control".to_owned(), (false, control.into_bytes()));
+    files.insert("DEBIAN/conffiles".to_owned(), (false, format!("/{CONFIGURATION}\n").into_bytes()));
     for script in ["postinst", "prerm"] {
-        control_files
-            .insert(script.to_owned(), (true, repo.read(&format!("deploy/package/{script}"))?.into_bytes()));
+        let text = repo.read(&format!("deploy/package/{script}"))?;
+        files.insert(format!("DEBIAN/{script}"), (true, text.into_bytes()));
     }
-    let members = [
-        ("debian-binary", b"2.0\n".to_vec()),
-        ("control.tar.gz", tar_gz(&control_files, parts.compression)?),
-        ("data.tar.gz", tar_gz(&files, parts.compression)?),
-    ];
-    Ok(ar(&members))
+    let level = parts.compression.level();
+    pack(&files, Step::new("deb", &format!("dpkg-deb --root-owner-group -Zgzip -z{level} --build in out")))
 }
 
 fn files(repo: &Repo, parts: &Parts) -> Result<Files> {
@@ -50,7 +40,7 @@ fn files(repo: &Repo, parts: &Parts) -> Result<Files> {
     // Drop the unit's opening comment, which is for manual installation.
     let unit = &unit[unit.find("[Unit]").unwrap_or(0)..];
     let mut files = Files::from([
-        ("usr/bin/chronik".to_owned(), (true, parts.program.clone())),
+        ("usr/bin/chronik".to_owned(), (true, parts.binary.program.clone())),
         ("usr/lib/systemd/system/chronik.service".to_owned(), (false, unit.as_bytes().to_vec())),
         (CONFIGURATION.to_owned(), (false, repo.read("deploy/package/server.properties")?.into_bytes())),
         ("usr/share/doc/chronik/copyright".to_owned(), (false, repo.read("LICENSE")?.into_bytes())),
@@ -65,32 +55,4 @@ fn files(repo: &Repo, parts: &Parts) -> Result<Files> {
         files.insert(place.to_owned(), (false, parts.completions[shell].clone()));
     }
     Ok(files)
-}
-
-/// Writes an archive in the common `ar(5)` format: each member follows a 60-byte header and is padded to an even
-/// length.
-fn ar(members: &[(&str, Vec<u8>)]) -> Vec<u8> {
-    let mut archive = b"!<arch>\n".to_vec();
-    for (name, content) in members {
-        let header = format!("{name:<16}{:<12}{:<6}{:<6}{:<8}{:<10}`\n", 0, 0, 0, 100_644, content.len());
-        archive.extend_from_slice(header.as_bytes());
-        archive.extend_from_slice(content);
-        if content.len() % 2 == 1 {
-            archive.push(b'\n');
-        }
-    }
-    archive
-}
-
-#[cfg(test)]
-mod tests {
-    use super::ar;
-
-    #[test]
-    fn members_have_a_header_and_even_padding() {
-        let archive = ar(&[("a", b"odd".to_vec()), ("b", b"even".to_vec())]);
-        assert_eq!(archive.len(), 8 + 60 + 4 + 60 + 4);
-        assert_eq!(&archive[8 + 58..8 + 60 + 4], b"`\nodd\n");
-        assert!(archive[8 + 60 + 4..].starts_with(b"b               0"));
-    }
 }

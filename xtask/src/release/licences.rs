@@ -21,11 +21,13 @@ The source of each crate is on crates.io.
 
 In the binary:
 Rust's standard library: MIT OR Apache-2.0
-musl, the C library: MIT
+LLVM's libunwind, on Linux: Apache-2.0 WITH LLVM-exception
+Zig's compiler runtime, on Linux: MIT
 htmx, in the console: 0BSD
 uPlot, in the console: MIT
 
 In the images:
+The GNU C Library, unchanged from the building machine's distribution: LGPL-2.1-or-later
 Mozilla's root certificates, from the crate webpki-root-certs: CDLA-Permissive-2.0
 BusyBox, only in chronik-test, unchanged from the package busybox-static: GPL-2.0-only
 
@@ -78,7 +80,8 @@ struct EdgeKind {
 
 /// Returns the list as plain text.
 pub fn list(repo: &Repo) -> Result<String> {
-    let metadata: Metadata = repo.metadata(&["--locked", "--filter-platform", &build::target()])?;
+    let metadata: Metadata =
+        repo.metadata(&["--locked", "--features=chronik/ring", "--filter-platform", &build::target()])?;
     let mut list = PREFACE.to_owned();
     let mut users_by_text = BTreeMap::<String, BTreeSet<String>>::new();
     for Package { name, version, license, manifest_path, .. } in shipped(&metadata) {

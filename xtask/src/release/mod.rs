@@ -1,17 +1,19 @@
-//! `cargo xtask release`: writes all that is shipped for this machine's processor into one folder.
+//! `cargo xtask release`: writes all that is shipped for this machine's system and processor into one folder.
 //!
-//! The files depend only on the binary and the checkout. One that differs between processors has the processor in its
-//! name, so the folders of several machines can be merged; only their `SHA256SUMS` must be joined.
+//! The files depend only on the binary, the checkout and, for the images, this machine's C library. One that differs
+//! between processors has the processor in its name, so the folders of several machines can be merged; only their
+//! `SHA256SUMS` must be joined.
 
 mod deb;
 mod licences;
 mod wheel;
 
 use std::collections::BTreeMap;
-use std::env::consts::ARCH;
+use std::env::consts::{ARCH, OS};
 use std::fmt::Write;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -23,10 +25,13 @@ use crate::image::archive::{add_file, add_folder, sha256};
 use crate::image::config::{Kind, Label};
 use crate::image::{self, build};
 use crate::repo::Repo;
+use crate::step::Step;
 
 /// The name of the list of dependencies inside a package.
 const LICENCES: &str = "THIRD-PARTY.txt";
 const COMPOSE: &str = "docker-compose.cluster.yml";
+/// The time of all files in a package, in seconds since 1970: the first day that a zip file can name.
+const FILE_TIME: &str = "315532800";
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -35,6 +40,9 @@ pub struct Options {
     out: Option<PathBuf>,
     #[command(flatten)]
     choice: build::Choice,
+    /// Save the time of compressing, for tests
+    #[arg(long)]
+    uncompressed: bool,
 }
 
 /// Files by path: whether they can be executed, and their content.
@@ -43,7 +51,7 @@ type Files = BTreeMap<String, (bool, Vec<u8>)>;
 /// What goes into the packages.
 struct Parts {
     version: String,
-    program: Vec<u8>,
+    binary: build::Binary,
     licences: Vec<u8>,
     compression: Compression,
     /// The completion scripts, by shell.
@@ -69,41 +77,51 @@ pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let version = version(&repo)?;
     // What can be missing is read before the long build.
-    options.choice.busybox()?;
+    if build::IS_LINUX {
+        options.choice.busybox()?;
+        build::check_glibc()?;
+        build::output(Command::new("dpkg-deb").arg("--version")).context("install the package dpkg")?;
+    }
     let licences = licences::list(&repo)?.into_bytes();
     let binary = options.choice.binary(&repo)?;
-    // A dynamically linked binary is large, and its packages are only installed by tests.
-    let compression = if binary.libraries.is_empty() { Compression::best() } else { Compression::none() };
-    let completions =
-        ["bash", "zsh", "fish"].into_iter().map(|shell| Ok((shell, completions(&binary.path, shell)?)));
-    let parts = Parts {
-        version: version.clone(),
-        program: binary.program.clone(),
-        licences,
-        compression,
-        completions: completions.collect::<Result<_>>()?,
-    };
+    let compression = if options.uncompressed { Compression::none() } else { Compression::best() };
+    let mut completions = BTreeMap::new();
+    for shell in ["bash", "zsh", "fish"] {
+        let script = build::output(Command::new(&binary.path).args(["completions", shell]))?;
+        completions.insert(shell, script.into_bytes());
+    }
+    let parts = Parts { version: version.clone(), binary, licences, compression, completions };
     let path = options.out.clone().unwrap_or(repo.target_dir()?.join(format!("chronik-{version}")));
     fs::create_dir_all(&path).with_context(|| format!("create {}", path.display()))?;
     let mut folder = Folder { path, checksums: String::new() };
 
-    let name = format!("chronik-{version}-linux-{ARCH}");
+    let name = format!("chronik-{version}-{OS}-{ARCH}");
     folder.write(&format!("{name}.tar.gz"), &tar_gz(&archive(&repo, &parts, &name)?, compression)?)?;
-    folder.write(&deb::file_name(&version), &deb::build(&repo, &parts)?)?;
-    folder.write(&wheel::file_name(&version), &wheel::build(&repo, &parts)?)?;
+    let (name, wheel) = wheel::build(&repo, &parts)?;
+    folder.write(&name, &wheel)?;
+    if build::IS_LINUX {
+        write_linux_files(&repo, parts, &options.choice, &mut folder)?;
+    }
+    let checksums = folder.checksums.clone();
+    folder.write("SHA256SUMS", checksums.as_bytes())
+}
+
+/// Writes the files for production, which runs on Linux only.
+fn write_linux_files(repo: &Repo, parts: Parts, choice: &build::Choice, folder: &mut Folder) -> Result<()> {
+    let (name, deb) = deb::build(repo, &parts)?;
+    folder.write(&name, &deb)?;
+    let Parts { version, binary, licences, compression, .. } = parts;
     for kind in [Kind::Plain, Kind::ForTests, Kind::ForStrimzi] {
         let label = Label { kind, name: kind.name().to_owned(), version: version.clone() };
-        let image = image::archive::image(&image::contents(kind, &binary, &options.choice)?, &label)?;
+        let image = image::archive::image(&image::contents(kind, &binary, choice)?, &label)?;
         // Not compressed, because Podman 4.3 fails to load a gzipped archive with several tags.
         folder.write(&format!("{}-image-{version}-{ARCH}.tar", kind.name()), &image)?;
     }
     folder.write(COMPOSE, repo.read(COMPOSE)?.as_bytes())?;
-    folder.write(&format!("chronik-{version}.tgz"), &tar_gz(&chart(&repo)?, Compression::best())?)?;
+    folder.write(&format!("chronik-{version}.tgz"), &tar_gz(&chart(repo)?, Compression::best())?)?;
     let symbols = Files::from([(build::SYMBOLS.to_owned(), (false, binary.symbols))]);
     folder.write(&format!("chronik-symbols-{version}-{ARCH}.tar.gz"), &tar_gz(&symbols, compression)?)?;
-    folder.write(&format!("chronik-third-party-{version}-{ARCH}.txt"), &parts.licences)?;
-    let checksums = folder.checksums.clone();
-    folder.write("SHA256SUMS", checksums.as_bytes())
+    folder.write(&format!("chronik-third-party-{version}-{ARCH}.txt"), &licences)
 }
 
 /// Returns the version, after checking that it suits every package.
@@ -123,17 +141,30 @@ fn version(repo: &Repo) -> Result<String> {
     Ok(version)
 }
 
-/// Runs the binary to generate the completion script for `shell`.
-fn completions(binary: &Path, shell: &str) -> Result<Vec<u8>> {
-    let printed = Command::new(binary).args(["completions", shell]).output();
-    let printed = printed.with_context(|| format!("run {}", binary.display()))?;
-    ensure!(printed.status.success(), "completions {shell}: {}", String::from_utf8_lossy(&printed.stderr));
-    Ok(printed.stdout)
+/// Runs a tool that packs the folder `in`, which gets `files`, into one file in the folder `out`. Returns that file's
+/// name and content.
+fn pack(files: &Files, tool: Step) -> Result<(String, Vec<u8>)> {
+    let work = tempfile::tempdir()?;
+    let [input, out] = ["in", "out"].map(|name| work.path().join(name));
+    for (path, (is_program, content)) in files {
+        let path = input.join(path);
+        fs::create_dir_all(path.parent().context("a file lies in a folder")?)?;
+        fs::write(&path, content)?;
+        // The modes must not depend on the umask.
+        for part in path.ancestors().take_while(|part| part.starts_with(&input)) {
+            let mode = if *is_program || part != path { 0o755 } else { 0o644 };
+            fs::set_permissions(part, fs::Permissions::from_mode(mode))?;
+        }
+    }
+    fs::create_dir(&out)?;
+    tool.env("SOURCE_DATE_EPOCH", FILE_TIME).run(work.path())?;
+    let packed = fs::read_dir(out)?.next().context("the tool has written no file")??;
+    Ok((packed.file_name().to_string_lossy().into_owned(), fs::read(packed.path())?))
 }
 
-/// Returns the files of the `.tar.gz`, which can be unpacked anywhere on any Linux.
+/// Returns the files of the `.tar.gz`, which can be unpacked anywhere.
 fn archive(repo: &Repo, parts: &Parts, name: &str) -> Result<Files> {
-    let mut files = Files::from([(format!("{name}/chronik"), (true, parts.program.clone()))]);
+    let mut files = Files::from([(format!("{name}/chronik"), (true, parts.binary.program.clone()))]);
     for file in ["LICENSE", "CHANGELOG.md"] {
         files.insert(format!("{name}/{file}"), (false, repo.read(file)?.into_bytes()));
     }

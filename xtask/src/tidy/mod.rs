@@ -1,4 +1,4 @@
-//! Rules about the code that are tests: each finding says where, what, and what to do instead.
+//! Rules about the code, which CI checks: each finding says where, what, and what to do instead.
 //!
 //! A rule is one file with one `check` that takes the checkout and returns its findings. Rules read files
 //! and cargo's dependency graph only, so `tidy` takes a few seconds.
@@ -15,6 +15,7 @@ mod root_entries;
 mod sizes;
 mod source;
 mod statements;
+mod systems;
 mod unsafe_code;
 
 use std::fmt;
@@ -62,6 +63,7 @@ const RULES: &[Rule] = &[
     ("comments", comments::check),
     ("statements", statements::check),
     ("mechanisms", mechanisms::check),
+    ("systems", systems::check),
     ("unsafe", unsafe_code::check),
     ("docs", docs::check),
     ("generated", generated::check),
@@ -69,7 +71,7 @@ const RULES: &[Rule] = &[
 ];
 
 /// Every finding of every rule, sorted by place.
-pub fn findings() -> Result<Vec<Finding>> {
+fn findings() -> Result<Vec<Finding>> {
     let repo = Repo::open()?;
     let mut all = Vec::new();
     for (_, check) in RULES {
@@ -90,14 +92,4 @@ pub fn run() -> Result<()> {
         return Ok(());
     }
     bail!("tidy: {} findings", findings.len());
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_tree_is_tidy() {
-        let findings = super::findings().unwrap();
-        let report: Vec<String> = findings.iter().map(ToString::to_string).collect();
-        assert!(report.is_empty(), "{}", report.join("\n"));
-    }
 }

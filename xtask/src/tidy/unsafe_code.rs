@@ -9,10 +9,10 @@ use crate::repo::Repo;
 
 /// Each file that may use `unsafe`, and why it needs to.
 const ALLOWED: &[(&str, &str)] = &[
-    ("crates/chronik/src/memmove.rs", "a `memcpy` that is faster than musl's"),
-    ("crates/log/src/disk/page_cache.rs", "a system call that no crate wraps"),
+    ("crates/os/src/lib.rs", "`sigaction`, which rustix does not wrap"),
+    ("crates/os/src/linux/page_cache.rs", "a system call that no crate wraps"),
+    ("crates/os/src/linux/sockets.rs", "a socket option that no crate wraps"),
     ("crates/security/src/tls/short_pss.rs", "RSA-PSS with short keys, which `aws-lc-rs` does not wrap"),
-    ("crates/server/src/listener/low_water.rs", "a socket option that no crate wraps"),
     (
         "crates/tier/src/bucket/oaep.rs",
         "RSA-OAEP with SHA3-512, which AWS-LC has and `aws-lc-rs` does not wrap",

@@ -1,0 +1,24 @@
+//! `cargo xtask check-macos`: type-checks the tree for Apple silicon on a machine that runs Linux.
+
+use anyhow::Result;
+
+use crate::repo::Repo;
+use crate::tools;
+
+/// Checks our crates as a release build sees them, without the planted faults. Third-party crates stay as they are.
+const BINARY: &str = "--package chronik \
+    --config profile.dev.debug-assertions=false --config profile.dev.package.'*'.debug-assertions=true";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Check the whole workspace with its tests, instead of the binary without debug assertions
+    #[arg(long)]
+    workspace: bool,
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    let repo = Repo::open()?;
+    let selection = if options.workspace { "--workspace --all-targets" } else { BINARY };
+    let check = format!("check --quiet {selection}");
+    tools::cargo_with_zig(&check, "aarch64-apple-darwin", repo.root())?.run(repo.root()).map(drop)
+}

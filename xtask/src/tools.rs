@@ -1,0 +1,44 @@
+//! Installs the Python tools that packaging and cross-compiling need into a cache, each on first use.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use crate::step::Step;
+
+/// Returns the folder that holds the tools, each in a folder that is named after its version.
+pub fn cache() -> Result<PathBuf> {
+    let home = std::env::home_dir().context("there is no HOME to install tools in")?;
+    Ok(home.join(".cache/chronik-tools"))
+}
+
+/// Returns a step that runs a cargo command with Zig as the C compiler and linker, for another system or an older
+/// glibc. `target` is a Rust target, optionally followed by a dot and the version of glibc.
+pub fn cargo_with_zig(arguments: &str, target: &str, root: &Path) -> Result<Step> {
+    let triple = target.split_once('.').map_or(target, |(triple, _)| triple);
+    if !triple.starts_with(std::env::consts::ARCH) || !triple.contains(std::env::consts::OS) {
+        Step::new("target", "rustup target add").argument(triple).run(root)?;
+    }
+    let programs = from_pypi("cargo-zigbuild==0.24.1 ziglang==0.15.2")?;
+    Ok(Step::new("zig", &format!("cargo-zigbuild {arguments} --target {target}"))
+        .program(&programs.join("cargo-zigbuild"))
+        .env("CARGO_ZIGBUILD_PYTHON_PATH", &programs.join("python").to_string_lossy()))
+}
+
+/// Returns the `bin` folder of a virtual environment that has these packages, which are separated by spaces.
+pub fn from_pypi(packages: &str) -> Result<PathBuf> {
+    let folder = cache()?.join(packages.replace("==", "-").replace(' ', "-"));
+    fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
+    let lock = File::open(&folder)?;
+    lock.lock()?;
+    let (programs, done) = (folder.join("bin"), folder.join("installed"));
+    if !done.exists() {
+        Step::new("venv", "python3 -m venv .").run(&folder)?;
+        Step::new("pip", &format!("pip install --quiet --disable-pip-version-check {packages}"))
+            .program(&programs.join("pip"))
+            .run(&folder)?;
+        fs::write(done, "")?;
+    }
+    Ok(programs)
+}
