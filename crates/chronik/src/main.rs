@@ -15,8 +15,6 @@ mod examples;
 mod first_users;
 mod format;
 mod log;
-#[cfg(all(target_arch = "x86_64", target_os = "linux", any(target_env = "musl", test)))]
-mod memmove;
 #[cfg(test)]
 mod pages;
 mod replay;
@@ -28,8 +26,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // The allocator asks for huge pages, of which an idle node fills only a small part. If disabling them fails, the
-    // node merely uses more memory.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    // The allocator asks for huge pages, of which an idle node fills only a small part.
+    chronik_os::disable_huge_pages();
     cli::main()
 }

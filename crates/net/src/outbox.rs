@@ -2,16 +2,13 @@
 //! from the page cache.
 
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io::{self, ErrorKind, IoSlice};
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use chronik_wire::Outgoing;
 use chronik_wire::file_range::FileRange;
-use rustix::io::Errno;
 
 const SLICES_MAX: usize = 64;
 
@@ -97,7 +94,7 @@ impl Outbox {
         let gone =
             || io::Error::new(ErrorKind::UnexpectedEof, "the log was truncated while it was being sent");
         let file = range.source.descriptor().ok_or_else(gone)?;
-        let send = || rustix::fs::sendfile(socket, file, Some(&mut { range.position }), range.len);
+        let send = || chronik_os::send_file(socket, file, range.position, range.len);
         let sent = if checked.elapsed() < CACHED_FOR {
             send()
         } else if range.source.is_cached() {
@@ -105,16 +102,7 @@ impl Outbox {
             send()
         } else {
             tokio::task::block_in_place(send)
-        };
-        if matches!(sent, Err(Errno::INVAL | Errno::NOSYS)) {
-            // The file system does not support `sendfile`.
-            let mut bytes = vec![0; range.len];
-            let file = File::from(file.try_clone_to_owned()?);
-            tokio::task::block_in_place(|| file.read_exact_at(&mut bytes, range.position))?;
-            self.chunks[0] = Chunk::Memory(bytes.into());
-            return Ok(0);
-        }
-        let sent = sent?;
+        }?;
         if sent == 0 {
             return Err(gone());
         }
@@ -141,6 +129,7 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
     use std::io::Write;
     use std::os::fd::AsFd;
     use std::sync::Arc;

@@ -70,7 +70,7 @@ impl Transport for TcpStream {
                 }
                 outgoing.drain_into(|slices, is_before_file| {
                     // The fields before a file's records should not be a packet of their own.
-                    let flags = libc::MSG_NOSIGNAL | if is_before_file { libc::MSG_MORE } else { 0 };
+                    let flags = chronik_os::send_flags(is_before_file);
                     match slices {
                         [only] => socket.send_with_flags(only, flags),
                         _ => socket.send_vectored_with_flags(slices, flags),

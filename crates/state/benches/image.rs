@@ -127,6 +127,5 @@ fn memory(snapshot: &[Bytes], partitions: usize) {
 
 /// Resident bytes of this process.
 fn resident() -> usize {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap();
-    statm.split(' ').nth(1).unwrap().parse::<usize>().unwrap() * 4096
+    chronik_os::process_usage(None).resident_bytes.unwrap_or(0) as usize
 }

@@ -11,6 +11,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Seek, Write};
 use std::ops::Range;
+use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -212,8 +213,7 @@ impl Partial {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let at = self.file.stream_position()?;
         self.file.write_all(bytes)?;
-        // Dirty pages are written, not dropped. If the advice fails, the sync writes them.
-        let _ = rustix::fs::fadvise(&self.file, at, None, rustix::fs::Advice::DontNeed);
+        chronik_os::advise_unneeded(self.file.as_fd(), at, bytes.len() as u64);
         Ok(())
     }
 

@@ -486,7 +486,7 @@ fn a_copied_directory_is_the_node_again() {
     node.run(&["produce", "orders"], "coffee\n");
     assert_eq!(node.stop().0, Some(0));
     let copy = dir.path().join("copy");
-    let copied = std::process::Command::new("cp").arg("--archive").args([&data, &copy]).status().unwrap();
+    let copied = std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap();
     assert!(copied.success());
     let node = Node::start(&data, &[]);
     node.run(&["topic", "delete", "orders"], "");

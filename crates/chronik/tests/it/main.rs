@@ -18,5 +18,7 @@ mod queues;
 mod recover;
 mod samples;
 mod security;
+// Needs `/proc` and GNU's `env`.
+#[cfg(target_os = "linux")]
 mod surroundings;
 mod voters;

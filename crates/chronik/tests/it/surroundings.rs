@@ -133,6 +133,24 @@ fn a_node_does_not_wait_for_the_reader_of_its_log() {
 }
 
 #[test]
+fn a_node_that_nohup_has_started_keeps_ignoring_hangups() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut child = Command::new("nohup")
+        .args([env!("CARGO_BIN_EXE_chronik"), "start", "--set=chronik.http.listener="])
+        .arg("--set=listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0")
+        .current_dir(&dir)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let node = Process { log: Some(lines(BufReader::new(child.stdout.take().unwrap()))), child };
+    node.wait_for_log(" ready ");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.child.id())).unwrap();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
+    // SIGHUP is the lowest bit.
+    assert_eq!(u64::from_str_radix(ignored.trim(), 16).unwrap() & 1, 1);
+}
+
+#[test]
 fn a_node_goes_on_without_a_log_and_stops_cleanly_with_its_terminal() {
     let dir = tempfile::tempdir().unwrap();
     let log_dirs = format!("log.dirs={}", dir.path().display());

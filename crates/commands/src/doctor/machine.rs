@@ -10,14 +10,12 @@ use chronik_admin::health::{self, Finding};
 use chronik_config::{Layers, Severity};
 use chronik_loader::Loaded;
 use chronik_loader::validate::validate;
-use rustix::fs::{FsWord, statfs, statvfs};
+use chronik_os::UnfitFileSystem;
+use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
 
 /// The recommended open file limit: enough for 13,000 clients and any number of partitions.
 const OPEN_FILES: u64 = 20_000;
-/// File system magic numbers, from `statfs(2)`.
-const TMPFS: FsWord = 0x0102_1994;
-const NFS: FsWord = 0x6969;
 
 /// Checks the open file limit and the configuration and, if the user named a configuration, its log directories.
 pub fn check(loaded: &anyhow::Result<Loaded>, is_named: bool) -> Vec<Finding> {
@@ -76,20 +74,18 @@ fn directory(dir: &Path) -> Vec<Finding> {
             remedy,
         ));
     }
-    if let Ok(kind) = statfs(&there).map(|found| found.f_type) {
-        match kind {
-            TMPFS => findings.push(Finding::warning(
-                "disk",
-                format!("{shown} is on a file system in memory"),
-                "set log.dirs to a disk: this data is lost when the machine restarts",
-            )),
-            NFS => findings.push(Finding::warning(
-                "disk",
-                format!("{shown} is on NFS"),
-                "set log.dirs to a local disk: a lost connection is a failed disk",
-            )),
-            _ => {}
-        }
+    match chronik_os::unfit_file_system(&there) {
+        Some(UnfitFileSystem::Memory) => findings.push(Finding::warning(
+            "disk",
+            format!("{shown} is on a file system in memory"),
+            "set log.dirs to a disk: this data is lost when the machine restarts",
+        )),
+        Some(UnfitFileSystem::Network) => findings.push(Finding::warning(
+            "disk",
+            format!("{shown} is on NFS"),
+            "set log.dirs to a local disk: a lost connection is a failed disk",
+        )),
+        None => {}
     }
     match statvfs(&there) {
         Ok(found) => {

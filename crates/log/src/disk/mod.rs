@@ -5,7 +5,6 @@
 //! a directory's entries (creations, renames, removals) by [`Disk::sync_dir`].
 
 pub mod memory;
-mod page_cache;
 pub mod real;
 
 use std::fmt::Debug;
@@ -17,9 +16,6 @@ use std::sync::Arc;
 use chronik_types::Millis;
 use parking_lot::Mutex;
 use rustix::io::Errno;
-
-/// The kernel caches aligned runs of up to this many bytes as one unit, and never drops a part of one.
-pub(crate) const CACHE_UNIT_MAX: u32 = 2 << 20;
 
 /// An open file. Positions and lengths are in bytes. Methods block and may be called from several threads.
 pub trait File: Send + Sync + Debug {

@@ -2,8 +2,6 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
-use std::mem::MaybeUninit;
-use std::num::NonZero;
 use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -13,13 +11,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use chronik_os::without_atime;
 use chronik_types::Millis;
-
 use rustix::buffer::spare_capacity;
-use rustix::fs::{AtFlags, CWD, FileType, FlockOperation, OFlags, RawDir, RenameFlags};
+use rustix::fs::{AtFlags, FileType, OFlags};
 use rustix::io::Errno;
 
-use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp, is_exhausted, page_cache};
+use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp, is_exhausted};
 
 /// The most parts one `pwritev` takes (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;
@@ -29,9 +27,6 @@ const SURPLUS_MAX: usize = 4096;
 
 /// The delay before retrying to open a directory after running out of file descriptors.
 const RETRY: Duration = Duration::from_millis(10);
-
-/// The size of the buffer for reading a directory.
-const LISTING_BYTES: usize = 16 << 10;
 
 /// How many threads share work on many files: one for each core, within this range. They also wait for the disk.
 const THREADS: RangeInclusive<usize> = 4..=16;
@@ -78,58 +73,16 @@ fn holds_secrets(path: &Path) -> bool {
     is_bootstrap || path.ancestors().take(2).any(|path| path.ends_with(METADATA_LOG))
 }
 
-/// The type of an ext4 file system (`statfs(2)`).
-const EXT4: u64 = 0xef53;
-
-/// File systems whose `syncfs` is known to reach the disk: ext4, XFS, btrfs.
-const SYNCFS_FILE_SYSTEMS: [u64; 3] = [EXT4, 0x5846_5342, 0x9123_683e];
-
-/// The first Linux version whose `syncfs` reports failed writes.
-const SYNCFS_REPORTS_ERRORS: (u32, u32) = (5, 8);
-
 /// Up to this many logs sync their own files, because a sync of the file system also waits for all other writers.
 const SINGLY_MAX: usize = 32;
 
-/// A file system that supports `syncfs`.
-#[derive(Debug)]
-struct RealFileSystem {
-    /// Opened before the first write, because the kernel does not report failures from before the open.
-    dir: fs::File,
-    /// Whether the disk's cache must be flushed again after `syncfs`. Without a journal, ext4 flushes it before it has
-    /// written the last inodes, so a power failure could take back the new lengths of files.
-    needs_flush: bool,
-}
-
-impl RealFileSystem {
-    fn open(path: &Path) -> Option<RealFileSystem> {
-        let release = fs::read_to_string("/proc/sys/kernel/osrelease").ok()?;
-        let mut numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
-        let reports_errors = (numbers.next()?, numbers.next()?) >= SYNCFS_REPORTS_ERRORS;
-        let dir = fs::File::open(path).ok()?;
-        let kind = rustix::fs::fstatfs(&dir).ok()?.f_type as u64;
-        let is_known = reports_errors && SYNCFS_FILE_SYSTEMS.contains(&kind);
-        let needs_flush = kind == EXT4 && !has_ext4_journal(Path::new("/sys"), dir.metadata().ok()?.dev());
-        is_known.then_some(RealFileSystem { dir, needs_flush })
-    }
-}
-
-/// Whether `sysfs` shows that the ext4 file system on `device` has a journal.
-fn has_ext4_journal(sysfs: &Path, device: u64) -> bool {
-    let link = sysfs.join(format!("dev/block/{}:{}", rustix::fs::major(device), rustix::fs::minor(device)));
-    let task = fs::read_link(link).ok().and_then(|path| {
-        fs::read_to_string(sysfs.join("fs/ext4").join(path.file_name()?).join("journal_task")).ok()
-    });
-    task.is_some_and(|task| task.trim().parse::<u32>().is_ok())
-}
-
-impl FileSystem for RealFileSystem {
+impl FileSystem for chronik_os::FileSystem {
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
         if count <= SINGLY_MAX {
             each();
             return Ok(());
         }
-        rustix::fs::syncfs(&self.dir)?;
-        if self.needs_flush { self.dir.sync_all() } else { Ok(()) }
+        chronik_os::FileSystem::sync(self)
     }
 }
 
@@ -202,14 +155,7 @@ impl File for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), 0, len) {
-            // Not every file system supports `fallocate`.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                let zeros = vec![0; usize::try_from(len).map_err(|_| io::ErrorKind::InvalidInput)?];
-                self.write_all_at(&mut [IoSlice::new(&zeros)], 0)
-            }
-            other => Ok(other?),
-        }
+        chronik_os::allocate(&self.0, len)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -217,18 +163,15 @@ impl File for RealFile {
     }
 
     fn is_cached(&self, at: u64, len: usize) -> bool {
-        page_cache::holds(self.0.as_fd(), at, len as u64)
+        chronik_os::is_cached(self.0.as_fd(), at, len as u64)
     }
 
     fn evict(&self, at: u64) -> bool {
-        page_cache::evict(self.0.as_fd(), at)
+        chronik_os::evict(self.0.as_fd(), at)
     }
 
     fn advise_unneeded(&self, at: u64, len: usize) {
-        if let Some(len) = NonZero::new(len as u64) {
-            // If the advice fails, the pages stay until the kernel needs them.
-            let _ = rustix::fs::fadvise(&self.0, at, Some(len), rustix::fs::Advice::DontNeed);
-        }
+        chronik_os::advise_unneeded(self.0.as_fd(), at, len as u64);
     }
 
     fn descriptor(&self, _end: u64) -> Option<BorrowedFd<'_>> {
@@ -274,11 +217,7 @@ impl Disk for RealDisk {
     }
 
     fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
-        match rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::EXCHANGE) {
-            // There is nothing to replace, or the file system cannot exchange.
-            Err(Errno::NOENT | Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => fs::rename(from, to),
-            other => Ok(other?),
-        }
+        chronik_os::exchange(from, to)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
@@ -359,7 +298,7 @@ impl Disk for RealDisk {
     }
 
     fn whole(&self, path: &Path) -> Option<Arc<dyn FileSystem>> {
-        RealFileSystem::open(path).map(|whole| Arc::new(whole) as Arc<dyn FileSystem>)
+        chronik_os::FileSystem::open(path).map(|whole| Arc::new(whole) as Arc<dyn FileSystem>)
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -374,20 +313,8 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
         let file = fs::OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-        rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        // Java uses a POSIX record lock, which is independent of `flock`. Take both: the record lock alone does not
-        // exclude other nodes in this process.
-        rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive)?;
+        chronik_os::lock(&file)?;
         Ok(Box::new(RealLock { _file: file }))
-    }
-}
-
-/// Opens something without updating its access time, if this user may. Otherwise a start would dirty three inodes for
-/// each log that it reads.
-fn without_atime<T>(open: impl Fn(OFlags) -> io::Result<T>) -> io::Result<T> {
-    match open(OFlags::NOATIME) {
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::PERM) => open(OFlags::empty()),
-        other => other,
     }
 }
 
@@ -395,26 +322,25 @@ fn without_atime<T>(open: impl Fn(OFlags) -> io::Result<T>) -> io::Result<T> {
 fn entries_of(dir: &Path, with_lengths: bool) -> io::Result<Vec<Entry>> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let dir = without_atime(|more| Ok(rustix::fs::open(dir, flags | more, rustix::fs::Mode::empty())?))?;
-    let mut buffer = [MaybeUninit::uninit(); LISTING_BYTES];
-    let mut listing = RawDir::new(&dir, &mut buffer);
     let mut entries = Vec::new();
-    while let Some(entry) = listing.next().transpose()? {
-        let Some(name) = entry.file_name().to_str().ok().filter(|name| !matches!(*name, "." | "..")) else {
-            continue;
+    chronik_os::for_each_entry(dir.as_fd(), |file_name, file_type| {
+        let Some(name) = file_name.to_str().ok().filter(|name| !matches!(*name, "." | "..")) else {
+            return Ok(());
         };
-        let (is_dir, len) = match entry.file_type() {
+        let (is_dir, len) = match file_type {
             FileType::Directory => (true, 0),
             FileType::RegularFile if !with_lengths => (false, 0),
-            _ => match rustix::fs::statat(&dir, entry.file_name(), AtFlags::empty()) {
+            _ => match rustix::fs::statat(&dir, file_name, AtFlags::empty()) {
                 Ok(stat) if FileType::from_raw_mode(stat.st_mode) == FileType::Directory => (true, 0),
                 Ok(stat) => (false, stat.st_size.unsigned_abs()),
                 // A file, such as another thread's temporary file, may disappear between the listing and the `stat`.
-                Err(Errno::NOENT) => continue,
+                Err(Errno::NOENT) => return Ok(()),
                 Err(error) => return Err(error.into()),
             },
         };
         entries.push(Entry { name: name.to_owned(), is_dir, len });
-    }
+        Ok(())
+    })?;
     entries.sort_unstable();
     Ok(entries)
 }
@@ -459,21 +385,6 @@ mod tests {
         }
         // Some file systems can only rename.
         assert!(fs::read_to_string(&spare).ok().is_none_or(|text| text == "old"));
-    }
-
-    #[test]
-    fn ext4_counts_as_journaled_only_if_the_kernel_says_so() {
-        let sysfs = tempfile::tempdir().unwrap();
-        let has_journal = || has_ext4_journal(sysfs.path(), rustix::fs::makedev(254, 1));
-        assert!(!has_journal());
-        let [devices, ext4] = ["dev/block", "fs/ext4/vda1"].map(|path| sysfs.path().join(path));
-        fs::create_dir_all(&devices).and(fs::create_dir_all(&ext4)).unwrap();
-        std::os::unix::fs::symlink("../../devices/block/vda/vda1", devices.join("254:1")).unwrap();
-        // In a container, the journal's thread has the id 0.
-        for (task, expected) in [("<none>\n", false), ("312\n", true), ("0\n", true)] {
-            fs::write(ext4.join("journal_task"), task).unwrap();
-            assert_eq!(has_journal(), expected, "{task}");
-        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use anyhow::Result;
 use chronik_admin::platform::{elapsed, random};
 use chronik_types::NodeId;
 use parking_lot::Mutex;
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
+use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process};
 
 use super::plan::Plan;
 use super::{child, print};
@@ -233,11 +233,9 @@ impl State {
     fn limit_descriptors(&mut self, id: NodeId, current: Option<u64>) {
         let Some(pid) = self.node(id).child.as_ref().map(Pid::from_child) else { return };
         // A process that has yet to load its libraries would not start at all.
-        if current != Some(0)
-            || fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|threads| threads.count() > 1)
-        {
+        if current != Some(0) || chronik_os::process_usage(Some(pid)).threads > Some(1) {
             // It fails if the process is ending.
-            let _ = prlimit(Some(pid), Resource::Nofile, Rlimit { current, ..getrlimit(Resource::Nofile) });
+            let _ = chronik_os::limit_descriptors(pid, current);
         }
     }
 }

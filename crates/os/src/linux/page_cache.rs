@@ -1,11 +1,12 @@
 //! Asks Linux which parts of a file are in the page cache, without waiting for the disk.
 
 use std::io::IoSliceMut;
+use std::num::NonZero;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 use rustix::io::{Errno, ReadWriteFlags};
 
-use super::CACHE_UNIT_MAX;
+use crate::CACHE_UNIT_MAX;
 
 /// The smallest page size.
 const PAGE: u64 = 4096;
@@ -15,7 +16,7 @@ const PROBE_STEP: usize = 64 << 10;
 const SYS_CACHESTAT: libc::c_long = 451;
 
 /// Whether `len` bytes at `at` can be read from memory. Bytes beyond the end of the file may count as not cached.
-pub(super) fn holds(file: BorrowedFd<'_>, at: u64, len: u64) -> bool {
+pub fn is_cached(file: BorrowedFd<'_>, at: u64, len: u64) -> bool {
     let Some(last) = len.checked_sub(1).map(|rest| at + rest) else { return true };
     let counted = if last / PAGE - at / PAGE < 2 { None } else { count(file, at, len) };
     // A page that is still being read counts as cached, so the last one is probed in any case.
@@ -28,12 +29,20 @@ pub(super) fn holds(file: BorrowedFd<'_>, at: u64, len: u64) -> bool {
 }
 
 /// Drops the clean page at `at` from the cache. Returns false if it stays, as it does while a socket refers to it.
-pub(super) fn evict(file: BorrowedFd<'_>, at: u64) -> bool {
+pub fn evict(file: BorrowedFd<'_>, at: u64) -> bool {
     let from = at - at % u64::from(CACHE_UNIT_MAX);
     if rustix::fs::fadvise(file, from, None, rustix::fs::Advice::DontNeed).is_err() {
         return false;
     }
     !probe(file, at)
+}
+
+/// Advises the kernel to drop `len` bytes at `at` from the cache. Dirty pages stay, but begin to be written.
+pub fn advise_unneeded(file: BorrowedFd<'_>, at: u64, len: u64) {
+    if let Some(len) = NonZero::new(len) {
+        // If the advice fails, the pages stay until the kernel needs them.
+        let _ = rustix::fs::fadvise(file, at, Some(len), rustix::fs::Advice::DontNeed);
+    }
 }
 
 fn probe(file: BorrowedFd<'_>, at: u64) -> bool {

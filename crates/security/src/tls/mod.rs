@@ -23,7 +23,7 @@ mod verify;
 use std::sync::Arc;
 
 use chronik_config::{ClientAuth, TlsConfig};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 pub use certificate::Certificate;
@@ -102,16 +102,8 @@ fn versions(config: &TlsConfig) -> Result<Vec<&'static SupportedProtocolVersion>
 /// Returns the crypto provider, restricted to `ssl.cipher.suites`.
 fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = aws_lc_rs::default_provider();
-    if ring_encrypts_faster() {
-        for suite in &mut provider.cipher_suites {
-            // Swap only TLS 1.3 suites. TLS 1.2 suites also determine the signature schemes, and `ring` supports fewer
-            // of those.
-            let same = ring::ALL_CIPHER_SUITES
-                .iter()
-                .find(|of_ring| of_ring.tls13().is_some() && of_ring.suite() == suite.suite());
-            *suite = same.copied().unwrap_or(*suite);
-        }
-    }
+    #[cfg(all(feature = "ring", target_arch = "x86_64"))]
+    use_ring_if_faster(&mut provider);
     if !config.cipher_suites.is_empty() {
         // `TLS_AES_128_GCM_SHA256` is `TLS13_AES_128_GCM_SHA256` in the library.
         let wanted = |name: String| {
@@ -127,13 +119,20 @@ fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, TlsError> {
     Ok(Arc::new(provider))
 }
 
-/// Whether the CPU has vector AES but not AVX-512, like AMD's Zen 3 and Intel's desktop processors. AWS-LC uses vector
-/// AES only with AVX-512, while `ring` also uses it with AVX2.
-fn ring_encrypts_faster() -> bool {
-    #[cfg(target_arch = "x86_64")]
-    return is_x86_feature_detected!("vaes") && !is_x86_feature_detected!("avx512f");
-    #[cfg(not(target_arch = "x86_64"))]
-    false
+/// Lets `ring` encrypt if the CPU has vector AES but not AVX-512, like AMD's Zen 3 and Intel's desktop processors.
+/// AWS-LC uses vector AES only with AVX-512, while `ring` also uses it with AVX2.
+#[cfg(all(feature = "ring", target_arch = "x86_64"))]
+fn use_ring_if_faster(provider: &mut CryptoProvider) {
+    if !is_x86_feature_detected!("vaes") || is_x86_feature_detected!("avx512f") {
+        return;
+    }
+    for suite in &mut provider.cipher_suites {
+        // Swap only TLS 1.3 suites. TLS 1.2 suites also determine the signature schemes, and `ring` supports fewer.
+        let same = rustls::crypto::ring::ALL_CIPHER_SUITES
+            .iter()
+            .find(|of_ring| of_ring.tls13().is_some() && of_ring.suite() == suite.suite());
+        *suite = same.copied().unwrap_or(*suite);
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Connects a node to the others, with the settings that are in force for their listeners.
 
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,6 @@ use chronik_net::kerberos::OwnTickets;
 use chronik_net::link;
 use chronik_net::own_token::OwnToken;
 use chronik_runtime::env::{ConnectionError, Destination, Link, Stage};
-use socket2::SockRef;
 
 /// Data that stays unacknowledged for this long breaks a connection, so the kernel detects a peer that has disappeared
 /// silently (a pulled cable, a frozen host).
@@ -61,7 +61,7 @@ impl Connector {
     ) -> Result<Box<dyn Link>, ConnectionError> {
         let connect = async {
             let stream = link::open(host, port).await?;
-            let set = SockRef::from(&stream).set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
+            let set = chronik_os::set_unacknowledged_timeout(stream.as_fd(), UNACKNOWLEDGED_MAX);
             set.map_err(|error| link::broken(Stage::Connect, &error))?;
             let identity = match to {
                 Destination::Port => return Ok(link::over(stream)),

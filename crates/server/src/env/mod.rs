@@ -145,10 +145,7 @@ impl TokioEnv {
             return self.block(Urgency::Heavy, work);
         };
         lane.push(catching_panics(Box::new(|| {
-            // Only on Linux does this apply to the thread alone. Without it, the work is merely less polite.
-            if cfg!(target_os = "linux") {
-                let _ = rustix::process::setpriority_process(None, BULK_NICE);
-            }
+            chronik_os::set_thread_nice(BULK_NICE);
             work();
         })));
     }

@@ -4,7 +4,7 @@
 //! it.
 
 use std::ffi::c_int;
-use std::os::fd::AsRawFd;
+use std::os::fd::AsFd;
 
 /// The lower and upper bound of a raised low-water mark, in bytes. The kernel caps it at half the socket's buffer.
 const PORTION_MIN: usize = 32 << 10;
@@ -23,22 +23,12 @@ pub(crate) struct LowWater {
 impl LowWater {
     /// Sets the mark for a request of which `missing` bytes have yet to arrive. The socket must have been read until it
     /// would block.
-    pub(crate) fn wait_for(&mut self, missing: usize, socket: &impl AsRawFd) {
+    pub(crate) fn wait_for(&mut self, missing: usize, socket: &impl AsFd) {
         let certain = missing.saturating_sub(RECORD_BYTES_MAX).min(PORTION_MAX);
         let bytes = if certain < PORTION_MIN { 0 } else { certain };
         // If this fails, the socket keeps its previous mark.
-        if bytes != self.bytes && set(socket.as_raw_fd(), bytes.max(1) as c_int) {
+        if bytes != self.bytes && chronik_os::set_receive_low_water(socket.as_fd(), bytes.max(1) as c_int) {
             self.bytes = bytes;
         }
     }
-}
-
-#[expect(unsafe_code, reason = "a socket option that no crate wraps")]
-fn set(socket: c_int, bytes: c_int) -> bool {
-    let len = size_of::<c_int>() as libc::socklen_t;
-    // SAFETY: the option takes an int, which lives until the call returns.
-    let done = unsafe {
-        libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_RCVLOWAT, (&raw const bytes).cast(), len)
-    };
-    done == 0
 }

@@ -3,7 +3,7 @@
 //! The soft limit is usually 1,024, for the sake of programs that use `select`, and the hard limit much higher. The
 //! soft limit is raised at startup, as the JVM does.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit};
 
 /// Descriptors reserved for the node itself: listeners, connections to other nodes, the metrics page, and directories
 /// being synced.
@@ -31,9 +31,8 @@ pub(crate) struct Descriptors {
 /// Raises the soft limit to the hard limit, and makes the kernel grow the descriptor table. Call this while the process
 /// has only one thread: later, each growth stalls every thread that opens a file for milliseconds.
 pub fn prepare_descriptors() {
-    let limit = getrlimit(Resource::Nofile);
     // A failure is reported by `claim`, once logging is set up.
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+    let _ = rlimit::increase_nofile_limit(u64::MAX);
     let table = getrlimit(Resource::Nofile).current.unwrap_or(LIMIT_MAX).min(TABLE_AT_START);
     drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), table as i32 - 1));
 }
@@ -42,7 +41,8 @@ impl Descriptors {
     /// Divides the process's limit among `nodes` nodes, and returns the budgets of one.
     pub(crate) fn claim(nodes: usize) -> Descriptors {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-        if current != maximum {
+        // A system without a hard limit, such as macOS, still caps the soft one.
+        if maximum.is_some() && current != maximum {
             tracing::warn!(current, maximum, "the limit of open files cannot be raised");
         }
         Descriptors::share(current.unwrap_or(LIMIT_MAX).min(LIMIT_MAX) / nodes.max(1) as u64)

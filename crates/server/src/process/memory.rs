@@ -13,7 +13,6 @@ use mimalloc::sys::{
     mi_option_arena_purge_min_size, mi_option_page_full_retain, mi_option_page_reclaim_on_free,
     mi_option_purge_delay, mi_option_t,
 };
-use rustix::time::{ClockId, clock_gettime};
 
 /// The time between a thread's collections.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -58,7 +57,7 @@ pub(crate) fn give_back_if_due() {
     if last.is_some_and(|(at, _)| now < at + INTERVAL) {
         return;
     }
-    let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+    let cpu = chronik_os::cpu_time();
     COLLECTED.set(Some((now, cpu)));
     let is_quiet = last.is_some_and(|(at, before)| cpu < before + (now - at).mul_f64(QUIET_SHARE));
     mimalloc::collect(is_quiet);

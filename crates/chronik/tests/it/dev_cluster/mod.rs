@@ -48,12 +48,9 @@ impl Cluster {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Returns the process's resident memory, in kB.
-    #[allow(dead_code, reason = "not every test measures")]
+    /// Returns the process's resident memory in kB, or 0 if the system does not report it.
     pub fn resident_kb(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse().unwrap()
+        chronik_os::process_usage(Some(Pid::from_child(&self.child))).resident_bytes.unwrap_or(0) >> 10
     }
 
     /// Stops the cluster with SIGINT, as Ctrl-C does, and returns its log.

@@ -1,8 +1,6 @@
 //! Lending needs real files. The choice of batches is compared with that of a copying read.
 
-use std::io::Read;
 use std::os::unix::fs::FileExt;
-use std::os::unix::net::UnixStream;
 
 use chronik_types::{LeaderEpoch, Millis};
 
@@ -96,8 +94,14 @@ fn bytes_from_the_disk_are_lent_only_once_they_are_verified() {
     assert!(plan(&log, 0, 200_000).lend(end).is_none());
 }
 
+/// Needs a socket that buffers the whole response.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_truncation_changes_no_byte_in_a_response_or_a_socket() {
+    use std::io::Read;
+    use std::os::fd::AsFd;
+    use std::os::unix::net::UnixStream;
+
     for is_in_socket in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let mut log = open_on(RealDisk::shared(), dir.path(), false);
@@ -107,8 +111,8 @@ fn a_truncation_changes_no_byte_in_a_response_or_a_socket() {
         let lent = slice.lend(log.end_offset()).unwrap();
         let (server, mut client) = UnixStream::pair().unwrap();
         let send = |lent: LentBatches| {
-            let sent = rustix::fs::sendfile(&server, lent.descriptor().unwrap(), Some(&mut 0), lent.len);
-            assert_eq!(sent, Ok(lent.len));
+            let sent = chronik_os::send_file(server.as_fd(), lent.descriptor().unwrap(), 0, lent.len);
+            assert_eq!(sent.unwrap(), lent.len);
         };
         let mut unsent = Some(lent);
         unsent.take_if(|_| is_in_socket).into_iter().for_each(send);

@@ -1,0 +1,105 @@
+//! The implementation for any POSIX system. `linux` documents what each function promises.
+//!
+//! Hints to the kernel are left out. Questions get the answer with which the caller takes its ordinary, safe path.
+
+use std::ffi::{CStr, c_int};
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::fs::{Dir, FileType, OFlags};
+use rustix::process::Pid;
+
+use crate::{ProcessUsage, UnfitFileSystem};
+
+/// The most bytes that one read or write copies.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// Has no values: POSIX has no sync of a whole file system that reports errors, so each file is synced by itself.
+#[derive(Debug)]
+pub enum FileSystem {}
+
+impl FileSystem {
+    pub fn open(_path: &Path) -> Option<FileSystem> {
+        None
+    }
+
+    pub fn sync(&self) -> io::Result<()> {
+        match *self {}
+    }
+}
+
+pub fn unfit_file_system(_path: &Path) -> Option<UnfitFileSystem> {
+    None
+}
+
+pub fn without_atime<T>(open: impl Fn(OFlags) -> io::Result<T>) -> io::Result<T> {
+    open(OFlags::empty())
+}
+
+pub fn for_each_entry(
+    dir: BorrowedFd<'_>,
+    mut visit: impl FnMut(&CStr, FileType) -> io::Result<()>,
+) -> io::Result<()> {
+    for entry in Dir::read_from(dir)? {
+        let entry = entry?;
+        visit(entry.file_name(), entry.file_type())?;
+    }
+    Ok(())
+}
+
+pub fn allocate(file: &File, len: u64) -> io::Result<()> {
+    let zeros = vec![0; CHUNK_BYTES];
+    (0..len)
+        .step_by(CHUNK_BYTES)
+        .try_for_each(|at| file.write_all_at(&zeros[..(len - at).min(CHUNK_BYTES as u64) as usize], at))
+}
+
+pub fn exchange(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)
+}
+
+pub fn is_cached(_file: BorrowedFd<'_>, _at: u64, _len: u64) -> bool {
+    true
+}
+
+pub fn evict(_file: BorrowedFd<'_>, _at: u64) -> bool {
+    false
+}
+
+pub fn advise_unneeded(_file: BorrowedFd<'_>, _at: u64, _len: u64) {}
+
+pub fn send_file(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, at: u64, len: usize) -> io::Result<usize> {
+    let mut chunk = vec![0; len.min(CHUNK_BYTES)];
+    let read = rustix::io::pread(file, &mut chunk[..], at)?;
+    Ok(rustix::io::write(socket, &chunk[..read])?)
+}
+
+/// No flag is needed against SIGPIPE, which Rust's runtime ignores.
+pub fn send_flags(_more_follows: bool) -> c_int {
+    0
+}
+
+pub fn set_receive_low_water(_socket: BorrowedFd<'_>, _bytes: c_int) -> bool {
+    false
+}
+
+pub fn set_unacknowledged_timeout(_socket: BorrowedFd<'_>, _timeout: Duration) -> io::Result<()> {
+    Ok(())
+}
+
+pub fn disable_huge_pages() {}
+
+/// In POSIX, a nice value belongs to the whole process.
+pub fn set_thread_nice(_nice: i32) {}
+
+pub fn process_usage(_pid: Option<Pid>) -> ProcessUsage {
+    ProcessUsage::default()
+}
+
+pub fn limit_descriptors(_pid: Pid, _limit: Option<u64>) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}

@@ -1,0 +1,61 @@
+//! The selected implementation and the portable one keep the same promises.
+
+use std::ffi::CStr;
+use std::fs;
+use std::io::{Read, Write};
+use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+
+use super::*;
+
+#[test]
+fn a_range_of_a_file_arrives_whole_through_a_socket_that_fills_up() {
+    let content: Vec<u8> = (0..200_000_u32).flat_map(u32::to_be_bytes).collect();
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all(&content).unwrap();
+    for send in [send_file, portable::send_file] {
+        let (server, mut client) = UnixStream::pair().unwrap();
+        server.set_nonblocking(true).unwrap();
+        let (mut at, end) = (3, content.len() - 2);
+        let mut received = Vec::new();
+        while at < end {
+            match send(server.as_fd(), file.as_fd(), at as u64, end - at) {
+                Ok(sent) => at += sent,
+                Err(error) => {
+                    assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+                    (&client).take((at - 3 - received.len()) as u64).read_to_end(&mut received).unwrap();
+                }
+            }
+        }
+        assert_eq!(send(server.as_fd(), file.as_fd(), content.len() as u64, 1).unwrap(), 0);
+        drop(server);
+        client.read_to_end(&mut received).unwrap();
+        assert!(received == content[3..end]);
+    }
+}
+
+#[test]
+fn an_allocation_extends_a_file_and_never_shortens_it() {
+    for allocate in [allocate, portable::allocate] {
+        let file = tempfile::tempfile().unwrap();
+        for len in [200_001, 10] {
+            allocate(&file, len).unwrap();
+            assert_eq!(file.metadata().unwrap().len(), 200_001);
+        }
+    }
+}
+
+#[test]
+fn both_listings_have_the_same_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("f"), "").unwrap();
+    let mut names = Vec::new();
+    let mut note = |name: &CStr, _| {
+        names.push(name.to_str().unwrap().to_owned());
+        Ok(())
+    };
+    for_each_entry(File::open(&dir).unwrap().as_fd(), &mut note).unwrap();
+    portable::for_each_entry(File::open(&dir).unwrap().as_fd(), &mut note).unwrap();
+    names.sort();
+    assert_eq!(names, [".", ".", "..", "..", "f", "f"]);
+}
