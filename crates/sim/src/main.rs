@@ -1,5 +1,5 @@
-//! `cargo run -p chronik-sim -- [--scenario NAME] [--seeds N] [--from S]`: runs seeds and reports their
-//! violations.
+//! `cargo sim [--scenario NAME] [--seeds N] [--from S]`: runs seeds and reports their violations. `--quick` runs
+//! the seeds of CI instead.
 //!
 //! Seeds run in parallel on all processors, and one in sixteen runs twice to check determinism. The exit code is 1 if
 //! any seed fails. To reproduce a failure and print every line, use `--scenario NAME --seeds 1 --from SEED
@@ -24,6 +24,7 @@ use anyhow::{Context, Result, bail, ensure};
 use chronik_runtime::PlantedFault;
 use chronik_sim::cluster::Tally;
 use chronik_sim::controller_cost::{self, Cost, PER_TOPIC, Size};
+use chronik_sim::invariants::mirror::Case;
 use chronik_sim::scenarios::{self, Outcome, Scenario};
 use chronik_sim::world::quiet_halts;
 use chronik_sim::{journal, search};
@@ -32,31 +33,47 @@ use chronik_sim::{journal, search};
 const TWICE: u64 = 16;
 /// How many seeds `--cover` runs between two looks at the summary.
 const COVER_BATCH: usize = 4;
-/// The scenarios by name.
-const SCENARIOS: [(&str, Scenario); 22] = [
-    ("single-node", scenarios::single_node::run),
-    ("cluster", scenarios::cluster::run),
-    ("groups", scenarios::groups::run),
-    ("transactions", scenarios::transactions::run),
-    ("share", scenarios::share::run),
-    ("full-disk", scenarios::full_disk::run),
-    ("damage", scenarios::damage::run),
-    ("long-full-disk", scenarios::long_full_disk::run),
-    ("failover", scenarios::failover::run),
-    ("gray-failure", scenarios::gray_failure::run),
-    ("disk-moves", scenarios::disk_moves::run),
-    ("lost-writes", scenarios::lost_writes::run),
-    ("flush-settings", scenarios::flush_settings::run),
-    ("absence", scenarios::absence::run),
-    ("tiered", scenarios::tiered::run),
-    ("restore", scenarios::tiered::restore::run),
-    ("topic-client", scenarios::topic_client::run),
-    ("second-cluster", scenarios::second_cluster::run),
-    ("mirror", scenarios::mirror::run),
-    ("operator", scenarios::operator::run),
-    ("queues", scenarios::operator::run_queues),
-    ("tables", scenarios::operator::run_tables),
+/// How many seeds `--quick` runs at most while it waits for a scenario's events.
+const QUICK_SEEDS_MAX: u64 = 30;
+
+/// Whether the events that a scenario exists for have all happened.
+type Exercised = fn(&Tally) -> bool;
+
+/// The scenarios by name, each with the least number of seeds that `--quick` runs, and the events that it waits for.
+const SCENARIOS: [(&str, Scenario, u64, Exercised); 22] = [
+    ("single-node", scenarios::single_node::run, 10, |sum| sum.crashes > 0 && sum.records > 100),
+    ("cluster", scenarios::cluster::run, 14, |sum| with_failovers(sum, &[sum.topics, sum.records])),
+    ("groups", scenarios::groups::run, 8, |sum| {
+        with_failovers(sum, &[sum.generations, sum.commits, sum.refused])
+    }),
+    ("transactions", scenarios::transactions::run, 8, |sum| with_failovers(sum, &[sum.transactions])),
+    ("share", scenarios::share::run, 6, |sum| !sum.shares.0.contains(&0)),
+    ("full-disk", scenarios::full_disk::run, 4, |sum| with_failovers(sum, &[sum.disk_waits])),
+    ("damage", scenarios::damage::run, 4, |sum| with_failovers(sum, &[sum.records])),
+    ("long-full-disk", scenarios::long_full_disk::run, 1, |_| true),
+    ("failover", scenarios::failover::run, 6, |_| true),
+    ("gray-failure", scenarios::gray_failure::run, 1, |_| true),
+    ("disk-moves", scenarios::disk_moves::run, 2, |sum| ![sum.moves, sum.crashes, sum.records].contains(&0)),
+    ("lost-writes", scenarios::lost_writes::run, 1, |_| true),
+    ("flush-settings", scenarios::flush_settings::run, 1, |_| true),
+    ("absence", scenarios::absence::run, 1, |_| true),
+    ("tiered", scenarios::tiered::run, 6, |_| true),
+    ("restore", scenarios::tiered::restore::run, 1, |sum| sum.records > 100),
+    ("topic-client", scenarios::topic_client::run, 1, |sum| sum.crashes > 1 && sum.records > 100),
+    ("second-cluster", scenarios::second_cluster::run, 1, |sum| sum.transactions > 5 && sum.records > 20),
+    ("mirror", scenarios::mirror::run, 4, |sum| {
+        let cases = [Case::Forwarded, Case::Cutover, Case::Failover, Case::Recovery];
+        cases.into_iter().all(|case| sum.mirroring.0[case as usize] > 0)
+    }),
+    ("operator", scenarios::operator::run, 24, |_| true),
+    ("queues", scenarios::operator::run_queues, 4, |_| true),
+    ("tables", scenarios::operator::run_tables, 4, |_| true),
 ];
+
+/// Whether there were crashes and elections, and none of the `counts` is zero.
+fn with_failovers(sum: &Tally, counts: &[u64]) -> bool {
+    sum.crashes > 0 && sum.elections > 0 && !counts.contains(&0)
+}
 
 fn main() -> ExitCode {
     quiet_halts();
@@ -84,6 +101,7 @@ struct Arguments {
     brokers: u64,
     script: Option<String>,
     cover: bool,
+    quick: bool,
 }
 
 impl Arguments {
@@ -101,6 +119,7 @@ impl Arguments {
             brokers: 100,
             script: None,
             cover: false,
+            quick: false,
         };
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
@@ -118,11 +137,12 @@ impl Arguments {
                 "--brokers" => options.brokers = number(value()?)?,
                 "--script" => options.script = Some(value()?),
                 "--cover" => options.cover = true,
+                "--quick" => options.quick = true,
                 "--echo" => options.echo = true,
                 "--traces" => options.traces = true,
                 other => bail!(
                     "{other}: unknown; use --scenario NAME, --seeds N, --from SEED, --planted FAULT, \
-                     --find-planted, --skip-slow, --script FILE, --cover, --traces and --echo, \
+                     --find-planted, --skip-slow, --script FILE, --cover, --quick, --traces and --echo, \
                      or --controller-cost PARTITIONS and --brokers N"
                 ),
             }
@@ -161,15 +181,44 @@ fn run() -> Result<bool> {
         return replay(path, &options);
     }
     let chosen = |name: &str| options.scenario.as_ref().is_none_or(|wanted| wanted == name);
-    if !SCENARIOS.iter().any(|(name, _)| chosen(name)) {
-        let names = SCENARIOS.map(|(name, _)| name).join(", ");
+    if !SCENARIOS.iter().any(|(name, ..)| chosen(name)) {
+        let names = SCENARIOS.map(|(name, ..)| name).join(", ");
         bail!("--scenario {}: unknown; there are {names}", options.scenario.unwrap_or_default());
     }
+    if options.quick {
+        return Ok(run_quick(chosen, &options));
+    }
     let mut all_passed = true;
-    for (name, scenario) in SCENARIOS.iter().filter(|(name, _)| chosen(name)) {
+    for (name, scenario, ..) in SCENARIOS.iter().filter(|(name, ..)| chosen(name)) {
         all_passed &= run_seeds(name, *scenario, &options)?;
     }
     Ok(all_passed)
+}
+
+/// Runs the first seeds of each chosen scenario; true if none had a violation, and the scenarios' events happened.
+///
+/// Any change to the node changes what a seed does, so a fixed number of seeds would miss a rare event now and then.
+fn run_quick(chosen: impl Fn(&str) -> bool, options: &Arguments) -> bool {
+    // The last scenarios take longest, so they start first.
+    let rows: Vec<_> = SCENARIOS.into_iter().rev().filter(|(name, ..)| chosen(name)).collect();
+    let failed = AtomicU64::new(0);
+    in_parallel(0..rows.len() as u64, |at| {
+        let (name, scenario, seeds_min, is_exercised) = rows[at as usize];
+        let mut sum = Tally::default();
+        let mut seed = 0;
+        while seed < seeds_min || seed < QUICK_SEEDS_MAX && !is_exercised(&sum) {
+            let (tally, passed) = run_seed(name, scenario, seed, options);
+            failed.fetch_add(u64::from(!passed), Ordering::Relaxed);
+            sum.add(&tally);
+            seed += 1;
+        }
+        let _ = writeln!(std::io::stdout(), "{name}: {seed} seeds from 0: {sum}");
+        if !is_exercised(&sum) {
+            eprintln!("{name}: an event that the scenario exists for never happened");
+            failed.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    failed.into_inner() == 0
 }
 
 /// Runs a script of the operator at random once for each seed; true if none had a violation.

@@ -1,6 +1,5 @@
 //! A test fixture for a cluster in one process (`chronik dev`).
 
-use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Instant;

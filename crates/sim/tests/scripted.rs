@@ -1,8 +1,9 @@
-//! Runs a few seeds of each scenario and checks that runs are deterministic. `cargo run -p chronik-sim` runs many more.
+//! Simulations with fixed steps: the scripts of mended faults, and bounds on the work of large clusters.
+//!
+//! They need an optimized build, so `cargo test` leaves them out. `cargo xtask ci --only scripted` runs them.
 
 use std::time::Duration;
 
-use chronik_sim::cluster::Tally;
 use chronik_sim::controller_cost::{self, Size};
 use chronik_sim::invariants::mirror::Case;
 use chronik_sim::journal;
@@ -23,128 +24,11 @@ fn run(scenario: Scenario, seed: u64) -> Outcome {
     outcome
 }
 
-/// Runs at least `seeds` seeds, and more until each of the `counted` events has happened. Any change to the node
-/// changes what a seed does, so a fixed number would miss a rare event now and then.
-fn run_until_seen<const N: usize>(scenario: Scenario, seeds: u64, counted: impl Fn(&Tally) -> [u64; N]) {
-    let mut sum = Tally::default();
-    for seed in 0..30 {
-        sum.add(&run(scenario, seed).tally);
-        if seed + 1 >= seeds && !counted(&sum).contains(&0) {
-            return;
-        }
-    }
-    panic!("something never happened: {sum}");
-}
-
-#[test]
-fn one_node_keeps_what_it_acknowledged() {
-    let mut crashes = 0;
-    let mut acked = 0;
-    for seed in 1_000..1_004 {
-        let outcome = run(scenarios::single_node::run, seed);
-        crashes += outcome.tally.crashes;
-        acked += outcome.tally.records;
-    }
-    assert!(crashes > 0 && acked > 100, "{crashes} crashes, {acked} records");
-}
-
-#[test]
-fn followers_go_on_when_syncs_are_demanded_again() {
-    run(scenarios::flush_settings::run, 0);
-}
-
 #[test]
 fn a_seed_is_one_run() {
     let runs = [7, 7, 8].map(|seed| run(scenarios::single_node::run, seed));
     assert_eq!(runs[0], runs[1]);
     assert_ne!(runs[0].trace, runs[2].trace);
-}
-
-#[test]
-fn a_cluster_comes_to_rest_and_has_done_what_it_said() {
-    run_until_seen(scenarios::cluster::run, 4, |sum| [sum.elections, sum.crashes, sum.topics, sum.records]);
-}
-
-#[test]
-fn a_full_disk_ends_no_node() {
-    run_until_seen(scenarios::full_disk::run, 4, |sum| [sum.elections, sum.crashes, sum.disk_waits]);
-}
-
-#[test]
-fn damaged_files_lose_nothing() {
-    run_until_seen(scenarios::damage::run, 4, |sum| [sum.elections, sum.crashes, sum.records]);
-}
-
-#[test]
-fn logs_move_between_directories_and_lose_nothing() {
-    run_until_seen(scenarios::disk_moves::run, 2, |sum| [sum.moves, sum.crashes, sum.records]);
-}
-
-#[test]
-fn the_next_controller_gives_up_the_dead_one_at_once() {
-    for seed in 0..6 {
-        run(scenarios::failover::run, seed);
-    }
-}
-
-#[test]
-fn one_full_disk_delays_no_client() {
-    run(scenarios::long_full_disk::run, 0);
-}
-
-#[test]
-fn groups_come_to_rest_and_keep_what_they_committed() {
-    run_until_seen(scenarios::groups::run, 3, |sum| {
-        [sum.elections, sum.crashes, sum.generations, sum.commits, sum.refused]
-    });
-}
-
-#[test]
-fn transactions_are_there_as_a_whole_or_not_at_all() {
-    run_until_seen(scenarios::transactions::run, 3, |sum| [sum.elections, sum.crashes, sum.transactions]);
-}
-
-#[test]
-fn share_groups_finish_every_record() {
-    run_until_seen(scenarios::share::run, 3, |sum| sum.shares.0);
-}
-
-#[test]
-fn tiered_records_are_read_from_every_replica_and_leave_nothing_behind() {
-    run(scenarios::tiered::run, 0);
-}
-
-#[test]
-fn a_node_that_hangs_or_cannot_be_reached_is_out_of_the_way_within_seconds() {
-    run(scenarios::gray_failure::run, 0);
-}
-
-#[test]
-fn a_broker_that_has_lost_writes_does_not_lead() {
-    run(scenarios::lost_writes::run, 0);
-}
-
-#[test]
-fn a_replica_that_was_away_ends_with_the_same_keys() {
-    run(scenarios::absence::run, 0);
-}
-
-#[test]
-fn the_topic_client_loses_nothing_and_reads_in_order() {
-    let tally = run(scenarios::topic_client::run, 0).tally;
-    assert!(tally.crashes > 1 && tally.records > 100, "too little happened: {tally}");
-}
-
-#[test]
-fn a_node_reads_the_committed_records_of_a_second_cluster_with_a_login() {
-    let tally = run(scenarios::second_cluster::run, 0).tally;
-    assert!(tally.transactions > 5 && tally.records > 20, "too little happened: {tally}");
-}
-
-#[test]
-fn a_mirror_copies_forwards_and_stops() {
-    let cases = [Case::Forwarded, Case::Cutover, Case::Failover, Case::Recovery];
-    run_until_seen(scenarios::mirror::run, 1, |sum| cases.map(|case| sum.mirroring.0[case as usize]));
 }
 
 const ONE_NODE: &str = "voter+broker";
@@ -235,11 +119,6 @@ fn offsets_of_an_added_partition_follow_to_a_coordinator_that_copies_no_batches(
         copy wait 6000
         offsets-follow";
     run(|world, _, tally| replay(world, tally, [ONE_NODE, TWO_BROKERS], SCRIPT), 0);
-}
-
-#[test]
-fn tier_restore_brings_a_lost_cluster_back() {
-    assert!(run(scenarios::tiered::restore::run, 0).tally.records > 100);
 }
 
 #[test]
