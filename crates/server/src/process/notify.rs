@@ -5,24 +5,24 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+use socket2::{Domain, SockAddr, Socket, Type};
 
 /// The supervisor's socket; `None` without a supervisor.
 #[derive(Clone, Debug)]
-pub struct Supervisor(Option<SocketAddr>);
+pub struct Supervisor(Option<SockAddr>);
 
 impl Supervisor {
-    /// Parses the value of `NOTIFY_SOCKET`: a path, or `@` followed by a name in the abstract namespace.
+    /// Parses the value of `NOTIFY_SOCKET`: a path, or `@` followed by a name in Linux's abstract namespace.
     ///
     /// # Errors
     /// The value is not a valid socket address.
     pub fn at(socket: Option<&OsStr>) -> io::Result<Supervisor> {
         let Some(socket) = socket.filter(|socket| !socket.is_empty()) else { return Ok(Supervisor(None)) };
         let address = match socket.as_bytes().strip_prefix(b"@") {
-            Some(name) => SocketAddr::from_abstract_name(name)?,
-            None => SocketAddr::from_pathname(socket)?,
+            Some(name) => SockAddr::unix(OsStr::from_bytes(&[&[0], name].concat()))?,
+            None => SockAddr::unix(socket)?,
         };
         Ok(Supervisor(Some(address)))
     }
@@ -39,8 +39,8 @@ impl Supervisor {
 
     fn notify(&self, message: &str) {
         let Some(address) = &self.0 else { return };
-        let sent =
-            UnixDatagram::unbound().and_then(|socket| socket.send_to_addr(message.as_bytes(), address));
+        let sent = Socket::new(Domain::UNIX, Type::DGRAM, None)
+            .and_then(|socket| socket.send_to(message.as_bytes(), address));
         if let Err(error) = sent {
             tracing::warn!(%error, message, "could not notify the supervisor (NOTIFY_SOCKET)");
         }
@@ -49,7 +49,7 @@ impl Supervisor {
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::OsString;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
 
     use super::*;
 
@@ -66,10 +66,18 @@ mod tests {
     }
 
     #[test]
-    fn a_supervisor_hears_by_a_path_and_by_an_abstract_name() {
+    fn a_supervisor_hears_by_a_path() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         hears(&SocketAddr::from_pathname(&path).unwrap(), path.as_os_str());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_supervisor_hears_by_an_abstract_name() {
+        use std::ffi::OsString;
+        use std::os::linux::net::SocketAddrExt;
+
         let name = format!("chronik-test-{}", std::process::id());
         let shown = OsString::from(format!("@{name}"));
         hears(&SocketAddr::from_abstract_name(name).unwrap(), &shown);
