@@ -35,7 +35,6 @@ use chronik_host::Service;
 use chronik_host::cluster::Cluster;
 use chronik_host::coordinators::Coordinators;
 use chronik_host::coordinators::topics::CoordinatorTopic;
-use chronik_host::limits::semaphore::Semaphore;
 use chronik_iceberg::convert::Lookup;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_runtime::env::Env;
@@ -45,6 +44,7 @@ use chronik_state::cluster::{ClusterState, ConfigResource, ResourceKind, TABLES_
 use chronik_types::{ErrorCode, Name, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 pub use catalog::Entry;
 use files::Files;

@@ -1,7 +1,6 @@
-//! The limits that requests and background work share: rates, concurrency, and the memory of records that were read.
+//! The limits that requests and background work share: rates, and the memory of records that were read.
 
 pub mod rate;
-pub mod semaphore;
 pub mod unsent;
 
 /// The most bytes read on the connection's thread (a few milliseconds of work). Larger reads go to a blocking thread.

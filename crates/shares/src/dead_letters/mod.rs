@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use chronik_config::ShareGroupConfig;
 use chronik_host::SchemaValidator;
-use chronik_host::limits::semaphore::Semaphore;
 use chronik_host::replicas::Replicas;
 use chronik_replica::partition::Partition;
 use chronik_replica::share::DeadRange;
@@ -28,6 +27,7 @@ use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset};
+use tokio::sync::Semaphore;
 
 use destination::Destination;
 use letters::{Form, Letters};
