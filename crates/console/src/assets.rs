@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use hyper::{StatusCode, header};
+use axum::http::{StatusCode, header};
 
 use super::guard;
 use super::response::{self, Response};

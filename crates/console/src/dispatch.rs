@@ -1,8 +1,8 @@
 //! Runs a request's handler if the visitor may use it, and turns its result into a response.
 
+use axum::http::StatusCode;
 use chronik_admin::Error;
 use chronik_security::sasl::is_same_secret;
-use hyper::http::StatusCode;
 
 use super::entrance::AccessMode;
 use super::response::{self, Response};

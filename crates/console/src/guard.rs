@@ -10,9 +10,9 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use chronik_types::Network;
-use hyper::http::request::Parts;
-use hyper::http::{HeaderValue, Method, StatusCode, header};
 
 use super::response::{self, Response};
 
@@ -138,7 +138,7 @@ pub(crate) fn secured(mut response: Response) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use hyper::http::Request;
+    use axum::http::Request;
 
     use super::*;
 

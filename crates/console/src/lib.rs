@@ -44,10 +44,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
-use hyper::http::request::Parts;
-use hyper::{Method, StatusCode};
+use axum::body::to_bytes;
+use axum::extract::{Path, Request, State};
+use axum::routing::{MethodFilter, get, on};
+use axum::{Extension, Router};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -180,31 +180,27 @@ impl Console {
         }
     }
 
-    /// Answers a request that came from the address `from`.
-    pub async fn answer(self: Arc<Console>, from: IpAddr, head: Parts, body: Incoming) -> Response {
-        let path = head.uri.path();
-        let is_read = matches!(head.method, Method::GET | Method::HEAD);
-        if let Some(name) = path.strip_prefix("/assets/") {
-            return if is_read { assets::serve(name) } else { response::wrong_method("GET,HEAD") };
+    /// Returns the console's routes. Each request must have the visitor's [`IpAddr`] as an extension.
+    pub fn routes(self: Arc<Console>) -> Router {
+        let asset = |Path(name): Path<String>| async move { assets::serve(&name) };
+        let mut routes = Router::new().route("/assets/{*name}", get(asset));
+        for (method, table) in [(MethodFilter::GET, PAGES), (MethodFilter::POST, ACTIONS)] {
+            for &(path, page) in table {
+                let answer =
+                    move |State(console), Extension(from), request| render(console, from, request, page);
+                routes = routes.route(path, on(method, answer));
+            }
         }
-        let find =
-            |table: &[(&str, Page)]| table.iter().find(|(known, _)| *known == path).map(|(_, page)| *page);
-        match (find(PAGES), find(ACTIONS)) {
-            (Some(page), _) if is_read => render(self, from, head, body, page).await,
-            (_, Some(action)) if head.method == Method::POST => render(self, from, head, body, action).await,
-            (Some(_), Some(_)) => response::wrong_method("GET,HEAD,POST"),
-            (Some(_), None) => response::wrong_method("GET,HEAD"),
-            (None, Some(_)) => response::wrong_method("POST"),
-            (None, None) => response::empty(StatusCode::NOT_FOUND),
-        }
+        routes.with_state(self)
     }
 }
 
-async fn render(console: Arc<Console>, from: IpAddr, head: Parts, body: Incoming, page: Page) -> Response {
+async fn render(console: Arc<Console>, from: IpAddr, request: Request, page: Page) -> Response {
+    let (head, body) = request.into_parts();
     if let Err(refusal) = console.guard.check(&head, from) {
         return refusal.into_response();
     }
-    let Ok(body) = Limited::new(body, FORM_BYTES_MAX).collect().await else {
+    let Ok(body) = to_bytes(body, FORM_BYTES_MAX).await else {
         return guard::Refusal::TooLong.into_response();
     };
     let permits =
@@ -214,7 +210,7 @@ async fn render(console: Arc<Console>, from: IpAddr, head: Parts, body: Incoming
     // The Kafka client blocks, so the page is rendered on a blocking thread.
     let made = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        dispatch::answer(&Visit::new(console, from, &head, &body.to_bytes()), page)
+        dispatch::answer(&Visit::new(console, from, &head, &body), page)
     });
     let made = made.await.unwrap_or_else(|_| guard::Refusal::Broken.into_response());
     guard::secured(made)

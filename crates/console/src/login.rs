@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use axum::http::{StatusCode, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_admin::text::format_error;
@@ -12,7 +13,6 @@ use chronik_config::{Endpoint, ListenerSecurity, Secret};
 use chronik_net::kerberos;
 use chronik_security::sasl::kerberos::{Krb5Entry, Name};
 use chronik_security::sasl::{JaasEntry, Mechanism, is_same_secret};
-use hyper::http::{StatusCode, header};
 use maud::html;
 
 use super::entrance::AccessMode;

@@ -1,8 +1,8 @@
 //! The layout shared by all pages, and the error page.
 
+use axum::http::StatusCode;
 use chronik_admin::Error;
 use chronik_admin::schemas::Refusal;
-use hyper::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
 use super::assets;

@@ -1,9 +1,9 @@
 //! The responses of the HTTP port. Each is a text in memory.
 
-use hyper::StatusCode;
-use hyper::header::{self, HeaderName, HeaderValue};
+use axum::http::StatusCode;
+use axum::http::header::{self, HeaderName, HeaderValue};
 
-pub type Response = hyper::Response<String>;
+pub type Response = axum::http::Response<String>;
 
 /// Returns a response with this media type.
 pub fn typed(status: StatusCode, kind: &'static str, body: String) -> Response {
@@ -25,15 +25,10 @@ pub(crate) fn redirect(target: &str) -> Response {
     with_header(empty(StatusCode::SEE_OTHER), header::LOCATION, target)
 }
 
-pub fn empty(status: StatusCode) -> Response {
+fn empty(status: StatusCode) -> Response {
     let mut response = Response::default();
     *response.status_mut() = status;
     response
-}
-
-/// Refuses a request for its method. `allowed` lists the path's methods.
-pub fn wrong_method(allowed: &str) -> Response {
-    with_header(empty(StatusCode::METHOD_NOT_ALLOWED), header::ALLOW, allowed)
 }
 
 pub(crate) fn with_header(mut response: Response, name: HeaderName, value: &str) -> Response {

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_admin::Security;
@@ -17,7 +18,6 @@ use chronik_net::kerberos;
 use chronik_security::Principal;
 use chronik_security::sasl::Mechanism;
 use chronik_security::sasl::kerberos::NameRules;
-use hyper::http::{HeaderMap, header};
 use parking_lot::Mutex;
 
 use super::node::LocalNode;

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use axum::http::Method;
+use axum::http::request::Parts;
 use chronik_admin::{Client, ClientOptions, InProcess, Security};
 use chronik_security::Principal;
-use hyper::http::Method;
-use hyper::http::request::Parts;
 use maud::Markup;
 
 use super::entrance::AccessMode;

@@ -16,12 +16,12 @@ pub(crate) mod write;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
+use axum::http::StatusCode;
 use chronik_admin::group::Offsets;
 use chronik_admin::records::{From, Position, Span, positions};
 use chronik_admin::text::{format_error, time};
 use chronik_admin::{Client, Error, Isolation, Topic};
 use chronik_registry::framing::Part;
-use hyper::StatusCode;
 use maud::{Markup, html};
 
 use super::parts::{command, count, quoted};

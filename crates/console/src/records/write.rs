@@ -2,6 +2,7 @@
 //! latest schema of the topic's subject, as Confluent's serializers would.
 
 use anyhow::{Context, Result, anyhow, bail};
+use axum::http::StatusCode;
 use chronik_admin::records::{Partitioner, Sender, SenderOptions};
 use chronik_admin::schemas::pretty;
 use chronik_admin::text::format_error;
@@ -10,7 +11,6 @@ use chronik_net::clock;
 use chronik_records::batch::{Compression, NewRecord};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_schema::Json;
-use hyper::StatusCode;
 use maud::{Markup, html};
 
 use super::format::Format;

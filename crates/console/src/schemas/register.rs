@@ -1,11 +1,11 @@
 //! `/schemas/new`: compares a schema with its subject's latest version, and registers it.
 
 use anyhow::{Context, Result, anyhow};
+use axum::http::StatusCode;
 use chronik_admin::schemas::{Stored, Verdict, escape, pretty, reference};
 use chronik_admin::text::format_error;
 use chronik_registry::model::Content;
 use chronik_schema::Format;
-use hyper::StatusCode;
 use maud::{Markup, html};
 
 use super::{changes, no_registry_page};

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use axum::Router;
+use axum::routing::get;
 use chronik_broker::Node;
 use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
 use chronik_console::response;
-use futures_util::FutureExt;
-use hyper::body::Incoming;
-use hyper::{Method, Request, StatusCode};
+use hyper::StatusCode;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
@@ -71,20 +71,15 @@ impl Page {
     }
 
     async fn answer(&self, stream: TcpStream, node: Arc<Node>) -> Result<()> {
+        let from = stream.peer_addr()?.ip();
         let config = node.config();
         let admitted = self.guard.admit(stream, config.security.listener(&self.lender.listener)).await?;
         let Admitted::Tls(tls, _) = admitted else { return Ok(()) };
-        let answer = |request: Request<Incoming>| {
-            let response = if !matches!(request.uri().path(), "/v1/broker-state" | "/v1/broker-state/") {
-                response::empty(StatusCode::NOT_FOUND)
-            } else if matches!(*request.method(), Method::GET | Method::HEAD) {
-                response::typed(StatusCode::OK, "application/json", document(node.broker_state()))
-            } else {
-                response::wrong_method("GET,HEAD")
-            };
-            std::future::ready(response).boxed()
-        };
-        Ok(http::serve_connection(Box::new(Stream::new(*tls)), false, &answer).await?)
+        let state = get(|| async move {
+            response::typed(StatusCode::OK, "application/json", document(node.broker_state()))
+        });
+        let routes = Router::new().route("/v1/broker-state", state.clone()).route("/v1/broker-state/", state);
+        Ok(http::serve_connection(Box::new(Stream::new(*tls)), from, false, routes).await?)
     }
 }
 

@@ -6,14 +6,17 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::middleware::map_request;
+use axum::routing::post;
 use bytes::Bytes;
 use chronik_console::host;
 use chronik_console::response::{self, Response};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
-use hyper::{Method, Request, StatusCode, header};
+use hyper::{StatusCode, header};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -32,10 +35,7 @@ pub enum Answer {
     Failed(String),
 }
 
-struct Calls {
-    path: String,
-    call: Box<dyn Fn(Bytes) -> BoxFuture<'static, Answer> + Send + Sync>,
-}
+type Call = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 /// Passes the body of each POST to `path` to `call`, until the future is dropped.
 ///
@@ -46,51 +46,49 @@ pub async fn serve_calls<F: Future<Output = Answer> + Send + 'static>(
     path: String,
     call: impl Fn(Bytes) -> F + Send + Sync + 'static,
 ) -> anyhow::Result<Infallible> {
-    let calls = Arc::new(Calls { path, call: Box::new(move |body| call(body).boxed()) });
+    let routes = routes(&path, Arc::new(move |body| call(body).boxed()));
     let mut listener = PageListener::new(TcpListener::from_std(listener)?);
     let mut connections = JoinSet::new();
     loop {
-        let (visitor, _) = listener.accept().await;
+        let (visitor, from) = listener.accept().await;
         while connections.try_join_next().is_some() {}
-        let calls = Arc::clone(&calls);
+        let routes = routes.clone();
         connections.spawn(async move {
-            let answer = |request| calls.answer(request).boxed();
-            if let Err(error) = serve_connection(Box::new(visitor), true, &answer).await {
+            if let Err(error) = serve_connection(Box::new(visitor), from, true, routes).await {
                 tracing::trace!(%error, "a connection to the port for faults ended");
             }
         });
     }
 }
 
-impl Calls {
-    async fn answer(&self, request: Request<Incoming>) -> Response {
-        let (head, body) = request.into_parts();
-        let is_local = matches!(host(&head).split(':').next(), Some("localhost" | "127.0.0.1"));
-        if !is_local || head.headers.contains_key(header::ORIGIN) {
-            return refusal(StatusCode::FORBIDDEN, "call this port as localhost, and not from a web page");
-        }
-        if head.uri.path().trim_end_matches('/') != self.path {
-            return refusal(StatusCode::NOT_FOUND, "use the address that `chronik dev` gives, with its path");
-        }
-        if head.method != Method::POST {
-            return response::wrong_method("POST");
-        }
-        let Ok(body) = read(body).await else {
-            return refusal(StatusCode::BAD_REQUEST, "the body is incomplete, or larger than 64 KiB");
-        };
-        match (self.call)(body).await {
-            Answer::Done(value) => document(StatusCode::OK, &value),
-            Answer::Invalid(reason) => refusal(StatusCode::BAD_REQUEST, &reason),
-            Answer::Failed(reason) => refusal(StatusCode::CONFLICT, &reason),
-        }
-    }
+fn routes(path: &str, call: Call) -> Router {
+    let advice = "use the address that `chronik dev` gives, with its path";
+    let routes = if path.is_empty() { Router::new() } else { Router::new().route(path, post(answer)) };
+    routes
+        .route(&format!("{path}/"), post(answer))
+        .fallback(move || async move { refusal(StatusCode::NOT_FOUND, advice) })
+        .layer(map_request(refuse_web_pages))
+        .with_state(call)
 }
 
-fn read(body: Incoming) -> BoxFuture<'static, Result<Bytes, ()>> {
-    Limited::new(body, BODY_BYTES_MAX)
-        .collect()
-        .map(|body| body.map(|body| body.to_bytes()).map_err(drop))
-        .boxed()
+async fn refuse_web_pages(request: Request) -> Result<Request, Response> {
+    let (head, body) = request.into_parts();
+    let is_local = matches!(host(&head).split(':').next(), Some("localhost" | "127.0.0.1"));
+    if !is_local || head.headers.contains_key(header::ORIGIN) {
+        return Err(refusal(StatusCode::FORBIDDEN, "call this port as localhost, and not from a web page"));
+    }
+    Ok(Request::from_parts(head, body))
+}
+
+async fn answer(State(call): State<Call>, body: Body) -> Response {
+    let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
+        return refusal(StatusCode::BAD_REQUEST, "the body is incomplete, or larger than 64 KiB");
+    };
+    match call(body).await {
+        Answer::Done(value) => document(StatusCode::OK, &value),
+        Answer::Invalid(reason) => refusal(StatusCode::BAD_REQUEST, &reason),
+        Answer::Failed(reason) => refusal(StatusCode::CONFLICT, &reason),
+    }
 }
 
 fn refusal(status: StatusCode, reason: &str) -> Response {

@@ -14,38 +14,35 @@ mod page_listener;
 mod process_metrics;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::fmt::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use axum::extract::State;
+use axum::routing::get;
+use axum::{Extension, Router};
 use chronik_broker::{Node, Stall};
 use chronik_console::Console;
 use chronik_console::response::{self, Response, text};
 use chronik_rest::Stream;
 use chronik_runtime::metrics::Family;
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{HeaderMap, Method, Request, StatusCode, header};
+use hyper::{HeaderMap, Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
+use tower_service::Service;
 
 use http_access::may_see_names;
 use kafka_names::KafkaNames;
 use page_listener::PageListener;
 
-const PATHS: [&str; 7] =
-    ["/metrics", "/healthz", "/livez", "/readyz", "/readyz/in-sync", "/can-stop", "/logs"];
-
-/// What the connections of the HTTP port share.
-struct Pages {
+/// What the requests for the metrics page share.
+struct Scrapes {
     node: Arc<Node>,
-    console: Arc<Console>,
     kafkas: Option<KafkaNames>,
     /// Held while the metrics page is rendered.
     rendering: Mutex<()>,
@@ -55,55 +52,55 @@ struct Pages {
 pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Arc<Console>) {
     let options = node.options();
     let kafkas = options.has_kafka_metrics.then(|| KafkaNames::new(options.is_broker, options.is_controller));
-    let pages = Arc::new(Pages { node: Arc::clone(&node), console, kafkas, rendering: Mutex::new(()) });
+    let scrapes = Arc::new(Scrapes { node: Arc::clone(&node), kafkas, rendering: Mutex::new(()) });
+    let routes = Router::new()
+        .route("/metrics", get(scrape).with_state(scrapes))
+        .route("/healthz", get(healthz))
+        .route("/livez", get(livez))
+        .route("/readyz", get(readyz))
+        .route("/readyz/in-sync", get(in_sync))
+        .route("/can-stop", get(can_stop))
+        .route("/logs", get(logs))
+        .with_state(Arc::clone(&node))
+        .merge(console.routes());
     let mut listener = PageListener::new(listener);
     loop {
         let (visitor, from) = listener.accept().await;
-        let pages = Arc::clone(&pages);
+        let routes = routes.clone();
         node.tasks().spawn(async move {
-            let answer = |request| pages.answer(from, request).boxed();
-            if let Err(error) = serve_connection(Box::new(visitor), true, &answer).await {
+            if let Err(error) = serve_connection(Box::new(visitor), from, true, routes).await {
                 tracing::trace!(%error, "a connection to the HTTP port ended");
             }
         });
     }
 }
 
-/// Answers the requests of a connection, or without `keep_alive` only the first.
-pub(crate) async fn serve_connection<'a>(
+/// Answers the requests of a connection, or without `keep_alive` only the first. Each gets the client's address as an
+/// extension. Unlike `axum::serve`, this spawns no task without an owner.
+async fn serve_connection(
     stream: Box<dyn Stream>,
+    from: IpAddr,
     keep_alive: bool,
-    answer: &(dyn Fn(Request<Incoming>) -> BoxFuture<'a, Response> + Sync),
+    routes: Router,
 ) -> hyper::Result<()> {
-    let service = service_fn(|request| answer(request).map(Ok::<_, Infallible>));
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(from);
+        routes.clone().call(request)
+    });
     http1::Builder::new().keep_alive(keep_alive).serve_connection(TokioIo::new(stream), service).await
 }
 
-impl Pages {
-    async fn answer(&self, from: IpAddr, request: Request<Incoming>) -> Response {
-        let node = &*self.node;
-        let (head, body) = request.into_parts();
-        match head.uri.path() {
-            path if PATHS.contains(&path) && !matches!(head.method, Method::GET | Method::HEAD) => {
-                response::wrong_method("GET,HEAD")
-            }
-            "/metrics" => {
-                // The page grows with the cluster, so render it for one request at a time, and without blocking other
-                // tasks on this thread.
-                let _rendering = self.rendering.lock().await;
-                let lag =
-                    if may_see_names(node, &head, from) { Some(node.lag_metrics().await) } else { None };
-                tokio::task::block_in_place(|| metrics(node, self.kafkas.as_ref(), &head.headers, lag))
-            }
-            "/healthz" => healthz(node, &head, from).await,
-            "/livez" => livez(node),
-            "/readyz" => readyz(node, &head, from).await,
-            "/readyz/in-sync" => in_sync(node),
-            "/can-stop" => can_stop(node, &head, from).await,
-            "/logs" => logs(node, &head, from),
-            _ => Arc::clone(&self.console).answer(from, head, body).await,
-        }
-    }
+async fn scrape(
+    State(scrapes): State<Arc<Scrapes>>,
+    Extension(from): Extension<IpAddr>,
+    request: Parts,
+) -> Response {
+    let Scrapes { node, kafkas, rendering } = &*scrapes;
+    // The page grows with the cluster, so render it for one request at a time, and without blocking other tasks on this
+    // thread.
+    let _rendering = rendering.lock().await;
+    let lag = if may_see_names(node, &request, from) { Some(node.lag_metrics().await) } else { None };
+    tokio::task::block_in_place(|| metrics(node, kafkas.as_ref(), &request.headers, lag))
 }
 
 /// Renders the metrics page. `lag` is `None` for a request that may not see names.
@@ -186,7 +183,7 @@ async fn unserved(node: &Node, request: &Parts, from: IpAddr) -> String {
     lines.chain(total).collect()
 }
 
-async fn healthz(node: &Node, request: &Parts, from: IpAddr) -> Response {
+async fn healthz(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, request: Parts) -> Response {
     let problem = node.health_problem().map(|problem| format!("{problem}: see the log\n"));
     let mut problems = problem.unwrap_or_default();
     for Stall { leader, replicas, .. } in node.stalled_replicas() {
@@ -195,52 +192,52 @@ async fn healthz(node: &Node, request: &Parts, from: IpAddr) -> Response {
             "replicas that have stopped fetching from broker {leader}: {replicas}; see the log"
         );
     }
-    match problems + &unserved(node, request, from).await {
+    match problems + &unserved(&node, &request, from).await {
         problems if problems.is_empty() => text(StatusCode::OK, "ok\n"),
         problems => text(StatusCode::SERVICE_UNAVAILABLE, problems),
     }
 }
 
 /// Like `/healthz`, but a replica that is not served or does not fetch is no failure: a restart would not help it.
-fn livez(node: &Node) -> Response {
+async fn livez(node: State<Arc<Node>>) -> Response {
     match node.health_problem() {
         None => text(StatusCode::OK, "ok\n"),
         Some(problem) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{problem}: see the log\n")),
     }
 }
 
-async fn readyz(node: &Node, request: &Parts, from: IpAddr) -> Response {
+async fn readyz(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, request: Parts) -> Response {
     // A node without a controller, or with an unserved replica, still counts as ready, because it serves clients and
     // removing it would make the outage worse.
     let status = if node.is_serving() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let state = node.waits_for().unwrap_or_else(|| "ready".to_owned());
-    let unserved = unserved(node, request, from).await;
+    let unserved = unserved(&node, &request, from).await;
     text(status, format!("{state}\n{unserved}"))
 }
 
-fn in_sync(node: &Node) -> Response {
+async fn in_sync(node: State<Arc<Node>>) -> Response {
     match node.lags_behind() {
         None => text(StatusCode::OK, "in sync\n"),
         Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }
 
-async fn can_stop(node: &Node, request: &Parts, from: IpAddr) -> Response {
+async fn can_stop(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, request: Parts) -> Response {
     let voters = node.voters().await;
     let obstacles = in_turn(|| node.obstacles_to_stop(&voters)).await;
     if obstacles.is_empty() {
         return text(StatusCode::OK, "yes\n");
     }
-    let sentences = obstacles.sentences(may_see_names(node, request, from));
+    let sentences = obstacles.sentences(may_see_names(&node, &request, from));
     text(StatusCode::SERVICE_UNAVAILABLE, format!("no\n{}\n", sentences.join("\n")))
 }
 
 /// Returns the latest lines of the log. They name users and clients, so the address must also be one that may use the
 /// console.
-fn logs(node: &Node, request: &Parts, from: IpAddr) -> Response {
+async fn logs(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, request: Parts) -> Response {
     let is_near =
         from.is_loopback() || node.options().console_networks.iter().any(|near| near.contains(from));
-    if is_near && may_see_names(node, request, from) {
+    if is_near && may_see_names(&node, &request, from) {
         return text(StatusCode::OK, crate::logging::recent());
     }
     let refusal = "the log is shown only to addresses in chronik.console.networks and, with logins or ACLs, also in \
