@@ -8,6 +8,9 @@ use chronik_telemetry::otlp::Payload;
 use chronik_telemetry::{Origin, Page, Selection};
 use chronik_types::NodeId;
 
+/// How the lines begin that are no pushed series.
+const OTHER_LINES: [&str; 4] = ["# HELP ", "# TYPE ", "# EOF", "chronik_client_"];
+
 pub(crate) fn run(bytes: &[u8]) {
     let mut decoded = None;
     let memory = allocation_counter::measure(|| decoded = Payload::decode(bytes, |_| true).ok());
@@ -26,11 +29,9 @@ pub(crate) fn run(bytes: &[u8]) {
 
     let mut page = Page::new(20);
     page.push(&origin, &Selection::of([], &origin), &payload, Duration::ZERO);
-    let text = page.render(Duration::ZERO);
+    let text = page.render(Duration::ZERO).into_text();
     let mut seen = BTreeSet::new();
-    for line in
-        text.lines().filter(|line| !line.starts_with("# TYPE ") && !line.starts_with("chronik_client_"))
-    {
+    for line in text.lines().filter(|line| !OTHER_LINES.iter().any(|start| line.starts_with(start))) {
         let (series, value) = line.rsplit_once(' ').expect("a line has a value");
         assert!(series.starts_with("kafka_client_") && seen.insert(series), "{line}");
         assert!(value.parse().is_ok_and(f64::is_finite), "{line}");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_records::batch::{BatchError, Validated};
 use chronik_replica::partition::Partition;
+use chronik_runtime::metrics::Page;
 use futures_util::future::BoxFuture;
 
 /// A part of a node that is started, stopped and observed through the node's one list of services.
@@ -19,8 +20,8 @@ pub trait Service: Send + Sync {
         Box::pin(ready(()))
     }
 
-    /// Updates its gauges for a scrape, and returns the lines of the metrics page that it renders itself.
-    fn metrics(&self) -> String;
+    /// Updates its gauges for a scrape, and returns its own part of the metrics page.
+    fn metrics(&self) -> Page;
 
     /// Describes a problem that makes the node unhealthy, if there is one.
     fn health_problem(&self) -> Option<&'static str> {

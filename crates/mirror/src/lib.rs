@@ -29,6 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use chronik_config::MirrorConfig;
 use chronik_host::Service;
 use chronik_host::coordinators::Coordinators;
+use chronik_runtime::metrics::Page;
 use chronik_state::cluster::ConfigResource;
 use chronik_state::image::MetadataImage;
 use chronik_types::Name;
@@ -70,7 +71,7 @@ impl Service for Mirrors {
         });
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         status::page(&self.all())
     }
 }

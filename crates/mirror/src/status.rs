@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_runtime::metrics::Family;
+use chronik_runtime::metrics::{Family, Page};
 use chronik_state::mirror::{self, PartitionStatus, Query, Status, Survey};
 use chronik_types::Name;
 
@@ -112,8 +112,8 @@ fn names(topics: &[String]) -> Vec<Name> {
     topics.iter().map(|name| Name::from(&**name)).collect()
 }
 
-/// Returns the mirrors' lines of the metrics page.
-pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> String {
+/// Returns the mirrors' part of the metrics page.
+pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> Page {
     type OfTopic = fn(&[PartitionStatus]) -> Option<f64>;
     const BY_TOPIC: [(&str, &str, OfTopic); 3] = [
         (
@@ -128,7 +128,7 @@ pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> String {
             Some(all.iter().filter(|one| one.failure.is_some()).count() as f64)
         }),
     ];
-    let mut page = String::new();
+    let mut page = Page::default();
     if mirrors.is_empty() {
         return page;
     }
@@ -139,14 +139,14 @@ pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> String {
             for same in status.partitions.chunk_by(|a, b| a.topic == b.topic) {
                 let topic = &same[0].topic;
                 let Some((of, value)) = view.topics.get(&**topic).zip(read(same)) else { continue };
-                family.sample(&[("mirror", &mirror.name), ("topic", topic), ("state", &of.state)], &value);
+                family.sample(&[("mirror", &mirror.name), ("topic", topic), ("state", &of.state)], value);
             }
         }
     }
     let mut by_mirror = |name, help, read: &dyn Fn(&Mirror, &Status) -> u64| {
         let mut family = Family::new(&mut page, name, help);
         for (mirror, _, status) in &all {
-            family.sample(&[("mirror", &mirror.name as &dyn Display)], &read(mirror, status));
+            family.sample(&[("mirror", &mirror.name as &dyn Display)], read(mirror, status));
         }
     };
     by_mirror("chronik_mirror_copied_bytes_total", "Bytes copied from the source", &|mirror, _| {
@@ -164,7 +164,7 @@ pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> String {
         Family::new(&mut page, "chronik_mirror_problem", "1 while this area of a mirror's work fails");
     for (mirror, _, status) in &all {
         for area in status.problems.keys() {
-            family.sample(&[("mirror", &mirror.name), ("area", area)], &1);
+            family.sample(&[("mirror", &mirror.name), ("area", area)], 1);
         }
     }
     page

@@ -29,7 +29,7 @@ use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
 use chronik_runtime::heavy::Meter;
 use chronik_runtime::line_limit::LineLimit;
-use chronik_runtime::metrics::Family;
+use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::owner::Party;
 use chronik_runtime::wait::Changes;
 use chronik_schema::Schema;
@@ -259,22 +259,22 @@ impl Service for Registry {
         self.cluster.tasks.spawn(Arc::clone(&self).run());
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         let snapshot = self.snapshot.load();
         let (subjects, versions) =
             snapshot.as_ref().map(|snapshot| snapshot.state.counts()).unwrap_or_default();
-        let mut page = String::new();
+        let mut page = Page::default();
         for (name, help, value) in [
             ("loaded", "Whether the registry has read its topic to the end", usize::from(snapshot.is_some())),
             ("subjects", "Subjects in the registry, including soft-deleted ones", subjects),
             ("versions", "Versions in the registry, including soft-deleted ones", versions),
         ] {
-            Family::new(&mut page, &format!("chronik_registry_{name}"), help).sample(&[], &value);
+            Family::new(&mut page, &format!("chronik_registry_{name}"), help).sample(&[], value);
         }
         let name = "chronik_registry_invalid_records_total";
         let mut family = Family::new(&mut page, name, "Produced records that failed validation");
         for (topic, count) in &*self.invalid.lock() {
-            family.sample(&[("topic", topic)], count);
+            family.sample(&[("topic", topic)], *count);
         }
         page
     }

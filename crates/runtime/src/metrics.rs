@@ -8,7 +8,9 @@ use std::sync::Arc;
 use chronik_types::{Name, NodeId};
 use parking_lot::Mutex;
 
-pub use crate::page::{Counter, Family, Gauge, Labels, Metric, Reading, write_all, write_as_kafka};
+pub use crate::page::{
+    Counter, Family, Gauge, Labels, Metric, MetricType, Page, Reading, Value, write_all, write_as_kafka,
+};
 use crate::requests::Requests;
 use crate::share_state::ShareStateMetrics;
 use crate::shares::ShareMetrics;
@@ -150,16 +152,16 @@ impl Metrics {
         }
     }
 
-    /// Renders all metrics in Prometheus' text format.
-    pub fn page(&self) -> String {
-        let mut page = String::new();
+    /// Returns the samples of all metrics.
+    pub fn page(&self) -> Page {
+        let mut page = Page::default();
         write_all(&mut page, Metrics::METRICS, self);
         self.requests.write(&mut page);
         let topics = self.topics();
         for metric in Traffic::METRICS {
             let mut family = Family::new(&mut page, metric.name, metric.help);
             for (topic, traffic) in &topics {
-                family.sample(&[("topic", topic)], &(metric.read)(traffic));
+                family.sample(&[("topic", topic)], (metric.read)(traffic));
             }
         }
         self.usage.write(&mut page);
@@ -167,9 +169,9 @@ impl Metrics {
         self.share_state.write(&mut page);
         let mut family = Family::new(&mut page, "chronik_groups", "Groups that this node coordinates");
         for ((protocol, state), count) in &*self.group_counts.lock() {
-            family.sample(&[("protocol", protocol), ("state", state)], count);
+            family.sample(&[("protocol", protocol), ("state", state)], *count);
         }
-        page + "# EOF\n"
+        page
     }
 }
 
@@ -187,7 +189,7 @@ mod tests {
         metrics.bytes_in.inc_by(42);
         metrics.requests.answered(ApiKey::Fetch, false, Duration::from_millis(1));
         metrics.isr_changed(&[NodeId(1), NodeId(2)], &[NodeId(1)]);
-        let page = metrics.page();
+        let page = metrics.page().into_text();
         assert!(page.contains("chronik_produced_bytes_total 42"), "{page}");
         assert!(page.contains("chronik_request_seconds_count{api=\"Fetch\"} 1"), "{page}");
         assert!(page.contains("chronik_request_seconds_bucket{le=\"0.0032\",api=\"Fetch\"} 1"), "{page}");

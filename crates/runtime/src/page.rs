@@ -1,12 +1,17 @@
-//! Counters and gauges, their declaration, and the text format of the metrics page (OpenMetrics).
+//! The declaration of metrics, and the samples of one scrape, which `prometheus-client` encodes.
 //!
 //! A metric is named as its samples are on the page. It is a counter if that name ends in `_total`, and otherwise a
 //! gauge.
 
-use std::fmt::{Display, Write};
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::fmt::{self, Display, Write};
+use std::ops::Range;
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, NoLabelSet, prometheus_text, text};
+pub use prometheus_client::metrics::MetricType;
+pub use prometheus_client::metrics::counter::Counter;
+pub use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
 
 /// Declares a struct of metrics, and its table [`Metric`] as `METRICS`. A field that is a metric is followed by its
 /// name, its help, and optionally the name that it also has on a page for Kafka's dashboards.
@@ -30,59 +35,6 @@ macro_rules! metrics {
             },)?)*];
         }
     };
-}
-
-/// A number that only grows. Its clones share it.
-#[derive(Clone, Debug, Default)]
-pub struct Counter(Arc<AtomicU64>);
-
-impl Counter {
-    #[inline]
-    pub fn inc(&self) {
-        self.inc_by(1);
-    }
-
-    #[inline]
-    pub fn inc_by(&self, amount: u64) {
-        self.0.fetch_add(amount, Relaxed);
-    }
-
-    pub fn get(&self) -> u64 {
-        self.0.load(Relaxed)
-    }
-}
-
-/// A number that rises and falls. Its clones share it.
-#[derive(Clone, Debug, Default)]
-pub struct Gauge(Arc<AtomicI64>);
-
-impl Gauge {
-    pub fn inc(&self) {
-        self.inc_by(1);
-    }
-
-    pub fn dec(&self) {
-        self.dec_by(1);
-    }
-
-    #[inline]
-    pub fn inc_by(&self, amount: i64) {
-        self.0.fetch_add(amount, Relaxed);
-    }
-
-    #[inline]
-    pub fn dec_by(&self, amount: i64) {
-        self.0.fetch_sub(amount, Relaxed);
-    }
-
-    #[inline]
-    pub fn set(&self, value: i64) {
-        self.0.store(value, Relaxed);
-    }
-
-    pub fn get(&self) -> i64 {
-        self.0.load(Relaxed)
-    }
 }
 
 /// The type of a field that is a metric.
@@ -118,76 +70,188 @@ pub struct Metric<T> {
 }
 
 /// Writes the metrics of `of`.
-pub fn write_all<T>(page: &mut String, metrics: &[Metric<T>], of: &T) {
+pub fn write_all<T>(page: &mut Page, metrics: &[Metric<T>], of: &T) {
     for metric in metrics {
-        Family::new(page, metric.name, metric.help).sample(&[], &(metric.read)(of));
+        Family::new(page, metric.name, metric.help).sample(&[], (metric.read)(of));
     }
 }
 
 /// Writes those metrics of `of` that Kafka has with this prefix, under Kafka's names.
-pub fn write_as_kafka<T>(page: &mut String, prefix: &str, metrics: &[Metric<T>], of: &T) {
+pub fn write_as_kafka<T>(page: &mut Page, prefix: &str, metrics: &[Metric<T>], of: &T) {
     for metric in metrics.iter().filter(|metric| metric.kafka_name.starts_with(prefix)) {
-        Family::new(page, metric.kafka_name, metric.help).sample(&[], &(metric.read)(of));
+        Family::new(page, metric.kafka_name, metric.help).sample(&[], (metric.read)(of));
     }
 }
 
 /// The names and values of a sample's labels.
 pub type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 
-/// Writes the samples of one metric.
-pub struct Family<'a> {
-    page: &'a mut String,
-    name: &'a str,
+/// The value of a sample.
+#[derive(Debug)]
+pub enum Value {
+    Number(f64),
+    /// Each bucket has its upper bound and its own count, which is not cumulative.
+    Histogram {
+        sum: f64,
+        buckets: Vec<(f64, u64)>,
+    },
 }
+
+macro_rules! numbers {
+    ($($type:ty),*) => {$(
+        impl From<$type> for Value {
+            fn from(number: $type) -> Value {
+                Value::Number(number as f64)
+            }
+        }
+    )*};
+}
+
+numbers!(i32, i64, u64, usize, f64);
+
+/// The samples of one scrape, or a part of them.
+#[derive(Debug, Default)]
+pub struct Page(Vec<Samples>);
+
+/// The samples of one metric. There can be very many, so their labels share one buffer.
+#[derive(Debug)]
+struct Samples {
+    name: String,
+    help: String,
+    kind: MetricType,
+    text: String,
+    /// Where in `text` each label's name begins, its value begins, and its value ends.
+    labels: Vec<[usize; 3]>,
+    /// Each value with its range of `labels`.
+    values: Vec<(Range<usize>, Value)>,
+}
+
+/// Adds the samples of one metric to a page.
+pub struct Family<'a>(&'a mut Samples);
 
 impl<'a> Family<'a> {
     /// Begins a counter or a gauge.
-    pub fn new(page: &'a mut String, name: &'a str, help: &str) -> Family<'a> {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        Family::of_type(page, name, help, kind)
-    }
-
-    /// Begins a metric of any type, such as `histogram`.
-    pub fn of_type(page: &'a mut String, name: &'a str, help: &str, kind: &str) -> Family<'a> {
-        let family = name.strip_suffix("_total").unwrap_or(name);
-        let _ = writeln!(page, "# HELP {family} {help}.\n# TYPE {family} {kind}");
-        Family { page, name }
-    }
-
-    pub fn sample(&mut self, labels: Labels<'_>, value: &dyn Display) {
-        self.part("", labels, value);
-    }
-
-    /// Writes a sample whose name has a suffix, such as the `_sum` of a histogram.
-    pub fn part(&mut self, suffix: &str, labels: Labels<'_>, value: &dyn Display) {
-        let page = &mut *self.page;
-        page.extend([self.name, suffix]);
-        for (at, (name, value)) in labels.iter().enumerate() {
-            page.extend([if at == 0 { "{" } else { "," }, name, "=\""]);
-            let start = page.len();
-            let _ = write!(page, "{value}");
-            // Clients choose the names of groups, which must not end the label or the line.
-            if page[start..].contains(['\\', '"', '\n']) {
-                let text = page.split_off(start);
-                *page += &text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-            }
-            page.push('"');
+    pub fn new(page: &'a mut Page, name: &str, help: &str) -> Family<'a> {
+        match name.strip_suffix("_total") {
+            Some(stem) => Family::of_type(page, stem, help, MetricType::Counter),
+            None => Family::of_type(page, name, help, MetricType::Gauge),
         }
-        let _ = writeln!(page, "{} {value}", if labels.is_empty() { "" } else { "}" });
+    }
+
+    /// Begins a metric of any type. `name` lacks the suffixes that the type adds.
+    pub fn of_type(page: &'a mut Page, name: &str, help: &str, kind: MetricType) -> Family<'a> {
+        Family(page.0.push_mut(Samples {
+            name: name.to_owned(),
+            help: format!("{help}."),
+            kind,
+            text: String::new(),
+            labels: Vec::new(),
+            values: Vec::new(),
+        }))
+    }
+
+    pub fn sample(&mut self, labels: Labels<'_>, value: impl Into<Value>) {
+        let of = &mut *self.0;
+        let first = of.labels.len();
+        for (name, value) in labels {
+            let start = of.text.len();
+            let _ = write!(of.text, "{name}{value}");
+            of.labels.push([start, start + name.len(), of.text.len()]);
+        }
+        of.values.push((first..of.labels.len(), value.into()));
+    }
+}
+
+impl Page {
+    pub fn append(&mut self, other: Page) {
+        self.0.extend(other.0);
+    }
+
+    /// Removes the samples that have a label whose name `is_hidden`.
+    pub fn hide(&mut self, is_hidden: impl Fn(&str) -> bool) {
+        for Samples { text, labels, values, .. } in &mut self.0 {
+            values.retain(|(own, _)| {
+                !labels[own.clone()].iter().any(|&[name, value, _]| is_hidden(&text[name..value]))
+            });
+        }
+    }
+
+    /// Encodes the page in the OpenMetrics text format.
+    pub fn into_text(self) -> String {
+        self.encode_with(text::encode)
+    }
+
+    /// Encodes the page in Prometheus' older text format, 0.0.4.
+    pub fn into_older_text(self) -> String {
+        self.encode_with(prometheus_text::encode)
+    }
+
+    fn encode_with(self, encode: fn(&mut String, &Registry) -> fmt::Result) -> String {
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(self));
+        let mut text = String::new();
+        encode(&mut text, &registry).expect("writing to a string does not fail");
+        text
+    }
+}
+
+impl Collector for Page {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        for Samples { name, help, kind, text, labels, values } in &self.0 {
+            let mut family = encoder.encode_descriptor(name, help, None, *kind)?;
+            let label = |&[name, value, end]: &[usize; 3]| (&text[name..value], &text[value..end]);
+            for (own, value) in values {
+                let own: Vec<_> = labels[own.clone()].iter().map(label).collect();
+                value.encode(*kind, family.encode_family(&own)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Value {
+    /// Whole numbers are written without a fraction.
+    fn encode(&self, kind: MetricType, mut to: MetricEncoder<'_>) -> fmt::Result {
+        let number = match self {
+            Value::Number(number) => *number,
+            Value::Histogram { sum, buckets } => {
+                let count = buckets.iter().map(|(_, count)| count).sum();
+                return to.encode_histogram::<NoLabelSet>(*sum, count, buckets, None);
+            }
+        };
+        let is_whole = number.fract() == 0.0 && number.abs() <= i64::MAX as f64;
+        match kind {
+            MetricType::Counter if is_whole => {
+                to.encode_counter::<NoLabelSet, _, u64>(&(number as u64), None)
+            }
+            MetricType::Counter => to.encode_counter::<NoLabelSet, _, u64>(&number, None),
+            _ if is_whole => to.encode_gauge(&(number as i64)),
+            _ => to.encode_gauge(&number),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Family;
+    use super::{Family, Page};
+
+    #[test]
+    fn the_older_format_names_a_counter_as_its_samples() {
+        let mut page = Page::default();
+        Family::new(&mut page, "a_bytes_total", "Bytes").sample(&[], 42);
+        Family::new(&mut page, "b", "B").sample(&[], 1);
+        let plain = "# HELP a_bytes_total Bytes.\n# TYPE a_bytes_total counter\na_bytes_total 42\n\
+                     # HELP b B.\n# TYPE b gauge\nb 1\n";
+        assert_eq!(page.into_older_text(), plain);
+    }
 
     #[test]
     fn a_counter_is_described_without_its_suffix_and_labels_are_escaped() {
-        let mut page = String::new();
-        Family::new(&mut page, "a_total", "As").sample(&[("group", &"x\"\n\\"), ("partition", &3)], &7);
+        let mut page = Page::default();
+        Family::new(&mut page, "a_total", "As").sample(&[("group", &"x\"\n\\"), ("partition", &3)], 7);
         assert_eq!(
-            page,
-            "# HELP a As.\n# TYPE a counter\na_total{group=\"x\\\"\\n\\\\\",partition=\"3\"} 7\n"
+            page.into_text(),
+            "# HELP a As.\n# TYPE a counter\na_total{group=\"x\\\"\\n\\\\\",partition=\"3\"} 7\n# EOF\n"
         );
     }
 }

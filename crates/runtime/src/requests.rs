@@ -4,7 +4,6 @@
 //! output merges them into nine bounds.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,7 +13,7 @@ use chronik_wire::api::APIS;
 use chronik_wire::{ApiKey, Response};
 use parking_lot::Mutex;
 
-use crate::page::Family;
+use crate::page::{Family, MetricType, Page, Value};
 
 /// The number of buckets per doubling of the latency.
 const STEPS: usize = 8;
@@ -115,22 +114,18 @@ impl Requests {
         successes.filter(|(.., count)| *count > 0).chain(errors).collect()
     }
 
-    pub(crate) fn write(&self, page: &mut String) {
+    pub(crate) fn write(&self, page: &mut Page) {
         let help = "From a request's arrival to its answer, by API";
-        let mut family = Family::of_type(page, "chronik_request_seconds", help, "histogram");
+        let mut family = Family::of_type(page, "chronik_request_seconds", help, MetricType::Histogram);
         for (api, counts) in self.times() {
-            family.part("_sum", &[("api", &api)], &counts.seconds);
-            family.part("_count", &[("api", &api)], &counts.all());
-            let mut up_to = 0;
-            for (bound, count) in counts.by_bounds() {
-                up_to += count;
-                let bound: &dyn Display = if bound.is_finite() { &bound } else { &"+Inf" };
-                family.part("_bucket", &[("le", bound), ("api", &api)], &up_to);
-            }
+            family.sample(
+                &[("api", &api)],
+                Value::Histogram { sum: counts.seconds, buckets: counts.by_bounds() },
+            );
         }
         let mut family = Family::new(page, "chronik_request_errors_total", "Error codes in answers, by API");
         for (api, error, count) in self.errors().into_iter().filter(|(_, error, _)| !error.is_none()) {
-            family.sample(&[("api", &api), ("error", &error.name())], &count);
+            family.sample(&[("api", &api), ("error", &error.name())], count);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_types::{Name, Offset, PartitionIndex};
 use parking_lot::Mutex;
 
-use crate::page::{Counter, Family, write_all};
+use crate::page::{Counter, Family, Page, write_all};
 
 /// A group, its dead-letter topic, and the reason why that takes no records.
 pub type Blockage = (Name, Name, &'static str);
@@ -36,17 +36,17 @@ impl ShareStateMetrics {
         self.write_micros.inc_by(took.as_micros() as u64);
     }
 
-    pub(crate) fn write(&self, page: &mut String) {
+    pub(crate) fn write(&self, page: &mut Page) {
         write_all(page, ShareStateMetrics::METRICS, self);
         let help = "Offset up to which a partition of __share_group_state is pruned";
         let mut family = Family::new(page, "chronik_share_coordinator_pruned_offset", help);
         for (index, start) in &*self.log_starts.lock() {
-            family.sample(&[("partition", index)], &start.0);
+            family.sample(&[("partition", index)], start.0);
         }
         let help = "Records that wait because their dead letter cannot be written";
         let mut family = Family::new(page, "chronik_share_dead_letters_blocked", help);
         for ((group, topic, reason), count) in &*self.blocked.lock() {
-            family.sample(&[("group", group), ("topic", topic), ("reason", reason)], count);
+            family.sample(&[("group", group), ("topic", topic), ("reason", reason)], *count);
         }
     }
 }

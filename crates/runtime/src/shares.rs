@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_types::TopicPartition;
 use parking_lot::Mutex;
 
-use crate::page::{Counter, Family, Gauge, write_all};
+use crate::page::{Counter, Family, Gauge, Page, write_all};
 
 crate::metrics! {
     /// The counts of one share partition, in records.
@@ -54,12 +54,12 @@ crate::metrics! {
 }
 
 impl ShareMetrics {
-    pub(crate) fn write(&self, page: &mut String) {
+    pub(crate) fn write(&self, page: &mut Page) {
         write_all(page, ShareMetrics::METRICS, self);
         let help = "Records that share consumers acknowledged";
         let mut family = Family::new(page, "chronik_share_acknowledged_records_total", help);
         for (kind, counter) in ["accept", "release", "reject", "renew"].iter().zip(&self.acknowledged) {
-            family.sample(&[("type", kind)], &counter.get());
+            family.sample(&[("type", kind)], counter.get());
         }
         let usage = self.usage.lock();
         for metric in SharePartitionUsage::METRICS {
@@ -68,7 +68,7 @@ impl ShareMetrics {
                 let TopicPartition { topic, partition } = &of.partition;
                 family.sample(
                     &[("group", &of.group), ("topic", topic), ("partition", partition)],
-                    &(metric.read)(of),
+                    (metric.read)(of),
                 );
             }
         }

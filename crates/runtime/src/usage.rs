@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chronik_types::TopicPartition;
 use parking_lot::Mutex;
 
-use crate::page::Family;
+use crate::page::{Family, Page};
 
 /// By topic and reason: the age of the oldest segment that retention cannot delete, in seconds.
 pub type BlockedRetention = BTreeMap<(Arc<str>, &'static str), u64>;
@@ -34,22 +34,22 @@ pub struct Usage {
 }
 
 impl Usage {
-    pub(crate) fn write(&self, page: &mut String) {
+    pub(crate) fn write(&self, page: &mut Page) {
         for metric in DirUsage::METRICS {
             let mut family = Family::new(page, metric.name, metric.help);
             for dir in &*self.dirs.lock() {
-                family.sample(&[("dir", &dir.path)], &(metric.read)(dir));
+                family.sample(&[("dir", &dir.path)], (metric.read)(dir));
             }
         }
         let mut family =
             Family::new(page, "chronik_replica_offline", "A replica that this node cannot serve");
         for (name, reason) in &*self.offline.lock() {
-            family.sample(&[("topic", &name.topic), ("partition", &name.partition), ("reason", reason)], &1);
+            family.sample(&[("topic", &name.topic), ("partition", &name.partition), ("reason", reason)], 1);
         }
         let help = "Age of the oldest segment that retention cannot delete";
         let mut family = Family::new(page, "chronik_retention_blocked_age_seconds", help);
         for ((topic, reason), age) in &*self.blocked_retention.lock() {
-            family.sample(&[("topic", topic), ("reason", reason)], age);
+            family.sample(&[("topic", topic), ("reason", reason)], *age);
         }
     }
 }

@@ -25,7 +25,7 @@ use chronik_host::coordinators::Coordinators;
 use chronik_queue_api::Refusal;
 use chronik_queue_api::schedule::{Pending, Select, Status};
 use chronik_replica::watch::Watch;
-use chronik_runtime::metrics::Counter;
+use chronik_runtime::metrics::{Counter, Page};
 use chronik_runtime::wait::unless;
 use chronik_state::cluster::ResourceKind;
 use chronik_state::image::MetadataImage;
@@ -70,7 +70,7 @@ impl Service for Schedules {
         });
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         status::page(&self.all(), &self.coordinators.cluster)
     }
 }

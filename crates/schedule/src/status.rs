@@ -7,7 +7,7 @@ use chronik_host::cluster::Cluster;
 use chronik_queue_api::Refusal;
 use chronik_queue_api::schedule::{Pending, Select, Status};
 use chronik_replica::watch::{PartitionEvent, Watch};
-use chronik_runtime::metrics::{Counter, Family};
+use chronik_runtime::metrics::{Counter, Family, Page};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, TopicId, TopicPartition};
@@ -138,8 +138,8 @@ impl Handle {
     }
 }
 
-/// Returns the schedules' lines of the metrics page. The partitions of one topic are adjacent in `handles`.
-pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> String {
+/// Returns the schedules' part of the metrics page. The partitions of one topic are adjacent in `handles`.
+pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> Page {
     type OfTopic = fn(&[(Status, u64)]) -> f64;
     const METRICS: [(&str, &str, OfTopic); 5] = [
         (
@@ -162,12 +162,12 @@ pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> String {
             all.iter().map(|(_, delivered)| *delivered as f64).sum()
         }),
     ];
-    let mut page = String::new();
+    let mut page = Page::default();
     let all: Vec<_> = handles.iter().map(|handle| (handle.status(cluster), handle.delivered.get())).collect();
     for (name, help, read) in METRICS.into_iter().filter(|_| !all.is_empty()) {
         let mut family = Family::new(&mut page, name, help);
         for same in all.chunk_by(|(one, _), (next, _)| one.topic == next.topic) {
-            family.sample(&[("topic", &same[0].0.topic)], &read(same));
+            family.sample(&[("topic", &same[0].0.topic)], read(same));
         }
     }
     page

@@ -26,6 +26,7 @@ use chronik_host::coordinators::Coordinators;
 use chronik_host::limits::unsent::{Unread, Unsent};
 use chronik_host::{SchemaValidator, Service};
 use chronik_replica::share::{Counts, Refusal, Rules};
+use chronik_runtime::metrics::Page;
 use chronik_runtime::shares::SharePartitionUsage;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, PartitionIndex, TopicId};
@@ -156,7 +157,7 @@ impl Shares {
 
 /// Each share partition has its own task, so there is nothing to start.
 impl Service for Shares {
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         let metrics = &self.coordinators.replicas.metrics.shares;
         let (count, named): (usize, Vec<Arc<Queue>>) = {
             let queues = self.queues.lock();
@@ -183,6 +184,6 @@ impl Service for Shares {
             })
         });
         *metrics.usage.lock() = usage.collect();
-        String::new()
+        Page::default()
     }
 }

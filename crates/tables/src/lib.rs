@@ -38,6 +38,7 @@ use chronik_host::coordinators::topics::CoordinatorTopic;
 use chronik_iceberg::convert::Lookup;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_runtime::env::Env;
+use chronik_runtime::metrics::Page;
 use chronik_runtime::store::StoreError;
 use chronik_runtime::wait::unless;
 use chronik_state::cluster::{ClusterState, ConfigResource, ResourceKind, TABLES_TOPIC};
@@ -133,7 +134,7 @@ impl Service for Tables {
         tasks.spawn(Arc::clone(&self).run());
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         status::page(&self.status(|_| true), &self.waiting.lock())
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_host::cluster::Cluster;
 use chronik_queue_api::Refusal;
 use chronik_queue_api::table::{State, Status, Verdict};
-use chronik_runtime::metrics::Family;
+use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, unless, until};
 use chronik_types::{ErrorCode, Name, Offset, TopicId};
@@ -221,9 +221,9 @@ impl Tables {
     }
 }
 
-/// Returns the tables' lines of the metrics page. Those of deleted topics have none: a name may be in use again.
+/// Returns the tables' part of the metrics page. Those of deleted topics have none: a name may be in use again.
 /// The topics in `waiting` have a problem, and no table.
-pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> String {
+pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> Page {
     type Read = fn(&Status) -> f64;
     const METRICS: [(&str, &str, Read); 10] = [
         ("lag_offsets", "Stable offsets of the topic that its table lacks", |one| one.lag as f64),
@@ -248,7 +248,7 @@ pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> String {
         }),
     ];
     let shown: Vec<_> = tables.iter().filter(|one| matches!(one.state, State::Active | State::Off)).collect();
-    let mut page = String::new();
+    let mut page = Page::default();
     for (name, help, read) in METRICS {
         let waiting = if name == "has_problem" { waiting } else { &[] };
         if shown.is_empty() && waiting.is_empty() {
@@ -257,10 +257,10 @@ pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> String {
         let name = format!("chronik_table_{name}");
         let mut family = Family::new(&mut page, &name, help);
         for table in &shown {
-            family.sample(&[("topic", &table.topic)], &read(table));
+            family.sample(&[("topic", &table.topic)], read(table));
         }
         for topic in waiting {
-            family.sample(&[("topic", topic)], &1.0);
+            family.sample(&[("topic", topic)], 1.0);
         }
     }
     page

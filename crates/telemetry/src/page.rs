@@ -6,9 +6,10 @@
 //! of that one's.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::Display;
 use std::time::Duration;
 
+use chronik_runtime::metrics::{self, Family, MetricType};
 use uuid::Uuid;
 
 use crate::otlp::{Attribute, Metric, Number, POINTS_MAX, Payload, Point, Value};
@@ -101,7 +102,7 @@ impl Page {
         let client = Client {
             principal: origin.principal.clone(),
             subscription_id: selection.id,
-            identity: joined(identity)[1..].to_owned(),
+            identity: joined(identity),
             details: joined(details) + &labels(&payload.resource, &own).unwrap_or_default(),
             pushed_at: now,
             expires_at: now + RETENTION_MIN.max(3 * selection.interval()),
@@ -173,21 +174,21 @@ impl Page {
         }
     }
 
-    /// Returns the metrics in the OpenMetrics text format, without `# EOF`.
-    pub fn render(&self, now: Duration) -> String {
-        let mut page = String::new();
+    /// Returns the samples for a scrape.
+    pub fn render(&self, now: Duration) -> metrics::Page {
+        let mut page = metrics::Page::default();
         if self.clients.is_empty() {
             return page;
         }
-        page += "# TYPE chronik_client_info gauge\n";
+        let mut family = Family::new(&mut page, "chronik_client_info", "A client that pushes metrics");
         for Client { identity, details, .. } in self.clients.values() {
-            let _ = writeln!(page, "chronik_client_info{{{identity}{details}}} 1");
+            add_sample(&mut family, identity, details, 1.0);
         }
-        page += "# TYPE chronik_client_push_age_seconds gauge\n";
+        let mut family =
+            Family::new(&mut page, "chronik_client_push_age_seconds", "Time since the last push");
         let mut families: BTreeMap<&str, Vec<(&str, &str, f64)>> = BTreeMap::new();
         for Client { identity, pushed_at, series, .. } in self.clients.values() {
-            let age = now.saturating_sub(*pushed_at).as_secs();
-            let _ = writeln!(page, "chronik_client_push_age_seconds{{{identity}}} {age}");
+            add_sample(&mut family, identity, "", now.saturating_sub(*pushed_at).as_secs() as f64);
             for ((name, labels), sample) in series {
                 families.entry(name).or_default().push((identity, labels, sample.value));
             }
@@ -197,17 +198,25 @@ impl Page {
             let is_free = |stem: &str| {
                 !families.contains_key(stem) && !families.contains_key(&*format!("{stem}_created"))
             };
-            let _ = match name.strip_suffix("_total") {
-                Some(stem) if is_free(stem) => writeln!(page, "# TYPE {stem} counter"),
-                Some(_) => writeln!(page, "# TYPE {name} unknown"),
-                None => writeln!(page, "# TYPE {name} gauge"),
+            let mut family = if name.strip_suffix("_total").is_none_or(is_free) {
+                Family::new(&mut page, name, "Pushed")
+            } else {
+                Family::of_type(&mut page, name, "Pushed", MetricType::Unknown)
             };
             for (identity, labels, value) in samples {
-                let _ = writeln!(page, "{name}{{{identity}{labels}}} {value:?}");
+                add_sample(&mut family, identity, labels, *value);
             }
         }
         page
     }
+}
+
+/// Adds a sample with two lists of labels from [`joined`].
+fn add_sample(family: &mut Family<'_>, identity: &str, further: &str, value: f64) {
+    let pairs: Vec<_> =
+        identity.lines().chain(further.lines()).filter_map(|line| line.split_once('=')).collect();
+    let labels: Vec<_> = pairs.iter().map(|(name, value)| (*name, value as &dyn Display)).collect();
+    family.sample(&labels, value);
 }
 
 /// Applies a data point to its series. Returns `false` if the series cannot have the resulting value.
@@ -269,22 +278,18 @@ fn labels(attributes: &[Attribute<'_>], own: &[(&str, String)]) -> Option<String
         }
     }
     labels.retain(|key, _| own.iter().all(|(known, _)| known != key));
-    Some(joined(&Vec::from_iter(labels))).filter(|text| text.len() <= LABEL_BYTES_MAX)
+    let labels = Vec::from_iter(labels);
+    let text = joined(&labels);
+    // On the page, values are quoted and escaped.
+    let shown_bytes = text.len() + 2 * labels.len() + text.matches(['"', '\\']).count();
+    (shown_bytes <= LABEL_BYTES_MAX).then_some(text)
 }
 
-/// Writes each label as `,name="value"`.
+/// Stores each label as a line `name=value`, without control characters.
 fn joined(labels: &[(impl AsRef<str>, String)]) -> String {
     let mut text = String::new();
     for (name, value) in labels {
-        text.extend([",", name.as_ref(), "=\""]);
-        for letter in value.chars() {
-            match letter {
-                '"' | '\\' => text.extend(['\\', letter]),
-                _ if letter.is_control() => text.push('?'),
-                _ => text.push(letter),
-            }
-        }
-        text.push('"');
+        text.extend([name.as_ref(), "=", &value.replace(char::is_control, "?"), "\n"]);
     }
     text
 }
@@ -316,8 +321,11 @@ mod tests {
 
     /// The pushed series, without the labels that identify the client.
     fn shown(page: &Page) -> String {
-        let text = page.render(Duration::ZERO).replace(&page.clients.values().next().unwrap().identity, "");
-        text.split_inclusive('\n').filter(|line| !line.contains("chronik_")).collect()
+        let identity =
+            format!("client_instance_id={:?},client_id=\"shop\"", Origin::example(2).labels()[0].1);
+        let text = page.render(Duration::ZERO).into_text().replace(&identity, "");
+        let is_shown = |line: &&str| !["chronik_", "# HELP ", "# EOF"].iter().any(|part| line.contains(part));
+        text.split_inclusive('\n').filter(is_shown).collect()
     }
 
     #[test]
@@ -333,13 +341,13 @@ mod tests {
         }
         expect![[r"
             # TYPE kafka_client_all counter
-            kafka_client_all_total{} 7.0
+            kafka_client_all_total{} 7
             # TYPE kafka_client_idle counter
-            kafka_client_idle_total{} 5.0
+            kafka_client_idle_total{} 5
             # TYPE kafka_client_queue gauge
-            kafka_client_queue{} 7.0
+            kafka_client_queue{} 7
             # TYPE kafka_client_sent counter
-            kafka_client_sent_total{} 12.0
+            kafka_client_sent_total{} 12
         "]]
         .assert_eq(&shown(&page));
     }
@@ -363,11 +371,11 @@ mod tests {
         assert_eq!(push(&mut page, &Origin::example(2), metrics), 2);
         expect![[r#"
             # TYPE kafka_client_a__ gauge
-            kafka_client_a__{,a_b="2",z="\"?\\"} 1.0
+            kafka_client_a__{,a_b="2",z="\"?\\"} 1
             # TYPE kafka_client_x gauge
-            kafka_client_x{} 1.0
+            kafka_client_x{} 1
             # TYPE kafka_client_x_total unknown
-            kafka_client_x_total{} 1.0
+            kafka_client_x_total{} 1
         "#]]
         .assert_eq(&shown(&page));
     }
@@ -385,7 +393,7 @@ mod tests {
             page.expire(Duration::from_secs(seconds));
             page.series()
         });
-        assert_eq!((series, page.render(Duration::ZERO)), ([3, 1, 1, 0], String::new()));
+        assert_eq!((series, &*page.render(Duration::ZERO).into_text()), ([3, 1, 1, 0], "# EOF\n"));
     }
 
     #[test]
@@ -407,6 +415,6 @@ mod tests {
         push(&mut page, &origin, vec![metric("a", None, 1, 1)]);
         let other = Origin { principal: "User:mallory".to_owned(), ..origin };
         assert_eq!(push(&mut page, &other, vec![metric("a", None, 1, 2)]), 1);
-        assert!(shown(&page).ends_with("kafka_client_a{} 1.0\n"));
+        assert!(shown(&page).ends_with("kafka_client_a{} 1\n"));
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_runtime::metrics::{Counter, Family, Gauge, write_all};
+use chronik_runtime::metrics::{Counter, Family, Gauge, Page, write_all};
 use parking_lot::Mutex;
 
 use crate::bucket::Counters;
@@ -72,9 +72,9 @@ impl TierMetrics {
         Arc::clone(topics.entry(Arc::clone(name)).or_default())
     }
 
-    /// Returns the metrics as lines of Prometheus' text format.
-    pub fn page(&self) -> String {
-        let mut page = String::new();
+    /// Returns the samples of all metrics.
+    pub fn page(&self) -> Page {
+        let mut page = Page::default();
         write_all(&mut page, Counters::METRICS, &self.store);
         write_all(&mut page, ReadMetrics::METRICS, &self.reads);
         write_all(&mut page, TierMetrics::METRICS, self);
@@ -83,23 +83,23 @@ impl TierMetrics {
     }
 
     /// Returns the metrics by topic under Kafka's names, each also as a total without a label.
-    pub fn kafka_page(&self) -> String {
-        let mut page = String::new();
+    pub fn kafka_page(&self) -> Page {
+        let mut page = Page::default();
         self.write_topics(&mut page, true);
         page
     }
 
-    fn write_topics(&self, page: &mut String, as_kafka: bool) {
+    fn write_topics(&self, page: &mut Page, as_kafka: bool) {
         let mut topics = self.topics.lock();
         topics.retain(|_, of| Arc::strong_count(of) > 1);
         for metric in TopicMetrics::METRICS.iter().filter(|one| !as_kafka || !one.kafka_name.is_empty()) {
             let mut family =
                 Family::new(page, if as_kafka { metric.kafka_name } else { metric.name }, metric.help);
             if as_kafka {
-                family.sample(&[], &topics.values().map(|of| (metric.read)(of)).sum::<i64>());
+                family.sample(&[], topics.values().map(|of| (metric.read)(of)).sum::<i64>());
             }
             for (topic, of) in topics.iter() {
-                family.sample(&[("topic", topic)], &(metric.read)(of));
+                family.sample(&[("topic", topic)], (metric.read)(of));
             }
         }
     }

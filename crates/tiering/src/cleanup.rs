@@ -129,7 +129,7 @@ impl Cleanup {
             );
             metrics.delete_requests.inc();
             let deleted = tiering.remote.bucket.delete(&segment).await;
-            (segment, deleted.inspect_err(|_| metrics.delete_errors.inc()))
+            (segment, deleted.inspect_err(|_| _ = metrics.delete_errors.inc()))
         });
         let deletions: Vec<_> = deletions.collect();
         let mut deletions =

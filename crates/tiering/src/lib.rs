@@ -39,6 +39,7 @@ use chronik_log::LogError;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
+use chronik_runtime::metrics::Page;
 use chronik_state::cluster::{ClusterState, ResourceKind, has_tier_feature};
 use chronik_tier::{Remote, bucket};
 use chronik_types::{ErrorCode, Name, NodeId};
@@ -103,7 +104,7 @@ impl Service for Tiering {
         tasks.spawn(save::schemas::run(Arc::clone(&self)));
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         self.remote.metrics.is_store_unusable.set(self.store_failure().is_some().into());
         self.remote.metrics.page()
     }

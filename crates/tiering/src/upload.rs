@@ -181,7 +181,7 @@ impl Job {
         if let Err(Failure::Store(Error::Refused(_) | Error::Unavailable(_))) = uploaded {
             tiering.suspect_store();
         }
-        segment.custom = uploaded.inspect_err(|_| self.memory.metrics.copy_errors.inc())?.custom;
+        segment.custom = uploaded.inspect_err(|_| _ = self.memory.metrics.copy_errors.inc())?.custom;
         // A file system may have been unmounted during the upload.
         tiering.confirm_store().await?;
         let custom_bytes_max = tiering.remote.bucket.options().layout.custom_bytes_max;

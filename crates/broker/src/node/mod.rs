@@ -25,7 +25,7 @@ use chronik_host::start_error::StartError;
 use chronik_host::{Host, NodeOptions, Service};
 use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
-use chronik_runtime::metrics::Metrics;
+use chronik_runtime::metrics::{Metrics, Page};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::until;
 use chronik_security::Principal;
@@ -253,25 +253,34 @@ impl Node {
         self.services.iter().find_map(|service| service.health_problem())
     }
 
-    /// The metrics page, in Prometheus' text format.
-    pub fn metrics_page(&self) -> String {
-        let of_services: String = self.services.iter().map(|service| service.metrics()).collect();
-        of_services + &self.metrics.page()
+    /// The node's own metrics.
+    pub fn measure(&self) -> Page {
+        let mut page = Page::default();
+        for service in &self.services {
+            page.append(service.metrics());
+        }
+        page.append(self.metrics.page());
+        page
     }
 
-    /// The lag of the groups that this node coordinates, as lines to put before [`Node::metrics_page`]. It asks other
-    /// brokers, for a few seconds at most. Calls must not overlap.
-    pub async fn lag_metrics(&self) -> String {
+    /// The node's own metrics, in the OpenMetrics text format.
+    pub fn metrics_page(&self) -> String {
+        self.measure().into_text()
+    }
+
+    /// The lag of the groups that this node coordinates. It asks other brokers, for a few seconds at most. Calls must
+    /// not overlap.
+    pub async fn lag_metrics(&self) -> Page {
         Box::pin(self.host.coordinators.lag_metrics()).await
     }
 
     /// The metrics of tiered storage under Kafka's names; empty without an object store.
-    pub fn kafka_tiering_metrics(&self) -> String {
+    pub fn kafka_tiering_metrics(&self) -> Page {
         self.shared.replicas.remote.as_ref().map(|remote| remote.metrics.kafka_page()).unwrap_or_default()
     }
 
-    /// The metrics that clients have pushed, as lines to put before [`Node::metrics_page`].
-    pub fn client_metrics(&self) -> String {
+    /// The metrics that clients have pushed.
+    pub fn client_metrics(&self) -> Page {
         self.shared.telemetry.page()
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use chronik_host::cluster::Cluster;
 use chronik_records::batch::{Codec, decompress_body};
 use chronik_runtime::env::Urgency;
-use chronik_runtime::metrics::Metrics;
+use chronik_runtime::metrics::{self, Metrics};
 use chronik_telemetry::otlp::Payload;
 use chronik_telemetry::{Instance, Instances, Origin, Page, Selection};
 use chronik_wire::messages::PushTelemetryRequest;
@@ -89,7 +89,7 @@ impl Telemetry {
     }
 
     /// Returns the clients' part of the metrics page.
-    pub(crate) fn page(&self) -> String {
+    pub(crate) fn page(&self) -> metrics::Page {
         self.expire();
         self.page.lock().render(self.cluster.env.elapsed())
     }

@@ -178,7 +178,7 @@ fn the_metrics_page_tells_how_far_groups_are() {
     world.find();
     world.client.call(10, &groups::commit(10, ("here", world.topic), -1));
     let mut page = String::new();
-    world.tasks.finish(async { page = world.node.lag_metrics().await });
+    world.tasks.finish(async { page = world.node.lag_metrics().await.into_text() });
     let labels = format!("{{group=\"{GROUP}\",topic=\"here\",partition=\"0\"}}");
     for line in [
         format!("chronik_group_committed_offset{labels} 42"),

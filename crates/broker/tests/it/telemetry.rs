@@ -77,7 +77,7 @@ fn without_a_subscription_nothing_is_asked_for_or_read() {
     world.env.hold_work();
     let push = world.instance();
     assert_eq!(world.push(&push), ErrorCode::None);
-    assert_eq!((world.env.do_work(), world.node.client_metrics()), (0, String::new()));
+    assert_eq!((world.env.do_work(), world.node.client_metrics().into_text()), (0, "# EOF\n".to_owned()));
 }
 
 #[test]
@@ -98,12 +98,12 @@ fn subscribed_metrics_are_shown_until_the_client_stops_pushing() {
     assert_eq!(world.push(&unmatched), ErrorCode::UnknownSubscriptionId);
     let push = world.instance();
     assert_eq!(world.push(&push), ErrorCode::None);
-    let page = world.node.client_metrics();
+    let page = world.node.client_metrics().into_text();
     assert!(page.contains("client_software_name=\"shop\"") && page.contains("User:ANONYMOUS"), "{page}");
     let pushed: Vec<&str> = page.lines().filter(|line| line.starts_with("kafka_client_")).collect();
     assert!(matches!(pushed[..], [only] if only.contains("_producer_connection_creation_total{")), "{page}");
     world.env.pass(60_000);
-    assert_eq!(world.node.client_metrics(), "");
+    assert_eq!(world.node.client_metrics().into_text(), "# EOF\n");
 }
 
 #[test]
@@ -166,5 +166,5 @@ fn pushes_are_exported_together_and_again_after_a_transient_failure() {
     assert_eq!(world.export(), (2, 2, 0));
     push(&mut world, Some(false));
     assert_eq!([world.export(), world.export()], [(3, 2, 1); 2]);
-    assert_eq!(world.node.client_metrics(), "");
+    assert_eq!(world.node.client_metrics().into_text(), "# EOF\n");
 }

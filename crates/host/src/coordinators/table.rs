@@ -8,7 +8,7 @@ use chronik_coordinator::engine::{self, Engine};
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::share_state::ShareStates;
 use chronik_coordinator::transaction::TransactionShard;
-use chronik_runtime::metrics::Family;
+use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::tasks::Tasks;
 use futures_util::future::BoxFuture;
 
@@ -48,14 +48,14 @@ impl Service for Coordinators {
         Box::pin(self.engine.stop())
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         self.measure_share_state();
         self.replicas.metrics.set_group_counts(self.count_groups());
         self.replicas.metrics.streams_rebalances.inc_by(self.take_streams_rebalances());
-        let mut page = String::new();
+        let mut page = Page::default();
         let help = "Partitions of the coordinators' topics that have just refused a change for its size";
         let count = self.engine.too_small(self.cluster.env.now()).len();
-        Family::new(&mut page, "chronik_coordinator_partitions_too_small", help).sample(&[], &count);
+        Family::new(&mut page, "chronik_coordinator_partitions_too_small", help).sample(&[], count);
         page
     }
 }

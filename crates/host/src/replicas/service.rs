@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_replica::closing;
 use chronik_replica::schedule::{Next, Work};
+use chronik_runtime::metrics::Page;
 use chronik_runtime::usage::DirUsage;
 use futures_util::future::BoxFuture;
 
@@ -28,7 +29,7 @@ impl Service for Replicas {
         Box::pin(closing::close_logs(&self.cluster.env, &self.checkpoints))
     }
 
-    fn metrics(&self) -> String {
+    fn metrics(&self) -> Page {
         self.metrics.fetch_sessions.set(self.sessions.count() as i64);
         self.cluster.quorum.measure(&self.metrics);
         let full = self.dirs.iter().filter(|dir| dir.data.is_full()).count();
@@ -45,7 +46,7 @@ impl Service for Replicas {
         self.measure_unserved();
         self.metrics.replicas_stalled.set(stalls::all(self).iter().map(|stall| stall.replicas as i64).sum());
         self.measure_usage();
-        String::new()
+        Page::default()
     }
 
     fn health_problem(&self) -> Option<&'static str> {

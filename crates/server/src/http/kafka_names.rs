@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use chronik_broker::Node;
-use chronik_runtime::metrics::{Counter, Family, Metrics, Traffic, write_as_kafka};
+use chronik_runtime::metrics::{Counter, Family, MetricType, Metrics, Page, Traffic, write_as_kafka};
 use chronik_runtime::requests::{Counts, Requests};
 use chronik_runtime::share_state::ShareStateMetrics;
 use chronik_runtime::shares::ShareMetrics;
@@ -61,32 +61,27 @@ impl KafkaNames {
         KafkaNames { is_broker, is_controller, snapshots: Mutex::new([begin.clone(), begin]) }
     }
 
-    /// Inserts the Kafka-named metrics into `page`, before its `# EOF` line.
-    pub(crate) fn add(&self, page: &mut String, node: &Node) {
-        let end = page.rfind("# EOF").unwrap_or(page.len());
-        let mark = page.split_off(end);
-        let mut more = String::new();
+    /// Adds the Kafka-named metrics to `page`.
+    pub(crate) fn add(&self, page: &mut Page, node: &Node) {
         if self.is_broker {
-            of_broker(&mut more, &node.metrics);
+            of_broker(page, &node.metrics);
             let times = times(&node.metrics.requests);
-            requests(&mut more, &times, &self.before(&times));
-            errors(&mut more, &node.metrics.requests);
-            topics(&mut more, &node.metrics);
-            sizes(&mut more, node);
-            more += &node.kafka_tiering_metrics();
+            requests(page, &times, &self.before(&times));
+            errors(page, &node.metrics.requests);
+            topics(page, &node.metrics);
+            sizes(page, node);
+            page.append(node.kafka_tiering_metrics());
         }
         if self.is_controller {
-            write_as_kafka(&mut more, "kafka_controller_", Metrics::METRICS, &node.metrics);
+            write_as_kafka(page, "kafka_controller_", Metrics::METRICS, &node.metrics);
             let image = node.inspect().image;
             let counts =
                 [("topic", image.state.topics().len()), ("partition", image.state.partition_count())];
             for (what, count) in counts {
                 let name = format!("kafka_controller_kafkacontroller_global{what}count");
-                Family::new(&mut more, &name, "In the cluster").sample(&[], &count);
+                Family::new(page, &name, "In the cluster").sample(&[], count);
             }
         }
-        *page += &more;
-        *page += &mark;
     }
 
     /// Returns the older snapshot, after rotating the snapshots if the interval has passed.
@@ -100,14 +95,14 @@ impl KafkaNames {
     }
 }
 
-fn of_broker(more: &mut String, metrics: &Metrics) {
-    write_as_kafka(more, "kafka_server_", Metrics::METRICS, metrics);
-    write_as_kafka(more, "kafka_server_", ShareMetrics::METRICS, &metrics.shares);
-    write_as_kafka(more, "kafka_server_", ShareStateMetrics::METRICS, &metrics.share_state);
+fn of_broker(page: &mut Page, metrics: &Metrics) {
+    write_as_kafka(page, "kafka_server_", Metrics::METRICS, metrics);
+    write_as_kafka(page, "kafka_server_", ShareMetrics::METRICS, &metrics.shares);
+    write_as_kafka(page, "kafka_server_", ShareStateMetrics::METRICS, &metrics.share_state);
     let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
-    let mut family = Family::new(more, name, "Records that share consumers acknowledged");
+    let mut family = Family::new(page, name, "Records that share consumers acknowledged");
     for (kind, counter) in ["Accept", "Release", "Reject", "Renew"].iter().zip(&metrics.shares.acknowledged) {
-        family.sample(&[("ackType", kind)], &counter.get());
+        family.sample(&[("ackType", kind)], counter.get());
     }
 }
 
@@ -124,31 +119,39 @@ fn times(requests: &Requests) -> Times {
     times
 }
 
-fn requests(more: &mut String, times: &Times, before: &Times) {
-    let mut family = Family::new(more, "kafka_network_requestmetrics_requests_total", "Requests answered");
+fn requests(page: &mut Page, times: &Times, before: &Times) {
+    let mut family = Family::new(page, "kafka_network_requestmetrics_requests_total", "Requests answered");
     for (request, counts) in times {
-        family.sample(&[("request", request)], &counts.all());
+        family.sample(&[("request", request)], counts.all());
     }
     let name = "kafka_network_requestmetrics_totaltimems";
-    let mut family = Family::of_type(more, name, "From a request's arrival to its answer", "summary");
-    let ms = |seconds: f64| format!("{:.3}", seconds * 1000.0);
+    // `prometheus-client` has no summaries, so the three parts of this one are metrics without a type.
+    let mut family =
+        Family::of_type(page, name, "From a request's arrival to its answer", MetricType::Unknown);
+    let ms = |seconds: f64| (seconds * 1e6).round() / 1e3;
     for (request, counts) in times {
         let of_late = before.get(request).map_or_else(|| counts.clone(), |before| counts.without(before));
         for (label, share) in QUANTILES {
             if let Some(seconds) = of_late.quantile(*share) {
-                family.sample(&[("request", request), ("quantile", label)], &ms(seconds));
+                family.sample(&[("request", request), ("quantile", label)], ms(seconds));
             }
         }
-        family.part("_sum", &[("request", request)], &ms(counts.seconds));
-        family.part("_count", &[("request", request)], &counts.all());
     }
+    let mut part = |suffix, help, read: &dyn Fn(&Counts) -> f64| {
+        let mut family = Family::of_type(page, &format!("{name}_{suffix}"), help, MetricType::Unknown);
+        for (request, counts) in times {
+            family.sample(&[("request", request)], read(counts));
+        }
+    };
+    part("sum", "Time that all requests took", &|counts| ms(counts.seconds));
+    part("count", "Requests answered", &|counts| counts.all() as f64);
 }
 
-fn errors(more: &mut String, requests: &Requests) {
+fn errors(page: &mut Page, requests: &Requests) {
     let errors = requests.errors();
-    let mut family = Family::new(more, "kafka_network_requestmetrics_errors_total", "Error codes in answers");
+    let mut family = Family::new(page, "kafka_network_requestmetrics_errors_total", "Error codes in answers");
     for (request, error, count) in &errors {
-        family.sample(&[("request", request), ("error", error)], count);
+        family.sample(&[("request", request), ("error", error)], *count);
     }
     let failed = |api: ApiKey, counts: &dyn Fn(&ErrorCode) -> bool| -> u64 {
         let errors = errors.iter().filter(|(request, error, _)| *request == api.name() && counts(error));
@@ -158,19 +161,19 @@ fn errors(more: &mut String, requests: &Requests) {
     let fetches = failed(ApiKey::Fetch, &|error| *error == ErrorCode::UnknownServerError);
     for (what, count) in [("produce", produces), ("fetch", fetches)] {
         let name = format!("kafka_server_brokertopicmetrics_failed{what}requests_total");
-        Family::new(more, &name, "Valid requests that failed").sample(&[], &count);
+        Family::new(page, &name, "Valid requests that failed").sample(&[], count);
     }
 }
 
 /// Writes the records and bytes in and out: the total without a label, and each topic's.
-fn topics(more: &mut String, metrics: &Metrics) {
+fn topics(page: &mut Page, metrics: &Metrics) {
     let topics = metrics.topics();
     let mut write = |figure: &str, help: &str, all: &Counter, of_topic: fn(&Traffic) -> &Counter| {
         let name = format!("kafka_server_brokertopicmetrics_{figure}_total");
-        let mut family = Family::new(more, &name, help);
-        family.sample(&[], &all.get());
+        let mut family = Family::new(page, &name, help);
+        family.sample(&[], all.get());
         for (topic, traffic) in &topics {
-            family.sample(&[("topic", topic)], &of_topic(traffic).get());
+            family.sample(&[("topic", topic)], of_topic(traffic).get());
         }
     };
     write("messagesin", "Records appended", &metrics.records_in, |traffic| &traffic.records_in);
@@ -182,18 +185,16 @@ fn topics(more: &mut String, metrics: &Metrics) {
 const SIZES_MAX: i64 = 10_000;
 
 /// Writes each replica's size on disk, or each topic's if there are too many replicas.
-fn sizes(more: &mut String, node: &Node) {
-    let mut family = Family::new(more, "kafka_log_log_size", "Bytes on disk");
+fn sizes(page: &mut Page, node: &Node) {
+    let mut family = Family::new(page, "kafka_log_log_size", "Bytes on disk");
     if node.metrics.partitions.get() > SIZES_MAX {
         for (topic, of) in node.metrics.topics() {
-            family.sample(&[("topic", &topic)], &of.size_bytes.get());
+            family.sample(&[("topic", &topic)], of.size_bytes.get());
         }
         return;
     }
     for replica in node.replicas() {
-        family.sample(
-            &[("topic", &replica.name.topic), ("partition", &replica.name.partition)],
-            &replica.bytes,
-        );
+        family
+            .sample(&[("topic", &replica.name.topic), ("partition", &replica.name.partition)], replica.bytes);
     }
 }

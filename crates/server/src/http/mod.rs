@@ -13,7 +13,6 @@ mod kafka_names;
 mod page_listener;
 mod process_metrics;
 
-use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,7 +24,7 @@ use chronik_broker::{Node, Stall};
 use chronik_console::Console;
 use chronik_console::response::{self, Response, text};
 use chronik_rest::Stream;
-use chronik_runtime::metrics::Family;
+use chronik_runtime::metrics::{Family, Page};
 use hyper::body::Incoming;
 use hyper::http::request::Parts;
 use hyper::server::conn::http1;
@@ -104,56 +103,33 @@ async fn scrape(
 }
 
 /// Renders the metrics page. `lag` is `None` for a request that may not see names.
-fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, lag: Option<String>) -> Response {
+fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, lag: Option<Page>) -> Response {
     let with_names = lag.is_some();
-    let mut page = lag.map(|lag| lag + &node.client_metrics()).unwrap_or_default()
-        + &process_metrics::lines()
-        + &node.metrics_page();
+    let mut page = lag.unwrap_or_default();
+    if with_names {
+        page.append(node.client_metrics());
+    }
+    page.append(process_metrics::page());
+    page.append(node.measure());
     if let Some(kafkas) = kafkas {
         kafkas.add(&mut page, node);
     }
-    let mut hidden = String::new();
-    Family::new(&mut hidden, "chronik_metrics_names_hidden", NAMES_HIDDEN)
-        .sample(&[], &u8::from(!with_names));
-    let page = hidden + &if with_names { page } else { without_names(&page) };
+    Family::new(&mut page, "chronik_metrics_names_hidden", NAMES_HIDDEN).sample(&[], u64::from(!with_names));
+    if !with_names {
+        page.hide(|label| label.ends_with("topic") || label.ends_with("group"));
+    }
     let accepted = asked.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
     let is_plain = accepted.contains("text/plain") && !accepted.contains("openmetrics");
     let (kind, page) = if is_plain {
-        ("text/plain; version=0.0.4; charset=utf-8", plain(&page))
+        ("text/plain; version=0.0.4; charset=utf-8", page.into_older_text())
     } else {
-        ("application/openmetrics-text; version=1.0.0; charset=utf-8", page)
+        ("application/openmetrics-text; version=1.0.0; charset=utf-8", page.into_text())
     };
     response::typed(StatusCode::OK, kind, page)
 }
 
 const NAMES_HIDDEN: &str = "Whether this page lacks the metrics of topics and groups: see chronik.metrics.networks and \
                             chronik.console.hosts";
-
-/// Removes the samples that name a topic or a group.
-fn without_names(page: &str) -> String {
-    page.split_inclusive('\n')
-        .filter(|line| !line.contains("topic=\"") && !line.contains("group=\""))
-        .collect()
-}
-
-/// Converts a page from OpenMetrics to text format 0.0.4, where a counter's family is named like its samples and there
-/// is no `# EOF`.
-fn plain(page: &str) -> String {
-    let counters: BTreeSet<&str> =
-        page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter")).collect();
-    let mut plain = String::with_capacity(page.len());
-    for line in page.lines().filter(|line| *line != "# EOF" && !line.starts_with("# UNIT ")) {
-        let described = ["# TYPE ", "# HELP "].iter().find_map(|what| Some((what, line.strip_prefix(what)?)));
-        match described.and_then(|(what, rest)| Some((what, rest.split_once(' ')?))) {
-            Some((what, (name, rest))) if counters.contains(name) => {
-                plain.extend([*what, name, "_total ", rest]);
-            }
-            _ => plain += line,
-        }
-        plain.push('\n');
-    }
-    plain
-}
 
 /// The most replicas that a health endpoint names.
 const NAMED_MAX: usize = 20;
@@ -243,16 +219,4 @@ async fn logs(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, reques
     let refusal = "the log is shown only to addresses in chronik.console.networks and, with logins or ACLs, also in \
                    chronik.metrics.networks\n";
     text(StatusCode::FORBIDDEN, refusal)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_older_format_names_a_counter_as_its_samples() {
-        let page = "# HELP a_bytes Bytes.\n# TYPE a_bytes counter\na_bytes_total 42\n\
-                    # HELP b B.\n# TYPE b gauge\n# UNIT b seconds\nb 1\n# EOF\n";
-        let plain = "# HELP a_bytes_total Bytes.\n# TYPE a_bytes_total counter\na_bytes_total 42\n\
-                     # HELP b B.\n# TYPE b gauge\nb 1\n";
-        assert_eq!(super::plain(page), plain);
-    }
 }

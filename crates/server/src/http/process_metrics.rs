@@ -1,18 +1,18 @@
 //! Process metrics, under the standard names of Prometheus' client libraries. Values that the system does not report
 //! are omitted.
 
-use chronik_runtime::metrics::Family;
+use chronik_runtime::metrics::{Family, Page};
 use rustix::process::{Resource, getrlimit};
 
-/// Renders the process metrics in OpenMetrics format.
-pub(crate) fn lines() -> String {
+/// Returns the process metrics.
+pub(crate) fn page() -> Page {
     let usage = chronik_os::process_usage(None);
     let cpu = Some(chronik_os::cpu_time().as_secs_f64());
     let start = usage.started.map(|time| time.as_secs_f64());
     let counts =
         [usage.resident_bytes, usage.descriptors, getrlimit(Resource::Nofile).current, usage.threads];
     let [resident, open, limit, threads] = counts.map(|count| count.map(|count| count as f64));
-    let mut page = String::new();
+    let mut page = Page::default();
     for (name, help, value) in [
         ("process_cpu_seconds_total", "Processor time used", cpu),
         ("process_start_time_seconds", "When the process started, since 1970", start),
@@ -22,9 +22,9 @@ pub(crate) fn lines() -> String {
         ("process_threads", "Threads", threads),
     ] {
         let Some(value) = value else { continue };
-        Family::new(&mut page, name, help).sample(&[], &value);
+        Family::new(&mut page, name, help).sample(&[], value);
     }
     let mut build = Family::new(&mut page, "chronik_build_info", "The version of Chronik");
-    build.sample(&[("version", &env!("CARGO_PKG_VERSION"))], &1);
+    build.sample(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
     page
 }

@@ -18,7 +18,7 @@ use chronik_client::topic_client::Retry;
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::share_state::Summarize;
 use chronik_runtime::blocking;
-use chronik_runtime::metrics::Family;
+use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::wait::unless;
 use chronik_state::cluster::ClusterState;
 use chronik_types::share::SharePartitionKey;
@@ -149,14 +149,14 @@ impl Listing {
         self.rows.push(Row { group, topic, key, position, end: None, start: None, age: None });
     }
 
-    fn page(&self) -> String {
-        let mut page = String::new();
+    fn page(&self) -> Page {
+        let mut page = Page::default();
         let mut write = |name, help, read: fn(&Row) -> Option<i64>| {
             let mut family = Family::new(&mut page, name, help);
             for (row, value) in self.rows.iter().filter_map(|row| Some((row, read(row)?))) {
                 family.sample(
                     &[("group", &row.group), ("topic", &row.topic), ("partition", &row.key.1)],
-                    &value,
+                    value,
                 );
             }
         };
@@ -185,14 +185,14 @@ impl Listing {
         );
         let left_out = self.left_out + self.rows.iter().filter(|row| !row.is_complete()).count();
         let help = "Partitions of groups whose lag is missing from this page";
-        Family::new(&mut page, "chronik_group_partitions_left_out", help).sample(&[], &left_out);
+        Family::new(&mut page, "chronik_group_partitions_left_out", help).sample(&[], left_out);
         page
     }
 }
 
 impl Coordinators {
-    /// Returns the lines of the metrics page about the lag of groups. Calls must not overlap.
-    pub async fn lag_metrics(self: &Arc<Self>) -> String {
+    /// Returns the part of the metrics page about the lag of groups. Calls must not overlap.
+    pub async fn lag_metrics(self: &Arc<Self>) -> Page {
         let env = &*self.cluster.env;
         let this = Arc::clone(self);
         let mut listing = blocking::run(env, move || this.list_partitions()).await;
