@@ -11,6 +11,7 @@ pub mod outbox;
 pub mod own_token;
 pub mod properties;
 pub mod signals;
+pub mod sigv4;
 pub mod source;
 pub mod spare_buffers;
 pub mod stores;

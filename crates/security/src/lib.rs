@@ -6,7 +6,6 @@ mod der;
 mod pattern;
 mod principal;
 pub mod sasl;
-pub mod sigv4;
 pub mod tls;
 mod token;
 

@@ -36,10 +36,10 @@ impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
 /// The path and the content of a file with credentials.
 pub(super) type CredentialsFile = (PathBuf, Vec<u8>);
 
-/// A client, and the file that its credentials came from.
+/// A client, and the files that its credentials came from.
 pub(super) struct Built {
     pub(super) client: Arc<dyn Client>,
-    pub(super) credentials: Option<CredentialsFile>,
+    pub(super) credentials: Vec<CredentialsFile>,
 }
 
 /// The environment variables of a process.
@@ -58,8 +58,8 @@ impl Variables {
 }
 
 /// Gives `object_store` an HTTP client that trusts certificates and resolves names as the rest of the node does.
-#[derive(Debug)]
-pub(super) struct Connector(reqwest::Client);
+#[derive(Clone, Debug)]
+pub(super) struct Connector(pub(super) reqwest::Client);
 
 impl HttpConnector for Connector {
     fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
@@ -137,8 +137,9 @@ pub(super) fn read_credentials(path: &Path) -> Result<CredentialsFile> {
 impl Built {
     pub(super) fn new(
         client: object_store::Result<impl Client>,
-        credentials: Option<CredentialsFile>,
+        credentials: impl IntoIterator<Item = CredentialsFile>,
     ) -> Result<Built> {
+        let credentials = credentials.into_iter().collect();
         Ok(Built { client: Arc::new(client.map_err(|error| anyhow!(harmless(&error)))?), credentials })
     }
 }

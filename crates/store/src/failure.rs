@@ -28,6 +28,18 @@ pub(super) struct Failure {
     text: String,
 }
 
+/// Why a source of AWS credentials has given none.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NoCredentials(String);
+
+impl NoCredentials {
+    pub(super) fn new(source: &str, reason: &str) -> NoCredentials {
+        let reason = reason.trim().replace(char::is_control, " ");
+        NoCredentials(format!("no credentials from {source}: {reason:.TEXT_CHARS_MAX$}"))
+    }
+}
+
 impl Failure {
     pub(super) fn other(text: String) -> Failure {
         Failure { text, ..Failure::default() }
@@ -51,6 +63,11 @@ impl Failure {
 
 impl From<object_store::Error> for Failure {
     fn from(error: object_store::Error) -> Failure {
+        if let object_store::Error::Generic { source, .. } = &error
+            && source.is::<NoCredentials>()
+        {
+            return Failure::other(source.to_string());
+        }
         let whole = error.to_string();
         let url = whole.split_once("Error performing ").and_then(|(_, rest)| rest.split_once("://"));
         let host = url.and_then(|(_, rest)| rest.split(['/', '?', ' ']).next()).unwrap_or("the store");

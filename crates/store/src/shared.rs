@@ -27,7 +27,7 @@ use super::threads::Threads;
 /// The target of log lines, by which operators filter them.
 pub(super) const LOG_TARGET: &str = "chronik_server::store";
 /// How often a file with credentials is read again, while there are requests.
-const REREAD_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The most memory that is reserved on a store's word, before the bytes arrive.
 const RESERVED_BYTES_MAX: u64 = 64 << 20;
 
@@ -58,17 +58,21 @@ impl Shared {
         Ok(Arc::new(Shared { threads, part_bytes, attributes, config: config.clone(), variables, built }))
     }
 
-    /// Returns the client, which is replaced if its file of credentials has changed.
+    /// Returns the client, which is replaced if a file of its credentials has changed.
     pub(super) fn client(&self) -> Arc<dyn Client> {
         let (built, read_at) = &mut *self.built.lock();
-        if let Some((path, known)) = &mut built.credentials
-            && read_at.elapsed() >= REREAD_INTERVAL
-        {
+        if read_at.elapsed() >= REREAD_INTERVAL {
             *read_at = Instant::now();
-            let content = std::fs::read(&*path).unwrap_or_default();
-            if content != *known {
-                *known = content;
+            let changed = built.credentials.iter_mut().find_map(|(path, known)| {
+                let before = std::mem::replace(known, std::fs::read(&*path).unwrap_or_default());
+                (before != *known).then(|| path.clone())
+            });
+            if let Some(path) = changed {
                 match build_client(&self.config, &self.variables) {
+                    // A profile that is being rewritten must not make the node go on with the instance's role.
+                    Ok(new) if new.credentials.is_empty() => {
+                        tracing::warn!(target: LOG_TARGET, "the object store keeps its old credentials: {} has none", path.display());
+                    }
                     Ok(new) => {
                         tracing::info!(target: LOG_TARGET, file = %path.display(), "read new credentials for the object store");
                         *built = new;

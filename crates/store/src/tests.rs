@@ -15,13 +15,13 @@ use super::*;
 const PATIENCE: Duration = Duration::from_mins(1);
 const KEYS: &str = "AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=s3cret";
 
-fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
+pub(super) fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
     text.split_whitespace()
         .map(|pair| pair.split_once('=').unwrap())
         .map(|(key, value)| (key.into(), value.into()))
 }
 
-fn config(url: &str, more: &str) -> TierConfig {
+pub(super) fn config(url: &str, more: &str) -> TierConfig {
     let file: BTreeMap<String, String> = pairs(&format!("chronik.tier.url={url} {more}")).collect();
     TierConfig::resolve(&file).unwrap().unwrap()
 }
@@ -93,7 +93,7 @@ async fn a_folder_takes_the_longest_names_of_topics() {
 }
 
 /// A request that the fake server got.
-struct Seen {
+pub(super) struct Seen {
     /// The method and the target.
     line: String,
     headers: String,
@@ -102,9 +102,16 @@ struct Seen {
 
 /// Starts an HTTP server that answers with the status and body that `answer` gives, or never. Returns its URL.
 fn server(answer: fn(&str) -> Option<(u16, &'static str)>) -> (String, Receiver<Seen>) {
+    server_of(move |line, _, _| answer(line).map(|(status, body)| (status, body.to_owned())))
+}
+
+/// Like [`server`], but `answer` also gets the request's headers and body.
+pub(super) fn server_of(
+    answer: impl Fn(&str, &str, &str) -> Option<(u16, String)> + Copy + Send + 'static,
+) -> (String, Receiver<Seen>) {
     fn serve(
         stream: &TcpStream,
-        answer: fn(&str) -> Option<(u16, &'static str)>,
+        answer: impl Fn(&str, &str, &str) -> Option<(u16, String)>,
         seen: &Sender<Seen>,
     ) -> Option<()> {
         let mut reader = BufReader::new(stream);
@@ -112,15 +119,19 @@ fn server(answer: fn(&str) -> Option<(u16, &'static str)>) -> (String, Receiver<
             let head: Vec<String> =
                 (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
             let line = head.first()?.strip_suffix(" HTTP/1.1")?.to_owned();
-            let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            let length = head
+                .iter()
+                .find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
             let body_bytes = length.unwrap_or(0);
-            reader.read_exact(&mut vec![0; body_bytes]).ok()?;
-            let answered = answer(&line);
-            let _ = seen.send(Seen { line, headers: head.join("\n"), body_bytes });
+            let mut body = vec![0; body_bytes];
+            reader.read_exact(&mut body).ok()?;
+            let headers = head.join("\n");
+            let answered = answer(&line, &headers, &String::from_utf8_lossy(&body));
+            let _ = seen.send(Seen { line, headers, body_bytes });
             if let Some((status, body)) = answered {
                 let head = format!("HTTP/1.1 {status} X\r\netag: \"e\"\r\ncontent-length: {}", body.len());
-                let modified = "last-modified: Thu, 01 Jan 2026 00:00:00 GMT";
-                reader.get_mut().write_all(format!("{head}\r\n{modified}\r\n\r\n{body}").as_bytes()).ok()?;
+                let more = "last-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nx-aws-ec2-metadata-token-ttl-seconds: 600";
+                reader.get_mut().write_all(format!("{head}\r\n{more}\r\n\r\n{body}").as_bytes()).ok()?;
             }
         }
     }
@@ -223,6 +234,20 @@ async fn credentials_come_from_the_first_source_and_follow_their_file() {
     for (variables, wanted) in [("", "a"), ("AWS_PROFILE=b", "b"), (KEYS, "id")] {
         let store = store(&url, "", &format!("AWS_SHARED_CREDENTIALS_FILE={} {variables}", path.display()));
         assert_eq!(key_id(&*store).await, wanted);
+    }
+
+    let of_profile = store(&url, "", &format!("AWS_SHARED_CREDENTIALS_FILE={}", path.display()));
+    for (text, wanted) in [(String::new(), "a"), (profiles.replace("= a", "= c"), "c")] {
+        fs::write(&path, text).unwrap();
+        let written = Instant::now();
+        while written.elapsed() <= shared::REREAD_INTERVAL && key_id(&*of_profile).await == "a" {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        assert_eq!(
+            key_id(&*of_profile).await,
+            wanted,
+            "an emptied profile keeps its keys until it has new ones"
+        );
     }
 
     fs::write(&path, "aws.access.key.id=old\naws.secret.access.key=s").unwrap();

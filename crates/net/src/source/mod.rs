@@ -20,10 +20,10 @@ use bytes::Bytes;
 use chronik_client::login;
 use chronik_config::hide_url_passwords;
 use chronik_runtime::env::{ConnectionError, Dial, Link, Stage};
-pub use chronik_security::sasl::bearer::AwsKeys;
 use tokio::sync::Mutex;
 
 use crate::identity::{Identity, Peer, Renewal};
+use crate::sigv4::AwsKeys;
 use folder::Folder;
 use settings::Settings;
 

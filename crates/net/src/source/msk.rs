@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use chronik_client::login::Credentials;
 use chronik_config::{ListenerSecurity, Secret, SecurityProtocol, matches_pattern};
-use chronik_security::sasl::bearer::{AwsKeys, Token};
+use chronik_security::sasl::bearer::Token;
 use chronik_security::sasl::{Client, JaasEntry, Mechanism};
 
 use super::Allowed;
 use crate::clock;
 use crate::properties::Properties;
+use crate::sigv4::AwsKeys;
 
 /// The package of the callback handlers in AWS's library for Java clients.
 const PACKAGE: &str = "software.amazon.msk.auth.iam.";

@@ -5,7 +5,6 @@
 //! node can check it, and none stores it. Each request is authorized again, is charged to the principal's fetch quota,
 //! and holds at most two pieces of a file within the principal's share of the memory.
 
-use std::fmt::Write;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +14,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf, Bytes};
 use chronik_broker::HttpClient;
 use chronik_net::clock;
+use chronik_net::sigv4::{self, ALGORITHM, Signature};
 use chronik_schema::Json;
 use chronik_security::Principal;
-use chronik_security::sigv4::{self, ALGORITHM, Signed};
 use chronik_tables::{Entry, Failure};
 use futures_util::StreamExt;
 use http_body_util::{BodyExt, Either, Full, StreamBody};
@@ -34,8 +33,6 @@ use crate::reply::{HttpResponse, Reply};
 
 /// For how long keys are valid. They must outlast a query; the right to read is checked with each request anyway.
 const KEY_LIFETIME_MS: i64 = 6 * 3_600_000;
-/// How far the time of a signature may be from this node's.
-const SKEW_MAX_MS: i64 = 15 * 60_000;
 const REGION: &str = "us-east-1";
 /// How much of a file is fetched from the store at a time.
 const PIECE_BYTES: u64 = 4 << 20;
@@ -81,61 +78,11 @@ fn unavailable(failure: Failure) -> Reply {
     error(503, "ServiceUnavailable", &failure.to_string())
 }
 
-/// What a request's `Authorization` header says.
-struct Signature<'a> {
-    key_id: &'a str,
-    scope: &'a str,
-    /// The names of the headers that are signed.
-    headers: &'a str,
-    value: &'a str,
-}
-
-impl<'a> Signature<'a> {
-    fn of(head: &'a Parts) -> Option<Signature<'a>> {
-        let fields = head.headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix(ALGORITHM)?;
-        let field = |name: &str| fields.split(',').find_map(|field| field.trim().strip_prefix(name));
-        let (key_id, scope) = field("Credential=")?.split_once('/')?;
-        Some(Signature { key_id, scope, headers: field("SignedHeaders=")?, value: field("Signature=")? })
-    }
-
-    /// Returns the table's id, when the key expires, and its principal. None of it counts before [`Signature::is_valid`].
-    fn claims(&self) -> Option<(&'a str, i64, Principal)> {
-        let (table, rest) = self.key_id.split_at_checked(32)?;
-        let mut rest = Bytes::from(URL_SAFE_NO_PAD.decode(rest).ok()?);
-        Some((table, rest.try_get_i64().ok()?, Principal::read(&rest).ok()?))
-    }
-
-    fn is_valid(&self, head: &Parts, secret: &[u8]) -> bool {
-        let header = |name: &str| {
-            let values = head.headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
-            values
-                .map(|value| value.split_whitespace().collect::<Vec<_>>().join(" "))
-                .collect::<Vec<_>>()
-                .join(",")
-        };
-        // Otherwise a header could be named, and copied, thousands of times.
-        if !self.headers.split(';').is_sorted_by(|one, next| one < next)
-            || self.headers.contains(char::is_uppercase)
-        {
-            return false;
-        }
-        let time = header("x-amz-date");
-        let signed_at = jiff::fmt::strtime::parse("%Y%m%dT%H%M%S%z", time.replace('Z', "+0000"))
-            .and_then(|time| time.to_timestamp());
-        let pairs = head.uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
-        let mut query: Vec<_> = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
-        query.sort_unstable();
-        let query: Vec<_> = query.into_iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let mut request = format!("{}\n{}\n{}\n", head.method, head.uri.path(), query.join("&"));
-        for name in self.headers.split(';') {
-            let _ = writeln!(request, "{name}:{}", header(name));
-        }
-        let _ = write!(request, "\n{}\n{}", self.headers, header("x-amz-content-sha256"));
-        signed_at.is_ok_and(|at| (at.as_millisecond() - clock::now().0).abs() <= SKEW_MAX_MS)
-            && self.scope.split('/').count() == 4
-            && Signed { time: &time, scope: self.scope, request: &request }
-                .has_signature(&sigv4::derived_secret(secret, self.key_id), self.value)
-    }
+/// Returns the table's id, when the key expires, and its principal. None of it counts before [`Signature::is_valid`].
+fn claims(key_id: &str) -> Option<(&str, i64, Principal)> {
+    let (table, rest) = key_id.split_at_checked(32)?;
+    let mut rest = Bytes::from(URL_SAFE_NO_PAD.decode(rest).ok()?);
+    Some((table, rest.try_get_i64().ok()?, Principal::read(&rest).ok()?))
 }
 
 /// Returns the table that a request has the keys for, and the client that was given them.
@@ -150,7 +97,7 @@ async fn authenticate(session: &Session, head: &Parts) -> Result<(Arc<Entry>, Ht
     };
     let signature = Signature::of(head).ok_or_else(refused)?;
     let (id, _, principal) =
-        signature.claims().filter(|(_, expires, _)| clock::now().0 < *expires).ok_or_else(refused)?;
+        claims(signature.key_id).filter(|(_, expires, _)| clock::now().0 < *expires).ok_or_else(refused)?;
     let client = session.client_as(principal);
     let tables = client.tables().ok_or_else(refused)?;
     let entry = match tables.find(id) {
@@ -163,7 +110,8 @@ async fn authenticate(session: &Session, head: &Parts) -> Result<(Arc<Entry>, Ht
         .secret(&entry)
         .await
         .map_err(|_| error(503, "ServiceUnavailable", "The object store fails."))?;
-    if signature.is_valid(head, &secret) { Ok((entry, client)) } else { Err(refused()) }
+    let secret = sigv4::derived_secret(&secret, signature.key_id);
+    if signature.is_valid(head, &secret, clock::now()) { Ok((entry, client)) } else { Err(refused()) }
 }
 
 /// Returns the bytes that a `Range` header asks for; `None` if it cannot be satisfied.

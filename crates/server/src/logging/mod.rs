@@ -45,8 +45,9 @@ const TARGET_ALIASES: &[(&str, &str)] = &[
     ("chronik_server::page_listener", "chronik_server::http::page_listener"),
 ];
 
-/// Comes before every filter. The library logs each retry at the info level, and the node logs the request that failed.
-const QUIET: &str = "object_store::client::retry=off";
+/// Comes before every filter. `object_store` logs each retry at the info level, and `aws-config` each step, with whole
+/// responses if it fails. The node logs the request that failed.
+const QUIET: &str = "object_store::client::retry=off,aws_config=off";
 
 /// The current log levels; `None` until logging is set up.
 static LEVELS: Mutex<Option<Levels>> = Mutex::new(None);

@@ -3,14 +3,12 @@
 //! The server rejects a token by sending a JSON error as a challenge. The client acknowledges it with a single byte,
 //! and only then does the login fail.
 
-mod aws;
 mod keys;
 mod own;
 mod token;
 
 use super::{Accounts, Failed, Step, check_authorization};
 
-pub use aws::AwsKeys;
 pub use keys::KeySet;
 pub use own::Token;
 pub use token::{InvalidToken, accepts_unsigned, check};
