@@ -28,6 +28,7 @@ mod node;
 mod policy;
 mod quorum;
 mod quota;
+pub mod re2;
 mod reference;
 mod registry;
 mod security;

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Result, bail, ensure};
-use cel::common::ast::{EntryExpr, Expr, operators};
+use cel::common::ast::{EntryExpr, Expr, LiteralValue, operators};
 use cel::common::types::{CelBool, CelDouble, CelInt, CelList, CelMap, CelMapKey, CelNull, CelString};
 use cel::common::value::{CowVal, Val};
 use cel::context::VariableResolver;
@@ -21,6 +21,7 @@ use chronik_registry::framing::Part;
 use chronik_schema::Json;
 use chronik_schema::json::Members;
 
+use super::patterns::{MATCHES, Patterns};
 use crate::text::time;
 
 const TEXT_BYTES_MAX: usize = 1000;
@@ -33,7 +34,28 @@ const STEP_BYTES: usize = 32;
 const FAILURE_CHARS: usize = 200;
 const VARIABLES: [&str; 6] = ["key", "value", "headers", "partition", "offset", "timestamp"];
 /// Each takes time in proportion to its arguments.
-const FUNCTIONS: [&str; 7] = ["contains", "startsWith", "endsWith", "size", "int", "double", "string"];
+const FUNCTIONS: [&str; 20] = [
+    "contains",
+    "startsWith",
+    "endsWith",
+    MATCHES,
+    "size",
+    "int",
+    "double",
+    "string",
+    "timestamp",
+    "duration",
+    "getFullYear",
+    "getMonth",
+    "getDate",
+    "getDayOfMonth",
+    "getDayOfWeek",
+    "getDayOfYear",
+    "getHours",
+    "getMinutes",
+    "getSeconds",
+    "getMilliseconds",
+];
 
 /// A parsed expression, and what has gone wrong with it so far.
 #[derive(Clone)]
@@ -46,12 +68,13 @@ pub struct Expression {
     other_failure: OnceLock<String>,
 }
 
-/// The names in an expression.
+/// The names and patterns in an expression.
 #[derive(Clone, Default)]
 struct Uses {
     variables: Vec<&'static str>,
     /// How often a variable of a loop occurs.
     loop_variables: usize,
+    patterns: Patterns,
 }
 
 /// The variables of one record, and the work that was spent on them.
@@ -117,7 +140,7 @@ impl Expression {
         let Some(is_true) = self.evaluate(&variable) else {
             bail!(
                 "the expression takes too much work for the record at offset {} of partition {partition}: name \
-                 single fields, and do not nest loops over long lists",
+                 single fields, keep patterns simple, and do not nest loops over long lists",
                 record.offset
             );
         };
@@ -142,8 +165,9 @@ impl Expression {
         let mut context = Context::with_env(Arc::clone(&self.env));
         context.set_variable_resolver(&evaluation);
         context.set_interrupt(&evaluation);
+        self.uses.patterns.define(&mut context);
         match context.resolve(&self.tree) {
-            _ if !evaluation.spend(0) => return None,
+            _ if !evaluation.spend(0) || self.uses.patterns.are_exhausted() => return None,
             Ok(Value::Bool(is_true)) => return Some(is_true),
             Ok(_) => self.other_failure.get_or_init(|| "its result is neither true nor false".to_owned()),
             Err(ExecutionError::NoSuchKey(name)) => {
@@ -182,7 +206,17 @@ impl Uses {
                     "there is no function {name}; there are {}, has, exists, exists_one, all, filter and map",
                     FUNCTIONS.join(", ")
                 );
-                check_all(&call.target.as_deref().into_iter().chain(&call.args).collect::<Vec<_>>(), bound)
+                check_all(&call.target.as_deref().into_iter().chain(&call.args).collect::<Vec<_>>(), bound)?;
+                match (name, call.args.last().map(|last| &last.expr)) {
+                    (MATCHES, _) if usize::from(call.target.is_some()) + call.args.len() != 2 => {
+                        bail!("matches takes one text and one pattern")
+                    }
+                    (MATCHES, Some(Expr::Literal(LiteralValue::String(text)))) => {
+                        self.patterns.add(text.inner())
+                    }
+                    (MATCHES, _) => bail!("matches takes a pattern in quotes, not a computed value"),
+                    _ => Ok(()),
+                }
             }
             Expr::Comprehension(each) => {
                 ensure!(
@@ -337,7 +371,44 @@ mod tests {
     fn mistakes_are_found_before_a_record_is_read() {
         assert!(refusal("value.id = 7").starts_with("column 10"), "{}", refusal("value.id = 7"));
         assert!(refusal("total > 1").contains("value.total"));
-        assert!(refusal("value.matches('a')").contains("no function matches"));
+        assert!(refusal("value.split('a')").contains("no function split"));
+        assert!(refusal("value.matches('(')").contains("syntax of RE2"));
+        assert!(refusal("value.matches(key, 'a')").contains("one text and one pattern"));
+    }
+
+    #[test]
+    fn times_can_be_compared_and_taken_apart() {
+        for text in [
+            "timestamp(timestamp) == timestamp('2027-01-07T13:30:00+01:00')",
+            "timestamp(value) - timestamp('2027-01-07T11:00:00Z') == duration('1h30m')",
+            "timestamp(value).getHours('Asia/Tokyo') == 21 && timestamp(value).getDayOfWeek() == 4",
+            "timestamp(0).getFullYear() == 1970 && timestamp >= '2027-01-07'",
+        ] {
+            assert_eq!(evaluate(text, "2027-01-07T12:30:00.000Z"), (Some(true), None), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_matches_any_part_of_a_text() {
+        for text in [
+            r"value.matches(r'\bA-\d+\b') && matches(value, '(?i)^GRÜN') && value.matches('tea$')",
+            "!value.matches('^A') && !value.matches('A$|coffee') && value.matches('')",
+            "['a', 'b'].exists_one(one, one.matches('b'))",
+        ] {
+            assert_eq!(evaluate(text, "grün\nA-12 tea"), (Some(true), None), "{text}");
+        }
+    }
+
+    #[test]
+    fn patterns_are_bounded() {
+        assert!(refusal("value.matches(key)").contains("not a computed value"));
+        assert!(refusal(r"value.matches(r'\pL{100}')").contains("too complex"));
+        assert!(
+            refusal(&[1, 2, 3, 4, 5].map(|one| format!("key.matches('{one}')")).join("||"))
+                .contains("at most 4")
+        );
+        let varied = (0..10_000).map(|number| format!("{number:b}")).collect::<Vec<_>>().concat();
+        assert_eq!(evaluate("value.matches('1[01]{30}x') || true", &varied).0, None);
     }
 
     #[test]

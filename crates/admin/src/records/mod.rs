@@ -6,6 +6,7 @@ mod fetch;
 mod internal;
 mod outcome;
 mod partitioner;
+mod patterns;
 mod position;
 mod sender;
 mod whole;

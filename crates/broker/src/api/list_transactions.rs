@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_coordinator::Pattern;
+use chronik_config::re2::Pattern;
 use chronik_coordinator::transaction::{List, Listed, Status};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, ProducerId};

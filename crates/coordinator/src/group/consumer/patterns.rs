@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_config::re2::{Pattern, PatternError};
 use chronik_types::ErrorCode;
 use chronik_types::Name;
 
@@ -12,7 +13,6 @@ use super::Consumer;
 use crate::group::api::{GroupError, Visible};
 use crate::group::modern::Draft;
 use crate::group::records::{Change, PatternKey, PatternValue};
-use crate::re2::{Pattern, PatternError};
 use crate::view::EventContext;
 use crate::view::View;
 

@@ -42,7 +42,7 @@ pub enum PatternError {
     TooComplex,
 }
 
-/// A compiled pattern, which must match a whole text.
+/// A compiled pattern.
 #[derive(Debug)]
 pub struct Pattern {
     dfa: DFA,
@@ -50,8 +50,17 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// Compiles a pattern in RE2's syntax.
+    /// Compiles a pattern in RE2's syntax, which must match a whole text.
     pub fn new(pattern: &str) -> Result<Pattern, PatternError> {
+        Pattern::compile("", pattern, r"\z")
+    }
+
+    /// Compiles a pattern in RE2's syntax, which may match any part of a text.
+    pub fn anywhere(pattern: &str) -> Result<Pattern, PatternError> {
+        Pattern::compile("(?s:.*)", pattern, "")
+    }
+
+    fn compile(before: &str, pattern: &str, after: &str) -> Result<Pattern, PatternError> {
         if pattern.len() > TEXT_BYTES_MAX {
             return Err(PatternError::TooComplex);
         }
@@ -61,7 +70,8 @@ impl Pattern {
         }
         let nfa =
             thompson::Config::new().nfa_size_limit(Some(NFA_BYTES_MAX)).which_captures(WhichCaptures::None);
-        let nfa = thompson::Compiler::new().configure(nfa).build(&format!(r"(?:{})\z", translated.out));
+        let nfa =
+            thompson::Compiler::new().configure(nfa).build(&format!("{before}(?:{}){after}", translated.out));
         let nfa = nfa.map_err(|error| {
             error.size_limit().map_or(PatternError::Invalid, |_| PatternError::TooComplex)
         })?;
@@ -74,11 +84,13 @@ impl Pattern {
         Ok(Pattern { cache: dfa.create_cache(), dfa })
     }
 
-    /// Whether the whole text matches.
+    /// Whether the text matches.
     ///
     /// Errors: the texts so far have needed too many states.
     pub fn is_match(&mut self, text: &str) -> Result<bool, PatternError> {
-        let found = self.dfa.try_search_fwd(&mut self.cache, &Input::new(text).anchored(Anchored::Yes));
+        let found = self
+            .dfa
+            .try_search_fwd(&mut self.cache, &Input::new(text).anchored(Anchored::Yes).earliest(true));
         found.map(|found| found.is_some()).map_err(|_| PatternError::TooComplex)
     }
 }
