@@ -31,55 +31,52 @@ pub struct Options {
     list: bool,
 }
 
-/// The arguments of the simulator: (step, arguments in CI, arguments in the long run).
-const SIMULATIONS: [(&str, &str, &str); 12] = [
-    ("single-node", "--scenario single-node --seeds 10", "--scenario single-node --seeds 200"),
-    ("cluster", "--scenario cluster --seeds 14", "--scenario cluster --seeds 400"),
-    ("groups", "--scenario groups --seeds 8", "--scenario groups --seeds 150"),
-    ("transactions", "--scenario transactions --seeds 8", "--scenario transactions --seeds 100"),
-    ("share", "--scenario share --seeds 6", "--scenario share --seeds 1000"),
-    ("tiered", "--scenario tiered --seeds 6", "--scenario tiered --seeds 1000"),
-    ("mirror", "--scenario mirror --seeds 4", "--scenario mirror --seeds 1000"),
-    ("operator", "--scenario operator --seeds 24", "--scenario operator --seeds 1000"),
-    ("queues", "--scenario queues --seeds 4", "--scenario queues --seeds 1000"),
-    ("tables", "--scenario tables --seeds 4", "--scenario tables --seeds 1000"),
-    ("scenarios", "--seeds 1 --from 500", "--seeds 30 --from 500"),
-    ("planted", "--find-planted --skip-slow", "--find-planted"),
+/// The scenarios that the long run gives many seeds, and how many.
+const LONG_SEEDS: [(&str, u32); 10] = [
+    ("single-node", 200),
+    ("cluster", 400),
+    ("groups", 150),
+    ("transactions", 100),
+    ("share", 1000),
+    ("tiered", 1000),
+    ("mirror", 1000),
+    ("operator", 1000),
+    ("queues", 1000),
+    ("tables", 1000),
 ];
 
-/// Checks our crates as a release build sees them, without the planted faults. Third-party crates stay as they are.
-const WITHOUT_DEBUG_ASSERTIONS: &str = "cargo check --quiet --package chronik \
-    --config profile.dev.debug-assertions=false --config profile.dev.package.'*'.debug-assertions=true";
-
-fn simulations(long: bool) -> impl Iterator<Item = Step> {
-    SIMULATIONS.into_iter().map(move |(name, short_form, long_form)| {
-        let arguments = if long { long_form } else { short_form };
-        Step::new(name, &format!("cargo run --quiet --package chronik-sim -- {arguments}"))
-    })
-}
+/// The tests that `cargo test --workspace` leaves out, because they need an optimized build or the simulator.
+const OPTIMIZED_TESTS: &str = "cargo test --config .cargo/optimized.toml --package chronik-sim \
+    --package chronik-operator --package chronik-fuzz --lib --test scripted --bin chronik-fuzz";
 
 fn ci_steps(xtask: &Path) -> Vec<Step> {
     let suites = |name, line| Step::new(name, line).env("CHRONIK_XTASK", &xtask.to_string_lossy());
-    let mut steps = vec![
-        // One of the tests runs `tidy`.
+    vec![
         Step::new("test", "cargo test --workspace"),
+        Step::new("tidy", "cargo xtask tidy"),
         Step::new("format", "cargo fmt --all --check"),
         Step::new("deny", "cargo xtask deny"),
-        Step::new("clippy", "cargo clippy --workspace --all-targets --all-features -- -D warnings"),
-        Step::new("check", WITHOUT_DEBUG_ASSERTIONS),
+        Step::new(
+            "clippy",
+            "cargo clippy --workspace --all-targets --features ring,brokers,hot-paths -- -D warnings",
+        ),
+        Step::new("macos", "cargo xtask check-macos"),
+        // This also builds the simulator.
+        Step::new("optimized-tests", OPTIMIZED_TESTS),
         suites("ship", "clients/run quick ship"),
         suites("helm", "clients/run quick helm"),
         suites("clients", "clients/run quick"),
-    ];
-    steps.extend(simulations(false));
-    steps
+        Step::new("seeds", "cargo sim --quick"),
+        Step::new("scenarios", "cargo sim --seeds 1 --from 500"),
+        Step::new("planted", "cargo sim --find-planted --skip-slow"),
+    ]
 }
 
 /// Runs the property tests with a seed that no run has had. The step's command line shows it.
 fn properties() -> [Step; 2] {
     let seed = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
     let step = |name, packages: &str, cases| {
-        Step::new(name, &format!("cargo test {packages}"))
+        Step::new(name, &format!("cargo test --config .cargo/optimized.toml {packages}"))
             .env("PROPTEST_RNG_SEED", &seed)
             .env("PROPTEST_CASES", cases)
             .env("PROPTEST_MAX_GLOBAL_REJECTS", "100000")
@@ -92,12 +89,16 @@ fn properties() -> [Step; 2] {
 }
 
 fn long_steps() -> Vec<Step> {
-    let mut steps: Vec<Step> = simulations(true).collect();
+    let seeds = |(name, count)| Step::new(name, &format!("cargo sim --scenario {name} --seeds {count}"));
+    let mut steps = LONG_SEEDS.map(seeds).to_vec();
+    steps.push(Step::new("scenarios", "cargo sim --seeds 30 --from 500"));
+    steps.push(Step::new("planted", "cargo sim --find-planted"));
     steps.extend(properties());
     steps.extend([
-        Step::new("scale", "cargo test --package chronik-sim --test seeds work_follows")
-            .env("SCALE_PARTITIONS", "50000"),
-        Step::new("release", "cargo build --release --package chronik"),
+        Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
+        Step::new("macos", "cargo xtask check-macos --workspace"),
+        Step::new("portable", "cargo test --workspace --features portable"),
+        Step::new("release", "cargo build --release --features ring"),
         Step::new("package", "cargo xtask release"),
         Step::new("bench", "cargo test --package chronik-bench --features brokers"),
         Step::new("fuzz", "cargo xtask fuzz"),
@@ -123,7 +124,7 @@ pub fn run(options: &Options) -> Result<()> {
     });
     if options.list {
         for step in &steps {
-            eprintln!("{:<12} {}", step.name, step.line());
+            eprintln!("{:<15} {}", step.name, step.line());
         }
         return Ok(());
     }
@@ -183,9 +184,9 @@ impl Table {
     fn print(&self, total: Duration) {
         eprintln!();
         for (name, duration) in &self.steps {
-            eprintln!("{name:<12} {:>9}", seconds(*duration));
+            eprintln!("{name:<15} {:>9}", seconds(*duration));
         }
-        eprintln!("{:<12} {:>9}", "total", seconds(total));
+        eprintln!("{:<15} {:>9}", "total", seconds(total));
         if !self.suites.is_empty() {
             eprintln!("\nsuites, in seconds: {}", self.suites.join(", "));
         }

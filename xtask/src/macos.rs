@@ -5,9 +5,8 @@ use anyhow::Result;
 use crate::repo::Repo;
 use crate::tools;
 
-/// Checks our crates as a release build sees them, without the planted faults. Third-party crates stay as they are.
-const BINARY: &str = "--package chronik \
-    --config profile.dev.debug-assertions=false --config profile.dev.package.'*'.debug-assertions=true";
+/// Checks our crates as a release build sees them, without the planted faults.
+const BINARY: &str = "--package chronik --config profile.dev.debug-assertions=false";
 
 #[derive(clap::Args)]
 pub struct Options {

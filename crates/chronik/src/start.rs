@@ -40,16 +40,16 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<()> {
     // Set up logging first, so that everything after it is logged. The log goes to stdout, where `docker logs` and
     // Kafka's users expect it.
     let _log = logging::begin(&arguments.log, std::io::stdout(), format)?;
-    if cfg!(debug_assertions) {
-        tracing::info!(
-            "this is a development build; for production and benchmarks, use `cargo build --release`"
-        );
-    }
     let file = arguments.file.clone().or_else(|| arguments.config.config.clone());
     let given = loader::Arguments { config: file, set: arguments.config.set.clone() };
     let loaded = loader::load(&given)?;
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
+    }
+    if cfg!(debug_assertions) {
+        tracing::info!(
+            "this is a development build; for production and benchmarks, use `cargo build --release`"
+        );
     }
     let supervisor = Supervisor::at(arguments.notify_socket.as_deref()).context("NOTIFY_SOCKET")?;
     let dirs = storage::directories(&loaded.node);

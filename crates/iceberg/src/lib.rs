@@ -16,6 +16,7 @@ pub mod manifest;
 pub mod metadata;
 pub mod names;
 pub mod parquet;
+pub mod progress;
 pub mod rows;
 pub mod table;
 #[cfg(test)]

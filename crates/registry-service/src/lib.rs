@@ -10,7 +10,6 @@ mod group;
 mod level;
 pub mod validate;
 pub(crate) mod write;
-mod writers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,13 +31,12 @@ use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::owner::Party;
 use chronik_runtime::wait::Changes;
+use chronik_runtime::writers::Writers;
 use chronik_schema::Schema;
 use chronik_types::{Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::EnvelopeRequest;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-
-use writers::Writers;
 
 /// The only partition that is used, as by Confluent.
 const PARTITION: PartitionIndex = PartitionIndex(0);

@@ -24,5 +24,6 @@ pub mod tasks;
 mod test_env;
 pub mod usage;
 pub mod wait;
+pub mod writers;
 
 pub use planted::PlantedFault;

@@ -6,6 +6,8 @@ mod der;
 mod pattern;
 mod principal;
 pub mod sasl;
+#[cfg(test)]
+mod tests;
 pub mod tls;
 mod token;
 

@@ -1,6 +1,6 @@
 //! Simulations with fixed steps: the scripts of mended faults, and bounds on the work of large clusters.
 //!
-//! They need an optimized build, so `cargo test` leaves them out. `cargo xtask ci --only scripted` runs them.
+//! They need an optimized build, so `cargo test` leaves them out. CI's step `optimized-tests` runs them.
 
 use std::time::Duration;
 

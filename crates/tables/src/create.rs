@@ -9,6 +9,7 @@ use chronik_config::{TableConfig, TableMode};
 use chronik_iceberg::columns::OWN_PREFIX;
 use chronik_iceberg::metadata::{Metadata, Properties};
 use chronik_iceberg::names::{self, Namer};
+use chronik_iceberg::progress::{Position, Progress};
 use chronik_iceberg::table::{Change, Table};
 use chronik_queue_api::table::folder;
 use chronik_types::{Offset, PartitionIndex};
@@ -16,7 +17,6 @@ use uuid::Uuid;
 
 use crate::catalog::Outside;
 use crate::outside::Client;
-use crate::progress::{Position, Progress};
 use crate::status::Handle;
 use crate::{Entry, Failure, Tables, table_name};
 

@@ -19,6 +19,7 @@ use chronik_config::{RegistryConfig, TableConfig, TableMode, Writer};
 use chronik_iceberg::convert::{self, Converter, Halt};
 use chronik_iceberg::maintenance::day;
 use chronik_iceberg::manifest::{DataFile, PartitionValue};
+use chronik_iceberg::progress::{Position, Progress};
 use chronik_iceberg::rows::Rows;
 use chronik_iceberg::table::Table;
 use chronik_iceberg::upsert::{Changes, Hasher, Key};
@@ -27,7 +28,6 @@ use chronik_runtime::env::Env;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
 
 use crate::output::Output;
-use crate::progress::{Position, Progress};
 use crate::{Failure, SchemaLookup, Tables, planted};
 
 /// How long the leader of a partition is waited for.

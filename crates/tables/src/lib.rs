@@ -19,7 +19,6 @@ mod ingest;
 mod jobs;
 mod output;
 mod outside;
-mod progress;
 mod status;
 mod upsert;
 mod verify;

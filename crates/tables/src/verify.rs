@@ -10,6 +10,7 @@ use chronik_client::topic_client::Retry;
 use chronik_config::{BadRecords, TableConfig, TableMode};
 use chronik_iceberg::columns;
 use chronik_iceberg::maintenance;
+use chronik_iceberg::progress::{Position, Progress};
 use chronik_iceberg::rows::Rows;
 use chronik_iceberg::table::Table;
 use chronik_iceberg::upsert::{Hasher, Key, Replacements};
@@ -17,7 +18,6 @@ use chronik_queue_api::table::Verdict;
 use chronik_types::{Offset, PartitionIndex};
 
 use crate::ingest::Ingest;
-use crate::progress::{Position, Progress};
 use crate::{Entry, Failure, Tables, config_of};
 
 /// The most offsets that are compared, of all partitions together.

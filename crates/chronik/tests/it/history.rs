@@ -92,7 +92,7 @@ fn a_damaged_batch_without_another_replica_is_not_healthy() {
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&segment, bytes).unwrap();
     let node = Node::start(&data, &[]);
-    assert!(!node.try_run(&["consume", "orders"], "").status.success());
+    assert!(!node.try_run(&["consume", "orders", "--timeout", "5"], "").status.success());
     assert_unserved(&node, "orders", "a batch is damaged", "unreadable");
     node.run(&["topic", "delete", "orders"], "");
     assert_healthy(&node);

@@ -287,7 +287,7 @@ impl File for MemoryFile {
     }
 
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
-        let bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
+        let bytes = parts.iter().map(|part| &**part).collect::<Vec<_>>().concat();
         let mut guard = self.state()?;
         let state = &mut *guard;
         let failure = state.faults.check(Operation::Write, &self.path.to_string_lossy());

@@ -35,9 +35,15 @@ enum Change {
 
 fn put(content: &mut Vec<u8>, at: usize, bytes: &[u8]) {
     if content.len() < at + bytes.len() {
-        content.resize(at + bytes.len(), 0);
+        resize(content, at + bytes.len());
     }
     content[at..at + bytes.len()].copy_from_slice(bytes);
+}
+
+/// Truncates `content`, or extends it with zeros. Without optimization, `Vec::resize` writes them one by one.
+fn resize(content: &mut Vec<u8>, len: usize) {
+    content.truncate(len);
+    content.append(&mut vec![0; len - content.len()]);
 }
 
 impl FileNode {
@@ -50,7 +56,7 @@ impl FileNode {
     }
 
     pub(super) fn set_len(&mut self, len: usize) {
-        self.live.resize(len, 0);
+        resize(&mut self.live, len);
         self.pending.push(Change::Length(len));
     }
 
@@ -66,7 +72,7 @@ impl FileNode {
     pub(super) fn sync(&mut self) {
         for change in self.pending.drain(..) {
             match change {
-                Change::Length(len) => self.durable.resize(len, 0),
+                Change::Length(len) => resize(&mut self.durable, len),
                 Change::Write { at, bytes } => put(&mut self.durable, at, &bytes),
             }
         }

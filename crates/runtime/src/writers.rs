@@ -1,17 +1,18 @@
-//! The writes that wait for the leader of `_schemas`, which takes one at a time.
+//! A fair queue of writes that are served one at a time, as those to `_schemas` are.
 //!
 //! When a write ends, the others of its party go to the back. A party's backlog thus delays another's write by one.
 
 use std::sync::Arc;
 
-use chronik_runtime::owner::Party;
-use chronik_runtime::wait::Wait;
 use chronik_types::ErrorCode;
 use parking_lot::Mutex;
 
+use crate::owner::Party;
+use crate::wait::Wait;
+
 /// The first in the queue is being served.
 #[derive(Default)]
-pub(super) struct Writers(Mutex<Vec<Writer>>);
+pub struct Writers(Mutex<Vec<Writer>>);
 
 struct Writer {
     party: Party,
@@ -19,13 +20,13 @@ struct Writer {
 }
 
 /// A place in the queue. Dropping it gives the place up, whether or not it was served.
-pub(super) struct Place<'a> {
+pub struct Place<'a> {
     writers: &'a Writers,
     is_first: Arc<Wait>,
 }
 
 impl Writers {
-    pub(super) fn join(&self, party: Party) -> Place<'_> {
+    pub fn join(&self, party: Party) -> Place<'_> {
         let is_first = Wait::new();
         let mut queue = self.0.lock();
         queue.push(Writer { party, is_first: Arc::clone(&is_first) });
@@ -36,7 +37,7 @@ impl Writers {
 
 impl Place<'_> {
     /// Waits until this write may begin.
-    pub(super) async fn turn(&self) {
+    pub async fn turn(&self) {
         self.is_first.over().await;
     }
 }

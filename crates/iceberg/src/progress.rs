@@ -1,9 +1,10 @@
 //! How far a table has read its topic. It is kept in the table's properties, and changes only together with its rows.
 
-use chronik_iceberg::metadata::Properties;
 use chronik_types::{LeaderEpoch, Offset, PartitionIndex};
 use serde::de::DeserializeOwned;
 use serde_json::json;
+
+use crate::metadata::Properties;
 
 const NEXT_OFFSETS: &str = "chronik.next-offsets";
 const EPOCHS: &str = "chronik.leader-epochs";
@@ -18,37 +19,37 @@ const EPOCHS_MAX: usize = 4;
 const NO_EPOCH: (LeaderEpoch, Offset) = (LeaderEpoch::NONE, Offset::NONE);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// By partition. Empty until the first commit.
-    pub(crate) positions: Vec<Position>,
-    pub(crate) bad_records: u64,
-    pub(crate) missed_offsets: u64,
-    pub(crate) diverged_offsets: u64,
+    pub positions: Vec<Position>,
+    pub bad_records: u64,
+    pub missed_offsets: u64,
+    pub diverged_offsets: u64,
     gaps: Vec<String>,
 }
 
 /// Where a partition is read next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
+pub struct Position {
     /// [`Offset::NONE`] stands for the log's start, wherever that is.
-    pub(crate) next: Offset,
+    pub next: Offset,
     /// The leader epochs of the last batches, the newest first, each with the offset from which it was read. The leader
     /// tells by them whether its log still has those batches.
     epochs: [(LeaderEpoch, Offset); EPOCHS_MAX],
 }
 
 impl Position {
-    pub(crate) fn at(next: Offset) -> Position {
+    pub fn at(next: Offset) -> Position {
         Position { next, epochs: [NO_EPOCH; EPOCHS_MAX] }
     }
 
     /// Returns the epoch of the last batch, or [`LeaderEpoch::NONE`].
-    pub(crate) fn epoch(&self) -> LeaderEpoch {
+    pub fn epoch(&self) -> LeaderEpoch {
         self.epochs[0].0
     }
 
     /// Notes a batch that is read from `start` on.
-    pub(crate) fn note(&mut self, epoch: LeaderEpoch, start: Offset) {
+    pub fn note(&mut self, epoch: LeaderEpoch, start: Offset) {
         if epoch > self.epoch() {
             self.epochs.rotate_right(1);
             self.epochs[0] = (epoch, start);
@@ -57,7 +58,7 @@ impl Position {
 
     /// Returns the position after a leader has answered that the last epoch which it may share is `epoch`, and ends at
     /// `end`. As for a follower (KIP-279), the next fetch may find that the logs differ even earlier.
-    pub(crate) fn diverged(mut self, epoch: LeaderEpoch, end: Offset) -> Position {
+    pub fn diverged(mut self, epoch: LeaderEpoch, end: Offset) -> Position {
         self.next = self.next.min(end);
         while self.epochs[0] != NO_EPOCH && (self.epoch() > epoch || self.epochs[0].1 >= self.next) {
             self.next = self.next.min(std::mem::replace(&mut self.epochs[0], NO_EPOCH).1);
@@ -69,7 +70,7 @@ impl Position {
 
 impl Progress {
     /// Returns `None` if the properties are malformed.
-    pub(crate) fn of(properties: &Properties) -> Option<Progress> {
+    pub fn of(properties: &Properties) -> Option<Progress> {
         fn read<T: DeserializeOwned + Default>(properties: &Properties, key: &str) -> Option<T> {
             properties.get(key).map_or_else(|| Some(T::default()), |text| serde_json::from_str(text).ok())
         }
@@ -92,7 +93,7 @@ impl Progress {
         })
     }
 
-    pub(crate) fn properties(&self) -> Properties {
+    pub fn properties(&self) -> Properties {
         let known = |one: &Position| -> Vec<_> {
             one.epochs
                 .iter()
@@ -113,18 +114,18 @@ impl Progress {
         all.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect()
     }
 
-    pub(crate) fn next_offsets(&self) -> Vec<i64> {
+    pub fn next_offsets(&self) -> Vec<i64> {
         self.positions.iter().map(|position| position.next.0).collect()
     }
 
     /// Gives a topic's new partitions their positions. The table needs all of one that is added after its first commit.
-    pub(crate) fn extend(&mut self, partitions: usize) {
+    pub fn extend(&mut self, partitions: usize) {
         let start = if self.positions.is_empty() { Offset::NONE } else { Offset::ZERO };
         self.positions.resize(partitions.max(self.positions.len()), Position::at(start));
     }
 
     /// Continues a partition at `to`, and records the offsets that this skips or reads again.
-    pub(crate) fn jump(&mut self, index: PartitionIndex, position: Position) {
+    pub fn jump(&mut self, index: PartitionIndex, position: Position) {
         let to = position.next;
         let from = std::mem::replace(&mut self.positions[index.0 as usize], position).next;
         if from == Offset::NONE || from == to {
@@ -145,7 +146,7 @@ impl Progress {
     }
 
     /// Returns the descriptions of the gaps that `before` lacks.
-    pub(crate) fn gaps_since<'a>(&'a self, before: &'a Progress) -> impl Iterator<Item = &'a String> {
+    pub fn gaps_since<'a>(&'a self, before: &'a Progress) -> impl Iterator<Item = &'a String> {
         self.gaps.iter().filter(|gap| !before.gaps.contains(gap))
     }
 }

@@ -1,17 +1,16 @@
 //! Damaged or forged bytes: stores, certificates and login messages are refused or read, and never cause a
 //! panic.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use chronik_security::sasl::bearer::KeySet;
-use chronik_security::sasl::{JaasEntry, Mechanism};
-use chronik_security::tls::{Certificate, MappingRules, Passwords, Store};
+use crate::sasl::bearer::KeySet;
+use crate::sasl::{JaasEntry, Mechanism};
+use crate::tls::{Certificate, MappingRules, Passwords, Store};
 use proptest::prelude::*;
 
 const STORES: &[&[u8]] = &[
-    include_bytes!("fixtures/keytool.jks"),
-    include_bytes!("fixtures/trust.p12"),
-    include_bytes!("fixtures/openssl.p12"),
-    include_bytes!("fixtures/node.pem"),
+    include_bytes!("../tests/fixtures/keytool.jks"),
+    include_bytes!("../tests/fixtures/trust.p12"),
+    include_bytes!("../tests/fixtures/openssl.p12"),
+    include_bytes!("../tests/fixtures/node.pem"),
 ];
 
 /// Generates a store with a few corrupted bytes, possibly truncated.
