@@ -1,7 +1,8 @@
 //! Every package resolves third-party crates with the same features as the whole workspace.
 //!
 //! Otherwise `cargo test -p NAME` compiles a second variant of that crate and of every library above it.
-//! `crates/workspace-hack` asks for the union of the features, and every package depends on it.
+//! `crates/workspace-hack` asks for the union of the features, and every package depends on it. This rule finds
+//! out that it is stale without `cargo-hakari`, which writes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
@@ -19,11 +20,8 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             differing.insert(package.clone(), format!("{name} builds {package} with only [{features}]"));
         }
     }
-    let findings = differing.into_iter().map(|(package, problem)| {
-        let union = everywhere.iter().filter(|(other, _)| *other == package);
-        let union: Vec<_> = union.map(|(_, features)| format!("[{features}]")).collect();
-        let remedy = format!("depend on it here with the features {}", union.join(" or "));
-        Finding::new("crates/workspace-hack/Cargo.toml", 0, problem, remedy)
+    let findings = differing.into_values().map(|problem| {
+        Finding::new("crates/workspace-hack/Cargo.toml", 0, problem, "run `cargo hakari generate`")
     });
     Ok(findings.collect())
 }

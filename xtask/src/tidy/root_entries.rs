@@ -10,6 +10,7 @@ use crate::repo::Repo;
 const ALLOWED: &[&str] = &[
     ".cargo",
     ".ci",
+    ".config",
     ".github",
     ".gitignore",
     "ARCHITECTURE.md",
