@@ -130,7 +130,7 @@ def _cargo_metadata(cwd, *args):
 
 @functools.cache
 def chronik_binary():
-    """Returns CHRONIK_BIN, or builds this tree: in release mode for the long form, else in the working profile."""
+    """Returns CHRONIK_BIN, or builds this tree: in release mode for the long form, else in the dev profile."""
     if os.environ.get("CHRONIK_BIN"):
         return pathlib.Path(os.environ["CHRONIK_BIN"]).resolve()
     release = ["--release", "--locked", "--features=ring"] if options.long else []
@@ -140,7 +140,7 @@ def chronik_binary():
 
 @functools.cache
 def operator():
-    """Returns CHRONIK_OPERATOR_BIN, or builds the operator at random in the working profile."""
+    """Returns CHRONIK_OPERATOR_BIN, or builds the operator at random in the dev profile."""
     if os.environ.get("CHRONIK_OPERATOR_BIN"):
         return pathlib.Path(os.environ["CHRONIK_OPERATOR_BIN"]).resolve()
     subprocess.run(["cargo", "build", "--quiet", "--package", "chronik-operator"], cwd=ROOT, check=True)
@@ -149,7 +149,7 @@ def operator():
 
 @functools.cache
 def example(package, name):
-    """Builds an example program of a crate in the working profile. `cargo test` has usually built it already."""
+    """Builds an example program of a crate in the dev profile. `cargo test` has usually built it already."""
     subprocess.run(["cargo", "build", "--quiet", "--package", package, "--example", name], cwd=ROOT, check=True)
     return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/examples" / name
 
