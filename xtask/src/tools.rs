@@ -32,7 +32,8 @@ pub fn from_pypi(packages: &str) -> Result<PathBuf> {
     fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
     let lock = File::open(&folder)?;
     lock.lock()?;
-    let (programs, done) = (folder.join("bin"), folder.join("installed"));
+    let programs = folder.join("bin");
+    let done = folder.join("installed");
     if !done.exists() {
         Step::new("venv", "python3 -m venv .").run(&folder)?;
         Step::new("pip", &format!("pip install --quiet --disable-pip-version-check {packages}"))

@@ -16,7 +16,8 @@ fn a_range_of_a_file_arrives_whole_through_a_socket_that_fills_up() {
     for send in [send_file, portable::send_file] {
         let (server, mut client) = UnixStream::pair().unwrap();
         server.set_nonblocking(true).unwrap();
-        let (mut at, end) = (3, content.len() - 2);
+        let mut at = 3;
+        let end = content.len() - 2;
         let mut received = Vec::new();
         while at < end {
             match send(server.as_fd(), file.as_fd(), at as u64, end - at) {
