@@ -7,6 +7,8 @@ use crate::tools;
 
 /// Checks our crates as a release build sees them, without the planted faults.
 const BINARY: &str = "--package chronik --config profile.dev.debug-assertions=false";
+/// Skips the allocator's C code, which includes a header that only Apple's SDK has.
+const WITHOUT_SDK: &str = "--config target.aarch64-apple-darwin.mimalloc.rustc-link-lib=[]";
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -18,6 +20,6 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let selection = if options.workspace { "--workspace --all-targets" } else { BINARY };
-    let check = format!("check --quiet {selection}");
+    let check = format!("check --quiet {WITHOUT_SDK} {selection}");
     tools::cargo_with_zig(&check, "aarch64-apple-darwin", repo.root())?.run(repo.root()).map(drop)
 }
