@@ -122,7 +122,9 @@ pub fn target() -> String {
 fn build(repo: &Repo) -> Result<PathBuf> {
     let target = target();
     let step = if IS_LINUX {
+        // Asked to remove the debug information, Zig removes the symbols too.
         tools::cargo_with_zig(&format!("zigbuild {BUILD}"), &format!("{target}.{GLIBC}"), repo.root())?
+            .env("CARGO_PROFILE_RELEASE_STRIP", "none")
     } else {
         Step::new("build", &format!("cargo build {BUILD} --target {target}"))
     };
