@@ -1,4 +1,4 @@
-// Plays random requests to Kafka's own controller and writes what it decides, for the golden test of chronik-state's
+// Plays random requests to Kafka's own controller and writes what it decides, for the golden test of chronik-metadata's
 // cluster machine. It stands in the controller's package to reach its parts:
 //
 //   javac -cp "/opt/kafka/libs/*" -d /tmp/decisions Decisions.java

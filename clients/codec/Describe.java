@@ -23,7 +23,7 @@ import org.apache.kafka.common.record.internal.BaseRecords;
 import org.apache.kafka.common.record.internal.MemoryRecords;
 
 /**
- * Prints the description of an API's messages as `crates/wire/messages` holds them, found out from Kafka's classes: names
+ * Prints the description of an API's messages as `crates/protocol/wire/messages` holds them, found out from Kafka's classes: names
  * and types by reflection, versions by their schemas, nulls and what may be left out by trying to write them.
  *
  * java -cp "/opt/kafka/libs/*" Describe.java API...

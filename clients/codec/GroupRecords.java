@@ -1,4 +1,4 @@
-// Writes the group coordinator's records as hex, by Kafka's own classes, for the golden tests of chronik-state.
+// Writes the group coordinator's records as hex, by Kafka's own classes, for the golden tests of chronik-metadata.
 //
 //   java -cp "/opt/kafka/libs/*" GroupRecords.java SEED     random records of every kind and version
 //   java -cp "/opt/kafka/libs/*" GroupRecords.java SEED share   the same for the share coordinator

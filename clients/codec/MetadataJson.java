@@ -1,6 +1,6 @@
 // Writes metadata records as Kafka shows them: as JSON, the way kafka-dump-log --cluster-metadata-decoder does.
 //
-//   java -cp "/opt/kafka/libs/*" MetadataJson.java < ../../crates/state/tests/fixtures/metadata-records.txt
+//   java -cp "/opt/kafka/libs/*" MetadataJson.java < ../../crates/cluster/metadata/tests/fixtures/metadata-records.txt
 //
 // Each line of the input ends in a record's hex.
 

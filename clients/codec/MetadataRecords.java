@@ -1,4 +1,4 @@
-// Writes Kafka's metadata records as hex, by Kafka's own classes, for the golden tests of chronik-state.
+// Writes Kafka's metadata records as hex, by Kafka's own classes, for the golden tests of chronik-metadata.
 //
 //   java -cp "/opt/kafka/libs/*" MetadataRecords.java random SEED     random records of every kind and version
 //   java -cp "/opt/kafka/libs/*" MetadataRecords.java log FILE.log    the records of a real __cluster_metadata-0 segment

@@ -1,5 +1,5 @@
 // Writes what Kafka's controller makes of random partitions, by Kafka's own class, for the golden test of
-// chronik-state's decisions about leadership.
+// chronik-metadata's decisions about leadership.
 //
 //   java -cp "/opt/kafka/libs/*" PartitionChanges.java SEED COUNT
 //

@@ -25,7 +25,7 @@ import org.apache.kafka.server.common.OffsetAndEpoch;
 
 /**
  * Prints the quorum's messages as Kafka's RaftUtil makes them, one a line: NAME VERSION HEX. The values are those of the
- * test in crates/quorum/src/messages/tests.rs. A message that a version cannot carry is left out.
+ * test in crates/cluster/quorum/src/messages/tests.rs. A message that a version cannot carry is left out.
  *
  * java -cp "/opt/kafka/libs/*" Quorum.java
  */

@@ -20,7 +20,7 @@ from .options import options, sized
 CLUSTER_ID = "AAAAAAAAQACAAAAAAAAAAQ"
 NODES = (1, 2, 3)
 # Key stores and certificates, shared with the Rust tests.
-STORES = install.ROOT / "crates/security/tests/fixtures"
+STORES = install.ROOT / "crates/cluster/security/tests/fixtures"
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 # For a listener named SECURED.

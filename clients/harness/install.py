@@ -143,8 +143,8 @@ def operator():
     """Returns CHRONIK_OPERATOR_BIN, or builds the operator at random in the dev profile."""
     if os.environ.get("CHRONIK_OPERATOR_BIN"):
         return pathlib.Path(os.environ["CHRONIK_OPERATOR_BIN"]).resolve()
-    subprocess.run(["cargo", "build", "--quiet", "--package", "chronik-operator"], cwd=ROOT, check=True)
-    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/chronik-operator"
+    subprocess.run(["cargo", "build", "--quiet", "--package", "chronik-sim-operator"], cwd=ROOT, check=True)
+    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / "debug/chronik-sim-operator"
 
 
 @functools.cache

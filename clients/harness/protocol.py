@@ -1,4 +1,4 @@
-"""Kafka's protocol for every API and version, read from the descriptions in crates/wire/messages.
+"""Kafka's protocol for every API and version, read from the descriptions in crates/protocol/wire/messages.
 
 A message is a dict of its fields. A field that is left out is encoded as zero, empty or null.
 """
@@ -10,7 +10,7 @@ import time
 from .brokers import connect, receive
 from .install import ROOT
 
-MESSAGES = ROOT / "crates/wire/messages"
+MESSAGES = ROOT / "crates/protocol/wire/messages"
 NUMBERS = {"bool": "?", "i8": "b", "i16": "h", "u16": "H", "i32": "i", "u32": "I", "i64": "q", "f64": "d",
            "NodeId": "i"}
 # Rust types that matter here only for their encoding.

@@ -1,6 +1,6 @@
 """The schema registry in a node: records over HTTP, validation, the commands, and logins.
 
-What it answers to each request is tested in crates/registry, against Confluent's recorded answers.
+What it answers to each request is tested in crates/services/registry, against Confluent's recorded answers.
 """
 
 import base64
@@ -403,7 +403,7 @@ def test_tls_logins_acls_and_quotas_are_the_nodes(servers):
 
 
 def test_a_start_on_a_recorded_topic(servers):
-    recorded, node = install.ROOT / "crates/registry/testdata/topics", servers.broker().start()
+    recorded, node = install.ROOT / "crates/services/registry/testdata/topics", servers.broker().start()
     create_schemas_topic(node.bootstrap)
     lines = map(json.loads, (recorded / "written.jsonl").read_text().splitlines())
     client.produce(node.bootstrap, "_schemas", [{"key": line["key"], "value": line["value"]} for line in lines])

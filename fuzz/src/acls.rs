@@ -5,11 +5,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use bytes::Bytes;
 use chronik_config::AuthorizerConfig;
+use chronik_metadata::acl::{Acl, AclFilter, PatternFilter};
+use chronik_metadata::cluster::ClusterState;
+use chronik_metadata::records::{Change, Record};
 use chronik_security::Principal;
 use chronik_security::acl::{Action, Requester, authorize, authorize_any};
-use chronik_state::acl::{Acl, AclFilter, PatternFilter};
-use chronik_state::cluster::ClusterState;
-use chronik_state::records::{Change, Record};
 use chronik_types::acl::{Operation, Permission};
 
 pub(crate) fn run(bytes: &[u8]) {

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-#[path = "../../crates/log/tests/it/every_way.rs"]
+#[path = "../../crates/storage/log/tests/it/every_way.rs"]
 mod every_way;
 
 pub(crate) fn run(input: &[u8]) {

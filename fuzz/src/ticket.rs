@@ -25,12 +25,14 @@ struct Service {
 
 static SERVICE: LazyLock<Service> = LazyLock::new(|| {
     let krb5 = Krb5Conf::parse("[libdefaults]\ndefault_realm = EXAMPLE.TEST\nclockskew = 1000000000");
-    let keytab = Keytab::parse(include_bytes!("../../crates/security/tests/fixtures/kerberos/kafka.keytab"));
+    let keytab =
+        Keytab::parse(include_bytes!("../../crates/cluster/security/tests/fixtures/kerberos/kafka.keytab"));
     let keytab = keytab.expect("a keytab");
     let acceptor =
         Acceptor::new("kafka/localhost", &keytab, &krb5, &["DEFAULT".into()]).expect("it has the keys");
-    let ticket =
-        read_ticket_cache(include_bytes!("../../crates/security/tests/fixtures/kerberos/alice.cache"));
+    let ticket = read_ticket_cache(include_bytes!(
+        "../../crates/cluster/security/tests/fixtures/kerberos/alice.cache"
+    ));
     Service { krb5, keytab, acceptor, ticket: ticket.ok().flatten().expect("a ticket") }
 });
 

@@ -47,7 +47,7 @@ const LONG_SEEDS: [(&str, u32); 10] = [
 
 /// The tests that `cargo test --workspace` leaves out, because they need an optimized build or the simulator.
 const OPTIMIZED_TESTS: &str = "cargo test --config .cargo/optimized.toml --package chronik-sim \
-    --package chronik-operator --package chronik-fuzz --lib --test scripted --bin chronik-fuzz";
+    --package chronik-sim-operator --package chronik-fuzz --lib --test scripted --bin chronik-fuzz";
 
 fn ci_steps(xtask: &Path) -> Vec<Step> {
     let suites = |name, line| Step::new(name, line).env("CHRONIK_XTASK", &xtask.to_string_lossy());

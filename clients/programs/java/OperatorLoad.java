@@ -31,7 +31,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 /**
  * A client of the operator at random: OperatorLoad BOOTSTRAP [USER PASSWORD AUTHORITY].
  *
- * It answers each line of its input with one line. crates/operator/src/load/library.rs describes them.
+ * It answers each line of its input with one line. crates/testing/sim-operator/src/load/library.rs describes them.
  */
 public class OperatorLoad {
     static final int PATIENCE_MS = 10_000;

@@ -1,6 +1,6 @@
 """A client of the operator at random on librdkafka: operator_load.py BOOTSTRAP [USER PASSWORD AUTHORITY].
 
-It answers each line of its input with one line. `crates/operator/src/load/library.rs` describes them.
+It answers each line of its input with one line. `crates/testing/sim-operator/src/load/library.rs` describes them.
 """
 import datetime
 import random

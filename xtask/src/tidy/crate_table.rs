@@ -1,4 +1,4 @@
-//! Checks the dependencies between crates against the map in ARCHITECTURE.md.
+//! Checks the dependencies between crates against the map in docs/design/crates.md.
 //!
 //! A crate may depend only on the crates that its row lists, all of which come earlier in the map, and on
 //! `workspace-hack` and `chronik-codegen`. Tests may also use any crate of an earlier row.
@@ -8,12 +8,14 @@ use anyhow::Result;
 use super::Finding;
 use crate::repo::{Package, Repo};
 
-const PAGE: &str = "ARCHITECTURE.md";
+const PAGE: &str = "docs/design/crates.md";
 /// What every crate may depend on.
 const EVERYWHERE: [&str; 2] = ["workspace-hack", "codegen"];
 
 /// A row of the map: a folder of `crates/`, and the crates that it may import.
 struct Row<'a> {
+    /// Such as `storage/log`.
+    folder: &'a str,
     name: &'a str,
     allowed: Vec<&'a str>,
 }
@@ -23,7 +25,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let rows = rows(&page);
     let mut findings = Vec::new();
     for (at, row) in rows.iter().enumerate() {
-        if !repo.contains(&format!("crates/{}/Cargo.toml", row.name)) {
+        if !repo.contains(&format!("crates/{}/Cargo.toml", row.folder)) {
             findings.push(Finding::new(PAGE, 0, format!("there is no crate {}", row.name), "remove its row"));
         }
         for later in row.allowed.iter().filter(|name| rows[..at].iter().all(|above| above.name != **name)) {
@@ -40,7 +42,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             None => vec![format!("{name} has no row in the map")],
         };
         let remedy =
-            "pass what it needs as an argument or a trait from below, or change the map in ARCHITECTURE.md";
+            "pass what it needs as an argument or a trait from below, or change docs/design/crates.md";
         findings.extend(problems.into_iter().map(|problem| Finding::new(&manifest, 0, problem, remedy)));
     }
     Ok(findings)
@@ -49,17 +51,26 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
 fn rows(page: &str) -> Vec<Row<'_>> {
     let mut rows: Vec<Row<'_>> = Vec::new();
     for line in page.lines() {
-        let Some((name, rest)) = line.strip_prefix("| `").and_then(|line| line.split_once("` | ")) else {
+        let Some((folder, rest)) = line.strip_prefix("| `").and_then(|line| line.split_once("` | ")) else {
             continue;
         };
         let allowed = match rest.split(" |").next().unwrap_or_default() {
             "nothing" => Vec::new(),
-            "all above" => rows.iter().map(|row| row.name).collect(),
-            some => some.split(", ").collect(),
+            some => some.split(", ").flat_map(|entry| expand(entry, &rows)).collect(),
         };
-        rows.push(Row { name, allowed });
+        let name = folder.rsplit('/').next().unwrap_or(folder);
+        rows.push(Row { folder, name, allowed });
     }
     rows
+}
+
+/// Returns the crates that an entry of a row stands for. `storage/` stands for those of that folder in earlier rows.
+fn expand<'a>(entry: &'a str, above: &[Row<'a>]) -> Vec<&'a str> {
+    if entry.ends_with('/') {
+        above.iter().filter(|row| row.folder.starts_with(entry)).map(|row| row.name).collect()
+    } else {
+        vec![entry]
+    }
 }
 
 /// Describes each dependency of `package` that its row does not allow.

@@ -1,7 +1,7 @@
 //! Every package resolves third-party crates with the same features as the whole workspace.
 //!
 //! Otherwise `cargo test -p NAME` compiles a second variant of that crate and of every library above it.
-//! `crates/workspace-hack` asks for the union of the features, and every package depends on it. This rule finds
+//! `crates/base/workspace-hack` asks for the union of the features, and every package depends on it. This rule finds
 //! out that it is stale without `cargo-hakari`, which writes it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
         }
     }
     let findings = differing.into_values().map(|problem| {
-        Finding::new("crates/workspace-hack/Cargo.toml", 0, problem, "run `cargo hakari generate`")
+        Finding::new("crates/base/workspace-hack/Cargo.toml", 0, problem, "run `cargo hakari generate`")
     });
     Ok(findings.collect())
 }

@@ -8,10 +8,10 @@ use crate::repo::Repo;
 
 /// Each generated page, and the source file whose test keeps it up to date.
 const PAGES: &[(&str, &str)] = &[
-    ("docs/reference/apis.md", "crates/chronik/src/pages.rs"),
-    ("docs/reference/levels.md", "crates/chronik/src/pages.rs"),
-    ("docs/reference/commands.md", "crates/chronik/src/pages.rs"),
-    ("docs/reference/configuration.md", "crates/config/tests/it/reference.rs"),
+    ("docs/reference/apis.md", "crates/node/chronik/src/pages.rs"),
+    ("docs/reference/levels.md", "crates/node/chronik/src/pages.rs"),
+    ("docs/reference/commands.md", "crates/node/chronik/src/pages.rs"),
+    ("docs/reference/configuration.md", "crates/base/config/tests/it/reference.rs"),
     ("docs/reference/helm-values.md", "clients/kubernetes/test_helm.py"),
     ("docs/reference/clients.md", "clients/product/test_pages.py"),
 ];

@@ -13,12 +13,12 @@ use crate::repo::Repo;
 
 /// The files that may name `Node` in the broker's crate: its own folder, and the crate's root, which exports
 /// it.
-const START_UP: [&str; 2] = ["crates/broker/src/node/", "crates/broker/src/lib.rs"];
+const START_UP: [&str; 2] = ["crates/node/broker/src/node/", "crates/node/broker/src/lib.rs"];
 
 /// The folder with one module for each command.
-const COMMANDS: &str = "crates/commands/src/";
+const COMMANDS: &str = "crates/tools/commands/src/";
 /// The file that lists the commands.
-const COMMAND_LINE: &str = "crates/commands/src/command.rs";
+const COMMAND_LINE: &str = "crates/tools/commands/src/command.rs";
 
 /// The imports of each top-level module of a crate.
 type Imports = BTreeMap<String, BTreeSet<String>>;
@@ -34,7 +34,7 @@ pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
             folders.insert((root.clone(), module.clone()));
         }
         let is_start_up = START_UP.iter().any(|place| file.starts_with(place));
-        if root == "crates/broker/src" && !is_start_up && names_node(&code) {
+        if root == "crates/node/broker/src" && !is_start_up && names_node(&code) {
             let remedy =
                 "take what is needed of it: Cluster, Replicas, Coordinators, or the request's context";
             findings.push(Finding::new(file, 0, "names `Node`, which only start-up may know", remedy));
@@ -186,9 +186,9 @@ mod tests {
     #[test]
     fn a_file_belongs_to_the_module_at_the_top() {
         let found = |file| place(file).map(|(_, module, is_folder)| (module, is_folder));
-        assert_eq!(found("crates/broker/src/api/fetch.rs"), Some(("api".to_owned(), true)));
-        assert_eq!(found("crates/broker/src/rate.rs"), Some(("rate".to_owned(), false)));
-        assert_eq!(found("crates/broker/src/lib.rs"), None);
-        assert_eq!(found("crates/broker/src/storage/tests.rs"), None);
+        assert_eq!(found("crates/node/broker/src/api/fetch.rs"), Some(("api".to_owned(), true)));
+        assert_eq!(found("crates/node/broker/src/rate.rs"), Some(("rate".to_owned(), false)));
+        assert_eq!(found("crates/node/broker/src/lib.rs"), None);
+        assert_eq!(found("crates/node/broker/src/storage/tests.rs"), None);
     }
 }

@@ -14,18 +14,19 @@ use crate::repo::Repo;
 const REQUESTS: [&str; 3] = ["FetchRequest", "ProduceRequest", "ListOffsetsRequest"];
 /// Who may build them. `wire` does so when it decodes one.
 const BUILDERS: [&str; 9] = [
-    "crates/client/",
-    "crates/mirror/src/copy/fetcher.rs",
-    "crates/mirror/src/forward.rs",
-    "crates/operator/",
-    "crates/quorum/",
-    "crates/raft/",
-    "crates/sim/",
-    "crates/wire/",
+    "crates/cluster/client/",
+    "crates/services/mirror-service/src/copy/fetcher.rs",
+    "crates/services/mirror-service/src/forward.rs",
+    "crates/testing/sim-operator/",
+    "crates/cluster/quorum/",
+    "crates/cluster/raft/",
+    "crates/testing/sim/",
+    "crates/protocol/wire/",
     "/replication/fetcher.rs",
 ];
 /// Who may double a pause. `raft` is below `runtime`.
-const DOUBLERS: [&str; 3] = ["crates/runtime/src/backoff.rs", "crates/raft/", "crates/sim/"];
+const DOUBLERS: [&str; 3] =
+    ["crates/base/runtime/src/backoff.rs", "crates/cluster/raft/", "crates/testing/sim/"];
 
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();

@@ -16,13 +16,13 @@ const BANNED: &[(&str, &str)] = &[
     ("unimplemented!(", "write it, or return the error that says it is not there"),
 ];
 
-/// The crates that make up a node's shell.
-const SIMULATED: [&str; 6] = ["broker", "host", "mirror", "registry-service", "shares", "tiering"];
+/// The folders of `crates/` that make up a node's shell.
+const SIMULATED: [&str; 3] = ["cluster", "services", "node/broker"];
 /// The files that keep an address as a number. Each says why no other value can take that address meanwhile.
 const ADDRESS_KEEPERS: [&str; 3] = [
-    "crates/host/src/coordinators/writes.rs",
-    "crates/registry/src/validation.rs",
-    "crates/replica/src/partition/changes.rs",
+    "crates/cluster/broker-core/src/coordinators/writes.rs",
+    "crates/services/registry/src/validation.rs",
+    "crates/cluster/replica/src/partition/changes.rs",
 ];
 
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {

@@ -1,4 +1,4 @@
-//! Only `crates/os` tells Linux from macOS. A test may still say by `cfg` that it needs Linux.
+//! Only `crates/base/os` tells Linux from macOS. A test may still say by `cfg` that it needs Linux.
 //!
 //! The check for macOS finds calls that do not exist there. This rule finds what compiles everywhere.
 
@@ -12,14 +12,14 @@ use crate::repo::Repo;
 pub fn check(repo: &Repo) -> Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for file in repo.files_ending(".rs") {
-        if !file.starts_with("crates/") || file.starts_with("crates/os/") || is_test_file(file) {
+        if !file.starts_with("crates/") || file.starts_with("crates/base/os/") || is_test_file(file) {
             continue;
         }
         let text = repo.read(file)?;
         let code = without_tests(&text);
         for word in ["target_os", "\"/proc/", "\"/sys/"] {
             let Some(at) = code.find(word) else { continue };
-            let remedy = "move it to crates/os, with a portable form";
+            let remedy = "move it to crates/base/os, with a portable form";
             let line = line_of(code, at);
             findings.push(Finding::new(file, line, format!("`{word}` depends on the system"), remedy));
         }

@@ -9,12 +9,15 @@ use crate::repo::Repo;
 
 /// Each file that may use `unsafe`, and why it needs to.
 const ALLOWED: &[(&str, &str)] = &[
-    ("crates/os/src/lib.rs", "`sigaction`, which rustix does not wrap"),
-    ("crates/os/src/linux/page_cache.rs", "a system call that no crate wraps"),
-    ("crates/os/src/linux/sockets.rs", "a socket option that no crate wraps"),
-    ("crates/security/src/tls/short_pss.rs", "RSA-PSS with short keys, which `aws-lc-rs` does not wrap"),
+    ("crates/base/os/src/lib.rs", "`sigaction`, which rustix does not wrap"),
+    ("crates/base/os/src/linux/page_cache.rs", "a system call that no crate wraps"),
+    ("crates/base/os/src/linux/sockets.rs", "a socket option that no crate wraps"),
     (
-        "crates/tier/src/bucket/oaep.rs",
+        "crates/cluster/security/src/tls/short_pss.rs",
+        "RSA-PSS with short keys, which `aws-lc-rs` does not wrap",
+    ),
+    (
+        "crates/storage/tier/src/bucket/oaep.rs",
         "RSA-OAEP with SHA3-512, which AWS-LC has and `aws-lc-rs` does not wrap",
     ),
 ];

@@ -1,0 +1,87 @@
+//! BrokerHeartbeat (63), versions 0-2: a broker renews its session with the controller (KIP-631).
+//!
+//! v1 adds failed log directories (KIP-858), v2 cordoned ones (KIP-1066). The response gives the state that the
+//! controller wants the broker in. The controller remembers which connection carries a broker's heartbeats, and probes
+//! the broker as soon as it closes.
+//!
+//! Chronik's own tagged fields, which Kafka skips, carry the broker's clock and its health report on disks and peers.
+//! The response returns the median clock and the assessment of all reports ([`chronik_runtime::health`]).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_metadata::cluster::Heartbeat;
+use chronik_runtime::health::{Assessment, Report};
+use chronik_types::{Millis, Offset};
+use chronik_wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+
+use super::code_of;
+use crate::cluster::{Cluster, ControllerRequest};
+
+impl ControllerRequest for BrokerHeartbeatRequest {
+    async fn decide(self, cluster: Arc<Cluster>) -> BrokerHeartbeatResponse {
+        let clock = compare_clocks(&cluster, &self);
+        let failure_timeout = (self.failure_timeout_ms > 0).then(|| duration(self.failure_timeout_ms));
+        let assessment =
+            failure_timeout.and_then(|timeout| assess(&cluster, &self, timeout)).unwrap_or_default();
+        let command = Heartbeat {
+            id: self.broker_id,
+            epoch: self.broker_epoch,
+            metadata_offset: self.current_metadata_offset,
+            want_fence: self.want_fence,
+            want_shut_down: self.want_shut_down,
+            offline_log_dirs: self.offline_log_dirs,
+            cordoned_log_dirs: self.cordoned_log_dirs,
+            shutdown_is_known: false,
+        };
+        match code_of(cluster.quorum.heartbeat(command, failure_timeout).await) {
+            Ok(status) => BrokerHeartbeatResponse {
+                is_caught_up: status.is_caught_up,
+                is_fenced: status.is_fenced,
+                should_shut_down: status.should_shut_down,
+                peer_sync_latency_ms: assessment
+                    .peer_sync_latency
+                    .map_or(-1, |latency| latency.as_millis() as i32),
+                suspected_brokers: assessment.suspects.iter().copied().collect(),
+                is_unreachable: assessment.is_unreachable,
+                metadata_end_offset: failure_timeout.map_or(Offset(0), |_| cluster.image().end),
+                clock_ms: clock.map_or(0, |clock| clock.0),
+                ..Default::default()
+            },
+            Err(code) => BrokerHeartbeatResponse { error_code: code, ..Default::default() },
+        }
+    }
+}
+
+/// Stores a registered broker's health report and assesses it against those of the other brokers.
+fn assess(cluster: &Cluster, request: &BrokerHeartbeatRequest, timeout: Duration) -> Option<Assessment> {
+    let image = cluster.image();
+    let now = cluster.env.elapsed();
+    let id = request.broker_id;
+    image.state.broker(id).filter(|broker| broker.epoch == request.broker_epoch)?;
+    let is_active = |id| image.state.broker(id).is_some_and(|broker| broker.is_active());
+    let unreachable = request.unreachable_brokers.iter().copied().filter(|id| is_active(*id));
+    let report =
+        Report { sync_latency: duration(request.sync_latency_ms), unreachable: unreachable.collect() };
+    let mut reports = cluster.health.reports.lock();
+    reports.insert(id, report, now + timeout);
+    reports.expire(now, is_active);
+    Some(reports.assess(id))
+}
+
+fn duration(ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+/// Records the broker's clock and returns the cluster's median time. `None` if the heartbeat carries no clock, or is
+/// not from the broker's current registration.
+fn compare_clocks(cluster: &Cluster, request: &BrokerHeartbeatRequest) -> Option<Millis> {
+    let image = cluster.image();
+    // The clock of a heartbeat that will be refused must not count.
+    let broker = image.state.broker(request.broker_id);
+    if request.clock_ms <= 0 || broker.is_none_or(|broker| broker.epoch != request.broker_epoch) {
+        return None;
+    }
+    let brokers = image.state.brokers().filter(|broker| broker.is_active()).count();
+    cluster.clocks.compare(&*cluster.env, request.broker_id, Millis(request.clock_ms), brokers)
+}

@@ -1,0 +1,109 @@
+//! Routes group requests to this broker's group coordinator shards.
+//!
+//! The group logic itself is in [`chronik_coordinator::group`].
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_coordinator::engine::Shard;
+use chronik_coordinator::group::{GroupReply, GroupRequest, Groups, ShareJob};
+use chronik_metadata::cluster::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
+use chronik_types::{ErrorCode, Name};
+
+use super::{Coordinators, Hosted, share_jobs};
+use crate::cluster::Cluster;
+use crate::coordinators::topics::CoordinatorTopic;
+use crate::coordinators::writes::Writes;
+
+impl Hosted for Groups {
+    const TOPIC: CoordinatorTopic = CoordinatorTopic::GROUPS;
+
+    fn act(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Groups>>, job: ShareJob) {
+        let coordinators = Arc::clone(coordinators);
+        let of = Arc::clone(shard);
+        shard.tasks().spawn(async move { share_jobs::run(&coordinators, &of, job).await });
+    }
+}
+
+/// Fails with `UNSUPPORTED_VERSION` unless both `group.version` and `group.coordinator.rebalance.protocols` enable the
+/// consumer group protocol (KIP-848).
+pub fn check_consumer_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
+    check_enabled(cluster, GROUP_VERSION, cluster.config.load().groups.serves_consumer_protocol)
+}
+
+/// Fails with `UNSUPPORTED_VERSION` unless `share.version` enables share groups (KIP-932).
+pub fn check_share_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
+    check_enabled(cluster, SHARE_VERSION, true)
+}
+
+/// Fails with `UNSUPPORTED_VERSION` unless both `streams.version` and `group.coordinator.rebalance.protocols` enable
+/// streams groups (KIP-1071).
+pub fn check_streams_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
+    check_enabled(cluster, STREAMS_VERSION, cluster.config.load().groups.serves_streams_protocol)
+}
+
+fn check_enabled(cluster: &Cluster, feature: &str, is_configured: bool) -> Result<(), ErrorCode> {
+    let is_enabled = is_configured && cluster.image().state.feature_level(feature) >= 1;
+    is_enabled.then_some(()).ok_or(ErrorCode::UnsupportedVersion)
+}
+
+impl Coordinators {
+    /// Submits a request to the group's shard at once. The future resolves when the result is committed.
+    ///
+    /// Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
+    pub fn ask_group(
+        self: &Arc<Coordinators>,
+        writes: &Writes,
+        request: GroupRequest,
+    ) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
+        let group = request.group_id().expect("a request of one group").clone();
+        let shard = self.shard_of(&group);
+        self.ask_groups(writes, shard, request)
+    }
+
+    /// Submits the request to every group shard on this broker.
+    pub fn ask_every_shard(
+        self: &Arc<Coordinators>,
+        writes: &Writes,
+        request: &GroupRequest,
+    ) -> Vec<impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<>> {
+        self.engine
+            .shards()
+            .all()
+            .into_iter()
+            .map(|shard| self.ask_groups(writes, Ok(shard), request.clone()))
+            .collect()
+    }
+
+    /// Returns how often the epoch of a streams group was bumped since the last call.
+    pub(crate) fn take_streams_rebalances(&self) -> u64 {
+        let shards = self.engine.shards::<Groups>().all();
+        shards.iter().filter_map(|shard| shard.inspect(Groups::take_streams_rebalances)).sum()
+    }
+
+    /// Counts the groups by type and state.
+    pub(crate) fn count_groups(&self) -> BTreeMap<(Name, Name), i64> {
+        let mut counts = BTreeMap::new();
+        for shard in self.engine.shards::<Groups>().all() {
+            for group in shard.inspect(Groups::all_groups).unwrap_or_default() {
+                *counts.entry((group.group_type, group.group_state)).or_default() += 1;
+            }
+        }
+        counts
+    }
+
+    fn ask_groups(
+        &self,
+        writes: &Writes,
+        shard: Result<Arc<Shard<Groups>>, ErrorCode>,
+        request: GroupRequest,
+    ) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
+        let waits_for_others = matches!(request, GroupRequest::JoinGroup(_) | GroupRequest::SyncGroup(_));
+        let timeout = Duration::from_millis(self.cluster.config.load().groups.commit_timeout_ms);
+        let timeout = (!waits_for_others).then_some(timeout);
+        let asked = shard.and_then(|shard| self.ask_shard(writes, &shard, request, timeout));
+        async move { asked?.get().await }
+    }
+}

@@ -1,0 +1,23 @@
+//! What requests and services stand on: the image, this node's partitions and their replication, the shells of the
+//! coordinators, failure detection, and the node's membership in its cluster.
+//!
+//! [`BrokerCore`] holds the parts, and a [`Service`] works on top of them. All access to the outside goes through `Env`:
+//! nothing here reads a clock, spawns a thread or depends on tokio.
+
+mod boot;
+pub mod cluster;
+pub mod controller;
+pub mod coordinators;
+pub mod failure_detector;
+pub mod jobs;
+pub mod lifecycle;
+pub mod limits;
+mod parts;
+pub mod replicas;
+mod service;
+pub mod start_error;
+pub mod storage;
+
+pub use boot::options::{NodeOptions, in_force};
+pub use parts::BrokerCore;
+pub use service::{SchemaValidator, Service};

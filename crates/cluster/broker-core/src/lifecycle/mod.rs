@@ -1,0 +1,529 @@
+//! A node's cluster membership (Kafka's `BrokerLifecycleManager` and `ControllerRegistrationManager`): registration,
+//! heartbeats and controlled shutdown.
+//!
+//! All requests go to the active controller. After a failover the new one is contacted at once, so that it knows every
+//! live broker.
+
+pub mod admission;
+pub(crate) mod maintenance;
+pub mod readiness;
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use chronik_client::peers::Purpose;
+use chronik_config::Endpoint;
+use chronik_metadata::cluster::{Broker, SUPPORTED_FEATURES, TIER_FEATURE};
+use chronik_metadata::image::MetadataImage;
+use chronik_runtime::blocking;
+use chronik_runtime::health::{Assessment, tick_interval};
+use chronik_runtime::wait::Wait;
+use chronik_types::{BrokerEpoch, ErrorCode, Millis, Offset};
+use chronik_wire::messages::broker_registration_request::{Feature, Listener};
+use chronik_wire::messages::controller_registration_request as of_controller;
+use chronik_wire::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest,
+};
+
+use crate::cluster::Cluster;
+use crate::lifecycle::readiness::{Readiness, Stage};
+use crate::replicas::{Replicas, replication};
+use crate::start_error::StartError;
+
+/// The backoff before retrying a request that found no controller or got a retriable error.
+const BACKOFF: Duration = Duration::from_millis(50);
+/// The longest a controlled shutdown waits for other brokers to take over.
+const LEAVE_MAX: Duration = Duration::from_secs(30);
+/// The longest a broker that has handed over its partitions waits for clients to notice.
+const LINGER_MAX: Duration = Duration::from_secs(2);
+
+/// What a node needs for its membership in the cluster.
+pub(crate) struct Lifecycle {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) readiness: Readiness,
+    /// The broker epoch of the previous run, if that ended without data loss.
+    pub(crate) previous_epoch: BrokerEpoch,
+}
+
+/// Why a registration attempt failed.
+enum Attempt {
+    /// A retry may succeed.
+    Again(String),
+    /// Another process still has a session for this node id.
+    Duplicate,
+    /// The controller rejected the registration permanently.
+    Refused(String),
+}
+
+/// What a broker asks of the controller with a heartbeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DesiredState {
+    StayFenced,
+    Serve,
+    Leave,
+    /// Like `Leave`, and the next heartbeat may take longer than the failure timeout.
+    Linger,
+}
+
+impl Lifecycle {
+    /// Registers the node. A broker then catches up with the metadata, opens its partitions and waits until it is
+    /// unfenced.
+    pub(crate) async fn join(self: &Arc<Lifecycle>) -> Result<(), StartError> {
+        if self.cluster.options.is_controller {
+            let registering = Arc::clone(self);
+            self.cluster.tasks.spawn(async move { registering.register_controller().await });
+        }
+        if !self.cluster.options.is_broker {
+            return Ok(());
+        }
+        let deadline =
+            self.cluster.env.elapsed() + Duration::from_millis(self.cluster.options.registration_timeout_ms);
+        let mut duplicate_since = None;
+        loop {
+            let changed = self.cluster.quorum.leader_changed();
+            let last = match self.register().await {
+                Ok(()) => break,
+                Err(Attempt::Refused(reason)) => {
+                    return Err(StartError::Refused { what: "the broker's registration", reason });
+                }
+                Err(Attempt::Again(last)) => last,
+                Err(Attempt::Duplicate) => {
+                    let now = self.cluster.env.elapsed();
+                    self.explain_duplicate(now.saturating_sub(*duplicate_since.get_or_insert(now)))
+                }
+            };
+            tracing::debug!(last, "not registered yet");
+            self.readiness.reached(Stage::Registering(last));
+            admission::check_cluster_id(&self.cluster).await?;
+            if self.cluster.env.elapsed() >= deadline {
+                let waited_ms = self.cluster.options.registration_timeout_ms;
+                let why = self.waits_for().unwrap_or_default();
+                return Err(StartError::NoController { waited_ms, why });
+            }
+            self.cluster.wait_for(&changed, BACKOFF).await;
+        }
+        self.readiness.reached(Stage::CatchingUp);
+        self.catch_up().await;
+        self.cluster.set_caught_up();
+        self.readiness.reached(Stage::Opening);
+        self.replicas.begin_partitions().await;
+        replication::start_directory_reports(&self.replicas);
+        self.wait_until_unfenced().await;
+        let beating = Arc::clone(self);
+        self.cluster.tasks.spawn(async move { beating.run_heartbeats().await });
+        Ok(())
+    }
+
+    /// Asks to be unfenced, but only once the controller has the replicas' directory assignments, which its elections
+    /// depend on.
+    async fn wait_until_unfenced(&self) {
+        loop {
+            let settled = self.replicas.replication.directories.settled();
+            if self.replicas.replication.directories.is_settled() {
+                break;
+            }
+            self.send_heartbeat(DesiredState::StayFenced).await;
+            self.cluster
+                .wait_for(&settled, Duration::from_millis(self.cluster.options.heartbeat_interval_ms))
+                .await;
+        }
+        while self.send_heartbeat(DesiredState::Serve).await.is_none_or(|answer| answer.is_fenced) {
+            let loaded = self.cluster.images.next();
+            self.cluster.wait_for(&loaded, BACKOFF).await;
+        }
+    }
+
+    async fn register(&self) -> Result<(), Attempt> {
+        let timeout = self.cluster.controller_timeout();
+        let answer = self.cluster.ask_controller(Purpose::Lifecycle, timeout, self.registration()).await;
+        let answer = answer.map_err(|code| Attempt::Again(code.to_string()))?;
+        match answer.error_code {
+            ErrorCode::None => {
+                let epoch = answer.broker_epoch;
+                self.cluster.set_broker_epoch(epoch);
+                // Record the epoch in each directory, so that after a kill the next run can show that it lost nothing.
+                let replicas = Arc::clone(&self.replicas);
+                blocking::run(&*self.cluster.env, move || {
+                    for dir in replicas.broker_dirs() {
+                        if let Err(error) = dir.data.bounds.begin(epoch) {
+                            dir.data.failed(&error);
+                        }
+                    }
+                })
+                .await;
+                Ok(())
+            }
+            ErrorCode::DuplicateBrokerRegistration => Err(Attempt::Duplicate),
+            code if code.is_retriable() || code == ErrorCode::NotController => {
+                Err(Attempt::Again(code.to_string()))
+            }
+            // The response does not name the feature. The quorum does, and halts the node, when it reads the level.
+            code @ ErrorCode::UnsupportedVersion => Err(Attempt::Again(format!(
+                "{code}: the cluster has a feature level that this node does not support (`chronik cluster \
+                 features` shows the levels), or a compacted topic that needs tiered storage on every broker"
+            ))),
+            code => Err(Attempt::Refused(code.to_string())),
+        }
+    }
+
+    /// Says what to do about the session that has kept this broker out for `waited`. Kafka 4.4's controller keeps
+    /// a broker's session until it expires, even after a controlled shutdown.
+    fn explain_duplicate(&self, waited: Duration) -> String {
+        let code = ErrorCode::DuplicateBrokerRegistration;
+        let id = self.cluster.node_id();
+        let session = Duration::from_millis(self.cluster.options.session_timeout_ms);
+        let is_stranger = self.cluster.image().state.broker(id).is_some_and(|known| !self.succeeds(known));
+        if is_stranger || waited > session * 3 {
+            format!(
+                "{code}: another process is registered as node {id}. If it has stopped, its session ends by itself; if \
+                 it is meant to run, give this one another node.id"
+            )
+        } else {
+            format!(
+                "{code}: waiting for the session of the previous process of node {id} to end, which takes up to \
+                 broker.session.timeout.ms ({session:?})"
+            )
+        }
+    }
+
+    /// Whether this broker has taken over a log directory or an address of the registered one.
+    fn succeeds(&self, registered: &Broker) -> bool {
+        let has_address = |own: &Endpoint| {
+            registered.endpoints.iter().any(|other| other.host == own.host && other.port == own.port)
+        };
+        self.replicas.broker_dirs().any(|dir| registered.log_dirs.contains(&dir.data.id))
+            || self.cluster.options.listeners.advertised_broker.iter().any(has_address)
+    }
+
+    fn registration(&self) -> BrokerRegistrationRequest {
+        let listener = |endpoint: &Endpoint| Listener {
+            name: endpoint.listener.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.protocol.code(),
+        };
+        let tier = self.cluster.options.tier.is_some().then_some(&TIER_FEATURE);
+        let features = SUPPORTED_FEATURES.iter().chain(tier).map(|feature| Feature {
+            name: feature.name.into(),
+            min_supported_version: feature.min,
+            max_supported_version: feature.max,
+        });
+        BrokerRegistrationRequest {
+            broker_id: self.cluster.node_id(),
+            cluster_id: self.cluster.cluster_id.clone(),
+            incarnation_id: self.cluster.incarnation,
+            listeners: self.cluster.options.listeners.advertised_broker.iter().map(listener).collect(),
+            features: features.collect(),
+            rack: self.cluster.options.rack.clone(),
+            log_dirs: self.replicas.broker_dirs().map(|dir| dir.data.id).collect(),
+            previous_broker_epoch: self.previous_epoch,
+            ..Default::default()
+        }
+    }
+
+    /// Waits until this node has loaded its own registration.
+    async fn catch_up(&self) {
+        loop {
+            let loaded = self.cluster.images.next();
+            if self.cluster.images.end().0 > self.cluster.broker_epoch().0 {
+                return;
+            }
+            self.cluster.wait_for(&loaded, BACKOFF).await;
+        }
+    }
+
+    /// Reports a failed log directory at once. Halts the node if no controller has accepted that within
+    /// `log.dir.failure.timeout.ms`: its partitions there would otherwise keep a leader that cannot serve them.
+    pub(crate) async fn directory_failed(&self) {
+        let env = &self.cluster.env;
+        let deadline = env.elapsed() + Duration::from_millis(self.cluster.options.log_dir_failure_timeout_ms);
+        while self.readiness.stage() != Stage::Leaving
+            && self.send_heartbeat(DesiredState::Serve).await.is_none()
+        {
+            if env.elapsed() >= deadline {
+                return env.halt("a log directory has failed, and no controller could be told within log.dir.failure.timeout.ms");
+            }
+            self.cluster.wait_for(&self.cluster.quorum.leader_changed(), BACKOFF).await;
+        }
+    }
+
+    /// Sends a heartbeat. Returns `None` if no controller accepted it.
+    async fn send_heartbeat(&self, desired: DesiredState) -> Option<BrokerHeartbeatResponse> {
+        let failed = self.replicas.broker_dirs().filter(|dir| dir.data.is_offline()).map(|dir| dir.data.id);
+        let failed: Vec<_> = failed.collect();
+        let image = self.cluster.image();
+        // A fenced broker reports a failed directory before it asks to be unfenced. With both in one heartbeat, the
+        // controller could make it leader of replicas that are gone. If all directories have failed, the node halts
+        // anyway.
+        let is_news = image.state.broker(self.cluster.node_id()).is_some_and(|known| {
+            known.fenced && known.log_dirs.iter().any(|directory| failed.contains(directory))
+        });
+        let reports_failure_first = is_news && failed.len() < self.replicas.broker_dirs().count();
+        let cannot_serve = reports_failure_first || self.cluster.health.is_suspended();
+        let failure_timeout = self.announced_timeout().filter(|_| desired != DesiredState::Linger);
+        let report = self.cluster.health.own_report.lock().clone();
+        let request = BrokerHeartbeatRequest {
+            broker_id: self.cluster.node_id(),
+            broker_epoch: self.cluster.broker_epoch(),
+            current_metadata_offset: Offset(self.cluster.images.end().0 - 1),
+            want_fence: desired == DesiredState::StayFenced
+                || (desired == DesiredState::Serve && cannot_serve),
+            want_shut_down: matches!(desired, DesiredState::Leave | DesiredState::Linger),
+            offline_log_dirs: failed,
+            cordoned_log_dirs: self.replicas.unreported_cordons(&image),
+            clock_ms: self.cluster.env.now().0,
+            failure_timeout_ms: failure_timeout.map_or(0, millis),
+            sync_latency_ms: millis(report.sync_latency),
+            unreachable_brokers: report.unreachable.iter().copied().collect(),
+        };
+        let sent = self.cluster.env.elapsed();
+        let answer = self
+            .cluster
+            .ask_controller(Purpose::Lifecycle, self.cluster.controller_timeout(), request)
+            .await
+            .ok()?;
+        match answer.error_code {
+            ErrorCode::None => {
+                if !answer.is_fenced {
+                    self.cluster.renew_session(sent, failure_timeout, answer.metadata_end_offset);
+                }
+                *self.cluster.health.assessment.lock() = Some((assessment(&answer), sent));
+                if answer.clock_ms > 0 {
+                    self.cluster.clocks.learn(&*self.cluster.env, Millis(answer.clock_ms));
+                }
+                Some(answer)
+            }
+            ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
+                tracing::info!(broker = %self.cluster.node_id(), "the controller does not know this registration: registering again");
+                if let Err(Attempt::Refused(reason)) = self.register().await {
+                    tracing::error!(reason, "the controller refuses to register this broker again");
+                }
+                None
+            }
+            code => {
+                tracing::debug!(%code, "a heartbeat was refused");
+                None
+            }
+        }
+    }
+
+    async fn run_heartbeats(&self) {
+        let interval = Duration::from_millis(self.cluster.options.heartbeat_interval_ms);
+        // Stop during shutdown: a normal heartbeat would make the controller assign leadership to this broker again.
+        while self.readiness.stage() != Stage::Leaving {
+            let changed = self.cluster.quorum.leader_changed();
+            let announced = self.announced_timeout();
+            let reported = self.cluster.images.end();
+            let heard = self.send_heartbeat(DesiredState::Serve).await;
+            if heard.is_some() && self.lacks_directories() && self.register().await.is_err() {
+                tracing::debug!("the log directories are not registered yet");
+            }
+            let fenced = heard.as_ref().is_none_or(|answer| answer.is_fenced);
+            let wait = if fenced { BACKOFF.max(interval / 20) } else { interval };
+            let wait = announced.map_or(wait, |timeout| wait.min(tick_interval(timeout)));
+            self.until_next_heartbeat(&changed, wait, reported).await;
+        }
+    }
+
+    /// Like [`Cluster::wait_for`], but ends early if metadata beyond `reported` is loaded during another broker's
+    /// controlled shutdown. That broker may stop only when all others have reported that they know the new leaders. It
+    /// also ends early if this broker's cordons have changed.
+    async fn until_next_heartbeat(&self, changed: &Wait, most: Duration, reported: Offset) {
+        let mut deadline = self.cluster.env.sleep(most);
+        let is_leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
+        loop {
+            let loaded = self.cluster.images.next();
+            let is_news = |image: &MetadataImage| {
+                image.state.brokers().any(|one| is_leaving(one))
+                    || self.replicas.unreported_cordons(image).is_some()
+            };
+            if self.cluster.images.end() > reported && is_news(&self.cluster.image()) {
+                return;
+            }
+            let is_over = poll_fn(|cx| {
+                if changed.poll(cx).is_ready() || deadline.as_mut().poll(cx).is_ready() {
+                    return Poll::Ready(true);
+                }
+                loaded.poll(cx).map(|_| false)
+            });
+            if is_over.await {
+                return;
+            }
+        }
+    }
+
+    /// Whether this broker registered before `metadata.version` was raised to one that records log directories.
+    fn lacks_directories(&self) -> bool {
+        let state = &self.cluster.image().state;
+        let own = state.broker(self.cluster.node_id());
+        state.metadata_version().has_directories() && own.is_some_and(|own| own.log_dirs.is_empty())
+    }
+
+    /// Returns the failure timeout to announce to the controller. The only broker of a cluster announces none, and
+    /// sends heartbeats at Kafka's interval.
+    fn announced_timeout(&self) -> Option<Duration> {
+        let is_alone = self.cluster.image().state.brokers().len() <= 1;
+        self.cluster.failure_timeout().filter(|_| !is_alone)
+    }
+
+    /// Keeps this controller registered, also as a standby: at its start, once the metadata version allows it, and
+    /// after it was unregistered.
+    async fn register_controller(&self) {
+        let mut accepted_at = None;
+        let mut was_registered = false;
+        loop {
+            let changed = self.cluster.quorum.image_changed();
+            let (is_possible, incarnation) = {
+                let state = &self.cluster.image().state;
+                let known = state.controller(self.cluster.node_id()).map(|known| known.incarnation);
+                (state.metadata_version().has_controller_registration(), known)
+            };
+            if !is_possible {
+                if self.cluster.quorum.is_up_to_date() && !self.cluster.image().state.is_empty() {
+                    self.cluster.set_caught_up();
+                    changed.over().await;
+                } else {
+                    self.cluster.wait_for(&changed, BACKOFF).await;
+                }
+                continue;
+            }
+            // Once registered, never displace a later process with this id: the two would take turns for ever.
+            if incarnation.is_some_and(|known| was_registered || known == self.cluster.incarnation) {
+                (accepted_at, was_registered) = (None, true);
+                self.cluster.set_caught_up();
+                changed.over().await;
+                continue;
+            }
+            // Wait for the record, but not for ever: it may have been undone before this task saw an image with it.
+            if accepted_at
+                .is_some_and(|at| self.cluster.env.elapsed() < at + self.cluster.controller_timeout())
+            {
+                self.cluster.wait_for(&changed, self.cluster.controller_timeout()).await;
+                continue;
+            }
+            let timeout = self.cluster.controller_timeout();
+            let request = self.controller_registration();
+            match self.cluster.ask_controller(Purpose::Lifecycle, timeout, request).await {
+                Ok(answer) if answer.error_code == ErrorCode::None => {
+                    accepted_at = Some(self.cluster.env.elapsed());
+                }
+                Ok(answer) => {
+                    let code = answer.error_code;
+                    tracing::debug!(%code, "the controller's registration was refused");
+                }
+                Err(code) => tracing::debug!(%code, "the controller is not registered yet"),
+            }
+            self.cluster.wait_for(&changed, BACKOFF).await;
+        }
+    }
+
+    fn controller_registration(&self) -> ControllerRegistrationRequest {
+        let listener = |endpoint: &Endpoint| of_controller::Listener {
+            name: endpoint.listener.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: endpoint.protocol.code(),
+        };
+        let features =
+            SUPPORTED_FEATURES.iter().chain([&TIER_FEATURE]).map(|feature| of_controller::Feature {
+                name: feature.name.into(),
+                min_supported_version: feature.min,
+                max_supported_version: feature.max,
+            });
+        ControllerRegistrationRequest {
+            controller_id: self.cluster.node_id(),
+            incarnation_id: self.cluster.incarnation,
+            listeners: self.cluster.options.listeners.advertised_controller.iter().map(listener).collect(),
+            features: features.collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Performs a controlled shutdown: hands partition leadership to other brokers, then resigns from leading the
+    /// quorum. If it `lingers`, the broker stays unfenced for a heartbeat interval in between, and redirects its clients.
+    pub(crate) async fn leave(&self, lingers: bool) {
+        self.readiness.reached(Stage::Leaving);
+        self.cluster.quorum.leave();
+        let others = self.cluster.has_other_active_broker();
+        if self.cluster.options.is_broker && self.cluster.options.controlled_shutdown && others {
+            let deadline = self.cluster.env.elapsed() + LEAVE_MAX;
+            tracing::info!("stopping: handing over partitions");
+            if lingers
+                && self.send_heartbeat(DesiredState::Linger).await.is_some_and(|answer| !answer.is_fenced)
+            {
+                let interval = Duration::from_millis(self.cluster.options.heartbeat_interval_ms);
+                self.cluster.env.sleep(interval.min(LINGER_MAX)).await;
+            }
+            while self.cluster.env.elapsed() < deadline {
+                let heard = self.send_heartbeat(DesiredState::Leave).await;
+                if heard.as_ref().is_some_and(|answer| answer.should_shut_down) {
+                    break;
+                }
+                if heard.is_none()
+                    && (self.cluster.has_session_expired() || self.cluster.quorum.is_majority_unreachable())
+                {
+                    tracing::info!("no controller answers: nothing can be handed over");
+                    break;
+                }
+                self.cluster.env.sleep(BACKOFF).await;
+            }
+        }
+        self.cluster.quorum.resign().await;
+    }
+
+    /// Describes what the node is waiting for; `None` when it is ready.
+    pub(crate) fn waits_for(&self) -> Option<String> {
+        let text = match self.readiness.stage() {
+            Stage::Registering(last) => self.with_complaints(format!(
+                "no controller has registered this broker yet (last attempt: {last})"
+            )),
+            Stage::CatchingUp => "the cluster's metadata is being read".to_owned(),
+            Stage::Opening => "logs are being opened; the broker is unfenced after that".to_owned(),
+            Stage::Leaving => "the node is stopping".to_owned(),
+            Stage::Serving => return self.missing_controller(),
+        };
+        Some(text)
+    }
+
+    fn missing_controller(&self) -> Option<String> {
+        let leadership = self.cluster.quorum.leadership();
+        if leadership.is_controlling {
+            return None;
+        }
+        if self.cluster.options.is_broker {
+            let session = Duration::from_millis(self.cluster.options.session_timeout_ms);
+            return self.cluster.has_session_expired().then(|| {
+                self.with_complaints(format!(
+                    "no controller has accepted a heartbeat from this broker for {session:?}"
+                ))
+            });
+        }
+        let is_known = leadership.leader.is_some();
+        (!is_known).then(|| self.with_complaints("the quorum has no leader".to_owned()))
+    }
+
+    /// Appends to `text` which controllers are unreachable or reject this node.
+    fn with_complaints(&self, text: String) -> String {
+        match self.cluster.quorum.contacts().complaints() {
+            complaints if complaints.is_empty() => text,
+            complaints => format!("{text}: {complaints}"),
+        }
+    }
+}
+
+/// Converts to ms, rounding up because zero means "none" on the wire.
+fn millis(duration: Duration) -> i32 {
+    i32::try_from(duration.as_micros().div_ceil(1000)).unwrap_or(i32::MAX)
+}
+
+/// Extracts the health assessment from a heartbeat response. It is empty with a Kafka controller.
+fn assessment(answer: &BrokerHeartbeatResponse) -> Assessment {
+    Assessment {
+        peer_sync_latency: u64::try_from(answer.peer_sync_latency_ms).ok().map(Duration::from_millis),
+        suspects: answer.suspected_brokers.iter().copied().collect(),
+        is_unreachable: answer.is_unreachable,
+    }
+}

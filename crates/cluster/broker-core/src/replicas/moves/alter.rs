@@ -1,0 +1,133 @@
+//! Starts, redirects and cancels moves on request.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_log::{DirKind, DirName, FutureLog};
+use chronik_metadata::image::MetadataImage;
+use chronik_replica::moves::Move;
+use chronik_replica::partition::Partition;
+use chronik_types::{ErrorCode, TopicPartition};
+use uuid::Uuid;
+
+use crate::replicas::Replicas;
+
+/// How long a request waits for the controller to learn of a move that has just ended.
+const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
+
+/// The index of the wanted log directory, by partition.
+type Wanted = BTreeMap<TopicPartition, usize>;
+
+/// Moves each replica to its directory. Returns the errors; the other moves have durably begun, or are not needed.
+pub async fn alter(replicas: &Arc<Replicas>, wanted: Wanted) -> BTreeMap<TopicPartition, ErrorCode> {
+    let env = &replicas.cluster.env;
+
+    let began = env.elapsed();
+    let wanted = Arc::new(wanted);
+    loop {
+        let loaded = replicas.cluster.images.next();
+        let may_wait = env.elapsed() < began + ASSIGNMENT_WAIT;
+        let here = Arc::clone(replicas);
+        let wanted = Arc::clone(&wanted);
+        let work = move || {
+            let image = here.cluster.image();
+            let is_early = |(name, to): (&TopicPartition, &usize)| {
+                let partition = here.led_partition(&image, &name.topic, name.partition);
+                partition.is_ok_and(|partition| is_still_assigned(&here, &image, &partition, *to))
+            };
+            (!may_wait || !wanted.iter().any(is_early)).then(|| carry_out(&here, &wanted))
+        };
+        if let Some(errors) = replicas.cluster.run_maintenance(work).await {
+            return errors;
+        }
+        replicas.cluster.wait_for(&loaded, (began + ASSIGNMENT_WAIT).saturating_sub(env.elapsed())).await;
+    }
+}
+
+/// Whether the controller has the replica in `dir`, which it has left. No future log may be there meanwhile.
+fn is_still_assigned(replicas: &Replicas, image: &MetadataImage, partition: &Partition, dir: usize) -> bool {
+    let dir = &replicas.dirs[dir].data;
+    let topic = image.state.topic(partition.topic_id);
+    let registered = topic.and_then(|topic| topic.partition(partition.name.partition));
+    !partition.is_in(dir)
+        && registered.and_then(|one| one.directory(replicas.cluster.node_id())) == Some(dir.id)
+}
+
+/// Blocks.
+fn carry_out(replicas: &Replicas, wanted: &Wanted) -> BTreeMap<TopicPartition, ErrorCode> {
+    let _turn = replicas.moves.altering.lock();
+    let image = replicas.cluster.image();
+    let mut errors = BTreeMap::new();
+    let mut new: BTreeMap<usize, Vec<Arc<Partition>>> = BTreeMap::new();
+    for (name, &to) in wanted {
+        match prepare(replicas, &image, name, to) {
+            Ok(None) => {}
+            Ok(Some(partition)) => new.entry(to).or_default().push(partition),
+            Err(code) => drop(errors.insert(name.clone(), code)),
+        }
+    }
+    for (to, partitions) in new {
+        let unique = || Uuid::from_u128(replicas.cluster.env.random());
+        let logs: Vec<_> = partitions.iter().map(|one| (one.name.clone(), one.topic_id, unique())).collect();
+        let dir = &replicas.dirs[to];
+        match FutureLog::create_all(&dir.log_dir, &logs) {
+            Ok(futures) => {
+                for (partition, future) in partitions.into_iter().zip(futures) {
+                    replicas.reconcile.lock().add_move(Move::new(partition, &replicas.dirs, to, future));
+                }
+            }
+            Err(error) => {
+                dir.data.failed(&error);
+                errors.extend(logs.into_iter().map(|(name, ..)| (name, ErrorCode::KafkaStorageError)));
+            }
+        }
+    }
+    errors
+}
+
+/// Cancels a move of the replica to another directory than `to`. Returns the partition if it needs a new move.
+fn prepare(
+    replicas: &Replicas,
+    image: &MetadataImage,
+    name: &TopicPartition,
+    to: usize,
+) -> Result<Option<Arc<Partition>>, ErrorCode> {
+    let moves = &replicas.moves;
+    let dir = &replicas.dirs[to].data;
+    if !DirName::fits(name, DirKind::Future) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    if dir.is_offline() {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    let found = replicas.led_partition(image, &name.topic, name.partition);
+    let is_there = found.as_ref().is_ok_and(|partition| partition.is_in(dir));
+    if !is_there && replicas.cluster.config.load().log_dirs.is_cordoned(&dir.path) {
+        return Err(ErrorCode::InvalidReplicaAssignment);
+    }
+    let partition = found.map_err(|code| {
+        moves.prefer(name, to);
+        if code == ErrorCode::NotLeaderOrFollower { ErrorCode::ReplicaNotAvailable } else { code }
+    })?;
+    moves.take_preferred(name);
+    if partition.dir().is_offline() {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    if let Some(former) = moves.get((partition.topic_id, name.partition)) {
+        if former.to == to {
+            return Ok(None);
+        }
+        moves.remove(&former);
+        // The former move may switch until this returns.
+        if let Some(folder) = former.discard(Uuid::from_u128(replicas.cluster.env.random())) {
+            tracing::info!(partition = %name, "the move to another log directory is cancelled");
+            replicas.reconcile.lock().remove_later(0, former.to, vec![folder]);
+        }
+        replicas.metrics.log_dir_moves.set(moves.count() as i64);
+    }
+    if is_still_assigned(replicas, image, &partition, to) {
+        return Err(ErrorCode::ReplicaNotAvailable);
+    }
+    Ok((!partition.is_in(dir)).then_some(partition))
+}

@@ -1,0 +1,116 @@
+//! The future logs that a start finds, whether Chronik or Kafka began them.
+//!
+//! A move continues when its partition has been opened in another directory. Any other future log is deleted, with one
+//! exception: Kafka tells the controller of the new directory shortly before it switches, so if the controller names
+//! the future log's directory and the original is gone, the future log is the replica
+//! (`LogManager.recoverAbandonedFutureLogs`).
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use chronik_log::FutureLog;
+use chronik_metadata::image::MetadataImage;
+use chronik_replica::moves::Move;
+use chronik_replica::partition::Partition;
+use chronik_types::{TopicId, TopicPartition};
+use uuid::Uuid;
+
+use crate::replicas::found::FoundLog;
+use crate::replicas::reconcile::Reconcile;
+use crate::replicas::replication::Key;
+
+/// A future log that no partition has claimed yet.
+pub(crate) struct FoundFuture {
+    pub(crate) name: TopicPartition,
+    pub(crate) path: PathBuf,
+    pub(crate) log: FoundLog,
+}
+
+/// Future logs by partition. Those without a topic id are under [`TopicId::ZERO`].
+#[derive(Default)]
+pub(crate) struct FoundFutures(BTreeMap<Key, Vec<FoundFuture>>);
+
+impl FoundFutures {
+    pub(crate) fn push(&mut self, found: FoundFuture) {
+        let key = (found.log.topic_id.unwrap_or(TopicId::ZERO), found.name.partition);
+        self.0.entry(key).or_default().push(found);
+    }
+}
+
+impl Reconcile {
+    /// Before the partitions are opened: deletes the future logs of replicas that this broker does not have, and
+    /// promotes those that have replaced their original.
+    pub(crate) fn sort_out_futures(&mut self, image: &MetadataImage) {
+        for ((id, index), futures) in std::mem::take(&mut self.futures.0) {
+            let topic = image.state.topic(id);
+            let registered = topic.and_then(|topic| topic.partition(index));
+            let registered = registered.filter(|registered| registered.replicas.contains(&self.node));
+            for found in futures {
+                let is_named = topic.is_some_and(|topic| topic.name == found.name.topic);
+                let Some(registered) = registered.filter(|_| is_named) else {
+                    self.discard_future(found);
+                    continue;
+                };
+                let is_assigned = registered.directory(self.node) == Some(self.dirs[found.log.dir].data.id);
+                if !(is_assigned && !self.unclaimed.contains_key(&found.name) && self.promote(&found)) {
+                    self.futures.push(found);
+                }
+            }
+        }
+    }
+
+    /// Makes a future log of Kafka's the current one. Returns whether it did.
+    fn promote(&mut self, found: &FoundFuture) -> bool {
+        let dir = &self.dirs[found.log.dir];
+        let mut future = FutureLog::found(&dir.log_dir, found.name.clone(), found.path.clone());
+        let promoted = match future.is_kafkas() {
+            Ok(false) => return false,
+            Ok(true) => future.promote(),
+            Err(error) => Err(error),
+        };
+        if let Err(error) = promoted {
+            // An empty log must not take its place, so the directory goes offline even if it is only full.
+            tracing::error!(partition = %found.name, %error, "the future log cannot replace the original");
+            dir.data.failed(&chronik_log::LogError::Poisoned { path: found.path.clone() });
+            return false;
+        }
+        tracing::info!(
+            partition = %found.name, dir = %dir.data.path.display(),
+            "finished a move that Kafka began: the original is gone, and the controller has the new directory"
+        );
+        self.unclaimed.insert(&found.name, Box::new(found.log.clone()));
+        true
+    }
+
+    /// Continues the move of a partition that has just been opened, if it had one.
+    pub(crate) fn resume_move(&mut self, partition: &Arc<Partition>) {
+        let key = (partition.topic_id, partition.name.partition);
+        for found in self.futures.0.remove(&key).unwrap_or_default() {
+            let to = found.log.dir;
+            let dirs = Arc::clone(&self.dirs);
+            if to >= self.load.len() || partition.is_in(&dirs[to].data) || self.moves.get(key).is_some() {
+                self.discard_future(found);
+                continue;
+            }
+            dirs[to].recovered();
+            let future = FutureLog::found(&dirs[to].log_dir, found.name, found.path);
+            self.add_move(Move::new(Arc::clone(partition), &dirs, to, future));
+        }
+    }
+
+    /// Deletes the future logs of a replica that has left this broker before it could be opened.
+    pub(crate) fn discard_futures(&mut self, key: Key) {
+        self.futures.0.remove(&key).into_iter().flatten().for_each(|found| self.discard_future(found));
+    }
+
+    fn discard_future(&self, FoundFuture { name, path, log }: FoundFuture) {
+        tracing::info!(path = %path.display(), "removing a future log that no replica needs");
+        let dir = &self.dirs[log.dir];
+        dir.recovered();
+        match FutureLog::found(&dir.log_dir, name, path).discard(Uuid::from_u128(self.env.random())) {
+            Ok(folder) => self.remove_later(0, log.dir, vec![folder]),
+            Err(error) => dir.data.failed(&error),
+        }
+    }
+}

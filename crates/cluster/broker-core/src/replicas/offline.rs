@@ -1,0 +1,130 @@
+//! Replicas that are kept offline on purpose, because serving them would lose records.
+//!
+//! - The topic uses tiered storage, and this broker has no object store. As a leader it could serve no remote record,
+//!   and as a follower it could not begin behind them. The log is left as it is.
+//! - The replica's log directory is missing, as when a disk is not mounted. An empty log in its place is safe only
+//!   while another replica leads. Otherwise it would hand out used offsets again, or become the leader and truncate the
+//!   others.
+
+use chronik_metadata::cluster::{LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, Topic};
+use chronik_metadata::image::MetadataImage;
+use chronik_replica::partition::Partition;
+use chronik_replica::settings::Settings;
+use chronik_types::{PartitionIndex, TopicPartition, uuid_to_text};
+use uuid::Uuid;
+
+use super::found::{FoundLog, OpenFailure, Unopened};
+use super::reconcile::Reconcile;
+use super::replication::Key;
+
+impl Reconcile {
+    /// Whether the topic is tiered, and this broker has no object store.
+    pub(super) fn lacks_store(&mut self, image: &MetadataImage, topic: &Topic) -> bool {
+        self.remote.is_none() && self.settings_of(image, topic).topic.remote_storage
+    }
+
+    /// Takes the replica offline if it lacks a store, and lets it be opened again once its topic is not tiered.
+    pub(super) fn check_tiered(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
+        let key = (topic.id, index);
+        let is_tiered = self.lacks_store(image, topic);
+        if is_tiered == self.is_unopened(key, OpenFailure::Tiered) {
+            return;
+        }
+        let unopened = self.unopened.swap_remove(&key);
+        if !is_tiered {
+            if let Some(Unopened { name, found, .. }) = unopened {
+                self.unclaimed.insert(&name, Box::new(found));
+            }
+            self.reported.remove(&topic.id.0);
+            return;
+        }
+        if self.reported.insert(topic.id.0) {
+            tracing::error!(
+                topic = %topic.name,
+                "the topic uses tiered storage (remote.storage.enable), and this broker has no object store: its replicas \
+                 here stay offline and unchanged. Give it the other brokers' chronik.tier.url or rsm.config.* lines"
+            );
+        }
+        self.opened.remove(&key);
+        let name = TopicPartition { topic: topic.name.clone(), partition: index };
+        let found = unopened.map(|unopened| unopened.found).or_else(|| self.sync_and_close(topic, index));
+        let found = found.or_else(|| self.claim(&name, topic.id)).unwrap_or(FoundLog::nothing(0));
+        self.unopened.insert(key, Unopened { name, found, why: OpenFailure::Tiered });
+    }
+
+    /// Syncs and closes the partition, if it is open.
+    fn sync_and_close(&mut self, topic: &Topic, index: PartitionIndex) -> Option<FoundLog> {
+        let partition = self.partitions.get(topic.id, index)?;
+        if let Err(error) = partition.close_cleanly() {
+            partition.dir().failed(&error);
+        }
+        let checkpoint = partition.checkpoint()?;
+        let at = self.close_partition(topic.id, index)?;
+        self.dirs[at].entries.lock().set(&partition.name, &checkpoint);
+        Some(FoundLog::closed(at, topic.id, &checkpoint))
+    }
+
+    /// For a replica whose log was not found: the directory that should have it, if the broker has no such directory.
+    /// That is the one that the controller has for it, or one that it has moved to since.
+    pub(super) fn missing_directory(&self, key: Key, registered: &Registered) -> Option<Uuid> {
+        let assigned = registered.directory(self.node).filter(|id| *id >= RESERVED_DIRECTORIES);
+        let moved_to = self.markers.of(key).iter().map(|marker| marker.to);
+        assigned.into_iter().chain(moved_to).find(|id| !self.has_directory(*id))
+    }
+
+    pub(super) fn has_directory(&self, id: Uuid) -> bool {
+        self.dirs[..self.load.len()].iter().any(|dir| dir.data.id == id)
+    }
+
+    /// Removes the markers of a log's moves once the controller has its directory, or knows that it is not here.
+    pub(super) fn remove_markers_if_known(
+        &mut self,
+        key: Key,
+        registered: &Registered,
+        here: Option<&Partition>,
+    ) {
+        if self.markers.of(key).is_empty() || self.moves.get(key).is_some() {
+            return;
+        }
+        let is_known = registered.directory(self.node).is_some_and(|known| match here {
+            Some(partition) => known == partition.dir().id,
+            None => known == LOST_DIRECTORY || known >= RESERVED_DIRECTORIES && !self.has_directory(known),
+        });
+        if is_known {
+            self.markers.remove(&self.dirs, key);
+        }
+    }
+
+    /// Whether an empty log may be created for a replica whose log was not found.
+    pub(super) fn may_create(&mut self, topic: &Topic, index: PartitionIndex, settings: &Settings) -> bool {
+        let Some(registered) = topic.partition(index) else { return false };
+        let Some(missing) = self.missing_directory((topic.id, index), registered) else { return true };
+        #[cfg(debug_assertions)]
+        if self.env.planted_fault() == Some(chronik_runtime::PlantedFault::RecreateMissingLogs) {
+            return true;
+        }
+        if self.lost_dirs.contains(&missing) || settings.topic.unclean_leader_election {
+            return true;
+        }
+        if self.is_led_elsewhere(registered) {
+            // A replica in the eligible leader replicas must first be reported as lost, or it could be elected while it
+            // is still empty.
+            return !registered.rare.elr.contains(&self.node);
+        }
+        let has_other_copy = registered.isr.iter().chain(&registered.rare.elr).any(|id| *id != self.node);
+        if !has_other_copy && self.reported.insert(missing) {
+            let directory_id = uuid_to_text(missing);
+            tracing::error!(
+                partition = %format_args!("{}-{index}", topic.name), directory_id,
+                "a log directory is missing, and no other broker has all records of some partitions in it: they stay offline. \
+                 Mount its disk, or correct log.dirs, and restart the node. If the disk is lost for good, restart with \
+                 chronik.log.dirs.lost={directory_id}: those partitions then start again empty"
+            );
+        }
+        false
+    }
+
+    pub(super) fn is_led_elsewhere(&self, registered: &Registered) -> bool {
+        registered.has_leader() && registered.leader != self.node
+    }
+}

@@ -1,0 +1,620 @@
+//! Reconciles this broker's partitions with the metadata image: opens them, sets their roles, applies their settings
+//! and deletes them.
+//!
+//! Called by the [`chronik_quorum::image_loader`] with each new image, in order, and once when the node has caught up
+//! with the cluster; before that, nothing is opened or deleted. This is the only code that adds or removes partitions
+//! or changes their roles. It acts on the image, on what is on disk, and on the health of disks and network.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use arc_swap::ArcSwap;
+use chronik_client::suspects::SuspectedBrokers;
+use chronik_config::{BrokerConfig, Validator};
+use chronik_coordinator::engine::Engine;
+use chronik_log::{Folder, Journal, OnDamage, Open};
+use chronik_metadata::cluster::{
+    ConfigResource, LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, ResourceKind, Topic,
+    UNAVAILABLE_DIRECTORY,
+};
+use chronik_metadata::image::{MetadataImage, Published};
+use chronik_replica::dirs::Dir;
+use chronik_replica::partition::{LeaderAssignment, Partition};
+use chronik_replica::partitions::Partitions;
+use chronik_replica::settings::Settings;
+use chronik_runtime::env::Env;
+use chronik_runtime::health::Health;
+use chronik_runtime::metrics::Metrics;
+use chronik_runtime::tasks::Tasks;
+use chronik_tier::Remote;
+use chronik_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition};
+use foldhash::fast::FixedState;
+use indexmap::IndexMap;
+use uuid::Uuid;
+
+use super::damage::on_damage;
+
+#[cfg(debug_assertions)]
+use super::damage::trusts_damage;
+use super::found::{FoundLog, OpenFailure, Opened, ToOpen, Unclaimed, Unopened, open_log};
+use super::moves::Moves;
+use super::moves::found::FoundFutures;
+use super::moves::markers::Markers;
+use super::outdated::OutdatedSettings;
+use super::replication::Replication;
+use super::unserved::UnservedReplicas;
+use crate::replicas::recently_fenced::{RecentlyFenced, serves_at};
+
+/// An image that changes more partitions than this, as in a failover, goes before the journals' background work.
+const MANY_CHANGES: usize = 256;
+
+/// The state needed to reconcile partitions with the image.
+pub(crate) struct Reconcile {
+    pub(crate) env: Arc<dyn Env>,
+    pub(crate) tasks: Arc<Tasks>,
+    pub(crate) node: NodeId,
+    pub(crate) file: Arc<BTreeMap<String, String>>,
+    pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
+    pub(crate) validate: Validator,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) partitions: Arc<Partitions>,
+    pub(crate) replication: Arc<Replication>,
+    pub(crate) moves: Arc<Moves>,
+    pub(crate) coordinators: Arc<Engine>,
+    pub(crate) suspects: Arc<SuspectedBrokers>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) recently_fenced: Arc<RecentlyFenced>,
+    pub(crate) dirs: Arc<Vec<Dir>>,
+    pub(crate) unclaimed: Unclaimed,
+    pub(crate) futures: FoundFutures,
+    pub(crate) markers: Markers,
+    pub(crate) opened: Opened,
+    /// Logs that could not be opened or are kept closed, each with the reason. Their partitions stay offline until the
+    /// cause is gone or the node restarts. An empty log in their place would make followers truncate theirs.
+    pub(crate) unopened: IndexMap<(TopicId, PartitionIndex), Unopened, FixedState>,
+    pub(crate) unserved: Arc<UnservedReplicas>,
+    pub(crate) settings: IndexMap<TopicId, Arc<Settings>, FixedState>,
+    /// The settings shared by all topics without overrides.
+    pub(crate) plain: Arc<Settings>,
+    /// The last image that was applied.
+    pub(crate) image: Option<Arc<MetadataImage>>,
+    /// Whether the dynamic settings of the snapshot that the node started from have been applied.
+    pub(crate) is_configured: bool,
+    pub(crate) has_begun: bool,
+    /// Whether [`Reconcile::begin`] is running, so that the scan of the directories is recent.
+    pub(crate) is_beginning: bool,
+    /// Topics whose deletion was seen before the node caught up, so that their logs are safe to delete.
+    pub(crate) deleted: BTreeSet<TopicId>,
+    /// Partitions per log directory, to place new ones. A move is counted just after its switch.
+    pub(crate) load: Vec<isize>,
+    /// Logs queued for deletion, by directory index and delete delay in ms. Each group is renamed together.
+    pub(crate) pending_deletions: BTreeMap<(usize, u64), BTreeSet<TopicPartition>>,
+    /// `chronik.log.dirs.lost`.
+    pub(crate) lost_dirs: Vec<Uuid>,
+    /// The ids of the tiered topics and missing directories for which an error was already logged.
+    pub(crate) reported: BTreeSet<Uuid>,
+    pub(crate) outdated: OutdatedSettings,
+    /// Set if the broker has an object store.
+    pub(crate) remote: Option<Arc<Remote>>,
+}
+
+impl Reconcile {
+    /// Applies a new image. Before [`Reconcile::begin`] only the broker's configuration is applied, because an old
+    /// image may include deleted topics and lack those whose logs are here.
+    pub(crate) fn follow(&mut self, published: &Published) {
+        let image = &published.image;
+        let delta = &published.delta;
+        self.metrics.metadata_offset.set(image.end.0);
+        let ours = [ConfigResource::broker(self.node), ConfigResource::all_brokers()];
+        // No delta names the settings in the snapshot that the node started from. They apply once the quorum has
+        // committed more, because outdated credentials or keys could keep the node from reaching it.
+        let is_first = published.before.end < image.end && !std::mem::replace(&mut self.is_configured, true);
+        let is_new =
+            |resource| delta.configs.contains(resource) || is_first && image.state.config(resource).is_some();
+        if ours.iter().any(is_new) {
+            self.reconfigure_broker(image);
+        }
+        let former = self.image.replace(Arc::clone(image));
+        debug_assert!(former.is_none_or(|former| former.end <= image.end), "images are followed in order");
+        if !self.has_begun {
+            self.deleted.extend(delta.topics_removed.keys().copied());
+            return;
+        }
+        self.recently_fenced.follow(published, self.env.elapsed());
+        self.outdated.report(&image.state, self.node, &delta.configs);
+        for (&id, name) in &delta.topics_removed {
+            self.remove_topic(id, name, published.before.state.topic(id));
+        }
+        // Rename deleted logs now, because a recreated topic uses the same directory names.
+        self.start_deletions();
+        for resource in delta.configs.iter().filter(|resource| resource.kind == ResourceKind::Topic) {
+            let Some(topic) = image.state.topic_named(&resource.name) else { continue };
+            self.reconfigure_topic(image, topic.id);
+            let lacks_store = self.lacks_store(image, topic);
+            for &index in topic.partitions.keys() {
+                // A setting may take a replica offline or bring it back.
+                if lacks_store
+                    || self.is_replica(topic, index) && self.partitions.get(topic.id, index).is_none()
+                {
+                    self.place(image, topic, index);
+                }
+            }
+        }
+        if delta.partitions.len() > MANY_CHANGES {
+            self.dirs.iter().filter_map(|dir| dir.data.journal.as_deref()).for_each(Journal::postpone);
+        }
+        let mut topic: Option<&Arc<Topic>> = None;
+        for (id, index) in delta.partitions.iter() {
+            if topic.is_none_or(|topic| topic.id != id) {
+                topic = image.state.topic(id);
+            }
+            if let Some(topic) = topic {
+                self.place(image, topic, index);
+            }
+        }
+        self.start_deletions();
+        if !delta.brokers.is_empty() {
+            self.note_brokers(published);
+            let is_in_service = |at: &_| image.state.brokers().any(|broker| serves_at(broker, at));
+            self.suspects.retain(is_in_service);
+        }
+        self.metrics.partitions.set(self.partitions.count() as i64);
+    }
+
+    /// Returns the logs found on disk that belong to this broker according to the current image, by directory.
+    pub(crate) fn found_logs(&mut self) -> Vec<Vec<ToOpen>> {
+        let Some(image) = self.image.clone() else { return Vec::new() };
+        let mut wanted: Vec<_> = self.dirs.iter().map(|_| Vec::new()).collect();
+        let unclaimed = std::mem::take(&mut self.unclaimed);
+        for (name, found) in unclaimed.iter() {
+            // Skip logs without a topic id: they are matched by name, and that match may change before `begin`.
+            let topic = found.topic_id.and_then(|id| image.state.topic(id));
+            let Some(topic) = topic.filter(|topic| self.is_replica(topic, name.partition)) else { continue };
+            let settings = self.settings_of(&image, topic);
+            if self.lacks_store(&image, topic) {
+                continue;
+            }
+            let on_damage = on_damage(topic, name.partition);
+            let open = self.open_options(&name, topic.id, found.dir, Some(found), &settings, on_damage);
+            wanted[found.dir].push(ToOpen { name, open, folder: found.folder.clone() });
+        }
+        self.unclaimed = unclaimed;
+        wanted
+    }
+
+    /// Opens all of this broker's partitions, once the image includes its registration. Logs that no partition claims
+    /// are deleted or set aside. `opened` holds the logs that were recovered in advance.
+    pub(crate) fn begin(&mut self, opened: Opened) {
+        assert!(!self.has_begun, "partitions are opened once per run");
+        self.has_begun = true;
+        let Some(image) = self.image.clone() else { return };
+        self.outdated.report(&image.state, self.node, image.state.configs().map(|(resource, _)| resource));
+        // Topics may have been reconfigured since `found_logs`.
+        self.settings.clear();
+        self.opened = opened;
+        // Close the logs of partitions that were reassigned meanwhile, before their files are deleted.
+        let is_gone =
+            |(id, index): &_| image.state.topic(*id).is_none_or(|topic| !self.is_replica(topic, *index));
+        for key in self.opened.keys().filter(is_gone).collect::<Vec<_>>() {
+            self.opened.remove(&key);
+        }
+        for key in self.markers.keys().into_iter().filter(|(id, _)| image.state.topic(*id).is_none()) {
+            self.markers.remove(&self.dirs, key);
+        }
+        self.sort_out_futures(&image);
+        self.is_beginning = true;
+        for topic in image.state.topics() {
+            for &index in topic.partitions.keys() {
+                self.place(&image, topic, index);
+            }
+        }
+        self.is_beginning = false;
+        if self.opened.is_empty() {
+            self.opened = Opened::default();
+        }
+        for (name, found) in std::mem::take(&mut self.unclaimed).iter() {
+            self.dirs[found.dir].has_unknown_folders.fetch_or(found.topic_id.is_none(), Ordering::Relaxed);
+            match found.topic_id {
+                Some(id) => self.discard_log(&name, id, found.dir),
+                None => tracing::warn!(
+                    partition = %name, dir = %self.dirs[found.dir].data.path.display(),
+                    "a log of an unknown topic, without a topic id, is left alone: remove it if nobody needs it"
+                ),
+            }
+        }
+        self.start_deletions();
+        self.remove_leftovers();
+        self.deleted = BTreeSet::new();
+        self.metrics.partitions.set(self.partitions.count() as i64);
+    }
+
+    /// Retries the deletions that failed on a full disk, and returns the partitions whose logs failed to open on one.
+    pub(crate) fn waiting_for_space(&mut self) -> Vec<(TopicId, PartitionIndex)> {
+        for dir in self.dirs.iter() {
+            dir.awaits_room.store(false, Ordering::Release);
+        }
+        self.start_deletions();
+        let waiting = self.unopened.iter().filter(|(_, unopened)| unopened.why == OpenFailure::NoRoom);
+        waiting.map(|(key, _)| *key).collect()
+    }
+
+    /// Retries opening a log that failed to open earlier.
+    pub(crate) fn reopen(&mut self, id: TopicId, index: PartitionIndex) {
+        let Some(image) = self.image.clone() else { return };
+        let Some(topic) = image.state.topic(id) else { return };
+        if let Some(Unopened { name, found, .. }) = self.unopened.swap_remove(&(id, index)) {
+            self.unclaimed.insert(&name, Box::new(found));
+            self.place(&image, topic, index);
+            self.metrics.partitions.set(self.partitions.count() as i64);
+        }
+    }
+
+    fn is_replica(&self, topic: &Topic, index: PartitionIndex) -> bool {
+        topic.partition(index).is_some_and(|partition| partition.replicas.contains(&self.node))
+    }
+
+    /// Tells the partitions that are led here about followers whose broker is no longer active, or has a new epoch.
+    /// That a broker has become active, they learn from its fetches.
+    fn note_brokers(&self, Published { before, image, delta }: &Published) {
+        for &id in delta.brokers.iter().filter(|id| **id != self.node) {
+            let active =
+                image.state.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch);
+            if active.is_some() && active == before.state.broker(id).map(|broker| broker.epoch) {
+                continue;
+            }
+            let led = image.state.partitions_of(id).filter(|(.., registered)| registered.leader == self.node);
+            for partition in led.filter_map(|(topic, index, _)| self.partitions.get(topic.id, index)) {
+                partition.note_broker(id, active);
+            }
+        }
+    }
+
+    fn place(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
+        assert!(self.has_begun, "no partition is opened before the node has caught up with the metadata");
+        let Some(registered) = topic.partition(index) else { return };
+        if !registered.replicas.contains(&self.node) {
+            return self.remove(topic.id, &topic.name, index);
+        }
+        self.check_tiered(image, topic, index);
+        let existing = self.partitions.get(topic.id, index);
+        self.reopen_damaged(image, topic, index);
+        self.remove_markers_if_known((topic.id, index), registered, existing.as_deref());
+        let partition = existing.or_else(|| self.open(image, topic, index));
+        self.remove_markers_if_known((topic.id, index), registered, partition.as_deref());
+        self.report_assignment(image, topic, index, partition.as_deref());
+        let Some(partition) = partition else { return self.note_closed(topic, index) };
+        if registered.leader == self.node {
+            let others = registered.replicas.iter().filter(|id| **id != self.node);
+            let is_barred = |id: &&NodeId| {
+                registered
+                    .directory(**id)
+                    .is_some_and(|at| at == UNAVAILABLE_DIRECTORY || at == LOST_DIRECTORY)
+            };
+            let assignment = LeaderAssignment {
+                leader_epoch: registered.leader_epoch,
+                partition_epoch: registered.partition_epoch,
+                isr: registered.isr.clone(),
+                barred: others.clone().filter(is_barred).copied().collect(),
+                others: others.copied().collect(),
+            };
+            if partition.lead(assignment, self.env.elapsed()) {
+                self.replication.release(topic.id, index);
+                partition.end_mirrored_transactions(self.env.now());
+                // Sync what was fetched as a follower, since it counts toward the high watermark from now on.
+                partition.sync(&self.env);
+            }
+            self.coordinators.leads(&topic.name, topic.id, index, registered.leader_epoch);
+            return;
+        }
+        self.coordinators.resigns(&topic.name, index);
+        if partition.follow(registered.leader, registered.leader_epoch, registered.partition_epoch) {
+            // A broker in controlled shutdown cannot join an ISR any more, so fetching would only load the new leader.
+            let is_leaving = !registered.isr.contains(&self.node)
+                && image.state.broker(self.node).is_some_and(|own| own.in_controlled_shutdown);
+            let leader = if is_leaving { NodeId::NONE } else { registered.leader };
+            self.fetch_from(&partition, leader, registered.leader_epoch);
+        }
+    }
+
+    /// Assigns the partition to one of its log directory's fetchers for `leader`.
+    pub(super) fn fetch_from(&self, partition: &Arc<Partition>, leader: NodeId, epoch: LeaderEpoch) {
+        debug_assert_ne!(leader, self.node, "a broker never fetches from itself");
+        let dir = partition.dir_index(&self.dirs);
+        let fetchers = self.config.load().replication.fetchers.max(1);
+        let first = dir as u32 * fetchers;
+        self.replication.follow(partition, leader, epoch, first..first + fetchers);
+    }
+
+    fn open(
+        &mut self,
+        image: &MetadataImage,
+        topic: &Topic,
+        index: PartitionIndex,
+    ) -> Option<Arc<Partition>> {
+        if self.unopened.contains_key(&(topic.id, index)) {
+            return None;
+        }
+        let name = TopicPartition { topic: topic.name.clone(), partition: index };
+        let settings = self.settings_of(image, topic);
+        let claimed = self.claim(&name, topic.id);
+        if claimed.is_none() && !self.may_create(topic, index, &settings) {
+            return None;
+        }
+        let assigned = topic.partition(index).and_then(|partition| partition.directory(self.node));
+        let at =
+            claimed.as_ref().map_or_else(|| self.directory_for(&name, assigned), |found| Some(found.dir))?;
+        let opened = self.opened.remove(&(topic.id, index)).map(|opened| opened.map(|log| *log));
+        let dir = &self.dirs[at];
+        let opened = opened.unwrap_or_else(|| {
+            if self.awaits_deletion(at, &name) {
+                return Err(OpenFailure::NoRoom);
+            }
+            let on_damage = on_damage(topic, index);
+            let open = self.open_options(&name, topic.id, at, claimed.as_ref(), &settings, on_damage);
+            // An operator may have copied the folder of an older partition here since the start.
+            let is_new = topic.partition(index).is_some_and(|partition| partition.partition_epoch.0 == 0);
+            let is_missing = claimed.is_none()
+                && (is_new || self.is_beginning)
+                && !dir.has_unknown_folders.load(Ordering::Relaxed);
+            open_log(&name, dir, open, if is_missing { &Folder::Missing } else { &Folder::Unknown })
+        });
+        let mut log = match opened {
+            Ok(log) => log,
+            Err(why) => {
+                if claimed.is_none() && why == OpenFailure::NoRoom {
+                    // The retry treats it as a log that was found.
+                    dir.unrecovered.fetch_add(1, Ordering::AcqRel);
+                }
+                // A damaged log may have no files left at all.
+                let is_kept =
+                    matches!(why, OpenFailure::Damaged | OpenFailure::NoRoom | OpenFailure::Obstructed);
+                let claimed = claimed.or_else(|| is_kept.then(|| FoundLog::nothing(at)));
+                if let Some(found) = claimed {
+                    dir.awaits_room.fetch_or(why == OpenFailure::NoRoom, Ordering::AcqRel);
+                    self.unopened.insert((topic.id, index), Unopened { name, found, why });
+                }
+                return None;
+            }
+        };
+        // The settings may have changed since the log was opened.
+        log.reconfigure(Arc::clone(&settings.log));
+        if log.segment_count() == 0 && dir.entries.lock().may_list(&name) {
+            log.distrust_checkpoints();
+        }
+        if claimed.is_some() {
+            dir.recovered();
+        }
+        let high_watermark = claimed.as_ref().map_or(Offset::ZERO, |found| found.high_watermark);
+        if let Some(load) = self.load.get_mut(at) {
+            *load += 1;
+        }
+        if settings.topic.remote_delete_on_disable {
+            self.distrust_remote(topic.id);
+        }
+        let metrics = Arc::clone(&self.metrics);
+        let data = Arc::clone(&dir.data);
+        let partition = Partition::new(name, topic.id, data, metrics, log, high_watermark, settings);
+        self.partitions.insert(index, Arc::clone(&partition));
+        self.unserved.remove((topic.id, index));
+        self.resume_move(&partition);
+        Some(partition)
+    }
+
+    pub(crate) fn open_options(
+        &self,
+        name: &TopicPartition,
+        topic_id: TopicId,
+        dir: usize,
+        found: Option<&FoundLog>,
+        settings: &Settings,
+        on_damage: OnDamage,
+    ) -> Open {
+        let dir = &self.dirs[dir];
+        // Prefer the log bounds: the checkpoints are older and have no checksum.
+        let known = dir.data.bounds.get(topic_id, name.partition);
+        let start = found.map_or(Offset::ZERO, |found| found.start_offset);
+        let recovery_point = found.map_or(Offset::ZERO, |found| found.recovery_point);
+        #[cfg(debug_assertions)]
+        let on_damage = if trusts_damage(self.env.planted_fault()) { OnDamage::Truncate } else { on_damage };
+        let options = Arc::clone(&settings.log);
+        #[cfg(debug_assertions)]
+        let options = match self.env.planted_fault() {
+            Some(chronik_runtime::PlantedFault::StartAtLocalSegments) => Arc::new(chronik_log::LogOptions {
+                tiering: None,
+                ..chronik_log::LogOptions::clone(&options)
+            }),
+            _ => options,
+        };
+        Open {
+            dir: dir.log_dir.log_path(name),
+            topic_id,
+            options,
+            start_offset: known.map_or(start, |known| known.start),
+            recovery_point: known.map_or(recovery_point, |known| recovery_point.min(known.end)),
+            known_durable: known.map_or(recovery_point, |known| known.end),
+            on_damage,
+            cleaned_to: found.and_then(|found| found.cleaned_to),
+            clean: dir.clean,
+            rewrite: settings.durable_first(),
+            journal: dir.log_dir.journal().cloned(),
+            now: self.env.now(),
+        }
+    }
+
+    /// Takes the on-disk log of this partition. A log left by an earlier topic of the same name is discarded.
+    pub(super) fn claim(&mut self, name: &TopicPartition, id: TopicId) -> Option<FoundLog> {
+        let found = *self.unclaimed.remove(name)?;
+        if let Some(other) = found.topic_id.filter(|other| *other != id) {
+            self.discard_log(name, other, found.dir);
+            // Rename it now, because the new log needs the directory name.
+            self.start_deletions();
+            return None;
+        }
+        Some(found)
+    }
+
+    /// Discards a log found on disk that this broker does not host. It is deleted if its topic is known to be deleted
+    /// or its partition reassigned. An unknown topic suggests lost metadata instead (a controller may have lost its
+    /// disk), so then the log is only set aside (`LogManager.isStrayReplica`).
+    fn discard_log(&mut self, name: &TopicPartition, id: TopicId, at: usize) {
+        self.dirs[at].recovered();
+        self.dirs[at].data.bounds.forget(id, name.partition);
+        let is_known = self.image.as_ref().is_some_and(|image| image.state.topic(id).is_some());
+        if is_known || self.deleted.contains(&id) {
+            tracing::info!(partition = %name, topic_id = %id, "removing the log of a partition that is no longer on this broker");
+            return self.delete_files(at, name);
+        }
+        let dir = &self.dirs[at];
+        dir.entries.lock().remove(name);
+        match dir.log_dir.set_stray(name, Uuid::from_u128(self.env.random())) {
+            Ok(None) => {}
+            Ok(Some(path)) => tracing::warn!(
+                partition = %name, topic_id = %id, path = %path.display(),
+                "the topic of a log is unknown to the cluster: the log is set aside; remove it if nobody needs it"
+            ),
+            Err(error) => {
+                dir.has_unknown_folders.store(true, Ordering::Relaxed);
+                dir.data.failed(&error);
+            }
+        }
+    }
+
+    /// Reports the replica's directory to the controller, if the image has a different one. A damaged log is reported
+    /// as lost, a tiered one without a store as unavailable. Other replicas that cannot be used are reported as
+    /// unavailable or lost only if another one can lead.
+    pub(crate) fn report_assignment(
+        &self,
+        image: &MetadataImage,
+        topic: &Topic,
+        index: PartitionIndex,
+        here: Option<&Partition>,
+    ) {
+        let Some(registered) = topic.partition(index) else { return };
+        let unopened =
+            self.unopened.get(&(topic.id, index)).map(|unopened| &self.dirs[unopened.found.dir].data);
+        let others = registered.isr.iter().any(|id| *id != self.node);
+        let directory = match (here, unopened) {
+            (Some(partition), _) if partition.dir().is_given_up() && others => UNAVAILABLE_DIRECTORY,
+            (Some(partition), _) if self.should_hand_over(partition, registered) => UNAVAILABLE_DIRECTORY,
+            (Some(partition), _) => partition.dir().id,
+            (None, Some(dir)) if dir.is_offline() => dir.id,
+            (None, Some(_)) if self.is_unopened((topic.id, index), OpenFailure::Damaged) => LOST_DIRECTORY,
+            (None, Some(_)) if self.is_unopened((topic.id, index), OpenFailure::Tiered) => {
+                UNAVAILABLE_DIRECTORY
+            }
+            (None, Some(_)) if others => UNAVAILABLE_DIRECTORY,
+            (None, None) => match self.missing_directory((topic.id, index), registered) {
+                Some(_) if self.is_led_elsewhere(registered) => LOST_DIRECTORY,
+                // The controller may not know yet that the log has moved there.
+                Some(missing) => missing,
+                None => return,
+            },
+            (None, Some(_)) => return,
+        };
+        let differs = registered.directory(self.node).is_some_and(|known| known != directory);
+        if differs && image.state.metadata_version().has_directories() {
+            self.replication.place(topic.id, index, directory);
+        }
+    }
+
+    /// Whether to report the replica as unavailable: it has a degraded disk or a network fault, and enough other
+    /// replicas are in sync for the partition to stay writable.
+    fn should_hand_over(&self, partition: &Partition, registered: &Registered) -> bool {
+        let has_network_fault = || {
+            let network = self.health.network.lock();
+            network.is_unreachable || network.cut_off_from.contains(&registered.leader)
+        };
+        let others = registered.isr.iter().filter(|id| **id != self.node).count();
+        (partition.dir().is_degraded() || has_network_fault())
+            && others >= partition.settings().min_in_sync(registered.replicas.len()).max(1)
+    }
+
+    /// Reports the directory of every open replica that the controller has wrong, after a directory or the network has
+    /// failed or recovered.
+    pub(crate) fn report_directories(&self) {
+        let Some(image) = &self.image else { return };
+        for partition in self.partitions.all() {
+            if let Some(topic) = image.state.topic(partition.topic_id) {
+                self.report_assignment(image, topic, partition.name.partition, Some(&partition));
+            }
+        }
+    }
+
+    /// Chooses the directory for a new log: the one in the image, the one that was requested for it, or else the one
+    /// with the fewest partitions. Returns `None` if the log may be in a failed directory, so must not be recreated
+    /// elsewhere (`Partition.createLogInAssignedDirectoryId`).
+    fn directory_for(&self, name: &TopicPartition, assigned: Option<Uuid>) -> Option<usize> {
+        let preferred = self.moves.take_preferred(name);
+        let preferred = preferred.filter(|&at| !self.dirs[at].data.is_offline() && !self.is_cordoned(at));
+        let assigned = assigned.filter(|id| *id == LOST_DIRECTORY || *id >= RESERVED_DIRECTORIES);
+        let Some(assigned) = assigned else { return preferred.or_else(|| self.least_loaded(|_| true)) };
+        let ours = &self.dirs[..self.load.len()];
+        match ours.iter().position(|dir| dir.data.id == assigned) {
+            Some(at) => Some(at).filter(|&at| !ours[at].data.is_offline()),
+            None if ours.iter().any(|dir| dir.data.is_offline()) => None,
+            // Prefer an empty directory: if that is an unmounted disk, mounting it later hides this log instead of
+            // duplicating it.
+            None => {
+                let empty = self.least_loaded(|dir| dir.was_empty).filter(|&at| !self.is_cordoned(at));
+                empty.or_else(|| self.least_loaded(|_| true))
+            }
+        }
+    }
+
+    fn least_loaded(&self, is_wanted: impl Fn(&Dir) -> bool) -> Option<usize> {
+        // `load` excludes a dedicated metadata directory, which takes no partitions.
+        let good =
+            (0..self.load.len()).filter(|&at| !self.dirs[at].data.is_offline() && is_wanted(&self.dirs[at]));
+        // The controller may have assigned the replica before it knew that all directories are cordoned.
+        good.min_by_key(|&at| (self.is_cordoned(at), self.load[at]))
+    }
+
+    fn is_cordoned(&self, at: usize) -> bool {
+        self.config.load().log_dirs.is_cordoned(&self.dirs[at].data.path)
+    }
+
+    /// Removes all partitions of a deleted topic. `topic` is its last state, or `None` if it was created and deleted
+    /// between two images.
+    fn remove_topic(&mut self, id: TopicId, name: &Arc<str>, topic: Option<&Arc<Topic>>) {
+        self.settings.swap_remove(&id);
+        self.coordinators.topic_deleted(id, name);
+        self.remote.iter().for_each(|remote| remote.forget_topic(id));
+        for &index in topic.iter().flat_map(|topic| topic.partitions.keys()) {
+            self.remove(id, name, index);
+        }
+    }
+
+    /// Closes a partition without deleting its log. Returns the index of its log directory.
+    pub(crate) fn close_partition(&mut self, id: TopicId, index: PartitionIndex) -> Option<usize> {
+        let partition = self.partitions.remove(id, index)?;
+        self.replication.release(id, index);
+        self.coordinators.resigns(&partition.name.topic, index);
+        drop(partition.close());
+        self.remote.iter().for_each(|remote| remote.touch(id, index));
+        self.cancel_move((id, index));
+        // Only a closed log stays in its directory.
+        let at = partition.dir_index(&self.dirs);
+        if let Some(load) = self.load.get_mut(at) {
+            *load -= 1;
+        }
+        Some(at)
+    }
+
+    fn remove(&mut self, id: TopicId, name: &Arc<str>, index: PartitionIndex) {
+        assert!(self.has_begun, "no log is removed before the node has caught up with the metadata");
+        self.unserved.remove((id, index));
+        if let Some(Unopened { found, .. }) = self.unopened.swap_remove(&(id, index)) {
+            self.delete_files(found.dir, &TopicPartition { topic: name.clone(), partition: index });
+            self.dirs[found.dir].recovered();
+        }
+        self.discard_futures((id, index));
+        self.markers.remove(&self.dirs, (id, index));
+        let open = self.partitions.get(id, index).zip(self.close_partition(id, index));
+        self.dirs.iter().for_each(|dir| dir.data.bounds.forget(id, index));
+        let Some((partition, at)) = open else { return };
+        let delay_ms = partition.settings().topic.file_delete_delay_ms;
+        let name = TopicPartition { topic: name.clone(), partition: index };
+        self.pending_deletions.entry((at, delay_ms)).or_default().insert(name);
+    }
+}

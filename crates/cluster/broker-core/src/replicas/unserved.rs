@@ -1,0 +1,150 @@
+//! The replicas that this broker should serve and cannot, each with the reason. The controller may still count such a
+//! replica as the leader, so only the broker can tell. `/healthz`, the metrics and DescribeLogDirs report this one list.
+//!
+//! Reconciliation notes every replica for which it ends up without an open log, whatever the cause. The list has its own
+//! lock, so that a hanging disk does not keep it from being read.
+
+use std::collections::BTreeMap;
+
+use chronik_metadata::cluster::Topic;
+use chronik_types::{Offset, PartitionIndex, TopicId, TopicPartition};
+use parking_lot::Mutex;
+
+use super::Replicas;
+use super::found::OpenFailure;
+use super::reconcile::Reconcile;
+
+type Key = (TopicId, PartitionIndex);
+
+/// Why a replica is not served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unserved {
+    /// Its log directory has failed.
+    DirectoryFailed,
+    /// Its log directory is not among those of the broker.
+    DirectoryMissing,
+    /// The disk is too full to recover the log.
+    DiskFull,
+    /// The log's folder cannot be created or used.
+    Obstructed,
+    /// The log has lost records, and waits to be copied again.
+    Damaged,
+    /// The only replica has a batch that cannot be read, at or after this offset.
+    Unreadable(Offset),
+    /// The topic uses tiered storage, and the broker has no object store.
+    Tiered,
+    /// The log cannot be opened for another reason.
+    Unopened,
+    /// The partition belongs to a coordinator, which cannot load it.
+    Unloaded,
+}
+
+impl Unserved {
+    /// A short name, for the label of a metric.
+    pub fn label(self) -> &'static str {
+        match self {
+            Unserved::DirectoryFailed => "directory_failed",
+            Unserved::DirectoryMissing => "directory_missing",
+            Unserved::DiskFull => "disk_full",
+            Unserved::Obstructed => "obstructed",
+            Unserved::Damaged => "damaged",
+            Unserved::Unreadable(_) => "unreadable",
+            Unserved::Tiered => "tiered",
+            Unserved::Unopened => "unopened",
+            Unserved::Unloaded => "unloaded",
+        }
+    }
+
+    /// What is wrong and, after a semicolon, what to do.
+    pub fn explanation(self) -> &'static str {
+        match self {
+            Unserved::DirectoryFailed => {
+                "the log directory has failed; check the disk, then restart the node"
+            }
+            Unserved::DirectoryMissing => {
+                "the log directory is missing; mount its disk or correct log.dirs, then restart the node"
+            }
+            Unserved::DiskFull => "the disk is too full to open the log; free disk space",
+            Unserved::Obstructed => {
+                "the log's folder cannot be used; remove what has its name or correct its permissions, then restart the node"
+            }
+            Unserved::Damaged => {
+                "the log is damaged and waits for another replica; start the brokers that are down"
+            }
+            Unserved::Unreadable(_) => {
+                "a batch is damaged and has no other replica; restore the segment, or delete the records up to its end"
+            }
+            Unserved::Tiered => {
+                "the topic is tiered and the broker has no object store; set chronik.tier.url"
+            }
+            Unserved::Unopened => "the log cannot be opened; see the broker's log",
+            Unserved::Unloaded => "the coordinator cannot load the partition; see the broker's log",
+        }
+    }
+}
+
+/// The unserved replicas that reconciliation knows of.
+#[derive(Debug, Default)]
+pub(crate) struct UnservedReplicas(Mutex<BTreeMap<Key, (TopicPartition, Unserved)>>);
+
+impl UnservedReplicas {
+    pub(super) fn insert(&self, topic: &Topic, index: PartitionIndex, why: Unserved) {
+        let name = TopicPartition { topic: topic.name.clone(), partition: index };
+        self.0.lock().insert((topic.id, index), (name, why));
+    }
+
+    pub(super) fn remove(&self, key: Key) {
+        self.0.lock().remove(&key);
+    }
+}
+
+impl Reconcile {
+    /// Notes that a replica of this broker has no open log.
+    pub(super) fn note_closed(&self, topic: &Topic, index: PartitionIndex) {
+        let why = match self.unopened.get(&(topic.id, index)) {
+            Some(unopened) => match unopened.why {
+                OpenFailure::Tiered => Unserved::Tiered,
+                _ if self.dirs[unopened.found.dir].data.is_offline() => Unserved::DirectoryFailed,
+                OpenFailure::NoRoom => Unserved::DiskFull,
+                OpenFailure::Obstructed => Unserved::Obstructed,
+                OpenFailure::Damaged => Unserved::Damaged,
+                OpenFailure::Offline => Unserved::Unopened,
+            },
+            None if topic
+                .partition(index)
+                .and_then(|one| self.missing_directory((topic.id, index), one))
+                .is_some() =>
+            {
+                Unserved::DirectoryMissing
+            }
+            None if self.dirs.iter().any(|dir| dir.data.is_offline()) => Unserved::DirectoryFailed,
+            None => Unserved::Unopened,
+        };
+        self.unserved.insert(topic, index, why);
+    }
+}
+
+impl Replicas {
+    /// Whether [`Replicas::unserved`] may be a long list, as after the failure of a directory.
+    pub fn may_have_many_unserved(&self) -> bool {
+        !self.unserved.0.lock().is_empty() || self.dirs.iter().any(|dir| dir.data.is_offline())
+    }
+
+    /// Returns the replicas that this broker cannot serve, sorted by name. Takes no time while there are none.
+    pub fn unserved(&self) -> Vec<(TopicPartition, Unserved)> {
+        let noted = self.unserved.0.lock().clone();
+        let mut all = BTreeMap::new();
+        for ((id, index), (name, why)) in noted {
+            let start = || self.partitions.get(id, index)?.with_log(|log, _| log.start_offset());
+            if !matches!(why, Unserved::Unreadable(at) if start().is_some_and(|start| start > at)) {
+                all.insert(name, why);
+            }
+        }
+        all.extend(self.coordinators.unloadable().into_iter().map(|name| (name, Unserved::Unloaded)));
+        if self.dirs.iter().any(|dir| dir.data.is_offline()) {
+            let failed = self.partitions.all().into_iter().filter(|partition| partition.dir().is_offline());
+            all.extend(failed.map(|partition| (partition.name.clone(), Unserved::DirectoryFailed)));
+        }
+        all.into_iter().collect()
+    }
+}

@@ -1,0 +1,127 @@
+//! What runs a coordinator: a [`Shard`] for each partition of its topic that this broker leads.
+//!
+//! The code that follows the cluster's image reports which partitions are led in which epoch ([`Engine::leads`]). A
+//! task for each of them loads its log ([`load`]) and then handles its timers and commits. A request is decided on the
+//! thread that read it, under the shard's short lock; its answer comes when everything that it was decided on is
+//! committed. What is decided in one epoch is appended in that epoch or not at all: the append is fenced.
+//!
+//! A batch that the log refuses (a full disk, too few replicas) fails the requests decided since the last append: the
+//! state goes back to what was last written, and the shard continues. Only if leadership or written changes are lost
+//! does the shard end, to be loaded again.
+//!
+//! Nothing here knows what is coordinated: that is the [`Coordinator`]'s part, which is pure.
+
+mod append;
+mod load;
+mod shard;
+mod shards;
+mod timeouts;
+
+use std::sync::Arc;
+
+use chronik_config::BrokerConfig;
+use chronik_metadata::image::MetadataImage;
+use chronik_replica::partition::Partition;
+use chronik_runtime::env::Env;
+use chronik_runtime::pending_reply::PendingReply;
+use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, TopicId};
+
+use crate::ledger::{Ledger, Log};
+use crate::machine::{Machine, State};
+use crate::view::EventContext;
+
+pub use shard::{Shard, Submission};
+pub use shards::{Engine, Shards, start};
+
+/// A caller that waits for a coordinator's answer.
+pub type Token<C> = Arc<PendingReply<<C as Coordinator>::Reply>>;
+
+/// The engine's part of the broker's configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The codec of the topic's batches, by number.
+    pub codec: u8,
+    /// How many bytes of the log are loaded at a time.
+    pub load_bytes: usize,
+}
+
+/// A coordinator of one partition, in one epoch. Pure: it gets the time as an argument, and returns what to
+/// append.
+pub trait Coordinator: Send + Sized + 'static {
+    /// The plural noun for the coordinated things, used in log messages.
+    const WHAT: &'static str;
+    /// The state that replaying the partition's records builds.
+    type State: State;
+    /// A request to the coordinator.
+    type Request: Send + 'static;
+    /// The reply to a request.
+    type Reply: Send + 'static;
+    /// A side effect for the broker to carry out once the decision behind it is committed.
+    type Action: Send + 'static;
+
+    /// Extracts the engine's settings from the broker configuration.
+    fn settings(config: &BrokerConfig) -> Settings;
+    /// Creates the coordinator from a loaded machine. `batch_bytes_max` is the largest batch that the log accepts.
+    fn lead(
+        config: &BrokerConfig,
+        batch_bytes_max: usize,
+        machine: Machine<Self::State>,
+        log: Log,
+        at: &EventContext<'_>,
+    ) -> Self;
+    /// Applies the dynamic settings of a new configuration.
+    fn reconfigure(&mut self, config: &BrokerConfig, batch_bytes_max: usize);
+    /// Whether the request may write. Such requests are refused while the partition cannot commit.
+    fn may_write(request: &Self::Request) -> bool;
+    /// Checks the partition just before a request is decided, under the same lock.
+    ///
+    /// Errors: the code with which to refuse the request.
+    fn admit(_partition: &Partition, _request: &Self::Request) -> Result<(), ErrorCode> {
+        Ok(())
+    }
+    /// Decides a request.
+    fn handle(&mut self, at: &EventContext<'_>, request: Self::Request, token: Token<Self>);
+    /// Handles the deletion of topics.
+    fn topics_deleted(&mut self, _topics: &[(TopicId, Name)]) {}
+    /// Fires the timers that are due.
+    fn tick(&mut self, at: &EventContext<'_>);
+    /// Returns the earliest timer deadline, on the monotonic clock.
+    fn next_deadline(&self) -> Option<Millis>;
+    /// Reports that heartbeats could not be handled for `ms` milliseconds, so that sessions can be extended.
+    fn writes_were_blocked(&mut self, _ms: i64) {}
+    /// Returns the ledger of pending writes and waiting callers.
+    fn ledger(&mut self) -> &mut Ledger<Self::State, Token<Self>, Self::Reply>;
+    /// Rolls back the decisions since the last append, which the log refused. Returns the callers whose requests
+    /// failed.
+    fn refused(&mut self, at: &EventContext<'_>) -> Vec<Token<Self>>;
+    /// Removes and returns the actions whose decisions are committed.
+    fn actions(&mut self) -> Vec<Self::Action>;
+    /// Leadership is lost. Returns all waiting callers.
+    fn resign(self) -> Vec<Token<Self>>;
+
+    /// Injects a fault for the simulation to find.
+    #[cfg(debug_assertions)]
+    fn plant(&mut self, _fault: chronik_runtime::PlantedFault) {}
+}
+
+/// What the engine needs of the broker that it runs in.
+pub trait Broker: Send + Sync + 'static {
+    /// The environment.
+    fn env(&self) -> &Arc<dyn Env>;
+    /// Returns the broker's wall-clock time.
+    fn now(&self) -> Millis;
+    /// The cluster as this broker knows it.
+    fn image(&self) -> Arc<MetadataImage>;
+    /// Returns the current broker configuration.
+    fn config(&self) -> Arc<BrokerConfig>;
+    /// Returns a partition that this broker has a replica of.
+    fn partition(&self, topic: TopicId, index: PartitionIndex) -> Option<Arc<Partition>>;
+}
+
+/// A broker that runs this coordinator.
+pub trait Host<C: Coordinator>: Broker {
+    /// Returns the broker's shards of this coordinator.
+    fn shards(&self) -> &Shards<C>;
+    /// Carries out a shard's action. Must not block: slow work is spawned as one of the shard's tasks.
+    fn act(self: &Arc<Self>, shard: &Arc<Shard<C>>, action: C::Action);
+}

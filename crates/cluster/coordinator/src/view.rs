@@ -1,0 +1,136 @@
+//! The inputs of a coordinator's decision: the time, and a view of the cluster's topics, partitions, racks and group
+//! configurations.
+
+use chronik_config::MirroredTopic;
+use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind, TRANSACTION_VERSION};
+use chronik_metadata::image::MetadataImage;
+use chronik_types::Name;
+use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
+
+/// The time and cluster view for one event. The engine supplies both clocks. Wall-clock time goes into records; the
+/// monotonic clock drives timers and is never compared with another node's.
+#[derive(Clone, Copy)]
+pub struct EventContext<'a> {
+    /// The wall clock.
+    pub now: Millis,
+    /// A clock that never goes back.
+    pub clock: Millis,
+    /// The cluster as this node sees it.
+    pub view: &'a dyn View,
+}
+
+/// A topic, as assignors see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicView {
+    pub id: TopicId,
+    /// Its name.
+    pub name: Name,
+    /// How many partitions it has.
+    pub partitions: usize,
+}
+
+impl TopicView {
+    /// Whether the topic has this partition.
+    pub fn has(&self, index: PartitionIndex) -> bool {
+        usize::try_from(index.0).is_ok_and(|index| index < self.partitions)
+    }
+
+    /// The indexes of its partitions.
+    pub fn indexes(&self) -> impl Iterator<Item = PartitionIndex> + use<> {
+        (0..self.partitions as i32).map(PartitionIndex)
+    }
+}
+
+/// The cluster metadata that coordinators read. Implemented by the node's committed `MetadataImage`.
+pub trait View {
+    /// Returns a number that changes whenever the result of any other method may have changed.
+    fn version(&self) -> i64;
+    /// The topics whose existence, partitions or racks have changed since `version`; `None` if any may have.
+    fn topics_changed_since(&self, version: i64) -> Option<Vec<Name>> {
+        (version == self.version()).then(Vec::new)
+    }
+    /// Whether the topics' names, or who may see them, may have changed since `version`.
+    fn has_listing_changed_since(&self, version: i64) -> bool {
+        version < self.version()
+    }
+    /// The level of the feature `transaction.version`.
+    fn transaction_version(&self) -> i16;
+    /// A topic by its name.
+    fn topic(&self, name: &str) -> Option<TopicView>;
+    /// A topic by its id.
+    fn topic_by_id(&self, id: TopicId) -> Option<TopicView>;
+    /// The racks that have a replica of the partition, sorted, each once.
+    fn racks(&self, topic: TopicId, partition: PartitionIndex) -> Vec<Name>;
+    /// Every topic's name, sorted.
+    fn topic_names(&self) -> Vec<Name>;
+    /// A configuration key of the group itself (`consumer.session.timeout.ms`, ...), if it is set.
+    fn group_config(&self, group: &str, key: &str) -> Option<Name>;
+
+    /// What a topic's keys say of its mirror, if it ever had one.
+    fn mirrored(&self, _topic: &str) -> Option<MirroredTopic> {
+        None
+    }
+
+    /// The same of every topic that has or had a mirror.
+    fn all_mirrored(&self) -> Vec<MirroredTopic> {
+        Vec::new()
+    }
+}
+
+impl View for MetadataImage {
+    fn version(&self) -> i64 {
+        self.end.0
+    }
+
+    fn topics_changed_since(&self, version: i64) -> Option<Vec<Name>> {
+        // Requests that run side by side may bring their images out of order.
+        let changed = self.recent.topics_since(Offset(version)).filter(|_| version <= self.end.0)?;
+        Some(changed.cloned().collect())
+    }
+
+    fn has_listing_changed_since(&self, version: i64) -> bool {
+        self.recent.has_listing_changed_since(Offset(version))
+    }
+
+    fn transaction_version(&self) -> i16 {
+        self.state.feature_level(TRANSACTION_VERSION)
+    }
+
+    fn topic(&self, name: &str) -> Option<TopicView> {
+        self.state.topic_id(name).and_then(|id| self.topic_by_id(id))
+    }
+
+    fn topic_by_id(&self, id: TopicId) -> Option<TopicView> {
+        let topic = self.state.topic(id)?;
+        Some(TopicView { id, name: topic.name.clone(), partitions: topic.partitions.len() })
+    }
+
+    fn racks(&self, topic: TopicId, partition: PartitionIndex) -> Vec<Name> {
+        racks(&self.state, topic, partition).unwrap_or_default()
+    }
+
+    fn topic_names(&self) -> Vec<Name> {
+        self.state.topics_from("").map(|topic| topic.name.clone()).collect()
+    }
+
+    fn group_config(&self, group: &str, key: &str) -> Option<Name> {
+        self.state.config(&ConfigResource::new(ResourceKind::Group, group))?.get(key).cloned()
+    }
+
+    fn mirrored(&self, topic: &str) -> Option<MirroredTopic> {
+        self.state.mirrored(topic)
+    }
+
+    fn all_mirrored(&self) -> Vec<MirroredTopic> {
+        self.state.mirrored_topics().map(|(_, of)| of).collect()
+    }
+}
+
+fn racks(state: &ClusterState, topic: TopicId, partition: PartitionIndex) -> Option<Vec<Name>> {
+    let partition = state.topic(topic)?.partition(partition)?;
+    let rack = |id| state.broker(id).and_then(|broker| broker.rack.clone());
+    let mut racks: Vec<Name> = partition.replicas.iter().filter_map(|id| rack(*id)).collect();
+    racks.sort_unstable();
+    racks.dedup();
+    Some(racks)
+}

@@ -1,0 +1,152 @@
+//! The controller's decisions about mirrored topics.
+
+use chronik_config::{AlterOp, MirrorState};
+use chronik_metadata::cluster::*;
+use chronik_metadata::mirror::{Action, Change, EPOCH_GAP, SourceTopic, Survey};
+use chronik_types::TopicId;
+use uuid::Uuid;
+
+use crate::support::*;
+
+const ID: TopicId = TopicId(Uuid::from_u128(1 << 100));
+
+fn register(cluster: &mut Cluster, incarnation: Uuid) -> Result<(), CommandError> {
+    let epoch = cluster.ask(RegisterBroker { incarnation, session_is_valid: false, ..registration(1) })?;
+    cluster.ask(heartbeat(1, epoch)).map(drop)
+}
+
+fn alter(
+    cluster: &mut Cluster,
+    resource: ConfigResource,
+    key: &str,
+    value: &str,
+) -> Result<(), CommandError> {
+    let resources = vec![(resource, vec![(name(key), AlterOp::Set, Some(name(value)))])];
+    cluster.ask(AlterConfigs { principal: None, resources, validate_only: false }).remove(0).1
+}
+
+/// Returns the messages of the refusals.
+fn change(cluster: &mut Cluster, action: Action) -> String {
+    let change = Change { mirror: "old".to_owned(), action };
+    cluster
+        .ask(AlterMirror { principal: None, change, seed: Seed(7) })
+        .into_iter()
+        .map(|one| one.message)
+        .collect()
+}
+
+fn orders(partitions: i32, leader_epoch: i32) -> SourceTopic {
+    let settings = [("cleanup.policy", "delete"), ("max.message.bytes", "5000")];
+    let settings = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    SourceTopic {
+        name: "orders".to_owned(),
+        id: ID,
+        partitions,
+        replicas: 3,
+        leader_epoch,
+        settings,
+        ..Default::default()
+    }
+}
+
+fn start(cluster: &mut Cluster, is_failback: bool) -> String {
+    let survey = Survey { cluster_id: Some("other".to_owned()), topics: vec![orders(2, 5)] };
+    change(cluster, Action::Start { survey, from_ms: None, is_failback })
+}
+
+fn set(cluster: &mut Cluster, state: MirrorState, steward: Option<i32>) -> String {
+    change(cluster, Action::Set { topics: vec!["orders".to_owned()], state, steward })
+}
+
+fn limit(cluster: &Cluster) -> String {
+    cluster.state().config(&ConfigResource::topic("orders")).unwrap()["max.message.bytes"].to_string()
+}
+
+fn mirroring() -> Cluster {
+    let mut cluster = Cluster::of(1);
+    alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.bootstrap.servers", "a:1")
+        .unwrap();
+    assert!(start(&mut cluster, false).contains("Node 1 runs Kafka"));
+    register(&mut cluster, chronik_incarnation(1)).unwrap();
+    assert_eq!(start(&mut cluster, false), "");
+    cluster
+}
+
+#[test]
+fn a_copy_has_the_sources_id_and_keeps_its_own_numbers_out_of_the_way() {
+    let mut cluster = mirroring();
+    assert_eq!(cluster.state().topic_id("orders"), Some(ID));
+    assert!(cluster.state().next_producer_id().0 >= 1 << 36);
+    for (source_epoch, own) in [(EPOCH_GAP / 2, EPOCH_GAP + 5), (EPOCH_GAP, 2 * EPOCH_GAP)] {
+        assert_eq!(change(&mut cluster, Action::Follow(vec![orders(3, source_epoch)])), "");
+        assert_eq!(cluster.partition("orders", 0).leader_epoch.0, own);
+    }
+    assert_eq!(cluster.state().topic_named("orders").unwrap().partitions.len(), 3);
+
+    cluster.ask(DeleteTopics { topics: vec![TopicRef::Id(ID)] });
+    assert_eq!(start(&mut cluster, false), "");
+    assert_ne!(cluster.state().topic_id("orders"), Some(ID), "a deleted id never returns");
+}
+
+#[test]
+fn a_copy_is_read_only_until_it_stops_in_a_new_epoch() {
+    let mut cluster = mirroring();
+    assert_eq!(limit(&cluster), "0");
+    for key in ["max.message.bytes", "retention.ms", "chronik.mirror.epoch"] {
+        alter(&mut cluster, ConfigResource::topic("orders"), key, "1").unwrap_err();
+    }
+    alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.bootstrap.servers", "")
+        .unwrap_err();
+    register(&mut cluster, Uuid::from_u128(9)).unwrap_err();
+
+    assert_eq!(set(&mut cluster, MirrorState::Stopped, None), "");
+    assert_eq!(limit(&cluster), "5000");
+    let first_own_epoch = cluster.state().mirrored("orders").unwrap().first_own_epoch;
+    assert_eq!(
+        (first_own_epoch.0, cluster.partition("orders", 1).leader_epoch),
+        (EPOCH_GAP + 6, first_own_epoch)
+    );
+
+    assert!(start(&mut cluster, false).contains("--failback"));
+    assert_eq!(start(&mut cluster, true), "");
+    assert_eq!(cluster.state().mirrored("orders").unwrap().state, MirrorState::Recovering);
+    assert!(set(&mut cluster, MirrorState::Paused, None).contains("cannot be paused"));
+}
+
+#[test]
+fn a_pattern_that_is_gone_starts_no_topic() {
+    let mut cluster = mirroring();
+    let topics = vec![SourceTopic { name: "offers".to_owned(), ..orders(1, 0) }];
+    let survey = Survey { cluster_id: Some("other".to_owned()), topics };
+    assert_eq!(change(&mut cluster, Action::StartMatching(survey.clone())), "");
+    assert_eq!(cluster.state().topic_id("offers"), None);
+
+    alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.topics", "o*").unwrap();
+    assert_eq!(change(&mut cluster, Action::StartMatching(survey)), "");
+    assert!(cluster.state().mirrored("offers").is_some());
+}
+
+#[test]
+fn a_stored_login_is_not_sent_to_another_address() {
+    let mut cluster = mirroring();
+    let [servers, login] = ["chronik.mirror.old.bootstrap.servers", "chronik.mirror.old.client"];
+    alter(&mut cluster, ConfigResource::all_brokers(), servers, "b:1").unwrap();
+    alter(&mut cluster, ConfigResource::all_brokers(), login, "secret").unwrap();
+    alter(&mut cluster, ConfigResource::all_brokers(), servers, "c:1").unwrap_err();
+
+    let both = [(servers, "c:1"), (login, "secret")];
+    let both = both.map(|(key, value)| (name(key), AlterOp::Set, Some(name(value))));
+    let resources = vec![(ConfigResource::all_brokers(), both.into())];
+    cluster.ask(AlterConfigs { principal: None, resources, validate_only: false }).remove(0).1.unwrap();
+}
+
+#[test]
+fn only_the_steward_completes_a_cutover() {
+    let mut cluster = mirroring();
+    assert_eq!(set(&mut cluster, MirrorState::Stopping, None), "");
+    assert!(set(&mut cluster, MirrorState::Fencing, None).contains("cannot be fencing"));
+    assert!(set(&mut cluster, MirrorState::Fencing, Some(2)).contains("no longer drives"));
+    assert!(set(&mut cluster, MirrorState::Moved, Some(1)).contains("cannot be moved"));
+    assert_eq!(set(&mut cluster, MirrorState::Fencing, Some(1)), "");
+    assert_eq!(set(&mut cluster, MirrorState::Moved, Some(1)), "");
+}

@@ -1,0 +1,101 @@
+//! `chronik.topic.rules` holds for every command that creates or alters a topic.
+
+use crate::support::*;
+use chronik_config::AlterOp;
+use chronik_metadata::cluster::*;
+use chronik_types::{ErrorCode, NodeId, PartitionIndex};
+
+/// Returns four brokers with the topic `old`, which has one replica and is older than the rules.
+fn ruled(rules: &str) -> Cluster {
+    let mut cluster = Cluster::of(4);
+    cluster.ask(create(vec![topic("old", 1, 1)])).remove(0).1.unwrap();
+    set(&mut cluster, ConfigResource::all_brokers(), "chronik.topic.rules", rules).unwrap();
+    cluster
+}
+
+fn set(cluster: &mut Cluster, resource: ConfigResource, key: &str, value: &str) -> Result<(), CommandError> {
+    let resources = vec![(resource, vec![(name(key), AlterOp::Set, Some(name(value)))])];
+    cluster.ask(AlterConfigs { principal: None, resources, validate_only: false }).remove(0).1
+}
+
+fn reassign(cluster: &mut Cluster, topic: &str, replicas: Option<&[i32]>) -> Result<(), CommandError> {
+    let replicas = replicas.map(|ids| ids.iter().copied().map(NodeId).collect());
+    let topics = vec![(name(topic), vec![(PartitionIndex(0), replicas)])];
+    let command =
+        AlterPartitionReassignments { principal: None, topics, allow_replication_factor_change: true };
+    cluster.ask(command).remove(0).1.remove(0).1
+}
+
+/// Returns the name of the rule that has refused a command.
+fn broken<T>(result: Result<T, CommandError>) -> Option<String> {
+    let refused = result.err()?;
+    assert_eq!(refused.code, ErrorCode::PolicyViolation, "{refused:?}");
+    Some(refused.message.unwrap().split('`').nth(1).unwrap().to_owned())
+}
+
+#[test]
+fn a_new_topic_is_checked_with_its_defaults_its_assignment_and_its_user() {
+    let mut cluster = ruled("names: name=[a-z]+; safe: replicas>=2; small: partitions<=2 for alice");
+    let assignments = vec![(PartitionIndex(0), vec![NodeId(1)])];
+    for (new, user, rule) in [
+        (topic("Big", 1, 2), "User:bob", Some("names")),
+        (topic("plain", -1, -1), "User:bob", Some("safe")),
+        (NewTopic { assignments, ..topic("placed", -1, -1) }, "User:bob", Some("safe")),
+        (topic("wide", 3, 2), "User:alice", Some("small")),
+        (topic("wide", 3, 2), "User:bob", None),
+    ] {
+        for validate_only in [true, false] {
+            let command =
+                CreateTopics { principal: Some(name(user)), validate_only, ..create(vec![new.clone()]) };
+            assert_eq!(broken(cluster.ask(command).remove(0).1).as_deref(), rule, "{new:?}");
+        }
+        assert_eq!(cluster.state().topic_id(&new.name).is_some(), rule.is_none());
+    }
+}
+
+#[test]
+fn partitions_and_settings_are_checked_on_each_way_to_change_them() {
+    let mut cluster = ruled("small: partitions<=2; short: retention.ms<=1000");
+    for (count, rule) in [(3, Some("small")), (2, None)] {
+        let topics = vec![MorePartitions { name: name("old"), count, assignments: None }];
+        let command = CreatePartitions { principal: None, topics, validate_only: false, seed: Seed(1) };
+        assert_eq!(broken(cluster.ask(command).remove(0).1).as_deref(), rule);
+    }
+    for (key, value, rule) in
+        [("segment.ms", "5", None), ("retention.ms", "-1", Some("short")), ("retention.ms", "1000", None)]
+    {
+        assert_eq!(broken(set(&mut cluster, ConfigResource::topic("old"), key, value)).as_deref(), rule);
+    }
+    let resources = vec![(ConfigResource::topic("old"), Vec::new())];
+    let cleared = cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false });
+    assert_eq!(broken(cleared[0].1.clone()).as_deref(), Some("short"));
+}
+
+#[test]
+fn a_reassignment_is_checked_only_if_it_changes_the_number_of_replicas() {
+    let mut cluster = ruled("safe: replicas>=3");
+    let first = cluster.partition("old", 0).replicas[0].0;
+    let [second, third] = [first % 4 + 1, (first + 1) % 4 + 1];
+    assert_eq!(broken(reassign(&mut cluster, "old", Some(&[first, second]))).as_deref(), Some("safe"));
+    assert_eq!(reassign(&mut cluster, "old", Some(&[first, second, third])), Ok(()));
+    assert_eq!(reassign(&mut cluster, "old", Some(&[second])), Ok(()), "a drain plans a stuck move again");
+    assert_eq!(reassign(&mut cluster, "old", None), Ok(()));
+}
+
+#[test]
+fn no_rule_holds_for_internal_topics() {
+    let mut cluster = ruled("none: name=x partitions<=0 replicas<=0 min.insync.replicas>=9");
+    for internal in [
+        "__consumer_offsets",
+        "__transaction_state",
+        "__share_group_state",
+        REMOTE_LOG_METADATA_TOPIC,
+        "_schemas",
+    ] {
+        cluster.ask(create(vec![topic(internal, 1, 1)])).remove(0).1.unwrap();
+        set(&mut cluster, ConfigResource::topic(internal), "min.insync.replicas", "2").unwrap();
+        reassign(&mut cluster, internal, Some(&[1, 2])).unwrap();
+    }
+    let own = cluster.ask(create(vec![topic("__mine", 1, 1)])).remove(0).1;
+    assert_eq!(broken(own).as_deref(), Some("none"));
+}

@@ -1,0 +1,448 @@
+//! The active controller, which exists only on the quorum leader.
+//!
+//! [`ActiveController`] holds the cluster state machine and the in-memory state, such as broker sessions. It is created
+//! once the log is applied past the start of this node's epoch, and dropped together with its pending requests when
+//! leadership is lost. Any other node answers `NOT_CONTROLLER`.
+//!
+//! Commands are decided in `submit.rs`, and broker liveness is tracked in `liveness.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use chronik_metadata::cluster::{
+    Activate, Activated, Ask, BalanceLeaders, ClusterMachine, ClusterOptions, CommandReply, CreateMetaTopic,
+    ElectLeaderless, ElectUncleanLeaders, Elected, Heartbeat, META_TOPIC, MaintainInternalTopics,
+    RegisterBroker, RemoveExpiredTokens, Seed, Sessions,
+};
+use chronik_metadata::leader::Leader;
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
+
+use super::backlog::{Backlog, Pending, Subject, Submitted};
+use super::room::RETRY;
+use super::silence::BrokerSilences;
+use super::{Quorum, State};
+
+/// How long a new controller waits for all brokers of a new cluster before it creates `__meta` without them.
+const META_GRACE: Duration = Duration::from_secs(5);
+/// The longest a new controller waits to learn which brokers are alive before it fences any, so that brokers that died
+/// together are fenced together.
+const SETTLE: Duration = Duration::from_millis(100);
+/// How long a restarted broker must have been in sync before it leads its preferred partitions again. One that
+/// crashes again and again does not get them back.
+const RETURN_DELAY: Duration = Duration::from_secs(5);
+
+/// Configuration of the active controller.
+pub struct ControllerOptions {
+    pub cluster: ClusterOptions,
+    /// `broker.session.timeout.ms`.
+    pub session_timeout_ms: u64,
+    /// Whether the voters are brokers too, so that a new cluster waits for them.
+    pub is_combined: bool,
+    /// Whether to create the change feed topic `__meta` in a new cluster.
+    pub feeds_changes: bool,
+    /// The name of the inter-broker listener.
+    pub inter_broker_listener: Arc<str>,
+    /// The name of the controller listener.
+    pub quorum_listener: Arc<str>,
+    /// `controller.quorum.request.timeout.ms`.
+    pub request_timeout: Duration,
+    /// The interval between preferred leader elections; `None` disables them.
+    pub balance_interval: Option<Duration>,
+    /// The interval between checks for partitions that need an unclean leader election.
+    pub unclean_interval: Duration,
+    /// The interval between checks for expired delegation tokens.
+    pub token_interval: Duration,
+}
+
+pub(super) struct PendingLeadership {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) start_offset: Offset,
+}
+
+/// The state that a node holds while it is the active controller.
+pub(super) struct ActiveController {
+    pub(super) leader: Leader<ClusterMachine, Arc<Pending>>,
+    pub(super) backlog: Backlog,
+    pub(super) sessions: Sessions,
+    /// Brokers whose heartbeat connection ended, and which have not been heard from since.
+    pub(super) detached: BTreeSet<(NodeId, BrokerEpoch)>,
+    pub(super) silences: BrokerSilences,
+    since: Duration,
+    balanced_at: Duration,
+    /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
+    returning: BTreeMap<NodeId, Option<Duration>>,
+    unclean_at: Duration,
+    tokens_at: Duration,
+}
+
+impl ActiveController {
+    /// The machine's speculative state.
+    pub(super) fn state(&self) -> &chronik_metadata::cluster::ClusterState {
+        self.leader.machine().state()
+    }
+
+    /// Whether this controller is new and has yet to hear from some unfenced broker other than `except`.
+    pub(super) fn is_settling(&self, now: Duration, except: Option<NodeId>) -> bool {
+        let silent = |id: NodeId| Some(id) != except;
+        let mut unfenced = self.state().brokers().filter(|broker| !broker.fenced && silent(broker.id));
+        now.saturating_sub(self.since) < SETTLE
+            && unfenced.any(|broker| self.sessions.is_unheard(broker.id, broker.epoch))
+    }
+
+    /// Whether a broker's process may be dead: its heartbeat connection closed, or this controller has never had a
+    /// heartbeat from it.
+    pub(super) fn may_be_dead(&self, id: NodeId, epoch: BrokerEpoch) -> bool {
+        self.detached.contains(&(id, epoch)) || self.sessions.metadata_offset(id) == Some(Offset::NONE)
+    }
+
+    /// Whether a restarted broker has now been in sync for [`RETURN_DELAY`]. It is true once for each restart.
+    fn has_broker_returned(&mut self, now: Duration) -> bool {
+        let state = self.leader.machine().state();
+        self.returning.retain(|id, _| state.broker(*id).is_some());
+        let waiting = self.returning.len();
+        self.returning.retain(|id, since| {
+            let is_active = state.broker(*id).is_some_and(|broker| broker.is_active());
+            let is_in_sync = is_active && state.load_of(*id).lagging == 0;
+            *since = is_in_sync.then(|| since.unwrap_or(now));
+            since.is_none_or(|since| now.saturating_sub(since) < RETURN_DELAY)
+        });
+        self.returning.len() < waiting
+    }
+
+    /// Notes that a broker waits for the reply to a heartbeat that is not decided yet, so that its silence does not
+    /// count.
+    pub(super) fn owe_reply(&mut self, id: NodeId, epoch: BrokerEpoch, failure_timeout: Option<Duration>) {
+        if self.state().broker(id).is_some_and(|broker| broker.epoch == epoch) {
+            self.silences.heard(id, epoch, failure_timeout, Offset(i64::MAX));
+        }
+    }
+}
+
+impl Quorum {
+    /// Submits a command to the controller. The reply arrives once its records are committed and applied on this node.
+    ///
+    /// Errors: `NotController` if this node is not the active controller, or loses leadership before the commit;
+    /// `KafkaStorageError` while the metadata log's disk is full; `PolicyViolation` if the records would be too large.
+    pub fn ask<A: Ask>(&self, command: A) -> Answer<A> {
+        let mut state = self.state.lock();
+        let asked = self.ask_locked(&mut state, command);
+        self.settle(state);
+        asked
+    }
+
+    /// Registers a broker. Replies and errors are as for [`Quorum::ask`], plus `RequestTimedOut` while a new controller
+    /// is still learning which brokers are alive.
+    pub fn register(&self, command: RegisterBroker) -> Answer<RegisterBroker> {
+        let mut state = self.state.lock();
+        let id = command.id;
+        let incarnation = command.incarnation;
+        if let Some(controlling) = &mut state.controlling {
+            let before = controlling.state().broker(id).filter(|broker| broker.incarnation != incarnation);
+            let before = before.map(|broker| broker.epoch);
+            if before.is_some() {
+                controlling.returning.insert(id, None);
+            }
+            if let Some(epoch) = before
+                && controlling.sessions.is_unheard(id, epoch)
+            {
+                // A new incarnation is registering, so the previous process is gone.
+                controlling.sessions.lost(id, epoch);
+            }
+            if controlling.is_settling(self.env.elapsed(), Some(id)) {
+                return Answer::refused(ErrorCode::RequestTimedOut);
+            }
+        }
+        self.fence_expired(&mut state);
+        let asked = self.ask_locked(&mut state, command);
+        self.settle(state);
+        asked
+    }
+
+    /// Handles a broker heartbeat; replies and errors are as for [`Quorum::ask`]. With a `failure_timeout`, the broker
+    /// is fenced after that long without a heartbeat.
+    pub fn heartbeat(&self, command: Heartbeat, failure_timeout: Option<Duration>) -> Answer<Heartbeat> {
+        let mut state = self.state.lock();
+        let id = command.id;
+        let epoch = command.epoch;
+        let mut may_be_awaited = false;
+        if let Some(controlling) = &mut state.controlling
+            && let Some(broker) = controlling.state().broker(id).filter(|broker| broker.epoch == epoch)
+        {
+            may_be_awaited = broker.is_active()
+                && controlling.state().leaderless_count() > 0
+                && controlling.sessions.metadata_offset(id) == Some(Offset::NONE);
+            controlling.sessions.heard(id, epoch, command.metadata_offset, self.millis());
+            controlling.detached.remove(&(id, epoch));
+        }
+        // This may be the last heartbeat that a new controller was waiting for before fencing the dead brokers.
+        self.fence_expired(&mut state);
+        let (submitted, asked) = Answer::to(command, failure_timeout);
+        self.submit(&mut state, submitted);
+        if may_be_awaited {
+            drop(self.ask_locked(&mut state, ElectLeaderless { broker: id }));
+        }
+        self.settle(state);
+        asked
+    }
+
+    /// Spawns a task that expires sessions and does other timed work, as long as this node is the active controller in
+    /// `epoch`.
+    fn watch(&self, epoch: LeaderEpoch) {
+        let this = self.this.clone();
+        let env = Arc::clone(&self.env);
+        self.tasks.spawn(async move {
+            loop {
+                let pause = {
+                    let Some(this) = this.upgrade() else { return };
+                    let mut state = this.state.lock();
+                    if state.controlling.as_ref().is_none_or(|now| now.leader.epoch() != epoch) {
+                        return;
+                    }
+                    this.fence_expired(&mut state);
+                    this.create_meta_topic(&mut state);
+                    this.maintain_internal_topics(&mut state);
+                    this.elect(&mut state);
+                    this.expire_tokens(&mut state);
+                    let now = this.millis();
+                    let is_held_up = state.is_waiting_for_disk()
+                        || state.controlling.as_ref().is_some_and(|controlling| controlling.leader.is_busy());
+                    let least_ms = if is_held_up { RETRY.as_millis() as i64 } else { 1 };
+                    let pause = state.controlling.as_ref().map_or(Duration::ZERO, |controlling| {
+                        let next = controlling.sessions.next_expiry();
+                        let pause = next.map_or(1000, |next| (next.0 - now.0).clamp(least_ms, 1000));
+                        Duration::from_millis(pause as u64)
+                    });
+                    this.settle(state);
+                    pause
+                };
+                env.sleep(pause).await;
+            }
+        });
+    }
+
+    /// Runs the periodic preferred and unclean leader elections when they are due.
+    fn elect(&self, state: &mut State) {
+        let now = self.env.elapsed();
+        let controller_options = Arc::clone(&state.controller_options);
+        let Some(controlling) = &mut state.controlling else { return };
+        let is_due = |at: Duration, interval: Duration| now.saturating_sub(at) >= interval;
+        let balance = controller_options.balance_interval.is_some_and(|interval| {
+            controlling.has_broker_returned(now) || is_due(controlling.balanced_at, interval)
+        });
+        let unclean = is_due(controlling.unclean_at, controller_options.unclean_interval);
+        if balance {
+            controlling.balanced_at = now;
+            let asked = self.ask_locked(state, BalanceLeaders);
+            self.repeat_if_incomplete(asked, |controlling| &mut controlling.balanced_at);
+        }
+        if unclean {
+            let Some(controlling) = &mut state.controlling else { return };
+            controlling.unclean_at = now;
+            let asked = self.ask_locked(state, ElectUncleanLeaders);
+            self.repeat_if_incomplete(asked, |controlling| &mut controlling.unclean_at);
+        }
+    }
+
+    /// Gives the internal topics their pinned settings, and the replicas that the cluster's brokers call for.
+    fn maintain_internal_topics(&self, state: &mut State) {
+        let Some(controlling) = &state.controlling else { return };
+        let command = MaintainInternalTopics { is_broker: state.controller_options.is_combined };
+        if controlling.backlog.is_empty()
+            && !state.is_waiting_for_disk()
+            && command.is_due(controlling.state(), &state.controller_options.cluster)
+        {
+            let asked = self.ask_locked(state, command);
+            self.tasks.spawn(async move {
+                if let Ok(changes @ 1..) = asked.await {
+                    tracing::info!(changes, "adjusting the replicas or settings of internal topics");
+                }
+            });
+        }
+    }
+
+    /// Removes expired delegation tokens, at most once per interval.
+    fn expire_tokens(&self, state: &mut State) {
+        let now = self.env.elapsed();
+        let interval = state.controller_options.token_interval;
+        let Some(controlling) = &mut state.controlling else { return };
+        if now.saturating_sub(controlling.tokens_at) >= interval && state.builder.state().tokens().len() > 0 {
+            controlling.tokens_at = now;
+            drop(self.ask_locked(state, RemoveExpiredTokens));
+        }
+    }
+
+    /// Makes the next round of elections due at once if this round did not get to all partitions.
+    fn repeat_if_incomplete<A>(&self, asked: Answer<A>, last: fn(&mut ActiveController) -> &mut Duration)
+    where
+        A: Ask<Answer = Elected> + 'static,
+    {
+        let this = self.this.clone();
+        self.tasks.spawn(async move {
+            let Ok(elected) = asked.await else { return };
+            if elected.partitions > 0 {
+                tracing::info!(partitions = elected.partitions, "leaders were elected");
+            }
+            let Some(this) = this.upgrade().filter(|_| elected.more) else { return };
+            if let Some(controlling) = &mut this.state.lock().controlling {
+                *last(controlling) = Duration::ZERO;
+            }
+        });
+    }
+
+    /// Creates `__meta` once the expected brokers have registered or the grace period is over.
+    pub(super) fn create_meta_topic(&self, state: &mut State) {
+        if state.is_waiting_for_disk() || !state.controller_options.feeds_changes {
+            return;
+        }
+        let controlling = state.controlling.as_ref();
+        let Some(controlling) = controlling.filter(|now| now.state().topic_id(META_TOPIC).is_none()) else {
+            return;
+        };
+        let voters: Vec<NodeId> = state.raft.voters().iter().map(|voter| voter.key.id).collect();
+        let command = CreateMetaTopic {
+            expected: if state.controller_options.is_combined { voters } else { Vec::new() },
+            led_ms: (self.env.elapsed().saturating_sub(controlling.since)).as_millis() as i64,
+            grace_ms: META_GRACE.as_millis() as i64,
+            seed: Seed(self.env.random()),
+        };
+        if !controlling.backlog.is_empty() || !command.is_due(controlling.state()) {
+            return;
+        }
+        tracing::info!("This node is Raft leader - initializing partition metadata");
+        drop(self.ask_locked(state, command));
+        let proposed = state.controlling.as_ref().and_then(|controlling| {
+            let topic = controlling.state().topic_named(META_TOPIC)?;
+            topic.partition(PartitionIndex(0)).cloned()
+        });
+        if let Some(partition) = proposed {
+            tracing::info!(
+                "Proposed Raft metadata for __meta-0: {}",
+                super::committed::format_assignment(&partition)
+            );
+        }
+    }
+
+    pub(super) fn ask_locked<A: Ask>(&self, state: &mut State, command: A) -> Answer<A> {
+        let (submitted, asked) = Answer::to(command, None);
+        self.submit(state, submitted);
+        asked
+    }
+
+    /// Completes the pending requests whose records are now committed and applied.
+    pub(super) fn deliver(state: &mut State) {
+        let Some(controlling) = &mut state.controlling else { return };
+        for (pending, reply) in controlling.leader.committed(state.builder.end()) {
+            pending.answer(reply);
+        }
+    }
+
+    /// Lets the controller's state share the image's memory, if the two are equal. Each copies only what then changes.
+    pub(super) fn share_memory(state: &mut State) {
+        let Some(controlling) = &mut state.controlling else { return };
+        if let Some(machine) = controlling.leader.machine_if_committed() {
+            machine.share_memory_with(state.builder.state());
+        }
+    }
+
+    /// Becomes the active controller, if this node was elected and has applied the log past the start of its epoch.
+    pub(super) fn activate_controller(&self, state: &mut State) {
+        let epoch = state.raft.epoch();
+        let is_due = |elected: &mut PendingLeadership| {
+            elected.epoch == epoch && state.builder.end() > elected.start_offset
+        };
+        let Some(elected) = state.elected.take_if(is_due) else { return };
+        assert!(state.raft.is_leader(), "only the quorum's leader becomes the active controller");
+        assert!(state.controlling.is_none(), "a node becomes the active controller once per epoch");
+        let machine =
+            ClusterMachine::new(state.controller_options.cluster.clone(), state.builder.state().clone());
+        let timeout_ms = i64::try_from(state.controller_options.session_timeout_ms).unwrap_or(i64::MAX);
+        let sessions = Sessions::start(machine.state(), timeout_ms, self.millis());
+        let unfenced: Vec<_> = machine.state().brokers().filter(|broker| !broker.fenced).cloned().collect();
+        // The previous controller may have been waiting to give these brokers their leaderships back.
+        let idle = machine.state().brokers().filter(|broker| !machine.state().leads(broker.id));
+        let returning = idle.map(|broker| (broker.id, None)).collect();
+        let leader = Leader::new(machine, elected.epoch, state.raft.log_end(), state.builder.end());
+        state.controlling = Some(ActiveController {
+            leader,
+            backlog: Backlog::default(),
+            sessions,
+            detached: BTreeSet::new(),
+            silences: BrokerSilences::default(),
+            since: self.env.elapsed(),
+            balanced_at: self.env.elapsed(),
+            returning,
+            unclean_at: self.env.elapsed(),
+            tokens_at: self.env.elapsed(),
+        });
+        self.leaders.notify();
+        for broker in unfenced {
+            self.probe(state, broker.id, broker.epoch);
+        }
+        let bootstrap = state.store.bootstrap().to_vec();
+        // Like Kafka, begin at the newest levels if formatting has left no records.
+        let activate = if bootstrap.is_empty() { Activate::default() } else { Activate { bootstrap } };
+        let activated = self.ask_locked(state, activate);
+        self.watch(elected.epoch);
+        self.later(SETTLE, |this, state| this.fence_expired(state));
+        self.tasks.spawn(async move {
+            if let Ok(Activated::NewCluster) = activated.await {
+                tracing::info!("a new cluster was formed");
+            }
+        });
+    }
+
+    /// Drops the active controller and fails its pending requests with `NOT_CONTROLLER`.
+    pub(super) fn deactivate_controller(state: &mut State) {
+        state.elected = None;
+        let Some(mut controlling) = state.controlling.take() else { return };
+        controlling.backlog.refuse(ErrorCode::NotController, |_| true);
+        for pending in controlling.leader.resign() {
+            pending.refuse(ErrorCode::NotController);
+        }
+    }
+
+    /// Returns the monotonic time used for broker sessions.
+    pub(super) fn millis(&self) -> Millis {
+        Millis(i64::try_from(self.env.elapsed().as_millis()).unwrap_or(i64::MAX))
+    }
+}
+
+/// A future that resolves to the controller's reply.
+pub struct Answer<A> {
+    pending: Arc<Pending>,
+    answer: std::marker::PhantomData<fn() -> A>,
+}
+
+impl<A> Answer<A> {
+    /// Returns a future that fails at once with `code`.
+    fn refused(code: ErrorCode) -> Answer<A> {
+        let pending = Pending::new();
+        pending.refuse(code);
+        Answer { pending, answer: std::marker::PhantomData }
+    }
+}
+
+impl<A: Ask> Answer<A> {
+    /// Prepares a command for submission. `failure_timeout` is the one that a heartbeat announces.
+    pub(super) fn to(command: A, failure_timeout: Option<Duration>) -> (Submitted, Answer<A>) {
+        let command = command.into();
+        let pending = Pending::new();
+        let asked = Answer { pending: Arc::clone(&pending), answer: std::marker::PhantomData };
+        (Submitted { subject: Subject::of(&command, failure_timeout), command, pending }, asked)
+    }
+}
+
+impl<A: Ask> Future for Answer<A> {
+    type Output = Result<A::Answer, ErrorCode>;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        self.pending.poll(cx).map(|reply| match reply? {
+            CommandReply::TooLarge => Err(ErrorCode::PolicyViolation),
+            reply => Ok(A::answer(reply)),
+        })
+    }
+}

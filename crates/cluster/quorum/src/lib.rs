@@ -1,0 +1,413 @@
+//! This node's member of the metadata quorum: the raft machine, the metadata log, the image and the active controller.
+//!
+//! The actions of [`Raft`] are executed in order under one lock; log syncs and `quorum-state` writes run outside it,
+//! and work that grows with the cluster is done in pieces, between which the lock is released.
+//! Writes that hit a full disk are retried (`room.rs`). Committed records are applied to the image, and each new image
+//! goes to the [`Subscriber`], which acts on it outside the lock. Only the active controller (`control.rs`) proposes
+//! changes. It is created when the log is applied past the start of this node's epoch, and dropped when raft returns
+//! `Resigned`.
+
+mod actions;
+mod append;
+mod backlog;
+mod batches;
+mod boot;
+mod committed;
+mod contacts;
+mod control;
+mod damage;
+mod features;
+mod image_loader;
+mod inputs;
+mod inspect;
+mod liveness;
+mod messages;
+pub mod metadata_batch;
+mod net;
+#[cfg(debug_assertions)]
+mod planted;
+pub mod reserve;
+mod room;
+mod silence;
+pub mod snapshot_file;
+mod snapshot_reader;
+mod snapshots;
+mod store;
+mod submit;
+mod timer;
+mod vote;
+mod warnings;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use chronik_client::peers::Peers;
+use chronik_log::{CheckpointJob, Log, LogError};
+use chronik_metadata::image::{ImageBuilder, MetadataImage, Published};
+use chronik_raft::{Action, Event, QuorumDescription, QuorumState, Raft, Token};
+use chronik_runtime::critical::Critical;
+use chronik_runtime::env::Env;
+use chronik_runtime::metrics::Metrics;
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
+use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
+
+pub use committed::Committed;
+pub use contacts::Contacts;
+use control::{ActiveController, PendingLeadership};
+pub use control::{Answer, ControllerOptions};
+pub use image_loader::ImageLoader;
+pub use inputs::Boot;
+pub use inspect::MetadataBatch;
+use net::Slot;
+use room::Room;
+use silence::LeaderSilence;
+use snapshots::Snapshots;
+use store::Store;
+use timer::Timer;
+
+/// The poll interval while a stopping leader waits for the other voters to acknowledge its resignation.
+const RESIGN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const RESIGN_POLLS_MAX: u32 = 40;
+/// A voter that has not caught up for this long is down or hung.
+const VOTER_BEHIND_AFTER: Duration = Duration::from_secs(10);
+
+/// Receives each new image, in order. Called under the quorum's lock, so it must only queue the image.
+pub type Subscriber = Box<dyn Fn(Published) + Send>;
+
+/// This node's member of the quorum.
+pub struct Quorum {
+    env: Arc<dyn Env>,
+    tasks: Arc<Tasks>,
+    this: Weak<Quorum>,
+    peers: Arc<Peers>,
+    image: ArcSwap<MetadataImage>,
+    /// Notified when raft's role or leader changes, or this node becomes the active controller.
+    leaders: Changes,
+    /// Notified for every new image.
+    images: Changes,
+    /// Notified for every inbound Fetch request.
+    fetches: Changes,
+    /// The number of raft requests in flight.
+    sending: AtomicUsize,
+    contacts: Contacts,
+    state: Critical<State>,
+}
+
+struct State {
+    raft: Raft,
+    log: Log,
+    store: Store,
+    syncing: bool,
+    dirty: bool,
+    /// Batches that raft has appended but that do not fit on the disk yet, in order.
+    unappended: VecDeque<Bytes>,
+    /// Raft's pending actions. The first is `None` while it runs; it may also be waiting for disk space.
+    actions: VecDeque<Option<Action>>,
+    room: Room,
+    /// The contents of `quorum-state` on disk.
+    persisted: QuorumState,
+    /// The first of `actions` is being written to `quorum-state`.
+    is_persisting: bool,
+    leader_silence: Option<LeaderSilence>,
+    timer: Timer,
+    /// Inbound requests that raft has not answered yet.
+    inbound: BTreeMap<Token, Arc<Slot>>,
+    next_token: u64,
+    builder: ImageBuilder,
+    /// The offset up to which the builder has to apply the log.
+    committed: Offset,
+    /// Whether the builder has yet to reach `committed` for the first time.
+    is_replaying: bool,
+    /// Whether a job is under way that applies or decides the next piece of a long task.
+    is_continuing: bool,
+    snapshots: Snapshots,
+    /// Set between winning an election and applying the log past the start of the new epoch.
+    elected: Option<PendingLeadership>,
+    controlling: Option<ActiveController>,
+    controller_options: Arc<ControllerOptions>,
+    /// The epoch and leader last logged as followed.
+    followed: Option<(LeaderEpoch, NodeId)>,
+    /// Whether the warning about a directory id mismatch in the voter set was logged.
+    has_warned: bool,
+    /// The sender and description of the last invalid message that was logged.
+    suspected: Option<(Option<NodeId>, &'static str)>,
+    /// Whether this node is shutting down, possibly together with the rest of the cluster.
+    is_leaving: bool,
+    subscriber: Subscriber,
+}
+
+/// This node's view of the quorum's leader.
+#[derive(Clone, Debug)]
+pub struct Leadership {
+    /// The leader, if known.
+    pub leader: Option<NodeId>,
+    /// The leader's address on the controller listener.
+    pub address: Option<chronik_raft::Address>,
+    /// Whether this node is the active controller.
+    pub is_controlling: bool,
+}
+
+impl Quorum {
+    /// Starts the quorum from the state on disk.
+    ///
+    /// Errors: the metadata log, its snapshot or `quorum-state` cannot be read or are damaged.
+    pub fn start(
+        env: Arc<dyn Env>,
+        tasks: Arc<Tasks>,
+        peers: Arc<Peers>,
+        boot: Boot,
+        subscriber: Subscriber,
+    ) -> Result<Arc<Quorum>, LogError> {
+        let controller_options = Arc::clone(&boot.controller_options);
+        let booted = boot::load(boot)?;
+        let persisted = booted.raft.quorum_state.unwrap_or(QuorumState::EMPTY);
+        let (raft, actions) = Raft::start(env.elapsed(), booted.options, booted.raft);
+        #[cfg(debug_assertions)]
+        let raft = {
+            let mut raft = raft;
+            raft.plant(env.planted_fault().and_then(planted::of_raft));
+            raft
+        };
+        let image = booted.builder.image().clone();
+        let state = State {
+            raft,
+            log: booted.log,
+            store: booted.store,
+            syncing: false,
+            dirty: false,
+            unappended: VecDeque::new(),
+            actions: VecDeque::new(),
+            room: Room::default(),
+            persisted,
+            is_persisting: false,
+            leader_silence: None,
+            timer: Timer::default(),
+            inbound: BTreeMap::new(),
+            next_token: 0,
+            builder: booted.builder,
+            committed: Offset::ZERO,
+            is_replaying: true,
+            is_continuing: false,
+            snapshots: booted.snapshots,
+            elected: None,
+            controlling: None,
+            controller_options,
+            followed: None,
+            has_warned: false,
+            suspected: None,
+            is_leaving: false,
+            subscriber,
+        };
+        let quorum = Arc::new_cyclic(|this| Quorum {
+            env,
+            tasks,
+            this: this.clone(),
+            peers,
+            image: ArcSwap::new(image),
+            leaders: Changes::default(),
+            images: Changes::default(),
+            fetches: Changes::default(),
+            sending: AtomicUsize::new(0),
+            contacts: Contacts::default(),
+            state: Critical::new(state),
+        });
+        let mut state = quorum.state.lock();
+        if let Some(published) = state.builder.publish() {
+            // A snapshot holds only committed state, so partitions can be opened before a leader is known.
+            (state.subscriber)(published);
+        }
+        quorum.execute(&mut state, actions);
+        quorum.settle(state);
+        Ok(quorum)
+    }
+
+    /// Returns the current metadata image.
+    pub fn image(&self) -> Arc<MetadataImage> {
+        self.image.load_full()
+    }
+
+    /// Completes when raft's role or leader changes or this node becomes the active controller. Call this before
+    /// reading the leader, so that no change is missed.
+    pub fn leader_changed(&self) -> Arc<Wait> {
+        self.leaders.next()
+    }
+
+    /// Completes when the next image is published. Call this before reading the current one, so that no change is
+    /// missed.
+    pub fn image_changed(&self) -> Arc<Wait> {
+        self.images.next()
+    }
+
+    /// On the active controller, waits up to `at_most` until every live broker has learned a high watermark of at least
+    /// `end`.
+    pub async fn wait_for_brokers(&self, end: Offset, at_most: Duration) {
+        let mut deadline = self.env.sleep(at_most);
+        loop {
+            let fetched = self.fetches.next();
+            if self.have_brokers_learned(end)
+                || (WaitOrDeadline { wait: &fetched, deadline: &mut deadline }).await != ErrorCode::None
+            {
+                return;
+            }
+        }
+    }
+
+    fn have_brokers_learned(&self, end: Offset) -> bool {
+        let state = self.state.lock();
+        let Some(controlling) = &state.controlling else { return true };
+        let own = state.raft.key().id;
+        let mut others =
+            controlling.state().brokers().filter(|broker| broker.is_active() && broker.id != own);
+        // Do not wait for brokers that may be dead or that raft does not track as replicas.
+        others.all(|broker| {
+            controlling.may_be_dead(broker.id, broker.epoch)
+                || state.raft.known_to(broker.id).is_none_or(|known| known >= end)
+        })
+    }
+
+    /// Returns the current leader, as far as this node knows.
+    pub fn leadership(&self) -> Leadership {
+        let state = self.state.lock();
+        Leadership {
+            leader: state.raft.leader(),
+            address: state.raft.leader_address(),
+            is_controlling: state.controlling.is_some(),
+        }
+    }
+
+    /// Returns the outcome of the last request to each other controller.
+    pub fn contacts(&self) -> &Contacts {
+        &self.contacts
+    }
+
+    /// Whether this node is the active controller.
+    pub fn is_controlling(&self) -> bool {
+        self.state.lock().controlling.is_some()
+    }
+
+    /// Whether this node is one of the voters, with its current directory.
+    pub fn is_voter(&self) -> bool {
+        self.state.lock().raft.is_voter()
+    }
+
+    /// Whether the image has all records that this node knows the current leader to have committed.
+    pub fn is_up_to_date(&self) -> bool {
+        let state = self.state.lock();
+        state.controlling.is_some()
+            || state.raft.leader_high_watermark().is_some_and(|mark| state.builder.image().end >= mark)
+    }
+
+    /// Whether the metadata log or `quorum-state` is being synced.
+    pub fn is_syncing(&self) -> bool {
+        let state = self.state.lock();
+        state.syncing || state.is_persisting
+    }
+
+    /// Updates the quorum's gauges.
+    pub fn measure(&self, metrics: &Metrics) {
+        let state = self.state.lock();
+        metrics.is_controller.set(i64::from(state.controlling.is_some()));
+        metrics.controller_epoch.set(i64::from(state.raft.epoch().0));
+        metrics.quorum_end.set(state.raft.log_end().0);
+        metrics.quorum_high_watermark.set(state.raft.high_watermark().map_or(-1, |mark| mark.0));
+        metrics.quorum_waits_for_room.set(i64::from(state.is_out_of_space()));
+        let now = self.env.elapsed();
+        let voters = state.raft.describe(now).map(|quorum| quorum.voters).unwrap_or_default();
+        let behind =
+            voters.iter().filter(|voter| voter.last_caught_up.is_none_or(|at| at + VOTER_BEHIND_AFTER < now));
+        metrics.quorum_voters_behind.set(behind.count() as i64);
+    }
+
+    /// Whether the metadata log or a vote waits for room on a full disk.
+    pub fn waits_for_room(&self) -> bool {
+        self.state.lock().is_out_of_space()
+    }
+
+    /// The quorum as its leader sees it; `None` on any other node.
+    pub fn describe(&self) -> Option<QuorumDescription> {
+        self.state.lock().raft.describe(self.env.elapsed())
+    }
+
+    /// The `kraft.version` in force.
+    pub fn kraft_version(&self) -> i16 {
+        self.state.lock().raft.kraft_version()
+    }
+
+    /// Marks this node as shutting down, and clears the recorded contacts so that only fresh failures count.
+    pub fn leave(&self) {
+        self.state.lock().is_leaving = true;
+        self.contacts.forget();
+    }
+
+    /// Whether too few voters are reachable to form a majority. A voter counts as unreachable if the last request to it
+    /// got no response.
+    pub fn is_majority_unreachable(&self) -> bool {
+        let state = self.state.lock();
+        let voters = state.raft.voters();
+        let listener = &state.controller_options.quorum_listener;
+        let addresses = voters.iter().filter_map(|voter| voter.endpoints.on(listener));
+        let silent = addresses.filter(|at| self.contacts.is_silent(&at.host, at.port)).count();
+        voters.len() - silent < voters.majority()
+    }
+
+    /// Shuts raft down. A leader resigns and waits briefly for the other voters to acknowledge that.
+    pub async fn resign(&self) {
+        let led = {
+            let mut state = self.state.lock();
+            let led = state.raft.role() == chronik_raft::Role::Leader;
+            self.step(&mut state, Event::Shutdown);
+            self.settle(state);
+            led
+        };
+        for _ in 0..RESIGN_POLLS_MAX {
+            if !led || self.sending.load(std::sync::atomic::Ordering::Acquire) == 0 {
+                return;
+            }
+            self.env.sleep(RESIGN_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Shuts raft down, then syncs and checkpoints the log. Returns whether both succeeded.
+    pub fn stop(&self) -> bool {
+        let mut state = self.state.lock();
+        self.step(&mut state, Event::Shutdown);
+        if let Some(job) = state.log.begin_sync() {
+            let synced = job.run();
+            if let Err(error) = state.log.finish_sync(synced) {
+                tracing::error!(%error, "metadata log was not synced on shutdown");
+            }
+        }
+        let is_durable = state.log.durable_offset() >= state.log.end_offset() && !state.log.is_poisoned();
+        drop(state);
+        is_durable && self.checkpoint()
+    }
+
+    /// Writes the metadata log's indexes and epochs to shorten recovery after a crash. Returns whether that succeeded.
+    /// Halts the node if the log is poisoned.
+    pub fn checkpoint(&self) -> bool {
+        let job = self.state.lock().log.begin_checkpoint();
+        let done = job.and_then(|job| match job.map(CheckpointJob::run) {
+            Some(done) => self.state.lock().log.finish_checkpoint(done).map(drop),
+            None => Ok(()),
+        });
+        if let Err(error) = &done {
+            if self.state.lock().log.is_poisoned() {
+                self.env.halt(&format!("metadata log's indexes cannot be written: {error}"));
+            }
+            tracing::warn!(%error, "the metadata log's indexes were not written");
+        }
+        done.is_ok()
+    }
+
+    /// Returns the offset from which the next recovery must read. It is at most the high watermark, because uncommitted
+    /// records may be truncated and replaced.
+    pub fn recovery_point(&self) -> Offset {
+        let state = self.state.lock();
+        state.log.recovery_point().min(state.raft.high_watermark().unwrap_or(Offset::ZERO))
+    }
+}

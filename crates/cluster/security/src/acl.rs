@@ -1,0 +1,422 @@
+//! Authorization: the rules of Kafka's `StandardAuthorizer`, evaluated against the ACLs of one image.
+//!
+//! - A super user may do everything.
+//! - A DENY entry wins over any ALLOW entry. ALL matches every operation.
+//! - Allowing READ, WRITE, DELETE or ALTER also allows DESCRIBE, and allowing ALTER_CONFIGS also allows
+//!   DESCRIBE_CONFIGS. Denying them implies nothing (KAFKA-13697).
+//! - A resource without entries is denied to everybody, unless `allow.everyone.if.no.acl.found` is set. That setting
+//!   stops applying once any entry, literal or prefixed and for any principal, matches the resource.
+//! - A host is an address or a network in CIDR notation (KIP-1276).
+//!
+//! Two rules are Chronik's own, and make an ACL for all topics or for a prefix mean less than in Kafka:
+//!
+//! - The change feed exposes ACLs, users and configurations. Reading it needs an ACL that names it exactly, or also
+//!   DESCRIBE and DESCRIBE_CONFIGS on the cluster.
+//! - Brokers trust what the internal topics hold. Changing one needs an ACL that names it exactly, or also
+//!   CLUSTER_ACTION. While Kafka's brokers or another registry may be writing one, its writes follow Kafka's rule.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use chronik_config::AuthorizerConfig;
+use chronik_metadata::acl::{Acl, CLUSTER_NAME, WILDCARD, WILDCARD_PRINCIPAL};
+use chronik_metadata::cluster::{ClusterState, InternalTopic, META_TOPIC, REMOTE_LOG_METADATA_TOPIC};
+use chronik_types::Network;
+use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
+
+use crate::Principal;
+
+/// The principal and address that a request came from.
+#[derive(Clone, Copy, Debug)]
+pub struct Requester<'a> {
+    pub principal: &'a Principal,
+    /// The client's IP address.
+    pub address: IpAddr,
+}
+
+/// An operation on a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Action<'a> {
+    pub operation: Operation,
+    /// The type of the resource.
+    pub resource: ResourceType,
+    /// Its name.
+    pub name: &'a str,
+}
+
+/// An authorization decision and its reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    /// Whether the action is allowed.
+    pub is_allowed: bool,
+    /// The rule that decided.
+    pub because: Reason,
+}
+
+/// The rule behind a [`Verdict`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// The principal is in `super.users`.
+    SuperUser,
+    /// This ACL matched.
+    Entry(Arc<Acl>),
+    /// The resource has ACLs, but none matches the request.
+    NoneMatches,
+    /// The resource has no entry: `allow.everyone.if.no.acl.found` decides.
+    NoneExists,
+    /// The node has not caught up with the metadata since its start.
+    NotLoaded,
+    /// A wildcard or prefix ACL covers the change feed, but the user lacks the cluster rights that it also needs.
+    ChangeFeed,
+    /// The group elects the writer of the registry's topic, and the user may not write that topic.
+    RegistryGroup,
+    /// A wildcard or prefix ACL covers an internal topic, but the user lacks CLUSTER_ACTION.
+    InternalTopic,
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reason::SuperUser => f.write_str("the user is in super.users"),
+            Reason::Entry(acl) => write!(f, "the ACL {acl}"),
+            Reason::RegistryGroup => {
+                f.write_str("the members of the schema registry's group also need Write on its topic")
+            }
+            Reason::NoneMatches => f.write_str("the resource has ACLs, and none of them allows it"),
+            Reason::NotLoaded => {
+                f.write_str("the node does not know the ACLs yet, and the user is not in super.users")
+            }
+            Reason::ChangeFeed => write!(
+                f,
+                "{META_TOPIC} shows ACLs, users and configurations: it needs an ACL with exactly its name, or \
+                 DESCRIBE and DESCRIBE_CONFIGS on the cluster"
+            ),
+            Reason::InternalTopic => f.write_str(
+                "the brokers trust what this topic holds: changing it needs an ACL with exactly its name, or \
+                 CLUSTER_ACTION on the cluster",
+            ),
+            Reason::NoneExists => {
+                f.write_str("the resource has no ACL, so the setting allow.everyone.if.no.acl.found decides")
+            }
+        }
+    }
+}
+
+/// Authorizes a request before the node has loaded the current ACLs: only super users are allowed (KIP-801).
+pub fn authorize_early(rules: &AuthorizerConfig, principal: &Principal) -> Verdict {
+    let is_allowed = is_super_user(rules, principal);
+    Verdict { is_allowed, because: if is_allowed { Reason::SuperUser } else { Reason::NotLoaded } }
+}
+
+/// Authorizes an action against the ACLs in `state`.
+pub fn authorize(
+    rules: &AuthorizerConfig,
+    state: &ClusterState,
+    requester: Requester<'_>,
+    action: Action<'_>,
+) -> Verdict {
+    if is_super_user(rules, requester.principal) {
+        return Verdict { is_allowed: true, because: Reason::SuperUser };
+    }
+    let verdict = by_acls(rules, state, requester, action);
+    if !verdict.is_allowed || action.resource != ResourceType::Topic {
+        return verdict;
+    }
+    let (on_cluster, because): (&[Operation], _) =
+        if action.operation == Operation::Read && action.name == META_TOPIC {
+            (&[Operation::Describe, Operation::DescribeConfigs], Reason::ChangeFeed)
+        } else if is_guarded(rules, state, action) {
+            (&[Operation::ClusterAction], Reason::InternalTopic)
+        } else {
+            return verdict;
+        };
+    // Literal entries are visited first, so if one allows the action, it is the reported reason.
+    let is_named = matches!(
+        &verdict.because, Reason::Entry(acl) if acl.pattern == PatternType::Literal && &*acl.name == action.name
+    );
+    let is_allowed = |&operation: &Operation| {
+        let action = Action { operation, resource: ResourceType::Cluster, name: CLUSTER_NAME };
+        by_acls(rules, state, requester, action).is_allowed
+    };
+    if is_named || on_cluster.iter().all(is_allowed) {
+        verdict
+    } else {
+        Verdict { is_allowed: false, because }
+    }
+}
+
+/// Whether an action on a topic changes what the brokers trust, so that an ACL for many topics is not enough.
+pub fn is_guarded(rules: &AuthorizerConfig, state: &ClusterState, action: Action<'_>) -> bool {
+    use Operation::{Alter, AlterConfigs, Create, Delete, Write};
+    if !matches!(action.operation, Write | Create | Delete | Alter | AlterConfigs) {
+        return false;
+    }
+    let Some(topic) = InternalTopic::find(action.name, rules.schemas_topic.as_deref()) else { return false };
+    let is_left_to_others = || match topic.name {
+        // Produce refuses these by itself.
+        _ if topic.is_marked => action.operation == Write,
+        REMOTE_LOG_METADATA_TOPIC => state.brokers().any(|broker| !broker.fenced && !broker.is_chronik()),
+        _ => rules.has_other_registry,
+    };
+    !(matches!(action.operation, Write | Create) && is_left_to_others())
+}
+
+/// Returns the principals that may write `topic` by Kafka's rules, but not once Kafka's brokers and other registries
+/// are gone: their ACL does not name it, and they lack CLUSTER_ACTION.
+pub fn writers_without_own_acl(
+    rules: &AuthorizerConfig,
+    state: &ClusterState,
+    topic: &str,
+) -> BTreeSet<Arc<str>> {
+    let allowed = |resource, name, operation| {
+        let allows = move |acl: &&Arc<Acl>| acl.permission == Permission::Allow && covers(acl, operation);
+        state.acls_of(resource, name).filter(allows)
+    };
+    let writers = || allowed(ResourceType::Topic, topic, Operation::Write);
+    let named = writers().filter(|acl| acl.pattern == PatternType::Literal && &*acl.name == topic);
+    let entitled = named.chain(allowed(ResourceType::Cluster, CLUSTER_NAME, Operation::ClusterAction));
+    let entitled: BTreeSet<&str> =
+        entitled.map(|acl| &*acl.principal).chain(rules.super_users.iter().map(|user| &**user)).collect();
+    let lacks =
+        |principal: &Arc<str>| !entitled.contains(&**principal) && !entitled.contains(WILDCARD_PRINCIPAL);
+    writers().map(|acl| Arc::from(&*acl.principal)).filter(lacks).collect()
+}
+
+fn by_acls(
+    rules: &AuthorizerConfig,
+    state: &ClusterState,
+    requester: Requester<'_>,
+    action: Action<'_>,
+) -> Verdict {
+    let mut allowing = None;
+    let mut has_acls = false;
+    for acl in state.acls_of(action.resource, action.name) {
+        has_acls = true;
+        if !applies_to(acl, requester) || !covers(acl, action.operation) {
+            continue;
+        }
+        if acl.permission == Permission::Deny {
+            return Verdict { is_allowed: false, because: Reason::Entry(Arc::clone(acl)) };
+        }
+        allowing.get_or_insert(acl);
+    }
+    match allowing {
+        Some(acl) => Verdict { is_allowed: true, because: Reason::Entry(Arc::clone(acl)) },
+        None if has_acls => Verdict { is_allowed: false, because: Reason::NoneMatches },
+        None => Verdict { is_allowed: rules.allow_if_no_acl, because: Reason::NoneExists },
+    }
+}
+
+/// Whether the operation is allowed on at least one resource of this type (`Authorizer.authorizeByResourceType`). An
+/// idempotent producer needs this check, because it requests its producer id before it names a topic.
+pub fn authorize_any(
+    rules: &AuthorizerConfig,
+    state: &ClusterState,
+    requester: Requester<'_>,
+    operation: Operation,
+    resource: ResourceType,
+) -> bool {
+    // A name that is unlikely to be in any ACL: only super users and entries for all names apply.
+    const ANY_NAME: &str = "hardcode";
+    if authorize(rules, state, requester, Action { operation, resource, name: ANY_NAME }).is_allowed {
+        return true;
+    }
+    let of_requester = |permission: Permission| {
+        let all = state.acls_of_type(resource).filter(move |acl| acl.permission == permission);
+        all.filter(move |acl| {
+            applies_to(acl, requester) && [Operation::All, operation].contains(&acl.operation)
+        })
+    };
+    let is_denied = |allowed: &Acl| {
+        of_requester(Permission::Deny).any(|denied| match denied.pattern {
+            PatternType::Literal => {
+                &*denied.name == WILDCARD
+                    || denied.name == allowed.name && allowed.pattern == PatternType::Literal
+            }
+            PatternType::Prefixed => allowed.name.starts_with(&*denied.name),
+        })
+    };
+    of_requester(Permission::Allow).any(|allowed| !is_denied(allowed))
+}
+
+/// Whether `super.users` names the principal.
+fn is_super_user(rules: &AuthorizerConfig, principal: &Principal) -> bool {
+    rules.super_users.iter().any(|known| principal.is_named(known))
+}
+
+fn applies_to(acl: &Acl, requester: Requester<'_>) -> bool {
+    (&*acl.principal == WILDCARD_PRINCIPAL || requester.principal.is_named(&acl.principal))
+        && (&*acl.host == WILDCARD
+            || acl.host.parse().is_ok_and(|network: Network| network.contains(requester.address)))
+}
+
+fn covers(acl: &Acl, wanted: Operation) -> bool {
+    use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    let implies = || match wanted {
+        Describe => [Read, Write, Delete, Alter].contains(&acl.operation),
+        DescribeConfigs => acl.operation == AlterConfigs,
+        _ => false,
+    };
+    acl.operation == All || acl.operation == wanted || acl.permission == Permission::Allow && implies()
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_metadata::cluster::chronik_incarnation;
+    use chronik_metadata::records::{AccessControlEntryRecord, Change, RegisterBrokerRecord};
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Builds a state from ACLs like `ALLOW alice READ orders`. A name that ends in `+` is a prefix, and a host may
+    /// follow.
+    fn state(acls: &[&str]) -> ClusterState {
+        let mut state = ClusterState::default();
+        for (id, acl) in acls.iter().enumerate() {
+            let words: Vec<&str> = acl.split(' ').collect();
+            let operation = Operation::ALL.iter().find(|it| it.word() == words[2]).unwrap();
+            let permission = Permission::ALL.iter().find(|it| it.word() == words[0]).unwrap();
+            let prefix = words[3].strip_suffix('+');
+            let pattern = if prefix.is_some() { PatternType::Prefixed } else { PatternType::Literal };
+            state.apply(&Change::new(AccessControlEntryRecord {
+                id: Uuid::from_u128(id as u128),
+                resource_type: ResourceType::Topic.code(),
+                resource_name: prefix.unwrap_or(words[3]).into(),
+                pattern_type: pattern.code(),
+                principal: format!("User:{}", words[1]).into(),
+                host: (*words.get(4).unwrap_or(&"*")).into(),
+                operation: operation.code(),
+                permission_type: permission.code(),
+                ..Default::default()
+            }));
+        }
+        state
+    }
+
+    fn may(state: &ClusterState, user: &str, operation: Operation, name: &str) -> bool {
+        verdict(&AuthorizerConfig::default(), state, user, operation, name).is_allowed
+    }
+
+    fn verdict(
+        rules: &AuthorizerConfig,
+        state: &ClusterState,
+        user: &str,
+        operation: Operation,
+        name: &str,
+    ) -> Verdict {
+        let principal = Principal::user(user);
+        let requester = Requester { principal: &principal, address: "10.0.0.1".parse().unwrap() };
+        authorize(rules, state, requester, Action { operation, resource: ResourceType::Topic, name })
+    }
+
+    #[test]
+    fn denying_wins_whatever_else_allows() {
+        let state = state(&["ALLOW alice ALL *", "DENY alice WRITE ord+", "ALLOW alice WRITE orders"]);
+        assert!(!may(&state, "alice", Operation::Write, "orders"));
+        assert!(may(&state, "alice", Operation::Read, "orders"));
+        assert!(may(&state, "alice", Operation::Write, "other"));
+        assert!(!may(&state, "bob", Operation::Read, "orders"));
+    }
+
+    #[test]
+    fn describing_comes_with_what_implies_it_and_is_not_denied_with_it() {
+        let state = state(&["ALLOW a WRITE t", "ALLOW b ALTER_CONFIGS t", "ALLOW c ALL u", "DENY c READ u"]);
+        assert!(may(&state, "a", Operation::Describe, "t"));
+        assert!(!may(&state, "b", Operation::Describe, "t"));
+        assert!(may(&state, "b", Operation::DescribeConfigs, "t"));
+        assert!(may(&state, "c", Operation::Describe, "u"));
+    }
+
+    #[test]
+    fn an_acl_for_one_user_ends_access_for_everybody() {
+        let open = AuthorizerConfig { allow_if_no_acl: true, ..Default::default() };
+        let state = state(&["ALLOW alice READ ord+"]);
+        let of_bob = |name| verdict(&open, &state, "bob", Operation::Read, name);
+        assert_eq!(of_bob("orders"), Verdict { is_allowed: false, because: Reason::NoneMatches });
+        assert_eq!(of_bob("other"), Verdict { is_allowed: true, because: Reason::NoneExists });
+    }
+
+    #[test]
+    fn super_users_pass_even_what_denies_them() {
+        let rules = AuthorizerConfig { super_users: vec!["User:CN=a,O=b".into()], ..Default::default() };
+        let state = state(&["DENY * ALL *"]);
+        assert!(verdict(&rules, &state, "CN=a,O=b", Operation::Alter, "t").is_allowed);
+        assert!(!verdict(&rules, &state, "CN=a", Operation::Alter, "t").is_allowed);
+    }
+
+    #[test]
+    fn a_host_is_an_address_however_it_is_written() {
+        let state =
+            state(&["ALLOW * READ t 10.0.0.1", "ALLOW * READ u 10.0.0.2", "ALLOW * READ v ::ffff:10.0.0.1"]);
+        assert!(may(&state, "a", Operation::Read, "t") && may(&state, "a", Operation::Read, "v"));
+        assert!(!may(&state, "a", Operation::Read, "u"));
+    }
+
+    #[test]
+    fn some_topic_that_may_be_written_is_enough_for_an_idempotent_producer() {
+        let any = |acls: &[&str], user: &str| {
+            let state = state(acls);
+            let rules = AuthorizerConfig::default();
+            let principal = Principal::user(user);
+            let requester = Requester { principal: &principal, address: "10.0.0.1".parse().unwrap() };
+            authorize_any(&rules, &state, requester, Operation::Write, ResourceType::Topic)
+        };
+        assert!(
+            any(&["ALLOW a WRITE t"], "a") && any(&["ALLOW a WRITE t+"], "a") && any(&["ALLOW * ALL *"], "a")
+        );
+        assert!(!any(&["ALLOW a WRITE t"], "b") && !any(&["ALLOW a READ t"], "a"));
+        assert!(!any(&["ALLOW a WRITE t", "DENY a WRITE t"], "a"));
+        assert!(!any(&["ALLOW a WRITE tea+", "ALLOW a WRITE tea", "DENY a ALL t+"], "a"));
+        assert!(any(&["ALLOW a WRITE t+", "DENY a WRITE t"], "a"));
+        assert!(!any(&["ALLOW a WRITE t", "DENY * WRITE *"], "a"));
+    }
+
+    #[test]
+    fn a_host_may_be_a_network() {
+        let state =
+            state(&["ALLOW * ALL * 10.0.0.0/24", "DENY a READ t 10.0.0.0/8", "DENY b READ t 11.0.0.0/8"]);
+        assert!(!may(&state, "a", Operation::Read, "t"));
+        assert!(may(&state, "b", Operation::Read, "t"));
+    }
+
+    #[test]
+    fn only_an_acl_that_names_an_internal_topic_lets_a_client_change_it() {
+        use Operation::{AlterConfigs, Create, Delete, Read, Write};
+        const CATALOG: &str = REMOTE_LOG_METADATA_TOPIC;
+        let named = format!("ALLOW tiering WRITE {CATALOG}");
+        let mut state = state(&["ALLOW all ALL *", "ALLOW prefix ALL _+", "ALLOW tiering WRITE *", &named]);
+        let rules =
+            AuthorizerConfig { schemas_topic: Some("_schemas".into()), ..AuthorizerConfig::default() };
+        let is_allowed = |state: &ClusterState, user, operation, name| {
+            verdict(&rules, state, user, operation, name).is_allowed
+        };
+        for (user, name) in
+            [("all", CATALOG), ("all", "_schemas"), ("prefix", CATALOG), ("prefix", "_schemas")]
+        {
+            let allowed = [Read, Write, Create, Delete, AlterConfigs]
+                .map(|operation| is_allowed(&state, user, operation, name));
+            assert_eq!(allowed, [true, false, false, false, false], "{user} on {name}");
+        }
+        assert!(!is_allowed(&state, "all", Delete, "__consumer_offsets"));
+        assert!(!is_allowed(&state, "all", Create, "__transaction_state"));
+        assert!(is_allowed(&state, "tiering", Write, CATALOG));
+        let writers = writers_without_own_acl(&rules, &state, CATALOG);
+        assert_eq!(writers, ["User:all".into(), "User:prefix".into()].into());
+
+        // During a takeover, writes follow Kafka's rule.
+        let taking_over = AuthorizerConfig { has_other_registry: true, ..rules.clone() };
+        assert!(verdict(&taking_over, &state, "all", Write, "_schemas").is_allowed);
+        for (incarnation_id, may_write) in [(Uuid::from_u128(4 << 76), true), (chronik_incarnation(7), false)]
+        {
+            state.apply(&Change::new(RegisterBrokerRecord {
+                incarnation_id,
+                fenced: false,
+                ..Default::default()
+            }));
+            assert_eq!(is_allowed(&state, "all", Write, CATALOG), may_write);
+            assert!(!is_allowed(&state, "all", Delete, CATALOG));
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! AlterReplicaLogDirs (34), versions 1-2: moves replicas between this broker's log directories (KIP-113).
+//!
+//! v2 is flexible. Success means that the move has durably begun; DescribeLogDirs shows its progress. Naming a
+//! replica's present directory cancels its move. The directory of a replica that is not here yet is remembered for its
+//! creation, although the answer is `REPLICA_NOT_AVAILABLE` or `UNKNOWN_TOPIC_OR_PARTITION`.
+//!
+//! Other errors: `LOG_DIR_NOT_FOUND` unless the path is spelled as in DescribeLogDirs, `INVALID_REPLICA_ASSIGNMENT` for
+//! a cordoned directory, `KAFKA_STORAGE_ERROR` if it or the replica is offline, and `INVALID_TOPIC_EXCEPTION` if the
+//! name of the future folder would be too long. The client needs `ALTER` on the cluster.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::path::PathBuf;
+
+use chronik_broker_core::replicas::{Replicas, moves};
+use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, TopicPartition};
+use chronik_wire::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+
+use crate::context::RequestContext;
+
+super::serve!(AlterReplicaLogDirsRequest => async handle);
+
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let allowed = context.authorize_cluster(Operation::Alter);
+    let mut results: Vec<AlterReplicaLogDirTopicResult> = Vec::new();
+    let mut places = BTreeMap::new();
+    let mut wanted = BTreeMap::new();
+    for dir in request.dirs {
+        let to = allowed.and_then(|()| find(context.replicas(), &dir.path));
+        for topic in dir.topics {
+            if let Ok(to) = to {
+                let name = TopicPartition::new(&*topic.name, 0);
+                let names =
+                    topic.partitions.iter().map(|&partition| TopicPartition { partition, ..name.clone() });
+                wanted.extend(names.map(|name| (name, to)));
+            }
+            let error_code = to.err().unwrap_or_default();
+            let partitions = topic.partitions.into_iter();
+            let partitions = partitions
+                .map(|partition_index| AlterReplicaLogDirPartitionResult { partition_index, error_code });
+            // A topic has one entry, however many directories the request names it for.
+            let at = *places.entry(topic.name.clone()).or_insert(results.len());
+            if at == results.len() {
+                results
+                    .push(AlterReplicaLogDirTopicResult { topic_name: topic.name, partitions: Vec::new() });
+            }
+            results[at].partitions.extend(partitions);
+        }
+    }
+    if !wanted.is_empty() {
+        let errors = moves::alter(context.replicas(), wanted).await;
+        for topic in &mut results {
+            let mut name = TopicPartition::new(&*topic.topic_name, 0);
+            for result in topic.partitions.iter_mut().filter(|result| result.error_code == ErrorCode::None) {
+                name.partition = result.partition_index;
+                result.error_code = errors.get(&name).copied().unwrap_or(ErrorCode::None);
+            }
+        }
+    }
+    Response { results, ..Default::default() }
+}
+
+/// Returns the index of the log directory that has this path, as configured or without a trailing slash.
+fn find(replicas: &Replicas, path: &str) -> Result<usize, ErrorCode> {
+    let path = OsStr::new(path);
+    let mut dirs = replicas.broker_dirs().map(|dir| &dir.data.path);
+    dirs.position(|dir| dir.as_os_str() == path || dir.components().collect::<PathBuf>().as_os_str() == path)
+        .ok_or(ErrorCode::LogDirNotFound)
+}

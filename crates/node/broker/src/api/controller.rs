@@ -1,0 +1,44 @@
+//! The requests that nodes send to the active controller. A node that is the controller itself sends its own through no
+//! connection, so they are specified and decided in [`chronik_broker_core::controller`].
+
+use std::sync::Arc;
+
+use chronik_broker_core::cluster::ControllerRequest;
+use chronik_broker_core::controller::describe_quorum;
+use chronik_types::ErrorCode;
+use chronik_wire::messages::{
+    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
+    BrokerHeartbeatResponse, BrokerRegistrationRequest, ControllerRegistrationRequest, DescribeQuorumRequest,
+    DescribeQuorumResponse,
+};
+
+use crate::context::RequestContext;
+
+super::route!(AllocateProducerIdsRequest => async decide);
+super::route!(AlterPartitionRequest => async decide);
+super::route!(AssignReplicasToDirsRequest => async decide);
+super::route!(BrokerHeartbeatRequest => async heartbeat);
+super::route!(BrokerRegistrationRequest => async decide);
+super::route!(ControllerRegistrationRequest => async decide);
+super::route!(DescribeQuorumRequest => describe);
+
+fn decide<R: ControllerRequest>(
+    context: RequestContext,
+    request: R,
+) -> impl Future<Output = R::Response> + Send {
+    request.decide(Arc::clone(context.cluster()))
+}
+
+/// Also remembers the connection, so that the broker is probed as soon as it closes.
+async fn heartbeat(context: RequestContext, request: BrokerHeartbeatRequest) -> BrokerHeartbeatResponse {
+    let broker = (request.broker_id, request.broker_epoch);
+    let response = request.decide(Arc::clone(context.cluster())).await;
+    if response.error_code == ErrorCode::None {
+        context.client.record_heartbeat(broker);
+    }
+    response
+}
+
+fn describe(context: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    describe_quorum::answer(context.cluster(), context.header.version, request)
+}

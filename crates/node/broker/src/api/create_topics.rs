@@ -1,0 +1,63 @@
+//! CreateTopics (19), versions 2-7.
+//!
+//! v4 lets -1 select the broker's default partition count and replication factor (KIP-464). v5 is flexible and returns
+//! the topic's configuration (KIP-525) if the client may describe it. v6 adds quota errors, v7 the topic id. The
+//! response is sent once the controller has committed the topic and, within a short time limit, every live broker knows
+//! of it, so the client can normally produce to it at once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_broker_core::controller::create_topics::{answer, create};
+use chronik_metadata::cluster::ResourceKind;
+use chronik_types::ErrorCode;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::messages::create_topics_request::CreatableTopic;
+use chronik_wire::messages::create_topics_response::CreatableTopicResult;
+
+use crate::context::RequestContext;
+
+super::serve!(CreateTopicsRequest => async handle);
+
+async fn handle(context: RequestContext, mut request: Request) -> Response {
+    let refused = refuse(&context, &mut request);
+    let mut response = create(Arc::clone(context.cluster()), context.asker(), request).await;
+    if context.header.version >= 5 {
+        let is_seen = |name: &str| context.may(Operation::DescribeConfigs, ResourceType::Topic, name);
+        for topic in response
+            .topics
+            .iter_mut()
+            .filter(|topic| topic.error_code == ErrorCode::None && !is_seen(&topic.name))
+        {
+            topic.topic_config_error_code = ErrorCode::TopicAuthorizationFailed;
+            (topic.num_partitions, topic.replication_factor) = (-1, -1);
+            topic.configs = Some(Vec::new());
+        }
+    }
+    response.topics.extend(refused);
+    response
+}
+
+/// Removes the topics that fail authorization or exceed the mutation quota from the request, and returns their results.
+fn refuse(context: &RequestContext, request: &mut Request) -> Vec<CreatableTopicResult> {
+    let check = |topic: &CreatableTopic| {
+        context.authorize_creation(&topic.name)?;
+        let set = topic.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
+        super::configs::authorize_target(context, ResourceKind::Topic.code(), &topic.name, set)?;
+        // As in Kafka, a validate-only request is charged to the quota too.
+        let default = context.cluster().config.load().topics.num_partitions.unwrap_or(1) as usize;
+        context.charge_mutations(match topic.assignments.len() {
+            0 => usize::try_from(topic.num_partitions).unwrap_or(default),
+            assigned => assigned,
+        })
+    };
+    let mut refused = BTreeMap::new();
+    request.topics.retain(|topic| match check(topic) {
+        Ok(()) => true,
+        Err(why) => {
+            refused.insert(topic.name.clone(), Err(why));
+            false
+        }
+    });
+    refused.iter().map(|(name, refused)| answer(context.cluster(), name, refused)).collect()
+}

@@ -1,0 +1,203 @@
+//! DescribeShareGroupOffsets (90), versions 0-1 (KIP-932).
+//!
+//! Returns a share group's start offsets from the share coordinator. v1 adds the lag (KIP-1226): the records from the
+//! start offset to the leader's high watermark, less those whose delivery is complete; -1 if that is unknown.
+//!
+//! Without topics, all of the group's partitions that the client may describe are returned. A partition without state,
+//! also of an unknown topic or group, has start offset -1 and no error.
+//!
+//! The tagged field `from_leader` is Chronik's own. With it, this broker answers from its memory for the named
+//! partitions that it leads, and adds how many records are in which state. The rights are the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
+use chronik_coordinator::group::ListSharePartitions;
+use chronik_coordinator::share_state::Summarize;
+use chronik_types::acl::Operation;
+use chronik_types::share::SharePartitionKey;
+use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset, PartitionIndex, TopicId};
+use chronik_wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as AskedTopic;
+use chronik_wire::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,
+    DescribeShareGroupOffsetsResponseTopic as Topic,
+};
+use futures_util::future::join_all;
+
+use super::groups::ask;
+use crate::context::RequestContext;
+
+super::serve!(DescribeShareGroupOffsetsRequest => async handle);
+
+async fn handle(context: RequestContext, mut request: Request) -> Response {
+    // Each repetition of a group could ask for all of its partitions again.
+    let mut seen = BTreeSet::new();
+    request.groups.retain(|group| seen.insert(group.group_id.clone()));
+    let context = &context;
+    let from_leader = request.from_leader;
+    let groups = request.groups.into_iter().map(|asked| async move {
+        let described = if from_leader {
+            describe_as_leader(context, &asked.group_id, asked.topics.unwrap_or_default()).await
+        } else {
+            describe(context, &asked.group_id, asked.topics).await
+        };
+        match described {
+            Ok(topics) => Group { group_id: asked.group_id, topics, ..Default::default() },
+            Err(error_code) => Group { group_id: asked.group_id, error_code, ..Default::default() },
+        }
+    });
+    Response { groups: join_all(groups).await, ..Default::default() }
+}
+
+async fn describe(
+    context: &RequestContext,
+    group: &Name,
+    asked: Option<Vec<AskedTopic>>,
+) -> Result<Vec<Topic>, ErrorCode> {
+    check_share_groups_enabled(context.cluster())?;
+    let mut known = ask(context, Operation::Describe, ListSharePartitions(group.clone())).await?;
+    known.retain(|(topic, _)| context.may_describe(&topic.name));
+    let mut topics: Vec<Topic> = match asked {
+        Some(asked) => asked.into_iter().map(|topic| named_topic(context, topic)).collect(),
+        None => known
+            .iter()
+            .map(|(topic, indexes)| no_state(topic.name.clone(), topic.id, indexes, ErrorCode::None))
+            .collect(),
+    };
+    let known: BTreeMap<TopicId, Vec<PartitionIndex>> =
+        known.into_iter().map(|(topic, of)| (topic.id, of)).collect();
+    let wanted = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|one| (topic.topic_id, one.partition_index)));
+    let wanted = wanted.filter(|(id, index)| known.get(id).is_some_and(|of| of.binary_search(index).is_ok()));
+    let wanted = wanted.collect();
+    let found = look_up(context, group, wanted).await;
+    for topic in &mut topics {
+        for one in &mut topic.partitions {
+            if let Some(found) = found.get(&(topic.topic_id, one.partition_index)) {
+                one.clone_from(found);
+            }
+        }
+    }
+    Ok(topics)
+}
+
+async fn describe_as_leader(
+    context: &RequestContext,
+    group: &Name,
+    asked: Vec<AskedTopic>,
+) -> Result<Vec<Topic>, ErrorCode> {
+    check_share_groups_enabled(context.cluster())?;
+    context.authorize_group(Operation::Describe, group)?;
+    let mut topics: Vec<Topic> = asked.into_iter().map(|topic| named_topic(context, topic)).collect();
+    let image = context.image();
+    let mut led = BTreeMap::new();
+    for topic in &mut topics {
+        for one in topic.partitions.iter_mut().filter(|one| one.error_code == ErrorCode::None) {
+            let source = context.replicas().led_by_id(&image, topic.topic_id, one.partition_index);
+            match source.and_then(|source| source.check_leads(source.leader_epoch())) {
+                // No member holds records of a share partition that is not in memory.
+                Ok(()) => one.in_flight = 0,
+                Err(code) => one.error_code = code,
+            }
+            let key = SharePartitionKey {
+                group: group.clone(),
+                topic: topic.topic_id,
+                partition: one.partition_index,
+            };
+            if one.error_code == ErrorCode::None && context.shared.shares.queue(&key).is_some() {
+                // A partition that is named twice is counted once.
+                led.entry(key).or_insert(one);
+            }
+        }
+    }
+    let counted = led.into_iter().map(|(key, one)| async move {
+        if let Some(counts) = context.shared.shares.counts(&key).await {
+            one.start_offset = counts.start;
+            one.lag = (counts.waiting + counts.acquired + counts.archiving) as i64;
+            one.in_flight = counts.acquired as i64;
+            one.redelivered = counts.redelivered as i64;
+            one.archiving = counts.archiving as i64;
+            one.given_up = counts.dead as i64;
+            one.oldest_timestamp = counts.oldest.map_or(-1, |oldest| oldest.0);
+            if counts.archiving > 0 {
+                one.blocked_reason = blocked_reason(context, group).into();
+            }
+        }
+    });
+    join_all(counted.collect::<Vec<_>>()).await;
+    Ok(topics)
+}
+
+/// Returns why this broker cannot write dead letters of the group; empty if it can.
+fn blocked_reason(context: &RequestContext, group: &Name) -> &'static str {
+    let blocked = context.replicas().metrics.share_state.blocked.lock();
+    let first = blocked.range((group.clone(), Name::default(), "")..).next();
+    first.filter(|((name, ..), _)| name == group).map_or("", |((.., reason), _)| reason)
+}
+
+fn named_topic(context: &RequestContext, asked: AskedTopic) -> Topic {
+    match context.authorize_topic(Operation::Describe, &asked.topic_name) {
+        Ok(()) => {
+            let id = context.image().state.topic_id(&asked.topic_name).unwrap_or(TopicId::ZERO);
+            no_state(asked.topic_name, id, &asked.partitions, ErrorCode::None)
+        }
+        Err(code) => no_state(asked.topic_name, TopicId::ZERO, &asked.partitions, code),
+    }
+}
+
+fn no_state(topic_name: Name, topic_id: TopicId, indexes: &[PartitionIndex], code: ErrorCode) -> Topic {
+    Topic { topic_name, topic_id, partitions: indexes.iter().map(|index| unknown(*index, code)).collect() }
+}
+
+fn unknown(partition_index: PartitionIndex, error_code: ErrorCode) -> Partition {
+    Partition {
+        partition_index,
+        start_offset: Offset::NONE,
+        leader_epoch: LeaderEpoch(0),
+        error_code,
+        ..Default::default()
+    }
+}
+
+/// Asks the share coordinator, and then the leaders, so that an end offset is never older than its start offset.
+async fn look_up(
+    context: &RequestContext,
+    group: &Name,
+    partitions: BTreeSet<(TopicId, PartitionIndex)>,
+) -> BTreeMap<(TopicId, PartitionIndex), Partition> {
+    let coordinators = context.coordinators();
+    let asked = partitions.iter().map(|&(topic, partition)| {
+        coordinators.ask_share_state(
+            None,
+            SharePartitionKey { group: group.clone(), topic, partition },
+            Summarize,
+        )
+    });
+    let summaries = join_all(asked.collect::<Vec<_>>()).await;
+    let for_lag = partitions.iter().copied().filter(|_| context.header.version >= 1).collect();
+    let ends = coordinators.end_offsets(for_lag).await;
+    let described = partitions.into_iter().zip(summaries).map(|(at @ (_, index), summary)| {
+        let described = summary.map_or_else(
+            |code| unknown(index, code),
+            |summary| {
+                let start_offset = summary.start_offset;
+                let complete = i64::from(summary.delivery_complete_count);
+                let lag = match ends.get(&at) {
+                    Some(Ok(end)) if start_offset.0 >= 0 && complete >= 0 => {
+                        end.0.saturating_sub(start_offset.0).saturating_sub(complete)
+                    }
+                    _ => -1,
+                };
+                Partition {
+                    start_offset,
+                    leader_epoch: summary.leader_epoch,
+                    lag,
+                    ..unknown(index, ErrorCode::None)
+                }
+            },
+        );
+        (at, described)
+    });
+    described.collect()
+}

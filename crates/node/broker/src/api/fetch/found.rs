@@ -1,0 +1,125 @@
+//! Turns the located records of a partition into those of the response: a range of their file where that is possible,
+//! and otherwise a copy.
+
+use std::sync::Arc;
+
+use chronik_broker_core::limits::unsent::Unread;
+use chronik_log::{AbortedTxn, LENT_BYTES_MIN, ReadSlice};
+use chronik_records::batch::{Entries, Header};
+use chronik_replica::partition::Partition;
+use chronik_tier::reader::Batches;
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+use chronik_wire::fetch::{AbortedTransaction, Records};
+
+/// The located records of one partition, read only when the response is built.
+pub(super) struct Found {
+    /// The index in the pass's `partitions`.
+    pub(super) at: usize,
+    pub(super) slice: ReadSlice,
+    pub(super) partition: Arc<Partition>,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) high_watermark: Offset,
+    /// Whether these bytes count against the replication quota.
+    pub(super) throttled: bool,
+    pub(super) for_consumer: bool,
+    pub(super) read_committed: bool,
+}
+
+/// The batches of a partition's remote part that are in memory.
+pub(super) struct Downloaded {
+    /// The index in the pass's `partitions`.
+    pub(super) at: usize,
+    pub(super) batches: Batches,
+    pub(super) partition: Arc<Partition>,
+    pub(super) read_committed: bool,
+}
+
+/// The result of reading a [`Found`] or a [`Downloaded`].
+pub(super) struct Read {
+    pub(super) at: usize,
+    pub(super) throttled: bool,
+    pub(super) loaded: Result<Loaded, ErrorCode>,
+}
+
+/// The records of one partition's response.
+pub(super) struct Loaded {
+    pub(super) records: Records,
+    /// An estimate of the number of records.
+    pub(super) count: usize,
+    /// For `READ_COMMITTED`, the aborted transactions among them.
+    pub(super) aborted: Option<Vec<AbortedTransaction>>,
+}
+
+impl Found {
+    /// Whether reading neither waits for the disk nor repeats the work of a job that reads ahead.
+    pub(super) fn is_in_memory(&self) -> bool {
+        !self.slice.awaits_read_ahead()
+            && self.slice.is_cached()
+            && !(self.read_committed && self.partition.has_aborted_in_files(&self.slice))
+    }
+
+    pub(super) fn read(self, unread: &Unread) -> Read {
+        let loaded = self.lend(unread).unwrap_or_else(|| self.copy(unread));
+        if let Ok(loaded) = &loaded
+            && self.for_consumer
+        {
+            self.partition.traffic.bytes_consumed.inc_by(loaded.records.len() as u64);
+        }
+        Read { at: self.at, throttled: self.throttled, loaded }
+    }
+
+    fn lend(&self, unread: &Unread) -> Option<Result<Loaded, ErrorCode>> {
+        let permit = (self.slice.size_hint() >= LENT_BYTES_MIN).then(|| unread.file_permit())??;
+        let batches = self.slice.lend(self.high_watermark)?;
+        let count = estimate_count(batches.first.view(), batches.len);
+        let aborted = self.aborted_before(|| Some(batches.next_offset));
+        Some(aborted.map(|aborted| Loaded { records: Records::File(permit.hold(batches)), count, aborted }))
+    }
+
+    fn copy(&self, unread: &Unread) -> Result<Loaded, ErrorCode> {
+        let bytes = self.partition.load(self.epoch, &self.slice)?;
+        let count = Header::parse(&bytes).map_or(0, |first| estimate_count(first, bytes.len()));
+        let aborted =
+            self.aborted_before(|| Some(Entries::new(&bytes).map_while(Result::ok).last()?.next_offset()))?;
+        Ok(Loaded { records: Records::Bytes(unread.hold(bytes)), count, aborted })
+    }
+
+    /// For `READ_COMMITTED`, returns the aborted transactions among the records. `end` gives the offset after them, or
+    /// `None` if there are none.
+    fn aborted_before(
+        &self,
+        end: impl FnOnce() -> Option<Offset>,
+    ) -> Result<Option<Vec<AbortedTransaction>>, ErrorCode> {
+        if !self.read_committed {
+            return Ok(None);
+        }
+        let Some(end) = end() else { return Ok(Some(Vec::new())) };
+        Ok(Some(for_response(&self.partition.aborted_in(self.epoch, &self.slice, end)?)))
+    }
+}
+
+impl Downloaded {
+    pub(super) fn read(mut self, unread: &Unread) -> Read {
+        let bytes = self.batches.send();
+        self.partition.traffic.bytes_consumed.inc_by(bytes.len() as u64);
+        let loaded = Loaded {
+            count: Header::parse(&bytes).map_or(0, |first| estimate_count(first, bytes.len())),
+            records: Records::Bytes(unread.hold(bytes)),
+            aborted: self.read_committed.then(|| for_response(&self.batches.aborted)),
+        };
+        Read { at: self.at, throttled: false, loaded: Ok(loaded) }
+    }
+}
+
+fn for_response(aborted: &[AbortedTxn]) -> Vec<AbortedTransaction> {
+    let convert = |txn: &AbortedTxn| AbortedTransaction {
+        producer_id: txn.producer_id,
+        first_offset: txn.first_offset,
+    };
+    aborted.iter().map(convert).collect()
+}
+
+/// Estimates the number of records in `len` bytes of batches, assuming that all are like the first.
+fn estimate_count(first: Header<'_>, len: usize) -> usize {
+    (usize::try_from(first.record_count()).unwrap_or(0) * len).checked_div(first.size()).unwrap_or(0)
+}

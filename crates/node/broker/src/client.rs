@@ -1,0 +1,145 @@
+//! The per-connection client state that request handlers read and update.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::coordinators::writes::Writes;
+use chronik_broker_core::limits::unsent::Unread;
+use chronik_metadata::cluster::{Broker, ClusterState};
+use chronik_replica::backlog_reads::ReadPauses;
+use chronik_runtime::wait::Wait;
+use chronik_security::Principal;
+use chronik_telemetry::Instances;
+use chronik_types::{BrokerEpoch, Name, NodeId};
+use chronik_wire::Listener;
+use parking_lot::Mutex;
+
+use crate::auth::login::Login;
+use crate::limits::pace::Pace;
+use crate::limits::refused_batches::RefusedBatches;
+
+/// How the client is authenticated.
+#[derive(Clone, Debug)]
+pub enum Identification {
+    /// The principal is known on connect, from a certificate or as anonymous.
+    Known(Arc<Principal>),
+    /// The client must authenticate with SASL.
+    Sasl,
+}
+
+impl Identification {
+    /// Returns the identification of an unauthenticated client.
+    pub fn anonymous() -> Identification {
+        Identification::Known(Arc::new(Principal::anonymous()))
+    }
+}
+
+/// The client of a connection.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    /// Whether the client connected to a broker or a controller listener.
+    pub listener: Listener,
+    /// The listener's name.
+    pub listener_name: Arc<str>,
+    /// The client's IP address.
+    pub address: IpAddr,
+    /// The client's port; 0 if it has none.
+    pub port: u16,
+    /// The local address that the client connected to. `None` where the advertised name must match a certificate.
+    pub reached: Option<SocketAddr>,
+    /// How the client is authenticated.
+    pub identification: Identification,
+}
+
+/// What a handler knows about the connection.
+pub(crate) struct Client {
+    pub(crate) peer: Peer,
+    /// The principal; anonymous until authentication succeeds.
+    pub(crate) principal: ArcSwap<Principal>,
+    /// The authentication state, on a SASL listener.
+    pub(crate) login: Option<Login>,
+    /// What this connection has written and not synced.
+    pub(crate) writes: Writes,
+    /// The idempotent batches that were refused and have not been sent again.
+    pub(crate) refused_batches: Mutex<RefusedBatches>,
+    /// A follower's parked fetch, which ends when the next request arrives.
+    pub(crate) waiting: Mutex<Option<Arc<Wait>>>,
+    /// The memory held by this client's unsent responses.
+    pub(crate) unread: Unread,
+    /// The last job that reads ahead for this client.
+    pub(crate) read_ahead: Mutex<Option<ReadAheadProgress>>,
+    /// Paces a consumer that reads a backlog.
+    pub(crate) pace: Mutex<Pace>,
+    /// The broker whose heartbeats use this connection.
+    pub(crate) broker: Mutex<Option<(NodeId, BrokerEpoch)>>,
+    /// The name and version of the client's software (KIP-511).
+    pub(crate) software: Mutex<Option<(Name, Name)>>,
+    /// The client instances that have sent telemetry requests.
+    pub(crate) telemetry: Mutex<Instances>,
+}
+
+/// What a connection shares with its job that reads ahead.
+#[derive(Clone)]
+pub(crate) struct ReadAheadProgress {
+    pub(crate) ended: Arc<Wait>,
+    /// Passed on from one job to the next.
+    pub(crate) pauses: Arc<Mutex<ReadPauses>>,
+}
+
+impl Client {
+    /// Creates the state of a client that has sent nothing yet.
+    pub(crate) fn new(peer: Peer, number: u64, unread: Unread) -> Client {
+        let (principal, login) = match &peer.identification {
+            Identification::Known(principal) => (Arc::clone(principal), None),
+            Identification::Sasl => (Arc::new(Principal::anonymous()), Some(Login::default())),
+        };
+        Client {
+            peer,
+            principal: ArcSwap::new(principal),
+            login,
+            writes: Writes::new(number),
+            refused_batches: Mutex::default(),
+            waiting: Mutex::default(),
+            unread,
+            read_ahead: Mutex::default(),
+            pace: Mutex::default(),
+            broker: Mutex::default(),
+            software: Mutex::default(),
+            telemetry: Mutex::default(),
+        }
+    }
+
+    /// Returns the connection's sequence number.
+    pub(crate) fn number(&self) -> u64 {
+        self.writes.connection
+    }
+
+    /// Returns the address that this client gets for a broker; `None` if the broker has none on the client's listener.
+    ///
+    /// The only broker of a cluster, if the listener is not advertised, returns the address that the client connected
+    /// to. With several brokers that address would depend on which one is asked, and clients would keep reconnecting.
+    pub(crate) fn address_of(
+        &self,
+        cluster: &Cluster,
+        state: &ClusterState,
+        broker: &Broker,
+    ) -> Option<(Name, u16)> {
+        let endpoint = broker.endpoint(&self.peer.listener_name)?;
+        let is_unadvertised = cluster.options.listeners.unadvertised.contains(&self.peer.listener_name);
+        let reached = self.peer.reached.filter(|_| is_unadvertised && state.brokers().nth(1).is_none());
+        let said = || (endpoint.host.clone(), endpoint.port);
+        Some(reached.map_or_else(said, |at| (at.ip().to_canonical().to_string().into(), at.port())))
+    }
+
+    /// Records that this connection carries a broker's heartbeats, so that the broker is probed when it closes.
+    pub(crate) fn record_heartbeat(&self, broker: (NodeId, BrokerEpoch)) {
+        *self.broker.lock() = Some(broker);
+    }
+
+    /// Ends `wait` (with `REQUEST_TIMED_OUT`) when the next request arrives on this connection.
+    pub(crate) fn waits_for_more(&self, wait: &Arc<Wait>) {
+        *self.waiting.lock() = Some(Arc::clone(wait));
+    }
+}

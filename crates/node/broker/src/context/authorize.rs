@@ -1,0 +1,248 @@
+//! Authorization: the only path from a request to the ACLs (`AuthHelper`, `StandardAuthorizer`).
+//!
+//! If the API table lists a cluster permission for an API, it is checked before the handler runs. The handler
+//! authorizes everything else: each topic, group or other resource that it touches. Without `authorizer.class.name`
+//! everything is allowed. Denials are logged, with a rate limit.
+
+use chronik_config::AuthorizerConfig;
+use chronik_metadata::acl::CLUSTER_NAME;
+use chronik_metadata::cluster::{ClusterState, META_TOPIC, Topic, is_internal_topic};
+use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
+use chronik_security::acl::{self, Action, Reason, Requester, Verdict};
+use chronik_types::ErrorCode;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::TopicKey;
+
+use super::RequestContext;
+
+/// Returns the authorization error code for a resource type.
+fn refusal(resource: ResourceType) -> ErrorCode {
+    match resource {
+        ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
+        ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
+        ResourceType::Cluster => ErrorCode::ClusterAuthorizationFailed,
+        ResourceType::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+        ResourceType::DelegationToken | ResourceType::User => ErrorCode::DelegationTokenAuthorizationFailed,
+    }
+}
+
+/// Returns the operations that apply to a resource type, for the authorized operations field
+/// (`AclEntry.supportedOperations`).
+fn operations(resource: ResourceType) -> &'static [Operation] {
+    use Operation::{
+        Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
+        DescribeTokens, IdempotentWrite, Read, TwoPhaseCommit, Write,
+    };
+    match resource {
+        ResourceType::Topic => &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
+        ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+        ResourceType::Cluster => {
+            &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite]
+        }
+        ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
+        ResourceType::DelegationToken => &[Describe],
+        ResourceType::User => &[CreateTokens, DescribeTokens],
+    }
+}
+
+impl RequestContext {
+    fn requester(&self) -> Requester<'_> {
+        Requester { principal: &self.principal, address: self.address }
+    }
+
+    fn decide(&self, rules: &AuthorizerConfig, action: Action<'_>) -> Verdict {
+        if !self.cluster().has_caught_up() {
+            return acl::authorize_early(rules, &self.principal);
+        }
+        let decide = |action| acl::authorize(rules, &self.image().state, self.requester(), action);
+        let verdict = decide(action);
+        #[cfg(debug_assertions)]
+        if self.cluster().env.planted_fault()
+            == Some(chronik_runtime::PlantedFault::TrustWildcardOnInternalTopics)
+            && verdict.because == Reason::InternalTopic
+        {
+            return Verdict { is_allowed: true, ..verdict };
+        }
+        match self.registry_topic_behind(action) {
+            Some(name) if verdict.is_allowed => {
+                let writes =
+                    decide(Action { operation: Operation::Write, resource: ResourceType::Topic, name });
+                if writes.is_allowed { verdict } else { Verdict { because: Reason::RegistryGroup, ..writes } }
+            }
+            _ => verdict,
+        }
+    }
+
+    /// Returns the registry's topic, if the action changes the members of the group that elects that topic's writer.
+    fn registry_topic_behind(&self, action: Action<'_>) -> Option<&str> {
+        let registry = self.cluster().options.registry.as_ref()?;
+        let is_membership = action.resource == ResourceType::Group && action.operation == Operation::Read;
+        (is_membership && action.name == &*registry.group).then_some(&*registry.topic)
+    }
+
+    /// Whether the client is authorized, without logging a denial. Used to filter listings.
+    pub(crate) fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        let Some(rules) = &self.cluster().options.authorizer else { return true };
+        self.decide(rules, Action { operation, resource, name }).is_allowed
+    }
+
+    /// Authorizes an operation on a resource, and logs and audits a denial.
+    ///
+    /// Errors: the resource type's code, such as `TOPIC_AUTHORIZATION_FAILED`.
+    pub(crate) fn authorize(
+        &self,
+        operation: Operation,
+        resource: ResourceType,
+        name: &str,
+    ) -> Result<(), ErrorCode> {
+        let wanted = || AuditedAction { operation: &operation, resource: &resource, name };
+        let Some(rules) = &self.cluster().options.authorizer else {
+            self.audit_change(operation, wanted);
+            return Ok(());
+        };
+        let verdict = self.decide(rules, Action { operation, resource, name });
+        if verdict.is_allowed {
+            self.audit_change(operation, wanted);
+            return Ok(());
+        }
+        if let Some(left_out) = self.shared.refusals.take(self.cluster().env.elapsed()) {
+            tracing::info!(
+                principal = %self.principal, address = %self.address, %operation, %resource, name,
+                api = self.api_name(), because = %verdict.because, left_out,
+                "refused"
+            );
+            self.audit(Outcome::Refused { wanted: wanted(), because: &verdict.because, left_out });
+        }
+        Err(refusal(resource))
+    }
+
+    /// The audit log records permitted changes, not reads and writes of records.
+    fn audit_change<'a>(&self, operation: Operation, wanted: impl FnOnce() -> AuditedAction<'a>) {
+        use Operation::{Alter, AlterConfigs, Create, CreateTokens, Delete};
+        if matches!(operation, Alter | AlterConfigs | Create | CreateTokens | Delete) {
+            self.audit(Outcome::Allowed(wanted()));
+        }
+    }
+
+    fn audit(&self, outcome: Outcome<'_>) {
+        let address = self.address;
+        let api = self.api_name();
+        self.cluster().env.audit(&AuditEvent { principal: Some(&self.principal), address, api, outcome });
+    }
+
+    /// Authorizes an operation on the cluster.
+    ///
+    /// Errors: `CLUSTER_AUTHORIZATION_FAILED`.
+    pub(crate) fn authorize_cluster(&self, operation: Operation) -> Result<(), ErrorCode> {
+        self.authorize(operation, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// Authorizes an operation on a topic.
+    ///
+    /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
+    pub(crate) fn authorize_topic(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
+        self.authorize(operation, ResourceType::Topic, name)
+    }
+
+    /// Authorizes an operation on a group.
+    ///
+    /// Errors: `GROUP_AUTHORIZATION_FAILED`.
+    pub(crate) fn authorize_group(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
+        self.authorize(operation, ResourceType::Group, id)
+    }
+
+    /// Whether the client may see a topic. Logs no denial.
+    pub(crate) fn may_describe(&self, topic: &str) -> bool {
+        self.may(Operation::Describe, ResourceType::Topic, topic)
+    }
+
+    /// Whether the client has the rights of a broker. Logs no denial.
+    pub(crate) fn may_act_as_broker(&self) -> bool {
+        self.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)
+    }
+
+    /// Looks up a topic that the client wants to append to. This alone decides whether a principal may, for Produce and
+    /// for HTTP. What the topic takes from anybody, by its writer and its schemas, its leader decides.
+    ///
+    /// An internal topic needs ClusterAction. Kafka only checks the client id, which any client can choose.
+    ///
+    /// Errors: those of [`RequestContext::topic`]; `INVALID_TOPIC_EXCEPTION` for an internal topic.
+    pub(crate) fn topic_to_write<'a>(
+        &self,
+        state: &'a ClusterState,
+        key: &TopicKey,
+    ) -> Result<&'a Topic, ErrorCode> {
+        let topic = self.topic(state, key, Operation::Write)?;
+        let may_write_internal = || &*self.header.client_id == "__admin_client" && self.may_act_as_broker();
+        if *topic.name == *META_TOPIC || (is_internal_topic(&topic.name) && !may_write_internal()) {
+            return Err(ErrorCode::InvalidTopicException);
+        }
+        Ok(topic)
+    }
+
+    /// Authorizes the creation of a topic, which needs Create on the cluster or on the topic. Either way, the audit log
+    /// names the topic.
+    ///
+    /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
+    pub(crate) fn authorize_creation(&self, name: &str) -> Result<(), ErrorCode> {
+        let operation = Operation::Create;
+        let resource = ResourceType::Topic;
+        let is_guarded =
+            |rules| acl::is_guarded(rules, &self.image().state, Action { operation, resource, name });
+        let needs_own_acl =
+            self.cluster().options.authorizer.as_ref().is_some_and(is_guarded) && !self.may_act_as_broker();
+        if needs_own_acl || !self.may(operation, ResourceType::Cluster, CLUSTER_NAME) {
+            return self.authorize(operation, resource, name);
+        }
+        self.audit_change(operation, || AuditedAction { operation: &operation, resource: &resource, name });
+        Ok(())
+    }
+
+    /// Looks up a topic by name or id and authorizes `operation` on it.
+    ///
+    /// Errors: an unauthorized name gets `TOPIC_AUTHORIZATION_FAILED` even if the topic does not exist, so that its
+    /// existence is not revealed. Ids are not secret, so an unknown one gets `UNKNOWN_TOPIC_ID`.
+    pub(crate) fn topic<'a>(
+        &self,
+        state: &'a ClusterState,
+        key: &TopicKey,
+        operation: Operation,
+    ) -> Result<&'a Topic, ErrorCode> {
+        match key {
+            TopicKey::Name(name) => {
+                self.authorize_topic(operation, name)?;
+                Ok(state.topic_named(name).ok_or(ErrorCode::UnknownTopicOrPartition)?)
+            }
+            TopicKey::Id(id) => {
+                let topic = state.topic(*id).ok_or(ErrorCode::UnknownTopicId)?;
+                self.authorize_topic(operation, &topic.name)?;
+                Ok(topic)
+            }
+        }
+    }
+
+    /// Authorizes idempotent writes, which need IdempotentWrite on the cluster or Write on any topic (KIP-679).
+    ///
+    /// Errors: `CLUSTER_AUTHORIZATION_FAILED`.
+    pub(crate) fn authorize_idempotent_write(&self) -> Result<(), ErrorCode> {
+        let Some(rules) = &self.cluster().options.authorizer else { return Ok(()) };
+        let image = self.image();
+        let some_topic = || {
+            acl::authorize_any(rules, &image.state, self.requester(), Operation::Write, ResourceType::Topic)
+        };
+        if self.may(Operation::IdempotentWrite, ResourceType::Cluster, CLUSTER_NAME) || some_topic() {
+            return Ok(());
+        }
+        self.authorize_cluster(Operation::IdempotentWrite)
+    }
+
+    /// Returns the client's authorized operations on a resource, as a bit set indexed by operation code. For the
+    /// cluster it is empty unless the client may describe the cluster.
+    pub(crate) fn permitted(&self, resource: ResourceType, name: &str) -> i32 {
+        if resource == ResourceType::Cluster && !self.may(Operation::Describe, resource, name) {
+            return 0;
+        }
+        let permitted = operations(resource).iter().filter(|operation| self.may(**operation, resource, name));
+        permitted.fold(0, |bits, operation| bits | 1 << operation.code())
+    }
+}

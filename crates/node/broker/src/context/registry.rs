@@ -1,0 +1,71 @@
+//! What the schema registry needs to know of a request's client: its ACLs, its identity and its quota.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_metadata::acl::CLUSTER_NAME;
+use chronik_registry::api::{Access, Right};
+use chronik_registry_service::{Compute, HeavyWork, Requester};
+use chronik_runtime::owner::Party;
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::ApiKey;
+use chronik_wire::messages::EnvelopeRequest;
+use futures_util::future::BoxFuture;
+
+use super::RequestContext;
+
+fn action(right: Right, topic: Option<&str>) -> (Operation, ResourceType, &str) {
+    let operation = match right {
+        Right::Describe => Operation::Describe,
+        Right::Write => Operation::Write,
+        Right::Delete => Operation::Delete,
+        Right::AlterConfigs => Operation::AlterConfigs,
+    };
+    topic.map_or((operation, ResourceType::Cluster, CLUSTER_NAME), |topic| {
+        (operation, ResourceType::Topic, topic)
+    })
+}
+
+impl Access for RequestContext {
+    fn may(&self, right: Right, topic: Option<&str>) -> bool {
+        let (operation, resource, name) = action(right, topic);
+        RequestContext::may(self, operation, resource, name)
+    }
+
+    fn authorize(&self, right: Right, topic: Option<&str>) -> bool {
+        let (operation, resource, name) = action(right, topic);
+        RequestContext::authorize(self, operation, resource, name).is_ok()
+    }
+}
+
+impl Requester for RequestContext {
+    fn envelope(&self, data: Bytes) -> EnvelopeRequest {
+        RequestContext::envelope(self, data)
+    }
+
+    fn party(&self) -> Party {
+        RequestContext::party(self)
+    }
+
+    fn charge(&self, busy: Duration) {
+        self.charge_time(busy);
+    }
+
+    fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration> {
+        let producer = RequestContext { throttle: Arc::default(), ..self.with_api(ApiKey::Produce) };
+        // A short debt is no reason to refuse: the user's producers may always have one.
+        if let Some(debt) = producer.byte_debt().filter(|debt| *debt > wait_max) {
+            return Err(debt);
+        }
+        producer.charge_bytes(bytes);
+        self.throttle.throttle_for(producer.throttle.duration().min(wait_max));
+        Ok(())
+    }
+}
+
+impl Compute for RequestContext {
+    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()> {
+        Box::pin(self.compute(work))
+    }
+}

@@ -1,0 +1,41 @@
+//! The node-wide components that request handlers use.
+
+use std::sync::Arc;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::failure_detector::liveness_probe::LivenessProbes;
+use chronik_broker_core::limits::unsent::Unsent;
+use chronik_broker_core::replicas::Replicas;
+use chronik_registry_service::Registry;
+use chronik_runtime::line_limit::LineLimit;
+use chronik_runtime::metrics::Metrics;
+use chronik_share_service::Shares;
+use chronik_tier_service::Tiering;
+
+use super::quota_usage::QuotaUsage;
+use crate::auth::login::Logins;
+use crate::limits::in_flight::InFlight;
+use crate::telemetry::Telemetry;
+
+/// The components shared by all connections of a node.
+pub(crate) struct Shared {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) replicas: Arc<Replicas>,
+    pub(crate) coordinators: Arc<Coordinators>,
+    pub(crate) shares: Arc<Shares>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) liveness_probes: Arc<LivenessProbes>,
+    pub(crate) logins: Logins,
+    pub(crate) in_flight: InFlight,
+    pub(crate) unsent: Unsent,
+    /// Rate-limits the logging of authorization failures.
+    pub(crate) refusals: LineLimit,
+    pub(crate) quota_usage: QuotaUsage,
+    pub(crate) telemetry: Arc<Telemetry>,
+    pub(crate) mirrors: Arc<chronik_mirror_service::Mirrors>,
+    pub(crate) schedules: Arc<chronik_schedule_service::Schedules>,
+    pub(crate) tables: Option<Arc<chronik_table_service::Tables>>,
+    pub(crate) registry: Option<Arc<Registry>>,
+    pub(crate) tiering: Option<Arc<Tiering>>,
+}

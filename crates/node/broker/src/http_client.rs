@@ -1,0 +1,308 @@
+//! A client of the HTTP API, as the node sees it: a principal with ACLs and quotas, like a Kafka client.
+//!
+//! Its records go to and come from the partition's leader over the inter-broker listener, so any node serves
+//! any partition, also if a Kafka broker leads it. ACLs and quotas are applied on this node, by the functions that
+//! apply them to Kafka's requests.
+
+use std::fmt::Display;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_client::fetch::{Fetched, Read};
+use chronik_client::offsets::EARLIEST;
+use chronik_metadata::cluster::Topic;
+use chronik_registry::api::{Request, may_read};
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::{Code, Error, State, Version};
+use chronik_registry_service::{Registry, RegistryAnswer, Snapshot};
+use chronik_runtime::audit::{AuditEvent, Outcome};
+use chronik_runtime::heavy::{self, Meter};
+use chronik_runtime::owner::{Owner, Party};
+use chronik_schema::Schema;
+use chronik_security::Principal;
+use chronik_security::sasl::Identity;
+use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
+use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
+
+use crate::auth::login::{self, Credentials};
+use crate::client::{Client, Identification, Peer};
+use crate::context::shared::Shared;
+use crate::context::{HTTP, RequestContext};
+
+/// The client id under which quotas apply.
+const CLIENT_ID: &str = "chronik-http";
+/// How long an append or a read may take, with its retries.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A client whose principal is known.
+#[derive(Clone)]
+pub struct HttpClient {
+    /// Its throttle is shared by the steps of one request. Its API, Metadata, has no byte quota.
+    context: RequestContext,
+}
+
+/// A version, and its parsed schema.
+pub type ParsedVersion = (Arc<Version>, Arc<Schema>);
+
+/// The registry at one moment, as far as a client may see it.
+pub struct Schemas {
+    registry: Arc<Registry>,
+    snapshot: Arc<Snapshot>,
+    context: RequestContext,
+}
+
+impl Schemas {
+    /// Returns the version that a record of a topic names, and its parsed schema; `None` if it is unknown or
+    /// the client may not read it. This may take milliseconds.
+    pub fn of_record(&self, place: (&str, Part), identifier: Identifier) -> Option<ParsedVersion> {
+        self.parsed(self.snapshot.state.version_to_decode(place, identifier)?).ok()
+    }
+
+    /// Parses the version that `find` picks. This may take milliseconds.
+    pub fn pick(
+        &self,
+        find: impl FnOnce(&State) -> Option<&Arc<Version>>,
+    ) -> Result<Option<ParsedVersion>, Error> {
+        find(&self.snapshot.state).map(|version| self.parsed(version)).transpose()
+    }
+
+    fn parsed(&self, version: &Arc<Version>) -> Result<ParsedVersion, Error> {
+        if !may_read(&self.snapshot.state, &self.context, version) {
+            return Err(Code::Forbidden
+                .with("Reading this schema needs the operation Describe on its subject's topic."));
+        }
+        Ok((Arc::clone(version), self.registry.parse(&self.snapshot.state, version)?))
+    }
+}
+
+impl HttpClient {
+    pub(crate) fn new(
+        shared: &Arc<Shared>,
+        listener: Arc<str>,
+        address: IpAddr,
+        principal: Arc<Principal>,
+    ) -> Self {
+        let identification = Identification::Known(principal);
+        let peer = Peer {
+            listener: Listener::Broker,
+            listener_name: listener,
+            address,
+            port: 0,
+            reached: None,
+            identification,
+        };
+        let client = Arc::new(Client::new(peer, 0, shared.unsent.connection()));
+        let header = RequestHeader {
+            api: ApiKey::Metadata,
+            version: 0,
+            correlation_id: 0,
+            client_id: CLIENT_ID.into(),
+        };
+        let context = RequestContext::new(shared, &client, &header, &Arc::default());
+        HttpClient { context: RequestContext { is_http: true, ..context } }
+    }
+
+    /// Returns the same client with the budget of a new request.
+    #[must_use]
+    pub fn for_next_request(&self) -> HttpClient {
+        HttpClient { context: RequestContext { throttle: Arc::default(), ..self.context.clone() } }
+    }
+
+    /// Returns whose share of the node the client uses.
+    pub fn party(&self) -> Party {
+        self.context.party()
+    }
+
+    /// Holds back the response while the client is over its quota.
+    async fn throttle(&self) {
+        let time = self.context.throttle.take();
+        if !time.is_zero() {
+            self.context.cluster().env.sleep(time).await;
+        }
+    }
+
+    /// Checks credentials as the SASL mechanisms of the client's listener would. A failure is delayed.
+    pub async fn log_in(&self, credentials: Credentials) -> Option<Identity> {
+        let shared = Arc::clone(&self.context.shared);
+        let peer = &self.context.client.peer;
+        let cluster = self.context.cluster();
+        let logins = &self.context.shared.logins;
+        let security = Arc::clone(cluster.config().security.listener(&peer.listener_name)?);
+        let delay = Duration::from_millis(security.sasl.failure_delay_ms);
+        let claimed: Name =
+            if let Credentials::Basic(user, _) = &credentials { user.as_str().into() } else { "".into() };
+        let party = match &credentials {
+            Credentials::Basic(user, password) if logins.passwords.has(&*cluster.env, user, password) => {
+                Party::User(Arc::clone(&claimed))
+            }
+            _ => Party::Strangers,
+        };
+        let owner = Owner { party, address: Some(peer.address), client: claimed };
+        let check = move |_: &Meter<'_>| {
+            let identity = login::check(&shared.cluster, &shared.logins, &security, &credentials)?;
+            if let Credentials::Basic(user, password) = &credentials {
+                shared.logins.passwords.insert(&*shared.cluster.env, user, password);
+            }
+            Some(identity)
+        };
+        let identity = heavy::run(&cluster.env, &owner, Duration::MAX, check).await;
+        if let Some(identity) = &identity {
+            self.audit_login(Some(&identity.principal), Outcome::LoggedIn);
+        } else {
+            self.audit_failed_login("wrong credentials");
+            cluster.env.sleep(delay).await;
+        }
+        identity
+    }
+
+    /// Records in the audit log that credentials were refused, unless too many were lately.
+    pub fn audit_failed_login(&self, because: &str) {
+        if let Some(left_out) = self.context.shared.logins.failed.take(self.context.cluster().env.elapsed()) {
+            self.audit_login(None, Outcome::NotLoggedIn { because, left_out });
+        }
+    }
+
+    fn audit_login(&self, principal: Option<&dyn Display>, outcome: Outcome<'_>) {
+        let address = self.context.client.peer.address;
+        self.context.cluster().env.audit(&AuditEvent { principal, address, api: HTTP, outcome });
+    }
+
+    /// Runs work that may take long on another thread, in the client's turn and within the budget of its request.
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce(&Meter<'_>) -> T + Send + 'static) -> T {
+        let result = self.context.compute(work).await;
+        self.throttle().await;
+        result
+    }
+
+    fn registry(&self) -> Result<&Arc<Registry>, Error> {
+        let is_off =
+            || Code::NoSuchPath.with("This node has no schema registry: set chronik.registry.listener.");
+        self.context.shared.registry.as_ref().ok_or_else(is_off)
+    }
+
+    /// Answers a request of the registry's API.
+    pub async fn ask_registry(&self, request: Arc<Request>) -> Result<RegistryAnswer, Error> {
+        let answer = self.registry()?.ask(Arc::new(self.context.clone()), request).await;
+        self.throttle().await;
+        answer
+    }
+
+    /// Returns the registry's schemas: with `is_current`, all that were registered before this call.
+    pub async fn schemas(&self, is_current: bool) -> Result<Schemas, Error> {
+        let registry = Arc::clone(self.registry()?);
+        let snapshot = if is_current { registry.catch_up().await? } else { registry.loaded().await? };
+        Ok(Schemas { registry, snapshot, context: self.context.clone() })
+    }
+
+    pub fn principal(&self) -> &Principal {
+        &self.context.principal
+    }
+
+    /// Returns the node's tables, if it has an object store. The caller authorizes what it serves of them.
+    pub fn tables(&self) -> Option<&Arc<chronik_table_service::Tables>> {
+        self.context.shared.tables.as_ref()
+    }
+
+    /// Whether the client may describe a topic. A refusal is not audited, as when topics are listed.
+    pub fn may_describe(&self, topic: &str) -> bool {
+        self.context.may_describe(topic)
+    }
+
+    /// Authorizes reading a topic, which need not exist any more.
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED`.
+    pub fn authorize_read(&self, topic: &str) -> Result<(), ErrorCode> {
+        self.context.authorize_topic(Operation::Read, topic)
+    }
+
+    /// Charges bytes to the client's fetch quota, and waits while it is over that.
+    pub async fn charge_read(&self, bytes: usize) {
+        self.context.with_api(ApiKey::Fetch).charge_bytes(bytes);
+        self.throttle().await;
+    }
+
+    /// Returns the ids of the brokers that are not fenced.
+    pub fn brokers(&self) -> Vec<NodeId> {
+        let image = self.context.cluster().image();
+        image.state.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).collect()
+    }
+
+    /// Returns the topics that the client may describe, without internal ones. This may take long.
+    pub fn topics(&self) -> Vec<Name> {
+        let context = &self.context;
+        let image = self.context.cluster().image();
+        let is_listed = |topic: &&Arc<Topic>| !topic.is_internal() && context.may_describe(&topic.name);
+        image.state.topics().filter(is_listed).map(|topic| topic.name.clone()).collect()
+    }
+
+    /// Looks up a topic, and authorizes an operation on it.
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED`, `UNKNOWN_TOPIC_OR_PARTITION`.
+    pub fn topic(&self, name: &str, operation: Operation) -> Result<Topic, ErrorCode> {
+        let image = self.context.cluster().image();
+        self.context.topic(&image.state, &TopicKey::Name(name.into()), operation).cloned()
+    }
+
+    /// Returns the size of the largest batch that a topic takes, as far as this node's configuration tells.
+    pub fn batch_bytes_max(&self, topic: &Topic) -> usize {
+        let config = self.context.cluster().topic_config(&self.context.image(), &topic.name);
+        config.max_message_bytes.min(config.segment_bytes) as usize
+    }
+
+    /// Returns how long the client must wait before it may produce, or with `reads` read, more bytes.
+    pub fn quota_debt(&self, reads: bool) -> Option<Duration> {
+        self.context.with_api(if reads { ApiKey::Fetch } else { ApiKey::Produce }).byte_debt()
+    }
+
+    /// Appends a batch with acks=all, at least once, if the client may write to the topic. Returns its base offset.
+    ///
+    /// # Errors
+    /// The refusal, or the leader's error with its message if it sent one.
+    pub async fn append(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        batch: Bytes,
+    ) -> Result<Offset, chronik_client::Error> {
+        let context = self.context.with_api(ApiKey::Produce);
+        context.topic_to_write(&context.image().state, &TopicKey::Id(topic.id))?;
+        context.charge_bytes(batch.len());
+        let appended =
+            self.context.cluster().topic_client("http").append(topic.id, index, batch, TIMEOUT).await;
+        self.throttle().await;
+        appended
+    }
+
+    /// Reads from a topic that [`HttpClient::topic`] has authorized for reading: from an offset, or else from
+    /// the log's start. It does not wait for new records.
+    ///
+    /// # Errors
+    /// The leader's error, such as `OFFSET_OUT_OF_RANGE`.
+    pub async fn read(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        from: Option<Offset>,
+        bytes_max: usize,
+        is_committed: bool,
+    ) -> Result<Fetched, ErrorCode> {
+        let context = self.context.with_api(ApiKey::Fetch);
+        let client = self.context.cluster().topic_client("http");
+        let from = match from {
+            Some(from) => from,
+            None => client.offset(topic.id, index, EARLIEST, TIMEOUT).await?,
+        };
+        let bytes_max = bytes_max.min(context.bytes_left()).clamp(1, i32::MAX as usize) as i32;
+        let fetched = client
+            .read(topic.id, index, from, Read { bytes_max, wait: Duration::ZERO, is_committed }, TIMEOUT)
+            .await?;
+        context.charge_bytes(fetched.records.len());
+        self.throttle().await;
+        Ok(fetched)
+    }
+}

@@ -1,0 +1,64 @@
+//! The list of services. They start in its order and stop in reverse, and their metrics and health are read from it.
+//!
+//! A new service is a crate on top of `core` that implements [`Service`], and a row here.
+
+use std::sync::Arc;
+
+use chronik_broker_core::{BrokerCore, Service};
+use chronik_mirror_service::Mirrors;
+use chronik_registry_service::Registry;
+use chronik_schedule_service::Schedules;
+use chronik_share_service::Shares;
+use chronik_table_service::Tables;
+use chronik_tier_service::Tiering;
+
+use super::table_schemas::TableSchemas;
+
+/// The services of a node, and by name those that requests call.
+pub(super) struct Services {
+    pub(super) all: Vec<Arc<dyn Service>>,
+    pub(super) shares: Arc<Shares>,
+    pub(super) registry: Option<Arc<Registry>>,
+    pub(super) tiering: Option<Arc<Tiering>>,
+    pub(super) mirrors: Arc<Mirrors>,
+    pub(super) schedules: Arc<Schedules>,
+    pub(super) tables: Option<Arc<Tables>>,
+}
+
+impl Services {
+    pub(super) fn new(core: &BrokerCore) -> Services {
+        let tiering = Tiering::new(&core.coordinators);
+        let registry = Registry::new(&core.coordinators);
+        let shares = Shares::new(&core.coordinators, registry.clone().map(|registry| registry as _));
+        let mirrors = Mirrors::new(&core.coordinators);
+        let schedules = Schedules::new(&core.coordinators);
+        let schemas = registry.clone().map(|registry| {
+            Arc::new(TableSchemas { registry, cluster: Arc::clone(&core.coordinators.cluster) }) as _
+        });
+        let tables = Tables::new(&core.coordinators, schemas);
+        let rows = [
+            row(Some(&core.replicas)),
+            row(Some(&core.coordinators)),
+            row(Some(&shares)),
+            row(tiering.as_ref()),
+            row(registry.as_ref()),
+            row(Some(&mirrors)),
+            row(Some(&schedules)),
+            row(tables.as_ref()),
+        ];
+        Services {
+            all: rows.into_iter().flatten().collect(),
+            shares,
+            registry,
+            tiering,
+            mirrors,
+            schedules,
+            tables,
+        }
+    }
+}
+
+/// A service that the configuration leaves out is `None`.
+fn row(service: Option<&Arc<impl Service + 'static>>) -> Option<Arc<dyn Service>> {
+    Some(Arc::clone(service?) as _)
+}

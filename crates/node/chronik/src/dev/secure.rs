@@ -1,0 +1,131 @@
+//! `chronik dev --secure`: generates what a cluster with TLS, SASL and ACLs needs: a CA, a certificate for the nodes, a
+//! super user, and that user's client properties.
+//!
+//! The files are stored next to the cluster's data and reused by the next run.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use chronik_metadata::records::UserScramCredentialRecord;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose,
+};
+
+use crate::first_users;
+
+/// The name of the super user.
+pub const USER: &str = "admin";
+const PASSWORD_BYTES: usize = 15;
+
+/// The certificates and credentials of a secure development cluster.
+pub struct Secured {
+    dir: PathBuf,
+    /// The password with which the nodes authenticate to each other, generated for each run.
+    node_password: String,
+    /// The SCRAM credentials to format a new cluster with. Empty if the cluster already exists.
+    pub users: Vec<UserScramCredentialRecord>,
+}
+
+impl Secured {
+    /// Generates the certificates and the user, if the cluster is new. Files from a failed first start are replaced.
+    ///
+    /// # Errors
+    /// The files cannot be written, or the cluster was created without `--secure`.
+    pub fn prepare(root: &Path, is_new: bool) -> Result<Secured> {
+        let mut secured = Secured { dir: root.join("secure"), node_password: password(), users: Vec::new() };
+        if !is_new {
+            if secured.client_file().exists() {
+                return Ok(secured);
+            }
+            bail!(
+                "{} holds a cluster that was made without --secure: choose another --data-dir",
+                root.display()
+            );
+        }
+        fs::create_dir_all(&secured.dir).with_context(|| format!("make {}", secured.dir.display()))?;
+        secured.make_certificates().context("make certificates")?;
+        secured.make_user()?;
+        Ok(secured)
+    }
+
+    /// Returns the path of the file to pass to `--command-config`.
+    pub fn client_file(&self) -> PathBuf {
+        self.dir.join("client.properties")
+    }
+
+    /// Returns the security settings for every node.
+    pub fn settings(&self) -> Vec<(&'static str, String)> {
+        let of = |name: &str| self.dir.join(name).display().to_string();
+        let jaas = format!(
+            "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" password=\"{0}\" user_node=\"{0}\";",
+            self.node_password
+        );
+        vec![
+            ("listener.security.protocol.map", "SASL_SSL:SASL_SSL,CONTROLLER:SASL_SSL".to_owned()),
+            ("inter.broker.listener.name", "SASL_SSL".to_owned()),
+            ("sasl.enabled.mechanisms", "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN".to_owned()),
+            ("sasl.mechanism.inter.broker.protocol", "PLAIN".to_owned()),
+            ("sasl.mechanism.controller.protocol", "PLAIN".to_owned()),
+            ("listener.name.sasl_ssl.plain.sasl.jaas.config", jaas.clone()),
+            ("listener.name.controller.plain.sasl.jaas.config", jaas),
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned()),
+            ("super.users", format!("User:node;User:{USER}")),
+            ("ssl.keystore.type", "PEM".to_owned()),
+            ("ssl.keystore.location", of("node.pem")),
+            ("ssl.truststore.type", "PEM".to_owned()),
+            ("ssl.truststore.location", of("ca.pem")),
+        ]
+    }
+
+    fn make_certificates(&self) -> Result<()> {
+        let mut authority = CertificateParams::new(Vec::new())?;
+        authority.distinguished_name.push(DnType::CommonName, "chronik dev");
+        authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        // The CA's key is not saved, since it signs only this one certificate.
+        let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
+        let mut node = CertificateParams::new(["localhost", "127.0.0.1", "::1"].map(str::to_owned))?;
+        node.distinguished_name.push(DnType::CommonName, "localhost");
+        node.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+        let key = KeyPair::generate()?;
+        let certificate = node.signed_by(&key, &authority)?;
+        self.write("ca.pem", &authority.pem())?;
+        self.write("node.pem", &format!("{}{}", key.serialize_pem(), certificate.pem()))
+    }
+
+    fn make_user(&mut self) -> Result<()> {
+        let password = password();
+        for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+            self.users.push(first_users::parse(&format!("{mechanism}=[name={USER},password={password}]"))?);
+        }
+        let trusted = self.dir.join("ca.pem");
+        let properties = format!(
+            "security.protocol=SASL_SSL\n\
+             sasl.mechanism=SCRAM-SHA-512\n\
+             sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{USER}\" password=\"{password}\";\n\
+             ssl.truststore.type=PEM\n\
+             ssl.truststore.location={}\n",
+            trusted.display()
+        );
+        self.write("client.properties", &properties)
+    }
+
+    fn write(&self, name: &str, text: &str) -> Result<()> {
+        let path = self.dir.join(name);
+        let file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&path);
+        file.and_then(|mut file| file.write_all(text.as_bytes()))
+            .with_context(|| format!("write {}", path.display()))
+    }
+}
+
+/// Returns a random password, which may also be a part of a URL.
+pub fn password() -> String {
+    URL_SAFE_NO_PAD.encode(rand::random::<[u8; PASSWORD_BYTES]>())
+}

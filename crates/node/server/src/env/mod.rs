@@ -1,0 +1,287 @@
+//! The environment of a real node: tokio's timers and tasks, the system's clock and randomness, and threads for
+//! blocking work.
+//!
+//! Inline work blocks the calling thread, after tokio has moved its other tasks elsewhere, because syncing a small
+//! append costs less than two thread wake-ups. Control, background and maintenance work each have their own threads: a
+//! sync that a client waits for never queues behind log cleaning, and the quorum never queues behind either. CPU-heavy
+//! work has its own threads too, for half of the cores, and a few more so that no client waits for another's long job.
+//! Bulk work has threads of a low priority, from its first job on.
+
+pub(crate) mod audit;
+mod fair_queue;
+pub(crate) mod lane;
+mod link;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use chronik_config::{BrokerConfig, Lookup, NodeConfig};
+use chronik_net::clock;
+use chronik_net::kerberos;
+use chronik_net::source;
+use chronik_net::url::{self, Body, Query};
+use chronik_runtime::audit::AuditEvent;
+use chronik_runtime::env::{
+    Blocking, Connecting, Destination, Dial, Env, Exchanging, OwnedTask, Post, PostError, Posting, Reading,
+    Task, Urgency,
+};
+use chronik_runtime::owner::Owner;
+use chronik_runtime::store::Store;
+use chronik_security::sasl::JaasEntry;
+use chronik_types::Millis;
+use tokio::runtime::Handle;
+use tracing::{Instrument, Span};
+
+use audit::AuditLog;
+use lane::{Lane, Limits, WeakLane};
+use link::Connector;
+
+use crate::logging;
+use crate::process::memory;
+
+/// The number of threads for background work, and again for reading ahead and for maintenance. They mostly wait for
+/// the disk, so they may outnumber the cores.
+const THREADS: usize = 3;
+/// A sync that takes longer counts as stuck, and another thread is started so that other disks are not blocked.
+const SYNC_STUCK_AFTER: Duration = Duration::from_millis(100);
+/// The same threshold for maintenance jobs, which often take long for good reasons.
+const MAINTENANCE_STUCK_AFTER: Duration = Duration::from_secs(5);
+/// The hard limit on each of these kinds of threads, however many are stuck.
+const DISK_THREADS_MAX: usize = 64;
+/// A heavy job that takes longer gets company, and the operating system divides the processors.
+const HEAVY_LONG_AFTER: Duration = Duration::from_millis(20);
+/// The threads for that company. They are few, because a heavy job can take much memory.
+const HEAVY_SPARE_THREADS: usize = 4;
+
+/// How many bulk jobs run at a time, and their nice value.
+const BULK_THREADS: usize = 3;
+const BULK_NICE: i32 = 15;
+
+/// The environment of a real node.
+pub(crate) struct TokioEnv {
+    runtime: Handle,
+    started: Instant,
+    control: Lane,
+    background: Lane,
+    read_ahead: Lane,
+    maintenance: Lane,
+    heavy: Lane,
+    /// `None` if its first thread could not be started.
+    bulk: OnceLock<Option<Lane>>,
+    connector: Arc<Connector>,
+    for_mirrors: Arc<source::Allowed>,
+    audit: Option<AuditLog>,
+    store: Option<Arc<dyn Store>>,
+    span: Span,
+}
+
+impl TokioEnv {
+    /// Creates the environment and its threads. Outgoing connections use the configuration in `in_force`. Its work is
+    /// logged within `span`, and audit events go to `audit`, if given.
+    ///
+    /// # Errors
+    /// A thread cannot be started, the object store cannot be opened, or the token or ticket for the controllers cannot
+    /// be fetched.
+    pub(crate) fn new(
+        runtime: Handle,
+        node: &NodeConfig,
+        in_force: Arc<ArcSwap<BrokerConfig>>,
+        audit: Option<AuditLog>,
+        span: Span,
+    ) -> anyhow::Result<Arc<TokioEnv>> {
+        let processors = thread::available_parallelism().map_or(1, usize::from);
+        let for_disk = |name, jobs_max, stuck_after| {
+            Lane::new(name, Limits { jobs_max, stuck_after, threads_max: DISK_THREADS_MAX }, &span)
+        };
+        let control = for_disk("chronik-control", 1, Duration::ZERO)?;
+        let background = for_disk("chronik-disk", THREADS, SYNC_STUCK_AFTER)?;
+        let read_ahead = for_disk("chronik-read", THREADS, SYNC_STUCK_AFTER)?;
+        let maintenance = for_disk("chronik-maint", THREADS, MAINTENANCE_STUCK_AFTER)?;
+        let jobs_max = (processors / 2).max(1);
+        let limits =
+            Limits { jobs_max, stuck_after: HEAVY_LONG_AFTER, threads_max: jobs_max + HEAVY_SPARE_THREADS };
+        let heavy = Lane::new("chronik-heavy", limits, &span)?;
+        let connector = Arc::new(span.in_scope(|| Connector::new(node, &in_force))?);
+        let started = Instant::now();
+        Ok(Arc::new(TokioEnv {
+            runtime,
+            started,
+            control,
+            background,
+            read_ahead,
+            maintenance,
+            heavy,
+            bulk: OnceLock::new(),
+            connector,
+            for_mirrors: Arc::new(source::Allowed {
+                secrets_dir: node.mirror_secrets_dir.clone(),
+                aws_hosts: node.mirror_aws_hosts.clone(),
+                aws_keys: chronik_object_store::aws_keys,
+            }),
+            audit,
+            store: node
+                .tier
+                .as_ref()
+                .map(|tier| chronik_object_store::open_for_node(tier, memory::give_back_if_due))
+                .transpose()?,
+            span,
+        }))
+    }
+
+    /// Returns the thread pools that may touch its files, which end once nothing of the node is left.
+    pub(crate) fn lanes(&self) -> [WeakLane; 5] {
+        [&self.control, &self.background, &self.read_ahead, &self.maintenance, &self.heavy]
+            .map(Lane::downgrade)
+    }
+
+    fn block_in_bulk(&self, work: Blocking) {
+        let limits =
+            Limits { jobs_max: BULK_THREADS, stuck_after: Duration::ZERO, threads_max: BULK_THREADS };
+        let Some(lane) = self.bulk.get_or_init(|| Lane::new("chronik-bulk", limits, &self.span).ok()) else {
+            return self.block(Urgency::Heavy, work);
+        };
+        lane.push(catching_panics(Box::new(|| {
+            chronik_os::set_thread_nice(BULK_NICE);
+            work();
+        })));
+    }
+
+    /// Has `send` make a blocking HTTP request on another thread.
+    fn send<T, F>(&self, request: &Post<'_>, send: F) -> impl Future<Output = anyhow::Result<T>> + use<T, F>
+    where
+        T: Send + 'static,
+        F: FnOnce(&str, Body<'_>, &dyn Lookup) -> anyhow::Result<T> + Send + 'static,
+    {
+        let url = request.url.to_owned();
+        let authorization = request.authorization.map(str::to_owned);
+        let tls =
+            BTreeMap::from_iter(request.truststore.map(|path| ("ssl.truststore.location", path.to_owned())));
+        let content_type = request.content_type;
+        let content = request.body.clone();
+        let sent = self.runtime.spawn_blocking(move || {
+            send(&url, Body { authorization: authorization.as_deref(), content_type, content }, &tls)
+        });
+        async move { sent.await.unwrap_or_else(|error| Err(error.into())) }
+    }
+
+    /// Runs a blocking read on another thread.
+    fn read(&self, read: impl FnOnce() -> anyhow::Result<Bytes> + Send + 'static) -> Reading {
+        let read = self.runtime.spawn_blocking(read);
+        Box::pin(async move {
+            let read = read.await.map_err(|error| error.to_string())?;
+            read.map_err(|error| format!("{error:#}"))
+        })
+    }
+}
+
+/// Wraps a CPU-heavy job so that a panic does not abort the process. Such jobs work on client input and touch no log,
+/// so a panic only fails the connection that waits for the job.
+fn catching_panics(work: Blocking) -> Blocking {
+    Box::new(|| drop(std::panic::catch_unwind(std::panic::AssertUnwindSafe(work))))
+}
+
+impl Env for TokioEnv {
+    fn now(&self) -> Millis {
+        clock::now()
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    fn random(&self) -> u128 {
+        rand::random()
+    }
+
+    fn sleep(&self, duration: Duration) -> Task {
+        // Enter the runtime, because this is also called from the lanes' threads.
+        let _context = self.runtime.enter();
+        Box::pin(tokio::time::sleep(duration))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the task has an owner")]
+    fn spawn(&self, task: OwnedTask) {
+        self.runtime.spawn(task.into_future().instrument(self.span.clone()));
+    }
+
+    fn connect(&self, host: &str, port: u16, to: Destination) -> Connecting {
+        let connector = Arc::clone(&self.connector);
+        let host = host.to_owned();
+        Box::pin(async move { connector.connect(&host, port, to).await })
+    }
+
+    fn dial(&self, client: &str) -> Dial {
+        source::dial(Arc::clone(&self.for_mirrors), client)
+    }
+
+    fn store(&self) -> Option<Arc<dyn Store>> {
+        self.store.clone()
+    }
+
+    fn read_url(&self, url: &str, jaas: Option<&str>) -> Reading {
+        let url = url.to_owned();
+        let jaas = jaas.map(JaasEntry::parse).transpose();
+        self.read(move || url::read(&url, &Query::get(&jaas?.unwrap_or_default())))
+    }
+
+    fn read_krb5_conf(&self) -> Reading {
+        self.read(|| kerberos::files::krb5_text().map(Bytes::from))
+    }
+
+    fn post(&self, post: &Post<'_>) -> Posting {
+        let send =
+            self.send(post, |url, body, tls| url::read(url, &Query { post: Some(body), ..Query::get(tls) }));
+        Box::pin(async move {
+            let sent = send.await;
+            sent.map(drop).map_err(|error| PostError {
+                is_transient: url::is_transient(&error),
+                reason: format!("{error:#}"),
+            })
+        })
+    }
+
+    fn exchange(&self, method: &'static str, request: &Post<'_>) -> Exchanging {
+        let send = self.send(request, move |url, body, tls| url::exchange(method, url, body, tls));
+        Box::pin(async move { send.await.map_err(|error| format!("{error:#}")) })
+    }
+
+    fn block(&self, urgency: Urgency, work: Blocking) {
+        match urgency {
+            Urgency::Inline => tokio::task::block_in_place(work),
+            Urgency::Control | Urgency::Handover => self.control.push(work),
+            Urgency::Background => self.background.push(work),
+            Urgency::ReadAhead => self.read_ahead.push(work),
+            Urgency::Maintenance => self.maintenance.push(work),
+            Urgency::Heavy => self.block_for(&Owner::node(""), work),
+            Urgency::Bulk => self.block_in_bulk(work),
+        }
+    }
+
+    fn block_for(&self, owner: &Owner, work: Blocking) {
+        self.heavy.push_for(owner, catching_panics(work));
+    }
+
+    fn log_levels(&self) -> Vec<(String, String)> {
+        logging::levels()
+    }
+
+    fn set_log_level(&self, logger: &str, level: Option<&str>) {
+        logging::set_level(logger, level);
+    }
+
+    fn audit(&self, event: &AuditEvent<'_>) {
+        if let Some(log) = &self.audit {
+            log.write(event);
+        }
+    }
+
+    fn halt(&self, reason: &str) {
+        tracing::error!(reason, "halting the node");
+        logging::flush();
+        std::process::exit(1);
+    }
+}

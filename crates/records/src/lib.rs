@@ -1,3 +1,0 @@
-//! Kafka's formats of records, byte for byte: [`batch`] has the record batches of every topic.
-
-pub mod batch;

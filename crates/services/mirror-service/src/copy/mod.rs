@@ -1,0 +1,631 @@
+//! Copies the mirrored partitions that this broker leads. It fetches as a consumer that reads uncommitted records, and
+//! appends as a follower does.
+//!
+//! A partition waits, is [prepared](prepare), and is then fetched until something goes wrong. Every setback sends it back
+//! to the beginning, where its log is compared with the source's again. So a failure is never stored: each leader finds it
+//! anew, and it ends by itself if the source gets its records back.
+
+mod fetcher;
+mod lag;
+mod position;
+mod prepare;
+mod recover;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::replicas::replication::Key;
+use chronik_broker_core::replicas::replication::session::is_session_error;
+use chronik_client::route::Leader;
+use chronik_config::{MirrorState, MirroredTopic};
+use chronik_metadata::cluster::Topic;
+use chronik_metadata::mirror::{Failure, PartitionStatus, Remedy};
+use chronik_replica::partition::{Partition, persist_starts};
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::blocking;
+use chronik_runtime::wait::unless;
+use chronik_types::{LeaderEpoch, Millis, Offset, PartitionMap, TopicId};
+use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, select};
+use futures_util::stream::FuturesUnordered;
+
+use crate::mirror::{Mirror, View};
+use fetcher::{Applied, Fetched, Fetcher, FetcherId, NotApplied, Received};
+use lag::Lag;
+use position::{Gaps, Position, Setback};
+pub(crate) use prepare::batch_at;
+use prepare::{Assigned, History, Prepared};
+
+const BACKOFF: Backoff = Backoff::from_millis(20, 1000);
+/// How often a failed partition is compared with the source again.
+const RECHECK: Duration = Duration::from_secs(10);
+/// The least time between two rounds of preparations, and between two looks at the logs' starts.
+const TICK: Duration = Duration::from_millis(20);
+/// A partition that is more offsets than this behind is a backlog.
+const BACKLOG: i64 = 100_000;
+/// The longest that a source's wish for a pause is granted.
+const THROTTLE_MAX: Duration = Duration::from_mins(1);
+
+/// The copies of one mirror on this broker.
+#[derive(Default)]
+pub(crate) struct Copies {
+    copies: PartitionMap<Key, Copy>,
+    /// Each topic as it was when its partitions were assigned; `None` if that is to be repeated.
+    topics: BTreeMap<TopicId, (Arc<Topic>, Option<MirroredTopic>)>,
+    fetchers: BTreeMap<FetcherId, Fetcher>,
+    /// The copies that wait, by when they are due. An entry with an old ticket is skipped.
+    waiting: BTreeSet<(Duration, Ticket)>,
+    /// The copies whose log start is to rise when enough is committed.
+    raising: BTreeSet<Key>,
+    next_tick: Duration,
+    /// The elapsed time before which the mirror's own limit allows no fetch.
+    throttled_until: Duration,
+    tickets: u64,
+}
+
+/// Names a copy in one of its steps, so that the result of an earlier step is not taken for this one's.
+type Ticket = (Key, u64);
+
+struct Copy {
+    assigned: Assigned,
+    ticket: u64,
+    step: Step,
+    history: History,
+    failures: u32,
+    error: Option<String>,
+    failure: Option<Failure>,
+    lag: Lag,
+    /// The time of the last record.
+    last_record: Option<Millis>,
+    /// That time before the last append, which began only when all else was committed.
+    earlier_record: Option<Millis>,
+    /// When the log was last seen empty.
+    was_empty: Option<Millis>,
+    /// Where the log must start for the copy to go on.
+    start: Offset,
+    /// The source's log start, which this one follows.
+    source_start: Offset,
+}
+
+enum Step {
+    /// Also while it is being prepared.
+    Waiting,
+    /// The topic is recovering, and this log is a part of the source's.
+    Compared,
+    Fetching {
+        fetcher: FetcherId,
+        source_epoch: LeaderEpoch,
+        position: Position,
+        is_answered: bool,
+    },
+}
+
+enum Event {
+    Prepared(Vec<Ticket>, Vec<Result<Prepared, Setback>>),
+    Fetched(FetcherId, Fetched),
+    Applied(FetcherId, Millis, Vec<Ticket>, Vec<Result<Applied, NotApplied>>),
+    Nothing,
+}
+
+type Running<'a> = FuturesUnordered<BoxFuture<'a, Event>>;
+
+pub(crate) async fn run(mirror: Arc<Mirror>) {
+    let mut running = Running::new();
+    let mut view = mirror.view();
+    mirror.copies.lock().assign(&mirror, &view);
+    loop {
+        let wake = mirror.copies.lock().start_due(&mirror, &view, &running);
+        let timer = match wake {
+            Some(at) => mirror.env().sleep(at.saturating_sub(mirror.env().elapsed())),
+            None => Box::pin(std::future::pending()),
+        };
+        let changed = mirror.until(|now| (!Arc::ptr_eq(&now.image, &view.image)).then_some(()));
+        let next = async {
+            match running.next().await {
+                Some(event) => event,
+                None => std::future::pending().await,
+            }
+        };
+        let event = unless(next, select(Box::pin(changed), timer)).await;
+        let before = std::mem::replace(&mut view, mirror.view());
+        let mut copies = mirror.copies.lock();
+        if !Arc::ptr_eq(&before.image, &view.image) {
+            copies.assign(&mirror, &view);
+        }
+        match event {
+            Some(Event::Prepared(tickets, results)) => copies.prepared(&mirror, tickets, results),
+            Some(Event::Fetched(id, fetched)) => running.extend(copies.fetched(&mirror, &view, id, fetched)),
+            Some(Event::Applied(id, sent, tickets, results)) => {
+                copies.applied(&mirror, &view, (id, sent), tickets, results);
+            }
+            Some(Event::Nothing) | None => {}
+        }
+    }
+}
+
+impl Copy {
+    fn committed(&self) -> Offset {
+        self.assigned.partition.offsets().map_or(Offset::NONE, |offsets| offsets.high_watermark)
+    }
+
+    /// When the source last said that nothing has changed.
+    fn unchanged(&self, fetchers: &BTreeMap<FetcherId, Fetcher>) -> Option<Millis> {
+        let Step::Fetching { fetcher, is_answered: true, .. } = &self.step else { return None };
+        fetchers.get(fetcher)?.answered
+    }
+
+    fn gaps(&self, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Gaps {
+        let settings = self.assigned.partition.settings();
+        if !settings.topic.cleanup_compact {
+            return Gaps::Filled;
+        }
+        // A tombstone that the copy lacks was written after each of these times.
+        let complete = self.lag.as_of(self.committed(), self.unchanged(fetchers));
+        let since = complete
+            .max(self.was_empty)
+            .max(self.last_record.filter(|time| *time <= now))
+            .max(Some(self.assigned.of.since));
+        let behind = now.0.saturating_sub(since.map_or(0, |since| since.0));
+        if behind > settings.log.delete_retention_ms { Gaps::Refused } else { Gaps::Kept }
+    }
+}
+
+impl Copies {
+    /// Describes a partition that this broker leads.
+    pub(crate) fn status(&self, partition: &Partition, end: Offset, now: Millis) -> PartitionStatus {
+        let name = &partition.name;
+        let status = PartitionStatus {
+            topic: name.topic.to_string(),
+            partition: name.partition.0,
+            end: end.0,
+            ..Default::default()
+        };
+        let Some(copy) = self.copies.get(&(partition.topic_id, name.partition)) else { return status };
+        // A record that the source does not have says nothing about what the copy lacks.
+        let may_differ = copy.assigned.of.state == MirrorState::Recovering
+            || copy.failure.as_ref().is_some_and(|failure| failure.remedy != Remedy::AcceptGaps);
+        let is_committed = partition.offsets().is_ok_and(|offsets| offsets.log_end <= end);
+        let last_record = if is_committed { copy.last_record } else { copy.earlier_record };
+        let last_record = last_record.filter(|time| !may_differ && end > Offset::ZERO && *time <= now);
+        let as_of = copy.lag.as_of(end, copy.unchanged(&self.fetchers)).or(last_record);
+        PartitionStatus {
+            source_end: copy.lag.source_end().map(|end| end.0),
+            lag_ms: as_of.map(|as_of| now.0.saturating_sub(as_of.0).max(0)),
+            is_verified: matches!(copy.step, Step::Fetching { is_answered: true, .. }),
+            is_compared: matches!(copy.step, Step::Compared)
+                || copy.assigned.of.state == MirrorState::Recovering && copy.failure.is_some(),
+            error: copy.error.clone(),
+            failure: copy.failure.clone(),
+            ..status
+        }
+    }
+
+    /// Whether a partition is being copied, and has not failed.
+    pub(crate) fn is_sound(&self, key: Key) -> bool {
+        self.copies.get(&key).is_some_and(|copy| copy.failure.is_none())
+    }
+
+    /// Follows a new image. Only the partitions of changed topics are looked at.
+    fn assign(&mut self, mirror: &Mirror, view: &View) {
+        let mut former = std::mem::take(&mut self.topics);
+        for (name, of) in view.topics.iter().filter(|(_, of)| of.state.is_read_only()) {
+            let Some(topic) = view.image.state.topic_named(name) else { continue };
+            let is_same = former
+                .remove(&topic.id)
+                .is_some_and(|(was, before)| Arc::ptr_eq(&was, topic) && before.as_ref() == Some(of));
+            let is_assigned = is_same || self.assign_topic(mirror, topic, of);
+            self.topics.insert(topic.id, (Arc::clone(topic), is_assigned.then(|| of.clone())));
+        }
+        for (id, (topic, _)) in former {
+            topic.partitions.keys().for_each(|index| self.remove((id, *index)));
+        }
+        if self.copies.is_empty() {
+            mirror.note("source", None);
+        }
+    }
+
+    /// Returns false if this broker is to lead a partition whose log is not open.
+    fn assign_topic(&mut self, mirror: &Mirror, topic: &Topic, of: &MirroredTopic) -> bool {
+        let mut is_complete = true;
+        for (&index, registered) in &topic.partitions {
+            let key = (topic.id, index);
+            let leads = registered.leader == mirror.cluster().node_id();
+            let Some(partition) =
+                mirror.coordinators.replicas.partitions.get(topic.id, index).filter(|_| leads)
+            else {
+                is_complete &= !leads;
+                self.remove(key);
+                continue;
+            };
+            let assigned = Assigned { partition, epoch: registered.leader_epoch, of: of.clone() };
+            let history = History { doubt: None, source_epoch: LeaderEpoch::NONE, truncates: false };
+            if let Some(copy) = self.copies.get_mut(&key) {
+                let before = std::mem::replace(&mut copy.assigned, assigned.clone());
+                let is_same_leader =
+                    before.epoch == assigned.epoch && Arc::ptr_eq(&before.partition, &assigned.partition);
+                let is_same_work = before.of == *of
+                    || before.of.state.copies() && of.state.copies() && before.of.since == of.since;
+                if is_same_leader && is_same_work {
+                    continue;
+                }
+                copy.history = history;
+                copy.failures = 0;
+                if of.state == MirrorState::Recovering {
+                    copy.failure = None;
+                    copy.start = Offset::ZERO;
+                    copy.source_start = Offset::ZERO;
+                    copy.lag = Lag::default();
+                    copy.earlier_record = None;
+                }
+            } else {
+                let copy = Copy {
+                    assigned,
+                    ticket: 0,
+                    step: Step::Waiting,
+                    history,
+                    failures: 0,
+                    error: None,
+                    failure: None,
+                    lag: Lag::default(),
+                    last_record: None,
+                    earlier_record: None,
+                    was_empty: None,
+                    start: Offset::ZERO,
+                    source_start: Offset::ZERO,
+                };
+                self.copies.insert(&key, copy);
+            }
+            self.wait(key, (of.state != MirrorState::Paused).then_some(Duration::ZERO));
+        }
+        is_complete
+    }
+
+    fn remove(&mut self, key: Key) {
+        self.wait(key, None);
+        self.copies.remove(&key);
+    }
+
+    /// Ends a copy's step, and has it prepared again at the elapsed time `due`, if ever.
+    fn wait(&mut self, key: Key, due: Option<Duration>) {
+        let Some(copy) = self.copies.get_mut(&key) else { return };
+        copy.lag.settle(copy.committed(), copy.unchanged(&self.fetchers));
+        if let Step::Fetching { fetcher, .. } = std::mem::replace(&mut copy.step, Step::Waiting)
+            && let Some(fetcher) = self.fetchers.get_mut(&fetcher)
+        {
+            fetcher.session.forget(key);
+        }
+        self.tickets += 1;
+        copy.ticket = self.tickets;
+        self.waiting.extend(due.map(|due| (due, (key, copy.ticket))));
+    }
+
+    fn holder(&mut self, (key, ticket): Ticket) -> Option<&mut Copy> {
+        self.copies.get_mut(&key).filter(|copy| copy.ticket == ticket)
+    }
+
+    fn set_back(&mut self, mirror: &Mirror, ticket: Ticket, setback: Setback) {
+        let Some(copy) = self.holder(ticket) else { return };
+        let mut pause = BACKOFF.after(copy.failures);
+        copy.failures = copy.failures.saturating_add(1);
+        let may_truncate = copy.assigned.of.state == MirrorState::Recovering;
+        #[cfg(debug_assertions)]
+        let may_truncate =
+            may_truncate || mirror.has_fault(chronik_runtime::PlantedFault::TruncateMirrorUnasked);
+        let was_truncating = std::mem::take(&mut copy.history.truncates);
+        match setback {
+            Setback::Error(error) => {
+                copy.history.doubt.take_if(|_| was_truncating);
+                copy.error = Some(error);
+            }
+            Setback::Doubt(doubt) => copy.history.doubt = Some(doubt),
+            Setback::Failure(failure) if failure.remedy == Remedy::Truncate && may_truncate => {
+                copy.history.truncates = true;
+            }
+            Setback::Failure(failure) => {
+                if copy.failure.is_none() {
+                    let partition = &copy.assigned.partition.name;
+                    tracing::error!(mirror = %mirror.name, %partition, "the partition is no longer copied: {}", failure.reason);
+                }
+                copy.history.doubt = None;
+                copy.error = None;
+                copy.failure = Some(failure);
+                pause = RECHECK;
+            }
+        }
+        self.wait(ticket.0, Some(mirror.env().elapsed() + pause));
+    }
+
+    /// Starts the preparations and fetches that are due. Returns the elapsed time at which more will be.
+    fn start_due<'a>(
+        &mut self,
+        mirror: &'a Arc<Mirror>,
+        view: &View,
+        running: &Running<'a>,
+    ) -> Option<Duration> {
+        let now = mirror.env().elapsed();
+        let is_cut_off = |_: &FetcherId, fetcher: &mut Fetcher| !fetcher.is_busy && fetcher.is_disconnected();
+        for (id, _) in self.fetchers.extract_if(.., is_cut_off).collect::<Vec<_>>() {
+            self.set_back_all(mirror, id, "the source has closed the connection");
+        }
+        if now >= self.next_tick
+            && (!self.raising.is_empty() || self.waiting.first().is_some_and(|(due, _)| *due <= now))
+        {
+            self.next_tick = now + TICK;
+            self.start_preparations(mirror, now, running);
+            self.raise_starts(mirror, running);
+        }
+        let raises = (!self.raising.is_empty()).then_some(now + 5 * TICK);
+        let mut wake =
+            self.waiting.first().map(|(due, _)| self.next_tick.max(*due)).into_iter().chain(raises).min();
+        self.fetchers
+            .retain(|_, fetcher| fetcher.is_busy || !fetcher.due.is_empty() || !fetcher.session.is_empty());
+        for (&id, fetcher) in self.fetchers.iter_mut().filter(|(_, fetcher)| !fetcher.is_busy) {
+            let allowed = fetcher.throttled_until.max(self.throttled_until);
+            if allowed > now {
+                wake = Some(wake.map_or(allowed, |wake| wake.min(allowed)));
+                continue;
+            }
+            for key in std::mem::take(&mut fetcher.due) {
+                if let Some(Step::Fetching { fetcher: of, source_epoch, position, .. }) =
+                    self.copies.get(&key).map(|copy| &copy.step)
+                    && *of == id
+                {
+                    fetcher.want(key, *source_epoch, position);
+                }
+            }
+            if !fetcher.session.is_empty() {
+                let fetched = fetcher.fetch(mirror, view.config.bytes_per_second.map(|rate| rate / 4));
+                running.push(Box::pin(async move { Event::Fetched(id, fetched.await) }));
+            }
+        }
+        wake
+    }
+
+    fn start_preparations<'a>(&mut self, mirror: &'a Mirror, now: Duration, running: &Running<'a>) {
+        // Those that need more than Metadata from the source must not delay the others.
+        let mut groups = [(Vec::new(), Vec::new()), (Vec::new(), Vec::new())];
+        while let Some(&(due, ticket)) = self.waiting.first().filter(|(due, _)| *due <= now) {
+            self.waiting.remove(&(due, ticket));
+            let Some(copy) = self.holder(ticket) else { continue };
+            // A log that was closed may have been opened again.
+            if let Some(open) = mirror.coordinators.replicas.partitions.get(ticket.0.0, ticket.0.1) {
+                copy.assigned.partition = open;
+            }
+            let is_slow =
+                copy.history.doubt.is_some() || copy.history.truncates || copy.committed() <= Offset::ZERO;
+            let (tickets, all) = &mut groups[usize::from(is_slow)];
+            tickets.push(ticket);
+            all.push((copy.assigned.clone(), copy.history));
+        }
+        for (tickets, all) in groups.into_iter().filter(|(tickets, _)| !tickets.is_empty()) {
+            running
+                .push(Box::pin(async move { Event::Prepared(tickets, prepare::prepare(mirror, all).await) }));
+        }
+    }
+
+    /// Raises the starts of logs, as far as their records are committed.
+    fn raise_starts<'a>(&mut self, mirror: &'a Mirror, running: &Running<'a>) {
+        let mut raised = Vec::new();
+        self.raising.retain(|key| {
+            let Some(Copy { assigned: Assigned { partition, epoch, .. }, start, source_start, .. }) =
+                self.copies.get(key)
+            else {
+                return false;
+            };
+            let has_table = partition.settings().topic.has_table;
+            let raise = |log: &mut chronik_log::Log, committed: Offset| {
+                // The source's retention must not outrun the topic's table here.
+                let needed = if has_table { log.needed_from() } else { *source_start };
+                let has_risen = log.delete_records(needed.min(*source_start).max(*start).min(committed));
+                (has_risen, log.start_offset() < log.end_offset().min(*start.max(source_start)))
+            };
+            let outcome = partition.check_leads(*epoch).ok().and_then(|()| partition.with_log(raise));
+            let (has_risen, is_pending) = outcome.unwrap_or_default();
+            raised.extend(has_risen.then(|| Arc::clone(partition)));
+            is_pending
+        });
+        if !raised.is_empty() {
+            let persisted = blocking::run(mirror.env(), move || persist_starts(&raised));
+            running.push(Box::pin(async move {
+                persisted.await;
+                Event::Nothing
+            }));
+        }
+    }
+
+    fn prepared(&mut self, mirror: &Mirror, tickets: Vec<Ticket>, results: Vec<Result<Prepared, Setback>>) {
+        for (ticket, result) in tickets.into_iter().zip(results) {
+            let Prepared { leader, position, is_empty, filled } = match result {
+                Ok(prepared) => prepared,
+                Err(setback) => {
+                    self.set_back(mirror, ticket, setback);
+                    continue;
+                }
+            };
+            let Some(copy) = self.holder(ticket) else { continue };
+            let last =
+                position.anchor.as_ref().map(|last| last.view().max_timestamp()).filter(|time| time.0 >= 0);
+            let may_be_truncated = copy.assigned.of.state == MirrorState::Recovering;
+            copy.last_record = last.or(copy.last_record.filter(|_| !may_be_truncated));
+            copy.was_empty = is_empty.then(|| mirror.env().now()).or(copy.was_empty);
+            copy.start = copy.start.max(filled.unwrap_or(Offset::ZERO));
+            if position.next > position.end {
+                copy.start = position.next;
+            }
+            let is_backlog = copy.lag.source_end().is_some_and(|end| end.0 - position.end.0 > BACKLOG);
+            self.add_to_fetcher(mirror, ticket, &leader, position, is_backlog);
+        }
+    }
+
+    fn add_to_fetcher(
+        &mut self,
+        mirror: &Mirror,
+        ticket: Ticket,
+        leader: &Leader,
+        position: Position,
+        is_backlog: bool,
+    ) {
+        let id = FetcherId::of(leader, is_backlog);
+        let fetcher = self.fetchers.entry(id).or_insert_with(|| Fetcher::new(mirror, id, leader));
+        if !fetcher.learn(ticket.0.0, &leader.partition) {
+            // The fetcher ends when it has no partitions left.
+            let error = "a topic was made again, so the fetch session is renewed";
+            self.set_back_all(mirror, id, error);
+            return self.set_back(mirror, ticket, Setback::Error(error.to_owned()));
+        }
+        fetcher.due.push(ticket.0);
+        if let Some(copy) = self.holder(ticket) {
+            copy.step = Step::Fetching {
+                fetcher: id,
+                source_epoch: leader.partition.leader_epoch,
+                position,
+                is_answered: false,
+            };
+        }
+    }
+
+    fn set_back_all(&mut self, mirror: &Mirror, id: FetcherId, error: &str) {
+        let of_fetcher = |copy: &Copy| matches!(&copy.step, Step::Fetching { fetcher, .. } if *fetcher == id);
+        let tickets: Vec<_> = self
+            .copies
+            .iter()
+            .filter(|(_, copy)| of_fetcher(copy))
+            .map(|(key, copy)| (key, copy.ticket))
+            .collect();
+        for ticket in tickets {
+            self.set_back(mirror, ticket, Setback::Error(error.to_owned()));
+        }
+    }
+
+    /// Takes a response, and returns the work of appending it.
+    fn fetched<'a>(
+        &mut self,
+        mirror: &'a Arc<Mirror>,
+        view: &View,
+        id: FetcherId,
+        fetched: Fetched,
+    ) -> Option<BoxFuture<'a, Event>> {
+        let Fetched { sent, session_epoch, response } = fetched;
+        let now = mirror.env().elapsed();
+        let fetcher = self.fetchers.get_mut(&id)?;
+        let answered = response.and_then(|response| {
+            let pause = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
+            fetcher.throttled_until = now + pause.min(THROTTLE_MAX);
+            match fetcher.session.answered(session_epoch, response.error_code, response.session_id) {
+                // A throttled response is empty, which says nothing about the partitions.
+                Ok(()) => {
+                    Ok((pause.is_zero() || !response.responses.is_empty()).then_some(response.responses))
+                }
+                Err(code) if is_session_error(code) => {
+                    fetcher.throttled_until += TICK;
+                    Ok(None)
+                }
+                Err(code) => Err(crate::source::explain(&code.into())),
+            }
+        });
+        let Ok(Some(topics)) = answered else {
+            fetcher.is_busy = false;
+            answered.err().inspect(|error| self.set_back_all(mirror, id, error));
+            return None;
+        };
+        let mut parts = Vec::new();
+        for topic in topics {
+            let Some(own) = fetcher.topic(&topic.topic, topic.topic_id) else { continue };
+            let asked = topic.partitions.into_iter().map(|data| ((own, data.partition_index), data));
+            parts.extend(asked.filter(|(key, _)| fetcher.session.sent(key, session_epoch).is_some()));
+        }
+        let bytes: usize =
+            parts.iter().filter_map(|(_, data)| data.records.as_ref()).map(bytes::Bytes::len).sum();
+        if let Some(rate) = view.config.bytes_per_second {
+            let cost = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+            self.throttled_until = self.throttled_until.max(now) + cost.min(THROTTLE_MAX);
+        }
+        let receive = |(key, data)| {
+            let copy = self.copies.get(&key)?;
+            let Step::Fetching { position, .. } = &copy.step else { return None };
+            let gaps = copy.gaps(&self.fetchers, mirror.env().now());
+            Some((
+                (key, copy.ticket),
+                Received { assigned: copy.assigned.clone(), position: position.clone(), gaps, data },
+            ))
+        };
+        let (tickets, received): (Vec<_>, Vec<_>) = parts.into_iter().filter_map(receive).unzip();
+        if received.is_empty() {
+            self.applied(mirror, view, (id, sent), tickets, Vec::new());
+            return None;
+        }
+        let owner = Arc::clone(mirror);
+        let results = blocking::run(mirror.env(), move || fetcher::apply(&owner, received));
+        Some(Box::pin(async move { Event::Applied(id, sent, tickets, results.await) }))
+    }
+
+    fn applied(
+        &mut self,
+        mirror: &Mirror,
+        view: &View,
+        (id, sent): (FetcherId, Millis),
+        tickets: Vec<Ticket>,
+        results: Vec<Result<Applied, NotApplied>>,
+    ) {
+        for (ticket, result) in tickets.into_iter().zip(results) {
+            match result {
+                Ok(applied) => self.advance(view, ticket, sent, applied),
+                Err((setback, source_epoch)) => {
+                    if let Some((copy, epoch)) = self.holder(ticket).zip(source_epoch) {
+                        copy.history.source_epoch = epoch;
+                    }
+                    self.set_back(mirror, ticket, setback);
+                }
+            }
+        }
+        if let Some(fetcher) = self.fetchers.get_mut(&id) {
+            fetcher.is_busy = false;
+            fetcher.answered = Some(sent);
+        }
+    }
+
+    fn advance(&mut self, view: &View, (key, ticket): Ticket, sent: Millis, applied: Applied) {
+        let Some(copy) = self.copies.get_mut(&key).filter(|copy| copy.ticket == ticket) else { return };
+        let committed = copy.committed();
+        copy.lag.settle(committed, copy.unchanged(&self.fetchers));
+        let Step::Fetching { fetcher: id, position, is_answered, .. } = &mut copy.step else { return };
+        let Some(fetcher) = self.fetchers.get_mut(id) else { return };
+        *position = applied.position;
+        fetcher.due.push(key);
+        fetcher.commits.extend(applied.commit);
+        if let Some(time) = applied.timestamp.filter(|time| time.0 >= 0) {
+            copy.earlier_record = copy.last_record.replace(time);
+        }
+        if !position.is_confirmed {
+            return;
+        }
+        *is_answered = true;
+        copy.lag.note(applied.source_end, sent, committed);
+        copy.history.doubt = None;
+        copy.failures = 0;
+        copy.error = None;
+        copy.failure = None;
+        if copy.assigned.of.state == MirrorState::Recovering {
+            fetcher.session.forget(key);
+            fetcher.due.pop();
+            copy.step = Step::Compared;
+            return;
+        }
+        if view.config.follows_log_start() && applied.source_start <= position.end.min(applied.source_end) {
+            copy.source_start = copy.source_start.max(applied.source_start);
+        }
+        if copy
+            .assigned
+            .partition
+            .offsets()
+            .is_ok_and(|offsets| offsets.log_start < copy.start.max(copy.source_start))
+        {
+            self.raising.insert(key);
+        }
+        let behind = applied.source_end.0 - position.end.0;
+        if if id.is_backlog { behind <= 0 } else { behind > BACKLOG } {
+            self.wait(key, Some(Duration::ZERO));
+        }
+    }
+}

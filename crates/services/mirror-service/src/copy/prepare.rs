@@ -1,0 +1,230 @@
+//! What precedes the fetches of a partition, at first and after every setback: its leader at the source is looked up,
+//! and its position is read from the log. Nothing is remembered from before but the reason to doubt it.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
+use chronik_client::route::{Leader, PartitionRef, TopicRef};
+use chronik_client::topic_client::Retry;
+use chronik_config::MirroredTopic;
+use chronik_metadata::mirror::{Action, EPOCH_GAP, Remedy, SourceTopic};
+use chronik_records::batch::{Entries, OwnedHeader};
+use chronik_replica::partition::Partition;
+use chronik_runtime::blocking;
+use chronik_types::{LeaderEpoch, Offset, TopicId};
+
+use super::position::{Doubt, Position, Setback, is_filler};
+use super::recover;
+use crate::mirror::Mirror;
+use crate::source::explain;
+
+/// How long the source's offsets are looked for.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A partition that this broker leads, and is to copy.
+#[derive(Clone)]
+pub(super) struct Assigned {
+    pub(super) partition: Arc<Partition>,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) of: MirroredTopic,
+}
+
+/// What an attempt knows of the ones before it.
+#[derive(Clone, Copy)]
+pub(super) struct History {
+    pub(super) doubt: Option<Doubt>,
+    /// The highest epoch in a batch of the source.
+    pub(super) source_epoch: LeaderEpoch,
+    /// Whether the log differs from the source's, and is to be truncated.
+    pub(super) truncates: bool,
+}
+
+pub(super) struct Prepared {
+    pub(super) leader: Leader,
+    pub(super) position: Position,
+    /// Whether the log has neither records nor open transactions.
+    pub(super) is_empty: bool,
+    /// The end of the filler with which the log starts, if a former leader has not moved the start past that.
+    pub(super) filled: Option<Offset>,
+}
+
+impl Assigned {
+    pub(super) fn at_source(&self) -> PartitionRef {
+        TopicRef::Name(Arc::clone(&self.partition.name.topic)).partition(self.partition.name.partition)
+    }
+
+    /// Whether the leader epoch is far enough above an epoch of the source.
+    pub(super) fn is_above(&self, source_epoch: LeaderEpoch) -> bool {
+        source_epoch.0 <= self.epoch.0 - EPOCH_GAP / 2
+    }
+}
+
+/// Prepares partitions, and returns a result for each.
+pub(super) async fn prepare(
+    mirror: &Mirror,
+    all: Vec<(Assigned, History)>,
+) -> Vec<Result<Prepared, Setback>> {
+    let topics: BTreeSet<_> = all.iter().map(|(one, _)| Arc::clone(&one.partition.name.topic)).collect();
+    let refreshed = mirror.source.refresh(topics).await.map_err(|error| explain(&error));
+    mirror.note("source", refreshed.clone().err());
+    if let Err(error) = refreshed {
+        return all.iter().map(|_| Err(Setback::Error(error.clone()))).collect();
+    }
+    let mut leaders: Vec<_> = all.iter().map(|(one, _)| leader(mirror, one)).collect();
+    raise_epochs(mirror, &all, &mut leaders).await;
+    recover::truncate(mirror, &all, &mut leaders).await;
+    let assigned = all.clone();
+    let read = move || {
+        let prepare = |((one, history), leader): (&(Assigned, History), Result<Leader, Setback>)| {
+            read_position(one, *history, leader?)
+        };
+        assigned.iter().zip(leaders).map(prepare).collect()
+    };
+    let mut prepared: Vec<_> = blocking::run(mirror.env(), read).await;
+    #[cfg(debug_assertions)]
+    for one in
+        prepared.iter_mut().flatten().filter(|_| mirror.has_fault(chronik_runtime::PlantedFault::SkipAnchor))
+    {
+        one.position.anchor = None;
+        one.position.sends_epoch = false;
+    }
+    locate(mirror, &all, &mut prepared).await;
+    prepared
+}
+
+fn leader(mirror: &Mirror, one: &Assigned) -> Result<Leader, Setback> {
+    let leader = mirror.source.leader(&one.at_source()).map_err(|error| match error {
+        chronik_client::Error::Missing => Setback::failure(
+            Remedy::Other,
+            "the source no longer has this partition; `chronik mirror stop` makes the topic an ordinary one"
+                .to_owned(),
+        ),
+        other => Setback::Error(explain(&other)),
+    })?;
+    let ids = [one.of.source_id, leader.partition.topic_id];
+    #[cfg(debug_assertions)]
+    let ids = if mirror.has_fault(chronik_runtime::PlantedFault::FollowRecreatedTopic) {
+        [TopicId::ZERO; 2]
+    } else {
+        ids
+    };
+    if ids[0] != ids[1] && !ids.contains(&TopicId::ZERO) {
+        let reason =
+            format!("the source's topic was deleted and made again: its id is {}, not {}", ids[1], ids[0]);
+        return Err(Setback::failure(Remedy::CopyAnew, reason));
+    }
+    if !one.partition.is_ready_to_mirror(one.epoch) {
+        return Err(Setback::Error("it waits for the followers here".to_owned()));
+    }
+    Ok(leader)
+}
+
+/// Has the controller raise the leader epochs that are too near the source's. Those partitions are then assigned anew.
+async fn raise_epochs(mirror: &Mirror, all: &[(Assigned, History)], leaders: &mut [Result<Leader, Setback>]) {
+    let mut topics = Vec::new();
+    for ((one, history), leader) in all.iter().zip(leaders) {
+        let Ok(Leader { partition, .. }) = leader else { continue };
+        let epoch = partition.leader_epoch.max(history.source_epoch);
+        #[cfg(debug_assertions)]
+        if mirror.has_fault(chronik_runtime::PlantedFault::KeepLowLeaderEpoch) {
+            continue;
+        }
+        if !one.is_above(epoch) {
+            let name = partition.topic.to_string();
+            topics.push(SourceTopic {
+                name,
+                id: one.of.source_id,
+                leader_epoch: epoch.0,
+                ..SourceTopic::default()
+            });
+            *leader = Err(Setback::Error(format!(
+                "its leader epoch is not yet raised above the source's, {epoch}"
+            )));
+        }
+    }
+    if !topics.is_empty() {
+        // Of a topic that is named twice, the controller takes the last.
+        topics.sort_by_key(|topic| topic.leader_epoch);
+        let _ = mirror.change(Action::Follow(topics)).await;
+    }
+}
+
+/// Reads the header of the batch that holds `offset`, if the local log has one. Blocks.
+pub(crate) fn batch_at(
+    partition: &Partition,
+    epoch: LeaderEpoch,
+    offset: Offset,
+) -> Result<Option<OwnedHeader>, String> {
+    let read = partition.with_log(|log, _| {
+        let is_there = (log.local_start_offset()..log.end_offset()).contains(&offset);
+        is_there.then(|| log.read(offset, 0, offset.next(), true))
+    });
+    let Some(slice) = read.ok_or("the log is closed")? else { return Ok(None) };
+    let bytes =
+        partition.load(epoch, &slice.map_err(|error| error.to_string())?).map_err(|code| code.to_string())?;
+    Ok(Entries::new(&bytes).next().and_then(Result::ok).map(chronik_records::batch::Entry::describe))
+}
+
+fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Prepared, Setback> {
+    let log = one.partition.with_log(|log, _| {
+        let is_empty = log.start_offset() == log.end_offset() && !log.has_unstable_records();
+        (log.start_offset()..log.end_offset(), log.latest_epoch(), is_empty)
+    });
+    let (Range { start, end }, epoch, is_empty) =
+        log.ok_or_else(|| Setback::Error("the log is closed".to_owned()))?;
+    let last = batch_at(&one.partition, one.epoch, end.plus(-1)).map_err(Setback::Error)?;
+    let ends_in_filler = last.as_ref().is_some_and(|last| is_filler(last.view()));
+    let anchor = last.filter(|last| !ends_in_filler && last.view().next_offset() == end);
+    if history.doubt == Some(Doubt::Epoch) && anchor.is_none() {
+        let reason = format!("the source's epochs differ from the copy's before offset {end}");
+        return Err(Setback::failure(Remedy::Truncate, reason));
+    }
+    let sends_epoch = epoch.is_some() && !is_empty && !ends_in_filler;
+    let epoch = epoch.unwrap_or(LeaderEpoch(0));
+    let position =
+        Position { end, next: end, epoch, sends_epoch, anchor, doubt: history.doubt, is_confirmed: false };
+    let first = one.of.from.and_then(|_| batch_at(&one.partition, one.epoch, start).ok()?);
+    let filled = first.filter(|first| is_filler(first.view())).map(|first| first.view().next_offset());
+    Ok(Prepared { leader, position, is_empty, filled })
+}
+
+/// Asks the source for the offsets of the partitions that are new, or may be out of its range.
+async fn locate(mirror: &Mirror, all: &[(Assigned, History)], prepared: &mut [Result<Prepared, Setback>]) {
+    let is_new = |one: &Prepared| one.position.end == Offset::ZERO;
+    let needs = |one: &Prepared| is_new(one) || one.position.doubt == Some(Doubt::Range);
+    let asked: Vec<usize> = (0..all.len()).filter(|&at| prepared[at].as_ref().is_ok_and(needs)).collect();
+    let look_up = async |places: &[usize], lookup: Lookup| {
+        let partitions: Vec<_> = places.iter().map(|&at| all[at].0.at_source()).collect();
+        let retry = Retry { timeout: Some(LOOKUP_TIMEOUT), abandons_calls: true, ..Retry::NEVER };
+        let offsets = mirror.source.client.offsets(&partitions, lookup, retry).await;
+        offsets.into_iter().map(|offset| offset.map_err(|error| Setback::Error(explain(&error))))
+    };
+    let bounds = look_up(&asked, Lookup::at(EARLIEST)).await.zip(look_up(&asked, Lookup::at(LATEST)).await);
+    for (&at, (start, end)) in asked.iter().zip(bounds) {
+        let Ok(one) = &mut prepared[at] else { continue };
+        if let Err(setback) = start.and_then(|start| one.position.locate(start, end?, one.is_empty)) {
+            prepared[at] = Err(setback);
+        }
+    }
+    let from = |at: usize| all[at].0.of.from.filter(|_| prepared[at].as_ref().is_ok_and(is_new));
+    let mut timed: Vec<_> = asked.iter().filter_map(|&at| Some((from(at)?, at))).collect();
+    timed.sort_unstable();
+    for same in timed.chunk_by(|a, b| a.0 == b.0) {
+        let places: Vec<_> = same.iter().map(|(_, at)| *at).collect();
+        // In this order, a record that arrives in between is not skipped. No open transaction loses its beginning.
+        let stable = look_up(&places, Lookup { is_committed: true, ..Lookup::at(LATEST) }).await;
+        let found = look_up(&places, Lookup::at(same[0].0.0.max(0))).await;
+        for (&at, (stable, found)) in places.iter().zip(stable.zip(found)) {
+            let first = stable
+                .and_then(|stable| found.map(|found| if found.0 < 0 { stable } else { found.min(stable) }));
+            match (first, &mut prepared[at]) {
+                (Ok(first), Ok(one)) => one.position.next = one.position.next.max(first),
+                (Ok(_), Err(_)) => {}
+                (Err(setback), slot) => *slot = Err(setback),
+            }
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Copies the source's ACLs for read-only topics, followed groups and transactional ids. It runs on the steward.
+//!
+//! No copy opens or closes a topic that is not mirrored: an ACL for all topics, or for a prefix of them, becomes one for each
+//! mirrored topic. The mirror removes only ACLs that it has created, and none of a topic that has become writable.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chronik_config::{MirrorConfig, MirrorState};
+use chronik_metadata::acl::{Acl, WILDCARD};
+use chronik_metadata::mirror::{Action, SourceAcl};
+use chronik_runtime::wait::unless;
+use chronik_types::Name;
+use chronik_types::acl::{PatternType, Permission, ResourceType};
+
+use super::{follows_group, may_pass, remote};
+use crate::mirror::{Mirror, View};
+use crate::source::explain;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The most ACLs that a mirror keeps, and the most in one change.
+const ACLS_MAX: usize = 200_000;
+const CHANGED_MAX: usize = 1000;
+
+/// A resource, or all with a prefix.
+type Target = (ResourceType, PatternType, Name);
+
+pub(crate) async fn run(mirror: &Mirror) {
+    let has_work = |view: &View| view.config.follows_acls && view.has(MirrorState::is_read_only);
+    loop {
+        if !has_work(&mirror.view()) {
+            mirror.note("acls", None);
+        }
+        let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
+        mirror.note("acls", copy(mirror).await.err());
+        unless(mirror.env().sleep(INTERVAL), mirror.until(|now| now.differs_from(&view).then_some(()))).await;
+    }
+}
+
+async fn copy(mirror: &Mirror) -> Result<(), String> {
+    if mirror.cluster().options.authorizer.is_none() {
+        return Err("this cluster enforces no ACLs: set authorizer.class.name on its nodes".to_owned());
+    }
+    let unreadable = |error| format!("the source's ACLs cannot be read: {}", explain(&error));
+    mirror.reach().await.map_err(unreadable)?;
+    let source = remote::acls(&mirror.source).await.map_err(unreadable)?;
+    let literal = |resource, name| (resource, PatternType::Literal, name);
+    let mut known = BTreeSet::new();
+    let has_wildcard = |resource| source.iter().any(|acl| acl.resource == resource && is_wildcard(acl));
+    for broker in remote::brokers(&mirror.source) {
+        for resource in [ResourceType::Group, ResourceType::TransactionalId] {
+            let names = match resource {
+                _ if !has_wildcard(resource) => continue,
+                ResourceType::Group => remote::list_groups(&broker)
+                    .await
+                    .map(|all| all.into_iter().map(|one| one.group_id).collect()),
+                _ => remote::list_transactions(&broker).await,
+            };
+            match names {
+                Err(error) if may_pass(&error) => return Err(unreadable(error)),
+                names => known.extend(names.into_iter().flatten().map(|name| literal(resource, name))),
+            }
+        }
+    }
+    let view = mirror.view();
+    let state = &view.image.state;
+    known.extend(
+        view.topics_in(MirrorState::is_read_only).into_iter().map(|name| literal(ResourceType::Topic, name)),
+    );
+    // A group or an id that the source no longer lists keeps its rights, so new denials must reach it too.
+    let copied = state.copied_acls(&mirror.name);
+    let kept = copied.keys().filter(|acl| acl.resource != ResourceType::Topic);
+    known.extend(kept.map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
+    let wanted = select(&source, known, &view.config)?;
+    let exists = |acl: &Acl| state.acls_of(acl.resource, &acl.name).any(|known| **known == *acl);
+    let mut created: Vec<SourceAcl> = wanted.iter().filter(|acl| !exists(acl)).map(SourceAcl::from).collect();
+    // No right is given in an earlier change than the denial that limits it.
+    created.sort_by_key(|acl| acl.permission != Permission::Deny.code());
+    let is_obsolete = |acl: &Acl| match (acl.resource, view.state_of(&acl.name)) {
+        _ if wanted.contains(acl) => false,
+        (ResourceType::Topic, state) => state.is_none_or(MirrorState::is_read_only),
+        // A group or an id that has moved here disappears from the source's lists.
+        _ => !source
+            .iter()
+            .any(|one| narrow(one, &(acl.resource, acl.pattern, acl.name.clone())).as_ref() == Some(acl)),
+    };
+    let mut removed: Vec<SourceAcl> =
+        copied.keys().filter(|acl| is_obsolete(acl)).map(SourceAcl::from).collect();
+    removed.sort_by_key(|acl| acl.permission == Permission::Deny.code());
+    let mut created = created.chunks(CHANGED_MAX).map(<[_]>::to_vec);
+    let mut removed = removed.chunks(CHANGED_MAX).map(<[_]>::to_vec);
+    loop {
+        let action = match (created.next(), removed.next()) {
+            (None, None) => return Ok(()),
+            (created, removed) => {
+                Action::Acls { created: created.unwrap_or_default(), removed: removed.unwrap_or_default() }
+            }
+        };
+        if let Some(refusal) = mirror.change(action).await?.pop() {
+            return Err(refusal.message);
+        }
+    }
+}
+
+fn is_wildcard(acl: &Acl) -> bool {
+    acl.pattern == PatternType::Literal && &*acl.name == WILDCARD
+}
+
+/// Returns the ACL for `target` alone, if it applies to all of that.
+fn narrow(acl: &Acl, (resource, pattern, name): &Target) -> Option<Acl> {
+    let applies = match acl.pattern {
+        PatternType::Literal => is_wildcard(acl) || acl.name == *name && *pattern == PatternType::Literal,
+        PatternType::Prefixed => name.starts_with(&*acl.name),
+    };
+    (applies && acl.resource == *resource).then(|| Acl {
+        pattern: *pattern,
+        name: name.clone(),
+        ..acl.clone()
+    })
+}
+
+/// Returns the ACLs to have here. `known` has the mirrored topics, and the source's groups and
+/// transactional ids.
+fn select(
+    source: &[Acl],
+    mut known: BTreeSet<Target>,
+    config: &MirrorConfig,
+) -> Result<BTreeSet<Acl>, String> {
+    let is_by_name = |acl: &&Acl| matches!(acl.resource, ResourceType::Group | ResourceType::TransactionalId);
+    known.extend(source.iter().filter(is_by_name).map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
+    // A prefix is followed only if every group with it is.
+    let covers = |prefix: &str| {
+        let mut open = config.groups.iter().filter(|pattern| pattern.ends_with('*'));
+        open.any(|pattern| chronik_config::matches_pattern(pattern, prefix))
+    };
+    known.retain(|(resource, pattern, name)| match (resource, pattern) {
+        _ if name.is_empty() || &**name == WILDCARD => false,
+        (ResourceType::Group, PatternType::Literal) => follows_group(config, name),
+        (ResourceType::Group, PatternType::Prefixed) => covers(name),
+        _ => true,
+    });
+    let mut wanted = BTreeSet::new();
+    for acl in source {
+        let own = (acl.resource, acl.pattern, acl.name.clone());
+        if known.contains(&own) {
+            wanted.insert(acl.clone());
+        } else if is_wildcard(acl) || acl.pattern == PatternType::Prefixed {
+            let prefix = if is_wildcard(acl) { "" } else { &*acl.name };
+            for pattern in [PatternType::Literal, PatternType::Prefixed] {
+                let first: Target = (acl.resource, pattern, Name::from(prefix));
+                wanted.extend(known.range(first..).map_while(|target| narrow(acl, target)));
+            }
+        }
+        if wanted.len() > ACLS_MAX {
+            return Err(format!(
+                "the source's ACLs come to more than {ACLS_MAX} here: create them by hand, with prefixes"
+            ));
+        }
+    }
+    Ok(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use chronik_types::acl::Operation;
+
+    use super::*;
+
+    #[test]
+    fn no_copy_reaches_beyond_what_is_mirrored() {
+        use PatternType::{Literal, Prefixed};
+        use ResourceType::{Cluster, Group, Topic, TransactionalId};
+        let settings = BTreeMap::from([
+            ("chronik.mirror.m.bootstrap.servers", "a:1"),
+            ("chronik.mirror.m.groups", "app*"),
+        ]);
+        let config = MirrorConfig::named("m", &settings).unwrap();
+        let known = [(Topic, "orders"), (Group, "app-1"), (Group, "other"), (TransactionalId, "tx")];
+        let known = BTreeSet::from(known.map(|(resource, name)| (resource, Literal, Name::from(name))));
+        let acl = |resource, pattern, name: &str| Acl {
+            resource,
+            pattern,
+            name: name.into(),
+            principal: "User:alice".into(),
+            host: "*".into(),
+            operation: Operation::Read,
+            permission: Permission::Allow,
+        };
+        for (resource, pattern, name, copy) in [
+            (Topic, Literal, "orders", Some((Literal, "orders"))),
+            (Topic, Literal, "*", Some((Literal, "orders"))),
+            (Topic, Prefixed, "ord", Some((Literal, "orders"))),
+            (Topic, Literal, "local", None),
+            (Group, Literal, "*", Some((Literal, "app-1"))),
+            (Group, Literal, "app-2", Some((Literal, "app-2"))),
+            (Group, Prefixed, "app-", Some((Prefixed, "app-"))),
+            (Group, Prefixed, "a", Some((Literal, "app-1"))),
+            (Group, Literal, "other", None),
+            (TransactionalId, Literal, "*", Some((Literal, "tx"))),
+            (TransactionalId, Prefixed, "streams-", Some((Prefixed, "streams-"))),
+            (Cluster, Literal, "kafka-cluster", None),
+        ] {
+            let found = select(&[acl(resource, pattern, name)], known.clone(), &config).unwrap();
+            let wanted = copy.map(|(pattern, name)| acl(resource, pattern, name));
+            assert_eq!(found, wanted.into_iter().collect(), "{resource} {pattern} {name}");
+        }
+    }
+}

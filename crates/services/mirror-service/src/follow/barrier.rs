@@ -1,0 +1,256 @@
+//! Holds a reading of offsets back until the copy has passed the ends that the source had after it.
+//!
+//! It waits for all topics, since any of them may have the output that was committed with an offset. A partition that is
+//! paused, failed or gone from the source is not waited for, and its own offsets stay as they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronik_client::Error;
+use chronik_client::offsets::{LATEST, Lookup};
+use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::topic_client::Retry;
+use chronik_config::MirrorState;
+use chronik_metadata::mirror::PartitionStatus;
+use chronik_runtime::backoff::Backoff;
+use chronik_types::{Name, Offset, TopicPartition};
+
+use super::{Problem, RETRY_PAUSE, may_pass};
+use crate::mirror::Mirror;
+
+const BACKOFF: Backoff = Backoff::from_millis(10, 1000);
+/// How long the source's leaders are asked for their ends.
+const LOOKUP_MAX: Duration = Duration::from_secs(5);
+/// How long a round waits for the markers of the transactions that are open at the source.
+const MARKERS_MAX: Duration = Duration::from_secs(2);
+/// How long a copy is waited for before the source is asked whether it still has the records.
+const DOUBT: Duration = Duration::from_secs(2);
+/// How long an arriving group waits for topics in which it has no offsets. After that, any wait is reported.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Why offsets are copied.
+pub(super) enum Occasion {
+    Round,
+    /// A client without a membership asks for them.
+    Fetch,
+    /// The group's first member has come, so this is the last copy.
+    Arrival,
+    /// These topics are about to take writes, and all their batches have been copied.
+    Cutover(BTreeSet<Name>),
+}
+
+/// An offset for each of some partitions.
+pub(super) type Ends = BTreeMap<TopicPartition, Offset>;
+
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Passed,
+    Behind,
+    /// It will not pass before an operator has acted.
+    Stalled,
+}
+
+/// Judges a read-only partition whose source ended at `end`. With `is_essential`, a pause is waited for.
+fn judge(state: MirrorState, status: Option<&PartitionStatus>, end: Offset, is_essential: bool) -> Verdict {
+    match status {
+        _ if !state.copies() && is_essential && state.is_read_only() => Verdict::Behind,
+        _ if !state.copies() => Verdict::Stalled,
+        Some(status) if status.failure.is_some() => Verdict::Stalled,
+        Some(status) if status.is_verified && status.end >= end.0 => Verdict::Passed,
+        _ => Verdict::Behind,
+    }
+}
+
+/// Waits for the copy. Returns the highest offset that each partition may get. `needed` has the topics whose offsets
+/// have changed.
+pub(super) async fn pass(
+    mirror: &Mirror,
+    needed: &BTreeSet<Name>,
+    occasion: &Occasion,
+) -> Result<Ends, Problem> {
+    let view = mirror.view();
+    let mut topics = match occasion {
+        Occasion::Cutover(topics) => topics.clone(),
+        _ => view.topics_in(MirrorState::copies).into_iter().collect(),
+    };
+    topics.extend(needed.iter().cloned());
+    let (mut moved, copied): (Vec<_>, Vec<_>) = (topics
+        .iter()
+        .filter_map(|name| view.image.state.topic_named(name)))
+    .flat_map(|topic| {
+        topic.partitions.keys().map(|&partition| TopicPartition { topic: topic.name.clone(), partition })
+    })
+    .partition(|one| view.state_of(&one.topic) == Some(MirrorState::Moved));
+    let is_arrival = matches!(occasion, Occasion::Arrival);
+    let began = mirror.env().elapsed();
+    // A partition that stays offline at the source must not keep a group from moving here.
+    let mut pending = loop {
+        match known_ends(mirror, copied.clone(), false).await {
+            (_, Some(problem)) if !is_arrival => return Err(problem),
+            (_, Some(_)) if mirror.env().elapsed() < began + PATIENCE => {
+                mirror.env().sleep(RETRY_PAUSE).await;
+            }
+            (ends, _) => break ends,
+        }
+    };
+    #[cfg(debug_assertions)]
+    if mirror.has_fault(chronik_runtime::PlantedFault::CopyOffsetsAhead) {
+        return Ok(pending);
+    }
+    if matches!(occasion, Occasion::Round) {
+        include_markers(mirror, &mut pending).await?;
+    }
+    let mut passed = Ends::new();
+    let mut backoff = BACKOFF;
+    let mut asked = mirror.env().elapsed();
+    loop {
+        if mirror.env().elapsed() > asked + DOUBT {
+            check_still_at_source(mirror, &pending).await?;
+            asked = mirror.env().elapsed();
+        }
+        let view = mirror.view();
+        let names: BTreeSet<Name> = pending.keys().map(|one| one.topic.clone()).collect();
+        let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
+        let is_overdue = mirror.env().elapsed() > began + PATIENCE;
+        pending.retain(|one, end| {
+            let state = view.state_of(&one.topic).unwrap_or(MirrorState::Stopped);
+            if state == MirrorState::Moved {
+                moved.push(one.clone());
+                return false;
+            }
+            let status = statuses.get(&one.topic).and_then(|all| all.get(one.partition.0 as usize)?.as_ref());
+            let is_needed = needed.contains(&one.topic);
+            let verdict = judge(state, status, *end, is_arrival && is_needed);
+            if verdict == Verdict::Passed {
+                passed.insert(one.clone(), *end);
+            }
+            verdict == Verdict::Behind && (is_needed || !is_arrival || !is_overdue)
+        });
+        let Some((behind, end)) = pending.first_key_value() else { break };
+        if is_overdue {
+            mirror.note(
+                "groups",
+                Some(format!("offsets wait until {behind} has been copied up to offset {end}")),
+            );
+        }
+        backoff.sleep(mirror.env()).await;
+    }
+    moved.retain(|one| needed.contains(&one.topic));
+    passed.extend(cuts(mirror, moved).await?);
+    Ok(passed)
+}
+
+/// Fails if the source no longer reaches one of `ends`: it has lost records, or its topic was made again. The copy might
+/// never get there, and the reading is out of date.
+async fn check_still_at_source(mirror: &Mirror, ends: &Ends) -> Result<(), Problem> {
+    let (now, _) = known_ends(mirror, ends.keys().cloned().collect(), false).await;
+    now.iter().find(|(one, end)| **end < ends[*one]).map_or(Ok(()), |(one, end)| {
+        let text = format!("the end of {one} at the source went back from {} to {end}", ends[one]);
+        Err(Problem { text, may_pass: true })
+    })
+}
+
+/// Returns the source's high watermarks, or its last stable offsets. Partitions that it lacks or hides are left out.
+async fn source_ends(
+    mirror: &Mirror,
+    partitions: Vec<TopicPartition>,
+    is_committed: bool,
+) -> Result<Ends, Problem> {
+    let (ends, problem) = known_ends(mirror, partitions, is_committed).await;
+    problem.map_or(Ok(ends), Err)
+}
+
+/// Like [`source_ends`], but returns the ends that are known beside the first failure that may pass.
+async fn known_ends(
+    mirror: &Mirror,
+    partitions: Vec<TopicPartition>,
+    is_committed: bool,
+) -> (Ends, Option<Problem>) {
+    let named: Vec<_> =
+        partitions.iter().map(|one| TopicRef::Name(one.topic.clone()).partition(one.partition)).collect();
+    let is_transient = |error: &Error| may_pass(error) && !matches!(error, Error::Missing);
+    // The route remembers what the source lacks or hides. A broker that copies no batches has no other reason to ask again.
+    let is_unknown = |one: &PartitionRef| mirror.source.leader(one).is_err_and(|error| !is_transient(&error));
+    let unknown = partitions.iter().zip(&named).filter(|(_, named)| is_unknown(named));
+    let unknown: BTreeSet<Name> = unknown.map(|(one, _)| one.topic.clone()).collect();
+    let refreshed = mirror.source.refresh(unknown).await;
+    let mut problem =
+        refreshed.err().map(|error| Problem::at_source("the partitions cannot be listed", &error));
+    let retry = Retry { when: is_transient, ..Retry::within(LOOKUP_MAX) };
+    let found =
+        mirror.source.client.offsets(&named, Lookup { is_committed, ..Lookup::at(LATEST) }, retry).await;
+    let mut ends = Ends::new();
+    for (partition, end) in partitions.into_iter().zip(found) {
+        match end {
+            Ok(end) if end >= Offset::ZERO => _ = ends.insert(partition, end),
+            Err(error) if problem.is_none() && is_transient(&error) => {
+                problem = Some(Problem::at_source(&format!("the end of {partition}"), &error));
+            }
+            _ => {}
+        }
+    }
+    (ends, problem)
+}
+
+/// Moves `ends` past the markers of the transactions that are open below them. A transaction's offsets can be read before
+/// its other markers are written, and a failover without those would abort its output.
+async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Problem> {
+    let deadline = mirror.env().elapsed() + MARKERS_MAX;
+    let mut backoff = BACKOFF;
+    let mut open: Vec<_> = ends.keys().cloned().collect();
+    loop {
+        let stable = source_ends(mirror, open.clone(), true).await?;
+        open.retain(|one| stable.get(one).is_some_and(|stable| Some(stable) < ends.get(one)));
+        if open.is_empty() || mirror.env().elapsed() >= deadline {
+            break;
+        }
+        backoff.sleep(mirror.env()).await;
+    }
+    *ends = source_ends(mirror, ends.keys().cloned().collect(), false).await?;
+    Ok(())
+}
+
+/// Returns where the copies of moved partitions have ended. The source's logs go on with the markers of the transactions
+/// that meet its fence, and the offsets of those belong to other records here.
+async fn cuts(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Problem> {
+    let names: BTreeSet<Name> = partitions.iter().map(|one| one.topic.clone()).collect();
+    let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
+    let cut = |one: TopicPartition| match statuses
+        .get(&one.topic)
+        .and_then(|all| all.get(one.partition.0 as usize)?.as_ref())
+    {
+        Some(status) => Ok((one, Offset(status.end))),
+        None => Err(Problem { text: format!("the leader of {one} does not answer here"), may_pass: true }),
+    };
+    partitions.into_iter().map(cut).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_metadata::mirror::{Failure, Remedy};
+
+    use super::*;
+
+    #[test]
+    fn only_a_verified_copy_passes_and_only_a_moving_one_is_awaited() {
+        use MirrorState::{Mirroring, Paused, Stopped};
+        let at = |end| PartitionStatus { end, is_verified: true, ..Default::default() };
+        let failure = Some(Failure { remedy: Remedy::Truncate, reason: String::new() });
+        for (state, status, is_essential, verdict) in [
+            (Mirroring, Some(at(10)), false, Verdict::Passed),
+            (Mirroring, Some(at(9)), false, Verdict::Behind),
+            (Mirroring, Some(PartitionStatus { is_verified: false, ..at(10) }), false, Verdict::Behind),
+            (Mirroring, None, false, Verdict::Behind),
+            (Mirroring, Some(PartitionStatus { failure, ..at(10) }), true, Verdict::Stalled),
+            (Paused, Some(at(10)), false, Verdict::Stalled),
+            (Paused, Some(at(10)), true, Verdict::Behind),
+            (Stopped, None, true, Verdict::Stalled),
+        ] {
+            assert_eq!(
+                judge(state, status.as_ref(), Offset(10), is_essential),
+                verdict,
+                "{state} {status:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! What follows a source besides its batches (docs/design/mirror-following.md).
+//!
+//! Each broker copies what it coordinates: the offsets of [`groups`], which first pass the [`barrier`], and
+//! [`transactions`]. A group's [`arrival`] ends its copy, and a [`held`] producer its transaction at the source. The
+//! steward copies [`acls`]. [`remote`] has the requests.
+
+pub(crate) mod acls;
+mod arrival;
+mod barrier;
+mod groups;
+mod held;
+pub(crate) mod remote;
+mod transactions;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_client::Error;
+use chronik_config::{MirrorConfig, MirrorState, matches_pattern};
+use chronik_runtime::wait::unless;
+use chronik_types::{ErrorCode, Name, NodeId};
+use futures_util::future::{join3, try_join};
+
+use crate::mirror::{Mirror, View};
+use crate::source::explain;
+use barrier::Occasion;
+pub(crate) use groups::rewind;
+
+/// The time between two rounds, and what each group or partition adds to it.
+const INTERVAL: Duration = Duration::from_secs(2);
+const INTERVAL_PER_ITEM: Duration = Duration::from_micros(500);
+/// The pause before a failed attempt is repeated while somebody waits.
+const RETRY_PAUSE: Duration = Duration::from_millis(25);
+/// How long the last copy of a cut-over is tried.
+const FINISH_MAX: Duration = Duration::from_secs(3);
+/// A source that has not answered for this long counts as gone, so that clients do not wait for it.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+/// How long a source that counts as gone has to answer after all.
+const LAST_CHANCE: Duration = Duration::from_millis(500);
+/// How long a client waits for a coordinator of a source that answers otherwise.
+const COORDINATOR_MAX: Duration = Duration::from_mins(1);
+/// The most groups, and the most transactional ids, that are looked up for clients at a time.
+const LOOKUPS_MAX: usize = 10_000;
+
+/// Whether the groups' offsets in a topic of this state are still the source's to decide.
+fn is_followed(state: MirrorState) -> bool {
+    state != MirrorState::Stopped
+}
+
+/// Whether a topic of this state awaits a cut-over.
+fn is_moving(state: MirrorState) -> bool {
+    state.forwards() || state.holds()
+}
+
+fn follows_group(config: &MirrorConfig, group: &str) -> bool {
+    config.groups.iter().any(|pattern| matches_pattern(pattern, group))
+}
+
+impl View {
+    fn has(&self, wanted: impl Fn(MirrorState) -> bool) -> bool {
+        self.topics.values().any(|of| wanted(of.state))
+    }
+
+    fn state_of(&self, topic: &str) -> Option<MirrorState> {
+        self.topics.get(topic).map(|of| of.state)
+    }
+
+    /// Whether the mirror's settings or topics differ from those of `before`.
+    fn differs_from(&self, before: &View) -> bool {
+        !Arc::ptr_eq(&self.topics, &before.topics)
+            && (self.topics != before.topics || self.config != before.config)
+    }
+}
+
+pub(crate) async fn run(mirror: Arc<Mirror>) {
+    join3(follow_groups(&mirror), transactions::run(&mirror), end_stopped_recoveries(&mirror)).await;
+}
+
+/// Takes the last step of the recoveries that a `stop` has cut short. Their logs may have been truncated.
+async fn end_stopped_recoveries(mirror: &Mirror) {
+    let mut recovering = Vec::new();
+    loop {
+        let present = |view: &View| view.topics_in(|state| state == MirrorState::Recovering);
+        let next = mirror.until(|view| Some(present(view)).filter(|next| *next != recovering)).await;
+        let mut ended = std::mem::replace(&mut recovering, next);
+        loop {
+            ended.retain(|topic| mirror.view().state_of(topic) == Some(MirrorState::Stopped));
+            if ended.is_empty() || rewind(mirror, &ended).await.is_ok() {
+                break;
+            }
+            mirror.env().sleep(4 * RETRY_PAUSE).await;
+        }
+    }
+}
+
+async fn follow_groups(mirror: &Mirror) {
+    loop {
+        if !mirror.view().has(is_followed) {
+            mirror.note("groups", None);
+        }
+        let view = mirror.until(|view| view.has(is_followed).then(|| view.clone())).await;
+        let problem = groups::copy_all(mirror, &Occasion::Round).await.err();
+        // After a cut-over the source may be shut down.
+        let is_needed = mirror.view().has(MirrorState::is_read_only);
+        mirror.note("groups", problem.filter(|_| is_needed).map(|problem| problem.text));
+        let topics = view.topics.keys().filter_map(|name| view.image.state.topic_named(name));
+        let items =
+            topics.map(|topic| topic.partitions.len()).sum::<usize>() + mirror.followed.lock().groups.len();
+        let pause = mirror.env().sleep(INTERVAL.max(INTERVAL_PER_ITEM * items as u32));
+        unless(pause, mirror.until(|now| now.differs_from(&view).then_some(()))).await;
+    }
+}
+
+/// Creates the coordinators' topics that [`finish`] will need. A failure shows there.
+pub(crate) async fn prepare(mirror: &Mirror) {
+    let _ = unless(transactions::import_all(mirror), mirror.env().sleep(FINISH_MAX)).await;
+}
+
+/// The last step of a cut-over: copies the offsets in `topics`, and the transactional ids.
+pub(crate) async fn finish(mirror: &Mirror, topics: &[Name]) -> Result<(), String> {
+    let occasion = Occasion::Cutover(topics.iter().cloned().collect());
+    let offsets = insist(mirror, || groups::copy_all(mirror, &occasion));
+    try_join(offsets, insist(mirror, || transactions::import_all(mirror))).await.map(drop)
+}
+
+/// Repeats `attempt` for a short while. What the source lacks or forbids is done without, as `check` has announced.
+async fn insist<F>(mirror: &Mirror, attempt: impl Fn() -> F) -> Result<(), String>
+where
+    F: Future<Output = Result<(), Problem>>,
+{
+    let deadline = mirror.env().elapsed() + FINISH_MAX;
+    loop {
+        match attempt().await {
+            Err(problem) if problem.may_pass && mirror.env().elapsed() >= deadline => {
+                return Err(problem.text);
+            }
+            Err(problem) if problem.may_pass => mirror.env().sleep(RETRY_PAUSE).await,
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Why something has not been copied.
+struct Problem {
+    text: String,
+    /// Whether another attempt may succeed.
+    may_pass: bool,
+}
+
+impl Problem {
+    fn at_source(what: &str, error: &Error) -> Problem {
+        Problem { text: format!("{what}: {}", explain(error)), may_pass: may_pass(error) }
+    }
+
+    fn here(what: &str, code: ErrorCode) -> Problem {
+        Problem { text: format!("{what}: the coordinator here answers {code}"), may_pass: true }
+    }
+
+    /// Returns the first of the problems that may pass, or else the first.
+    fn among(problems: Vec<Problem>) -> Result<(), Problem> {
+        problems.into_iter().min_by_key(|problem| !problem.may_pass).map_or(Ok(()), Err)
+    }
+}
+
+fn may_pass(error: &Error) -> bool {
+    error.code().is_retriable() || error.code() == ErrorCode::InconsistentClusterId
+}
+
+impl Mirror {
+    /// Looks up the source's brokers, and notes whether it answers.
+    async fn reach(&self) -> Result<(), Error> {
+        self.followed.lock().silent_since.get_or_insert(self.env().elapsed());
+        self.source.metadata(Some(&[])).await?;
+        self.followed.lock().silent_since = None;
+        Ok(())
+    }
+
+    fn is_source_gone(&self) -> bool {
+        self.followed.lock().silent_since.is_some_and(|since| self.env().elapsed() >= since + SILENCE_MAX)
+    }
+
+    /// Completes when the source counts as gone.
+    async fn source_gone(&self) {
+        let probe = async {
+            loop {
+                self.env().sleep(LAST_CHANCE).await;
+                let _ = self.reach().await;
+            }
+        };
+        let watch = async {
+            self.env().sleep(LAST_CHANCE).await;
+            while !self.is_source_gone() {
+                self.env().sleep(LAST_CHANCE).await;
+            }
+        };
+        unless(watch, probe).await;
+    }
+
+    /// Asks a coordinator of the source for a client that waits. Returns `None` if there is no answer to be had.
+    async fn ask_for_client<T, F>(&self, attempt: impl Fn() -> F) -> Option<T>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let attempts = async {
+            loop {
+                match self.reach().await {
+                    Err(_) if self.is_source_gone() => return None,
+                    Err(_) => {}
+                    Ok(()) => match attempt().await {
+                        Err(error) if may_pass(&error) => {}
+                        answer => return answer.ok(),
+                    },
+                }
+                self.env().sleep(4 * RETRY_PAUSE).await;
+            }
+        };
+        let limit = unless(self.env().sleep(COORDINATOR_MAX), self.source_gone());
+        unless(attempts, limit).await.flatten()
+    }
+
+    /// Whether this broker is the coordinator of a group or a transactional id.
+    fn coordinates(&self, topic: CoordinatorTopic, key: &str) -> bool {
+        topic.leader(&self.cluster().image().state, key) == Some(self.cluster().node_id())
+    }
+
+    /// Fails if a part of a coordinator's topic has no leader, since no broker would copy its keys.
+    fn check_led(&self, topic: CoordinatorTopic) -> Result<(), ErrorCode> {
+        let image = self.cluster().image();
+        let mut partitions =
+            image.state.topic_named(topic.name).into_iter().flat_map(|one| one.partitions.values());
+        if partitions.any(|one| one.leader == NodeId::NONE) {
+            Err(ErrorCode::CoordinatorNotAvailable)
+        } else {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,341 @@
+//! The requests to a source's coordinators, in every version since Kafka 1.1.
+//!
+//! They go to the brokers of the last Metadata response, which the caller has asked for, and so has checked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_client::Error;
+use chronik_client::peers::{Channel, Purpose};
+use chronik_coordinator::Producer;
+use chronik_coordinator::group::CopiedOffset;
+use chronik_coordinator::transaction::{Import, Status};
+use chronik_metadata::acl::Acl;
+use chronik_metadata::mirror::SourceAcl;
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicPartition};
+use chronik_wire::api::ApiKey;
+use chronik_wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use chronik_wire::messages::list_groups_response::ListedGroup;
+use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use chronik_wire::messages::{
+    DescribeAclsRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest,
+    DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest,
+};
+use futures_util::future::join_all;
+
+use crate::source::Source;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The most groups or transactional ids in one request, and the most requests on their way to one broker.
+const KEYS_MAX: usize = 100;
+/// The first version of OffsetFetch with several groups, and the last one that names topics.
+const BATCHED: (i16, i16) = (8, 9);
+/// The version of EndTxn that raises the producer's epoch (KIP-890).
+const RAISES_EPOCH: i16 = 5;
+/// The code that matches everything in a filter of ACLs.
+const ANY: i8 = 1;
+
+/// The kinds of keys in FindCoordinator.
+#[derive(Clone, Copy)]
+pub(crate) enum KeyType {
+    Group = 0,
+    Transaction = 1,
+}
+
+/// Where a group is at the source.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Position {
+    pub(super) offsets: BTreeMap<TopicPartition, CopiedOffset>,
+    /// The partitions for which there was no answer, such as those with an offset in an open transaction.
+    pub(super) unknown: BTreeSet<TopicPartition>,
+}
+
+impl Position {
+    fn add(&mut self, topic: &Name, partition: PartitionIndex, code: ErrorCode, offset: CopiedOffset) {
+        let at = TopicPartition { topic: topic.clone(), partition };
+        if !code.is_none() {
+            self.unknown.insert(at);
+        } else if offset.offset >= Offset::ZERO {
+            self.offsets.insert(at, offset);
+        }
+    }
+}
+
+/// Converts the topics of an OffsetFetch response, whose two forms have the same fields but no type in common.
+macro_rules! position {
+    ($code:expr, $topics:expr) => {{
+        let mut position = Position::default();
+        for topic in $topics {
+            for one in topic.partitions {
+                let offset = CopiedOffset {
+                    offset: one.committed_offset,
+                    leader_epoch: one.committed_leader_epoch,
+                    metadata: storable(one.metadata),
+                };
+                position.add(&topic.name, one.partition_index, one.error_code, offset);
+            }
+        }
+        check_group($code).map(|()| position)
+    }};
+}
+
+/// Drops an offset's metadata if it is too long for Kafka's records, and for the older versions of OffsetFetch.
+fn storable(metadata: Option<Name>) -> Name {
+    metadata.filter(|text| i16::try_from(text.len()).is_ok()).unwrap_or_default()
+}
+
+/// A group that does not exist has no offsets.
+fn check_group(code: ErrorCode) -> Result<(), Error> {
+    if code == ErrorCode::GroupIdNotFound { Ok(()) } else { Error::check(code, None) }
+}
+
+fn channel(source: &Source, host: &Arc<str>, port: u16) -> Arc<Channel> {
+    source.client.peers.channel(host, port, Purpose::TopicRequests("mirror-coordinators"))
+}
+
+/// Returns a channel to each of the source's brokers.
+pub(crate) fn brokers(source: &Source) -> Vec<Arc<Channel>> {
+    source.brokers().brokers().iter().map(|broker| channel(source, &broker.host, broker.port)).collect()
+}
+
+/// Whether a broker that is connected serves an API in one of these versions.
+pub(crate) fn serves(broker: &Channel, api: ApiKey, versions: (i16, i16)) -> bool {
+    broker.versions().is_some_and(|known| known.shared(api.key(), versions).is_some())
+}
+
+pub(super) async fn coordinator(source: &Source, kind: KeyType, key: &Name) -> Result<Arc<Channel>, Error> {
+    let request = FindCoordinatorRequest { key: key.clone(), key_type: kind as i8, ..Default::default() };
+    let response = source.brokers().any().await?.request(3, TIMEOUT, request).await?;
+    Error::check(response.error_code, None)?;
+    let port = u16::try_from(response.port).map_err(|_| ErrorCode::CoordinatorNotAvailable)?;
+    Ok(channel(source, &response.host, port))
+}
+
+/// Lists the groups that a broker coordinates. Before Kafka 2.6 their states are empty.
+pub(crate) async fn list_groups(broker: &Arc<Channel>) -> Result<Vec<ListedGroup>, Error> {
+    let response = broker.request(i16::MAX, TIMEOUT, ListGroupsRequest::default()).await?;
+    Error::check(response.error_code, None).map(|()| response.groups)
+}
+
+/// Returns those of a broker's classic groups that have members.
+pub(super) async fn with_members(broker: &Arc<Channel>, groups: &[Name]) -> Result<Vec<Name>, Error> {
+    let mut found = Vec::new();
+    for part in groups.chunks(KEYS_MAX) {
+        let request = DescribeGroupsRequest { groups: part.to_vec(), ..Default::default() };
+        let described = broker.request(i16::MAX, TIMEOUT, request).await?.groups;
+        found.extend(described.into_iter().filter(|one| !one.members.is_empty()).map(|one| one.group_id));
+    }
+    Ok(found)
+}
+
+/// Reads the offsets of each of a broker's groups. With `stable`, those that a transaction may replace are unknown.
+pub(super) async fn offsets(
+    broker: &Arc<Channel>,
+    groups: &[Name],
+    stable: bool,
+) -> Vec<Result<Position, Error>> {
+    if let Err(error) = broker.connect(TIMEOUT).await {
+        return vec![Err(error); groups.len()];
+    }
+    let require_stable = stable && serves(broker, ApiKey::OffsetFetch, (7, BATCHED.1));
+    let mut all = Vec::new();
+    for part in groups.chunks(KEYS_MAX) {
+        if !serves(broker, ApiKey::OffsetFetch, BATCHED) {
+            let one = |group: &Name| {
+                let request = OffsetFetchRequest {
+                    group_id: group.clone(),
+                    topics: None,
+                    require_stable,
+                    ..Default::default()
+                };
+                let response = broker.request(BATCHED.0 - 1, TIMEOUT, request);
+                async { response.await.and_then(|response| position!(response.error_code, response.topics)) }
+            };
+            all.extend(join_all(part.iter().map(one).collect::<Vec<_>>()).await);
+            continue;
+        }
+        let group =
+            |id: &Name| OffsetFetchRequestGroup { group_id: id.clone(), topics: None, ..Default::default() };
+        let request = OffsetFetchRequest {
+            groups: part.iter().map(group).collect(),
+            require_stable,
+            ..Default::default()
+        };
+        let response = broker.request(BATCHED.1, TIMEOUT, request).await;
+        all.extend(in_order(
+            part,
+            response.map(|response| {
+                response
+                    .groups
+                    .into_iter()
+                    .map(|one| (one.group_id, position!(one.error_code, one.topics)))
+                    .collect()
+            }),
+        ));
+    }
+    all
+}
+
+/// Reads the start offsets of each of a broker's share groups.
+pub(super) async fn share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec<Result<Position, Error>> {
+    let mut all = Vec::new();
+    for part in groups.chunks(KEYS_MAX) {
+        let group = |id: &Name| DescribeShareGroupOffsetsRequestGroup { group_id: id.clone(), topics: None };
+        let request = DescribeShareGroupOffsetsRequest {
+            groups: part.iter().map(group).collect(),
+            ..Default::default()
+        };
+        let response = broker.request(i16::MAX, TIMEOUT, request).await.map(|response| {
+            let answers = response.groups.into_iter().map(|group| {
+                let mut position = Position::default();
+                for topic in &group.topics {
+                    for one in &topic.partitions {
+                        let start = CopiedOffset {
+                            offset: one.start_offset,
+                            leader_epoch: LeaderEpoch::NONE,
+                            metadata: Name::default(),
+                        };
+                        position.add(&topic.topic_name, one.partition_index, one.error_code, start);
+                    }
+                }
+                (group.group_id, check_group(group.error_code).map(|()| position))
+            });
+            answers.collect()
+        });
+        all.extend(in_order(part, response));
+    }
+    all
+}
+
+/// Returns the answer for each group. One that the source has left out must not look like one without offsets.
+fn in_order(
+    groups: &[Name],
+    mut answers: Result<BTreeMap<Name, Result<Position, Error>>, Error>,
+) -> Vec<Result<Position, Error>> {
+    let answer = |group: &Name| match &mut answers {
+        Ok(answers) => answers.remove(group).unwrap_or(Err(ErrorCode::UnknownServerError.into())),
+        Err(error) => Err(error.clone()),
+    };
+    groups.iter().map(answer).collect()
+}
+
+/// Lists the transactional ids that a broker coordinates.
+pub(crate) async fn list_transactions(broker: &Arc<Channel>) -> Result<Vec<Name>, Error> {
+    let response = broker.request(i16::MAX, TIMEOUT, ListTransactionsRequest::default()).await?;
+    Error::check(response.error_code, None)?;
+    Ok(response.transaction_states.into_iter().map(|one| one.transactional_id).collect())
+}
+
+/// Describes those of a broker's transactional ids that exist.
+pub(super) async fn transactions(
+    broker: &Arc<Channel>,
+    ids: &[Name],
+    unused_since: Millis,
+) -> Result<Vec<Import>, Error> {
+    let mut all = Vec::new();
+    for part in ids.chunks(10 * KEYS_MAX) {
+        let request = DescribeTransactionsRequest { transactional_ids: part.to_vec() };
+        for one in broker.request(i16::MAX, TIMEOUT, request).await?.transaction_states {
+            if one.error_code == ErrorCode::TransactionalIdNotFound || &*one.transaction_state == "Dead" {
+                continue;
+            }
+            Error::check(one.error_code, None)?;
+            let status = Status::ALL.into_iter().find(|status| status.name() == &*one.transaction_state);
+            all.push(Import {
+                id: one.transactional_id,
+                producer: Producer { id: one.producer_id, epoch: one.producer_epoch },
+                status: status.unwrap_or(Status::Ongoing),
+                timeout_ms: one.transaction_timeout_ms,
+                started: Millis(one.transaction_start_time_ms),
+                unused_since,
+            });
+        }
+    }
+    Ok(all)
+}
+
+/// How a transaction is ended.
+#[derive(Clone, Copy)]
+pub(super) struct Ending {
+    pub(super) commit: bool,
+    pub(super) raises_epoch: bool,
+}
+
+/// Ends a transaction as its producer would. Returns the producer's next id and epoch.
+pub(super) async fn end_transaction(
+    broker: &Arc<Channel>,
+    id: &Name,
+    producer: Producer,
+    Ending { commit, raises_epoch }: Ending,
+) -> Result<Producer, Error> {
+    broker.connect(TIMEOUT).await?;
+    if raises_epoch && !serves(broker, ApiKey::EndTxn, (RAISES_EPOCH, RAISES_EPOCH)) {
+        return Err(ErrorCode::UnsupportedVersion.into());
+    }
+    let request = EndTxnRequest {
+        transactional_id: id.clone(),
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        committed: commit,
+    };
+    let response = broker.request(RAISES_EPOCH - i16::from(!raises_epoch), TIMEOUT, request).await?;
+    Error::check(response.error_code, None)?;
+    Ok(if raises_epoch {
+        Producer { id: response.producer_id, epoch: response.producer_epoch }
+    } else {
+        producer
+    })
+}
+
+/// Aborts an open transaction, and raises its producer's epoch by one.
+pub(super) async fn abort_transaction(
+    broker: &Arc<Channel>,
+    id: &Name,
+    producer: Producer,
+    timeout_ms: i32,
+) -> Result<(), Error> {
+    match end_transaction(broker, id, producer, Ending { commit: false, raises_epoch: true }).await {
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => {}
+        ended => return ended.map(drop),
+    }
+    // Before Kafka 4.0 only this does both. It begins the abort and asks for a retry, which would raise the epoch again.
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id.clone()),
+        transaction_timeout_ms: timeout_ms,
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+    };
+    match broker.request(i16::MAX, TIMEOUT, request).await?.error_code {
+        ErrorCode::ConcurrentTransactions => Ok(()),
+        code => Error::check(code, None),
+    }
+}
+
+/// Reads all ACLs of kinds that this release knows.
+pub(crate) async fn acls(source: &Source) -> Result<Vec<Acl>, Error> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: None,
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+    };
+    let response = source.brokers().any().await?.request(i16::MAX, TIMEOUT, request).await?;
+    Error::check(response.error_code, None)?;
+    let all = response.resources.iter().flat_map(|of| {
+        of.acls.iter().map(|one| SourceAcl {
+            resource: of.resource_type,
+            pattern: of.pattern_type,
+            name: of.resource_name.to_string(),
+            principal: one.principal.to_string(),
+            host: one.host.to_string(),
+            operation: one.operation,
+            permission: one.permission_type,
+        })
+    });
+    Ok(all.filter_map(|acl| acl.parse()).collect())
+}

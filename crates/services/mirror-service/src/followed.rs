@@ -1,0 +1,81 @@
+//! The memory of `follow`. It may be lost at any time: what must outlast a change of coordinator is in their records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_coordinator::group::CopiedOffset;
+use chronik_metadata::mirror::GroupStatus;
+use chronik_runtime::wait::Wait;
+use chronik_types::{Name, TopicPartition};
+
+/// What a broker remembers of the groups and transactional ids that follow a mirror's source.
+#[derive(Default)]
+pub(crate) struct Followed {
+    pub(crate) groups: BTreeMap<Name, Group>,
+    /// The number of the latest reading of offsets. One that began earlier never replaces one that began later.
+    pub(crate) readings: u64,
+    /// Readings up to this one are from before a recovery.
+    pub(crate) rewound: u64,
+    /// The copies that clients wait for.
+    pub(crate) arrivals: BTreeMap<(Name, Client), Arrival>,
+    /// The ids that are looked up at the source, each with the time at which that ended.
+    pub(crate) lookups: BTreeMap<Name, Option<Duration>>,
+    /// The ids of held producers whose transactions have just been looked for at the source.
+    pub(crate) interrupted: BTreeSet<Name>,
+    /// When the oldest request began that the source has not answered.
+    pub(crate) silent_since: Option<Duration>,
+}
+
+impl Followed {
+    pub(crate) fn groups(&self, now: Duration) -> Vec<GroupStatus> {
+        self.groups.iter().filter_map(|(name, group)| group.status(name, now)).collect()
+    }
+}
+
+/// What is remembered of a group.
+#[derive(Default)]
+pub(crate) struct Group {
+    /// The number of the last reading that was written.
+    pub(crate) reading: u64,
+    /// Whether it has offsets in the mirror's topics, here or at the source.
+    pub(crate) is_concerned: bool,
+    pub(crate) has_moved: bool,
+    pub(crate) has_members_at_source: bool,
+    /// When the last reading began with which its offsets agree.
+    pub(crate) agreed: Option<Duration>,
+    /// The start offsets that this broker has given a share group.
+    pub(crate) starts: BTreeMap<TopicPartition, CopiedOffset>,
+}
+
+impl Group {
+    fn status(&self, name: &str, now: Duration) -> Option<GroupStatus> {
+        self.is_concerned.then(|| GroupStatus {
+            group: name.to_owned(),
+            has_moved: self.has_moved,
+            has_members_at_source: self.has_members_at_source,
+            age_ms: self
+                .agreed
+                .filter(|_| !self.has_moved)
+                .map(|at| now.saturating_sub(at).as_millis() as i64),
+        })
+    }
+}
+
+/// A copy of a group's offsets that a client waits for.
+#[derive(Clone)]
+pub(crate) struct Arrival {
+    pub(crate) done: Arc<Wait>,
+    pub(crate) began: Duration,
+    /// When the last request for it came.
+    pub(crate) asked: Duration,
+}
+
+/// Who needs a group's offsets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Client {
+    Member,
+    ShareMember,
+    /// A consumer that assigns its partitions itself, or a tool. The group goes on following until it commits.
+    Other,
+}

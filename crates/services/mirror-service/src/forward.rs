@@ -1,0 +1,432 @@
+//! Forwards producers' batches to a mirror's source, so that applications can move here one by one.
+//!
+//! A batch is sent unchanged, and in the order of its connection. It is acknowledged only when the copy has brought it
+//! back and it is committed here. So no acknowledged record is left behind, whenever the mirror stops.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use chronik_broker_core::replicas::replication::Key;
+use chronik_client::Error;
+use chronik_client::peers::Purpose;
+use chronik_client::route::{Leader, TopicRef};
+use chronik_log::ProducerSummary;
+use chronik_metadata::mirror::UnmovedProducer;
+use chronik_records::batch::{OwnedHeader, Validated, Verified};
+use chronik_replica::partition::Partition;
+use chronik_runtime::blocking;
+use chronik_runtime::wait::{Wait, unless};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, NodeId, Offset, ProducerId};
+use chronik_wire::messages::ProduceRequest;
+use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use chronik_wire::messages::produce_response::PartitionProduceResponse;
+use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+
+use crate::Mirrors;
+use crate::copy::batch_at;
+use crate::mirror::Mirror;
+use crate::source::{TIMEOUT, explain};
+
+/// The connections to each broker of the source. Kafka answers the requests of a connection one after the other.
+const CONNECTIONS: u64 = 8;
+/// The most bytes that a mirror has on their way. Further batches are refused, and their producers try again.
+const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+/// How long a producer is remembered, in ms, and how many are.
+const PRODUCER_MEMORY_MS: i64 = 60_000;
+const PRODUCERS_MAX: usize = 10_000;
+/// The last version of Produce that names topics, and does not add partitions to transactions.
+const VERSION_MAX: i16 = 11;
+
+/// A batch that is admitted for forwarding.
+pub struct Batch {
+    sent: Sent,
+    leader: Leader,
+    batch: Validated,
+}
+
+/// Why a batch was not forwarded, or has not come back.
+#[derive(Clone, Debug)]
+pub struct Refused {
+    pub code: ErrorCode,
+    pub message: Option<Name>,
+}
+
+type Outcome = Result<PartitionProduceResponse, Refused>;
+
+impl Refused {
+    /// The refusal of a transactional batch, which the source would take only from its own coordinator's producers.
+    pub fn transactional() -> Refused {
+        Refused::for_now(
+            "Transactions are not forwarded to a mirror's source. They go on after the cut-over.",
+        )
+    }
+
+    /// A refusal that every producer retries, without looking for another leader.
+    fn for_now(message: &str) -> Refused {
+        Refused { code: ErrorCode::NotEnoughReplicas, message: Some(message.into()) }
+    }
+
+    /// Translates an error of the source. What concerns the batch or its producer is passed on.
+    fn by_source(error: &Error) -> Refused {
+        let code = match error.code() {
+            ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+                ErrorCode::PolicyViolation
+            }
+            // The batch may be at the source.
+            _ if matches!(error, Error::Call { .. }) => ErrorCode::RequestTimedOut,
+            code @ (ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend) => code,
+            // Clients would take this for a success.
+            ErrorCode::DuplicateSequenceNumber => ErrorCode::NotEnoughReplicasAfterAppend,
+            code if code.is_retriable() || code == ErrorCode::InconsistentClusterId => {
+                ErrorCode::NotEnoughReplicas
+            }
+            code => code,
+        };
+        Refused {
+            code,
+            message: Some(format!("The batch was forwarded to a mirror's source: {}", explain(error)).into()),
+        }
+    }
+}
+
+impl From<ErrorCode> for Refused {
+    fn from(code: ErrorCode) -> Refused {
+        Refused { code, message: None }
+    }
+}
+
+/// What a broker knows of a mirror's producers.
+#[derive(Default)]
+pub(crate) struct Forwarded {
+    /// The number of batches on their way, by partition.
+    in_flight: BTreeMap<Key, usize>,
+    bytes: usize,
+    /// When a batch of each producer was last forwarded.
+    moved: BTreeMap<ProducerId, Millis>,
+    /// The producers of copied batches that were not forwarded: a topic, whether it is transactional, and when.
+    unmoved: BTreeMap<ProducerId, (Name, bool, Millis)>,
+}
+
+impl Forwarded {
+    pub(crate) fn is_drained(&self, key: Key) -> bool {
+        !self.in_flight.contains_key(&key)
+    }
+
+    pub(crate) fn note_copied(&mut self, topic: &Name, runs: &[Verified], now: Millis) {
+        self.forget_old(now);
+        for (batch, _) in runs.iter().flat_map(Verified::entries).filter(|(batch, _)| !batch.is_control()) {
+            let id = batch.producer_id();
+            let has_moved = self.moved.get(&id).is_some_and(|at| is_recent(*at, now));
+            if !has_moved
+                && batch.record_count() > 0
+                && (self.unmoved.len() < PRODUCERS_MAX || self.unmoved.contains_key(&id))
+            {
+                self.unmoved.insert(id, (Arc::clone(topic), batch.is_transactional(), now));
+            }
+        }
+    }
+
+    pub(crate) fn unmoved(&self, now: Millis) -> impl Iterator<Item = UnmovedProducer> {
+        let recent = self.unmoved.iter().filter(move |(_, (.., at))| is_recent(*at, now));
+        recent.map(move |(id, (topic, is_transactional, at))| UnmovedProducer {
+            producer_id: id.0,
+            topic: topic.to_string(),
+            is_transactional: *is_transactional,
+            idle_ms: now.0 - at.0,
+        })
+    }
+
+    fn forget_old(&mut self, now: Millis) {
+        if self.moved.len().max(self.unmoved.len()) >= PRODUCERS_MAX {
+            self.moved.retain(|_, at| is_recent(*at, now));
+            self.unmoved.retain(|_, (.., at)| is_recent(*at, now));
+        }
+    }
+}
+
+fn is_recent(at: Millis, now: Millis) -> bool {
+    now.0.saturating_sub(at.0) < PRODUCER_MEMORY_MS
+}
+
+/// A batch on its way. It counts as in flight until this is dropped.
+struct Sent {
+    mirror: Arc<Mirror>,
+    partition: Arc<Partition>,
+    header: OwnedHeader,
+    epoch: LeaderEpoch,
+    /// The end of the log when it was sent.
+    end: Offset,
+}
+
+impl Drop for Sent {
+    fn drop(&mut self) {
+        let key = (self.partition.topic_id, self.partition.name.partition);
+        let forwarded = &mut *self.mirror.forwarded.lock();
+        forwarded.bytes -= self.header.view().size();
+        let count = forwarded.in_flight.get_mut(&key).expect("a batch is counted while it is on its way");
+        *count -= 1;
+        if *count == 0 {
+            forwarded.in_flight.remove(&key);
+        }
+    }
+}
+
+impl Mirrors {
+    /// Returns a future to await first, if a cut-over holds the producers of one of these topics. It takes at most `timeout`.
+    pub fn hold(
+        &self,
+        topics: impl Iterator<Item = Name>,
+        timeout: Duration,
+    ) -> Option<BoxFuture<'static, ()>> {
+        if !self.is_holding.load(Ordering::Acquire) {
+            return None;
+        }
+        let topics: Vec<Name> = topics.collect();
+        let holds = move |view: &crate::View| {
+            topics.iter().filter_map(|name| view.topics.get(name)).any(|of| of.state.holds())
+        };
+        let mirror = self.all().into_iter().find(|mirror| holds(&mirror.view()))?;
+        Some(Box::pin(async move {
+            unless(mirror.until(|view| (!holds(view)).then_some(())), mirror.env().sleep(timeout)).await;
+        }))
+    }
+
+    /// Sends the batches of a request to their sources at once. `connection` is the number of the client's connection.
+    /// The future yields an outcome for each within `timeout`. Dropping it does not take the batches back.
+    pub fn forward(
+        &self,
+        batches: Vec<Batch>,
+        connection: u64,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Vec<Outcome>> {
+        let outcomes = Arc::new(Mutex::new(vec![Err(ErrorCode::RequestTimedOut.into()); batches.len()]));
+        let mut requests: BTreeMap<(Name, NodeId), Vec<_>> = BTreeMap::new();
+        for (at, batch) in batches.into_iter().enumerate() {
+            let key = (Arc::clone(&batch.sent.mirror.name), batch.leader.broker.id);
+            requests.entry(key).or_default().push((at, batch));
+        }
+        let mut ended = Vec::new();
+        for request in requests.into_values() {
+            let (places, batches): (Vec<usize>, Vec<Batch>) = request.into_iter().unzip();
+            let mirror = Arc::clone(&batches[0].sent.mirror);
+            let answers = send(&batches, connection);
+            let sent: Vec<_> = places.into_iter().zip(batches.into_iter().map(|batch| batch.sent)).collect();
+            let outcomes = Arc::clone(&outcomes);
+            let done = Wait::new();
+            ended.push(Arc::clone(&done));
+            Arc::clone(&mirror.tasks).spawn(async move {
+                let answers = answers.await;
+                let finish = |(at, sent): (usize, Sent)| {
+                    let answer = answers.as_ref().map_err(Error::clone).and_then(|answers| {
+                        let name = &sent.partition.name;
+                        answers
+                            .get(&(Arc::clone(&name.topic), name.partition.0))
+                            .cloned()
+                            .ok_or(ErrorCode::RequestTimedOut.into())
+                    });
+                    let outcomes = &outcomes;
+                    async move {
+                        let outcome = sent.await_return(answer).await;
+                        outcomes.lock()[at] = outcome;
+                    }
+                };
+                unless(join_all(sent.into_iter().map(finish)), mirror.env().sleep(timeout)).await;
+                done.complete(ErrorCode::None);
+            });
+        }
+        let deadline = self.coordinators.cluster.env.sleep(timeout);
+        Box::pin(async move {
+            unless(join_all(ended.iter().map(|done| done.over())), deadline).await;
+            outcomes.lock().clone()
+        })
+    }
+
+    /// Checks that a valid batch for a partition can be forwarded now, and counts it as on its way.
+    ///
+    /// # Errors
+    /// This broker does not lead the partition or cannot commit, or the mirror is not ready. All are retriable.
+    pub fn admit(&self, partition: &Arc<Partition>, batch: Validated) -> Result<Batch, Refused> {
+        let changing = || Refused::for_now("The topic's mirror is changing its state.");
+        let key = (partition.topic_id, partition.name.partition);
+        let mirrored = || partition.settings().topic.mirrored.clone();
+        let mirror = mirrored().and_then(|of| self.named(&of.mirror).ok()).ok_or_else(changing)?;
+        let epoch = partition.leader_epoch();
+        partition.check_can_commit(epoch)?;
+        let end = partition.offsets_in(epoch)?.log_end;
+        if !mirror.copies.lock().is_sound(key) {
+            return Err(Refused::for_now(
+                "The partition is not being copied. See `chronik mirror describe`.",
+            ));
+        }
+        let at_source = TopicRef::Name(Arc::clone(&partition.name.topic)).partition(key.1);
+        let leader = mirror.source.leader(&at_source).map_err(|error| Refused::by_source(&error))?;
+        let now = mirror.env().now();
+        {
+            let forwarded = &mut *mirror.forwarded.lock();
+            if forwarded.bytes > IN_FLIGHT_BYTES_MAX {
+                return Err(Refused::for_now(
+                    "The mirror's source takes batches more slowly than they arrive.",
+                ));
+            }
+            forwarded.bytes += batch.size();
+            *forwarded.in_flight.entry(key).or_default() += 1;
+            forwarded.forget_old(now);
+            let id = batch.header().producer_id();
+            if forwarded.moved.len() < PRODUCERS_MAX || forwarded.moved.contains_key(&id) {
+                forwarded.moved.insert(id, now);
+            }
+            forwarded.unmoved.remove(&id);
+        }
+        let sent =
+            Sent { mirror, partition: Arc::clone(partition), header: batch.header().into(), epoch, end };
+        // Only now, so that a cut-over that finds nothing on its way knows that nothing more is sent.
+        if mirrored().is_some_and(|of| of.state.forwards()) {
+            Ok(Batch { sent, leader, batch })
+        } else {
+            Err(changing())
+        }
+    }
+}
+
+type Answers = BTreeMap<(Name, i32), PartitionProduceResponse>;
+
+/// Queues the request at once.
+fn send(batches: &[Batch], connection: u64) -> BoxFuture<'static, Result<Answers, Error>> {
+    let Batch { sent: Sent { mirror, .. }, leader, .. } = &batches[0];
+    let of_topic = |same: &[Batch]| {
+        let data = same.iter().map(|one| PartitionProduceData {
+            index: one.sent.partition.name.partition,
+            records: Some(one.batch.to_bytes()),
+        });
+        TopicProduceData {
+            name: same[0].sent.partition.name.topic.clone(),
+            partition_data: data.collect(),
+            ..Default::default()
+        }
+    };
+    let topic_data = batches
+        .chunk_by(|a, b| a.sent.partition.topic_id == b.sent.partition.topic_id)
+        .map(of_topic)
+        .collect();
+    let request = ProduceRequest {
+        transactional_id: None,
+        acks: -1,
+        timeout_ms: TIMEOUT.as_millis() as i32 / 2,
+        topic_data,
+    };
+    mirror.forwarded_bytes.inc_by(batches.iter().map(|one| one.batch.size() as u64).sum());
+    let purpose = Purpose::Relay((connection % CONNECTIONS) as u32);
+    let channel = mirror.source.client.peers.channel(&leader.broker.host, leader.broker.port, purpose);
+    let response = channel.request(VERSION_MAX, TIMEOUT, request);
+    Box::pin(async move {
+        let mut answers = Answers::new();
+        for topic in response.await?.responses {
+            answers.extend(
+                topic.partition_responses.into_iter().map(|one| ((topic.name.clone(), one.index.0), one)),
+            );
+        }
+        Ok(answers)
+    })
+}
+
+impl Sent {
+    /// Waits until the batch that the source has answered for is committed here.
+    async fn await_return(self, answer: Result<PartitionProduceResponse, Error>) -> Outcome {
+        let Sent { mirror, partition, header, epoch, end } = &self;
+        let topic = &partition.name.topic;
+        if let Ok(unknown @ PartitionProduceResponse { error_code: ErrorCode::UnknownProducerId, .. }) =
+            answer
+        {
+            // The producer decides by the source's log start how to go on.
+            return Ok(unknown);
+        }
+        let answer = answer.and_then(|answer| {
+            Error::check(answer.error_code, answer.error_message.as_ref()).map(|()| answer)
+        });
+        let answer = answer.map_err(|error| self.refused(&error))?;
+        let base = answer.base_offset;
+        let until = Offset(base.0.saturating_add(i64::from(header.view().last_offset_delta()) + 1));
+        let left = || Refused {
+            code: ErrorCode::NotEnoughReplicasAfterAppend,
+            message: Some("The batch has not come back from the mirror's source.".into()),
+        };
+        if base < Offset::ZERO {
+            return Err(left());
+        }
+        #[cfg(debug_assertions)]
+        if mirror.has_fault(chronik_runtime::PlantedFault::AcknowledgeForwardedEarly) {
+            return Ok(answer);
+        }
+        let is_copied = || {
+            let own = partition
+                .settings()
+                .topic
+                .mirrored
+                .as_ref()
+                .filter(|of| !of.state.is_read_only())
+                .map(|of| of.first_own_epoch);
+            let last = partition
+                .with_log(|log, _| (log.end_offset() >= until).then(|| log.epoch_at(until.plus(-1))));
+            last.flatten().is_some_and(|last| own.zip(last).is_none_or(|(own, last)| last < own))
+        };
+        if let Some(commit) = partition.when_committed(LeaderEpoch::NONE, until)? {
+            let is_left_behind = |view: &crate::View| {
+                let copies = view.topics.get(topic).is_some_and(|of| of.state.copies());
+                (!copies && !is_copied()).then_some(())
+            };
+            Error::check(unless(commit.over(), mirror.until(is_left_behind)).await.ok_or_else(left)?, None)
+                .map_err(|error| error.code())?;
+        }
+        if !is_copied() {
+            return Err(left());
+        }
+        // A source that loses records gives their offsets to others. Only a retry can be where the log already had a batch.
+        let read = {
+            let partition = Arc::clone(partition);
+            let epoch = *epoch;
+            move || batch_at(&partition, epoch, base)
+        };
+        let identity = |batch: &OwnedHeader| {
+            let batch = batch.view();
+            batch.has_producer().then(|| (batch.producer_id(), batch.producer_epoch(), batch.base_sequence()))
+        };
+        let found = blocking::run(mirror.env(), read).await;
+        // If the log no longer has a batch there, only its producer's state can show that it had this one.
+        let was_here = || {
+            let sent = header.view();
+            let has_passed = |one: ProducerSummary| {
+                one.producer_id == sent.producer_id()
+                    && (one.producer_epoch, one.last_sequence)
+                        >= (sent.producer_epoch(), sent.last_sequence())
+            };
+            !sent.has_producer() || partition.with_log(|log, _| log.producers().any(has_passed)) == Some(true)
+        };
+        let is_own = found
+            .is_ok_and(|found| found.map_or_else(was_here, |found| identity(&found) == identity(header)));
+        if !is_own || base < *end && identity(header).is_none() {
+            return Err(left());
+        }
+        let log_start_offset = partition.offsets().map_or(Offset::NONE, |offsets| offsets.log_start);
+        let PartitionProduceResponse { index, base_offset, log_append_time_ms, .. } = answer;
+        Ok(PartitionProduceResponse {
+            index,
+            base_offset,
+            log_append_time_ms,
+            log_start_offset,
+            ..Default::default()
+        })
+    }
+
+    fn refused(&self, error: &Error) -> Refused {
+        let forwards =
+            self.partition.settings().topic.mirrored.as_ref().is_some_and(|of| of.state.forwards());
+        if error.code() == ErrorCode::MessageTooLarge && !forwards {
+            return Refused::for_now("A cut-over has just closed the mirror's source.");
+        }
+        // The copy notices a change of the leader too, and looks the new one up.
+        Refused::by_source(error)
+    }
+}

@@ -1,0 +1,169 @@
+//! One mirror on one broker: its source, its tasks, and what they share.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::coordinators::Coordinators;
+use chronik_client::peers::Purpose;
+use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
+use chronik_metadata::image::MetadataImage;
+use chronik_metadata::mirror::{self, Action, Change, Query, Refusal};
+use chronik_runtime::env::Env;
+use chronik_runtime::metrics::Counter;
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::{Changes, until};
+use chronik_types::{Name, NodeId};
+use chronik_wire::messages::{DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+
+use crate::followed::Followed;
+use crate::source::Source;
+use crate::{copy, forward};
+
+/// How long the controller, or another broker, may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The topics that a mirror fills or has filled, by name.
+pub(crate) type Topics = BTreeMap<Name, MirroredTopic>;
+
+/// A mirror in an image that this broker's partitions already follow.
+#[derive(Clone)]
+pub(crate) struct View {
+    pub(crate) image: Arc<MetadataImage>,
+    pub(crate) config: Arc<MirrorConfig>,
+    pub(crate) topics: Arc<Topics>,
+}
+
+impl View {
+    /// Returns the names of the topics whose state is `wanted`.
+    pub(crate) fn topics_in(&self, wanted: impl Fn(MirrorState) -> bool) -> Vec<Name> {
+        self.topics.iter().filter(|(_, of)| wanted(of.state)).map(|(name, _)| Arc::clone(name)).collect()
+    }
+}
+
+pub(crate) struct Mirror {
+    pub(crate) name: Name,
+    pub(crate) coordinators: Arc<Coordinators>,
+    pub(crate) source: Source,
+    /// They end when the mirror is deleted, or is to log in differently.
+    pub(crate) tasks: Arc<Tasks>,
+    pub(crate) copies: Mutex<copy::Copies>,
+    pub(crate) forwarded: Mutex<forward::Forwarded>,
+    pub(crate) followed: Mutex<Followed>,
+    pub(crate) copied_bytes: Counter,
+    pub(crate) forwarded_bytes: Counter,
+    view: Mutex<View>,
+    changes: Changes,
+    /// What fails at present, by area.
+    problems: Mutex<BTreeMap<&'static str, String>>,
+}
+
+impl Mirror {
+    pub(crate) fn new(coordinators: &Arc<Coordinators>, view: View) -> Arc<Mirror> {
+        let tasks = coordinators.cluster.tasks.child();
+        Arc::new(Mirror {
+            name: Arc::clone(&view.config.name),
+            coordinators: Arc::clone(coordinators),
+            source: Source::new(&coordinators.cluster, &tasks, &view.config),
+            tasks,
+            copies: Mutex::default(),
+            forwarded: Mutex::default(),
+            followed: Mutex::default(),
+            copied_bytes: Counter::default(),
+            forwarded_bytes: Counter::default(),
+            view: Mutex::new(view),
+            changes: Changes::default(),
+            problems: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn follow(&self, view: View) {
+        self.source.expect_id(view.config.cluster_id.clone());
+        *self.view.lock() = view;
+        self.changes.notify();
+    }
+
+    /// Cancels its tasks, and releases whoever waits for one of its topics.
+    pub(crate) fn end(&self) {
+        self.tasks.cancel();
+        self.follow(View { topics: Arc::default(), ..self.view() });
+    }
+
+    pub(crate) fn cluster(&self) -> &Arc<Cluster> {
+        &self.coordinators.cluster
+    }
+
+    pub(crate) fn env(&self) -> &dyn Env {
+        &*self.cluster().env
+    }
+
+    #[cfg(debug_assertions)]
+    pub(crate) fn has_fault(&self, fault: chronik_runtime::PlantedFault) -> bool {
+        self.env().planted_fault() == Some(fault)
+    }
+
+    pub(crate) fn view(&self) -> View {
+        self.view.lock().clone()
+    }
+
+    /// Waits until `find` finds something in the view. The present one may be it.
+    pub(crate) async fn until<T>(&self, mut find: impl FnMut(&View) -> Option<T>) -> T {
+        until(|| self.changes.next(), || find(&self.view())).await
+    }
+
+    /// Notes how the last attempt in an area has ended. A change is logged.
+    pub(crate) fn note(&self, area: &'static str, problem: Option<String>) {
+        let mut problems = self.problems.lock();
+        match problem {
+            None if problems.remove(area).is_some() => {
+                tracing::info!(mirror = %self.name, area, "a problem has ended");
+            }
+            Some(problem) if problems.insert(area, problem.clone()).is_none() => {
+                tracing::warn!(mirror = %self.name, area, "{problem}");
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn problems(&self) -> BTreeMap<String, String> {
+        self.problems.lock().iter().map(|(area, text)| ((*area).to_owned(), text.clone())).collect()
+    }
+
+    /// Asks the controller for a change. Returns the topics for which it is refused.
+    pub(crate) async fn change(&self, action: Action) -> Result<Vec<Refusal>, String> {
+        let mirror_change = mirror::encode(&Change { mirror: self.name.to_string(), action });
+        let request = IncrementalAlterConfigsRequest { mirror_change, ..Default::default() };
+        let response = self.cluster().ask_controller(Purpose::Forwarding, TIMEOUT, request).await;
+        match response.map(|response| (response.mirror_error_code, response.mirror_refusals)) {
+            Ok((code, refusals)) if code.is_none() => mirror::decode(&refusals),
+            Ok((code, _)) | Err(code) => Err(format!("the controller answers {code}")),
+        }
+    }
+
+    /// Has every broker that is not fenced carry out a step.
+    pub(crate) async fn ask_all(&self, query: &Query) -> Result<(), String> {
+        let image = self.view().image;
+        let brokers = image.state.brokers().filter(|broker| !broker.fenced);
+        join_all(brokers.map(|broker| self.ask::<()>(broker.id, query))).await.into_iter().collect()
+    }
+
+    /// Asks a broker of this cluster.
+    pub(crate) async fn ask<T: DeserializeOwned>(&self, broker: NodeId, query: &Query) -> Result<T, String> {
+        // A connection's answers keep their order, and the other queries wait for statuses.
+        let user = if matches!(query, Query::Status { .. }) { "mirror-status" } else { "mirror-steward" };
+        let channel = self.cluster().channel_to(broker, Purpose::TopicRequests(user));
+        let channel = channel.ok_or_else(|| format!("broker {broker} has no address"))?;
+        let request = DescribeLogDirsRequest { mirror_query: mirror::encode(query), ..Default::default() };
+        let response =
+            channel.request(i16::MAX, TIMEOUT, request).await.map_err(|error| error.to_string())?;
+        if !response.error_code.is_none() {
+            return Err(format!("broker {broker} answers {}", response.error_code));
+        }
+        mirror::decode::<Result<T, String>>(&response.mirror_reply)?
+            .map_err(|error| format!("broker {broker}: {error}"))
+    }
+}

@@ -1,0 +1,159 @@
+//! The client of a mirror's source. It needs only a client's rights there.
+//!
+//! Every Metadata response is checked for the source's cluster id. While that is another, nothing is routed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_client::Error;
+use chronik_client::metadata::{Bootstrap, MetadataRoute};
+use chronik_client::peers::Peers;
+use chronik_client::route::{Leader, PartitionRef, Route, TopicRef};
+use chronik_client::topic_client::{NAMED_MAX, TopicClient};
+use chronik_config::MirrorConfig;
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::Wait;
+use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::MetadataResponse;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+
+/// How long the source may take to answer. A tiered one reads from its bucket first.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long it may take to answer Metadata, after which another of its brokers is asked.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) struct Source {
+    /// Reaches the leaders of the source's partitions.
+    pub(crate) client: TopicClient,
+    route: Arc<CheckedRoute>,
+    servers: Vec<String>,
+    login: String,
+}
+
+struct CheckedRoute {
+    route: Arc<MetadataRoute>,
+    own_id: Name,
+    ids: Mutex<Ids>,
+}
+
+#[derive(Default)]
+struct Ids {
+    expected: Option<Name>,
+    /// That of the last response.
+    found: Option<Name>,
+}
+
+impl Source {
+    /// Connects on first use. Its connections run in `tasks`.
+    pub(crate) fn new(cluster: &Cluster, tasks: &Arc<Tasks>, config: &MirrorConfig) -> Source {
+        let connector = Arc::new(cluster.env.dial(&config.client));
+        let client_id = format!("chronik-mirror-{}", config.name);
+        let peers = Peers::foreign(Arc::clone(&cluster.env), Arc::clone(tasks), &client_id, connector);
+        let bootstrap = Bootstrap {
+            servers: config.servers.iter().filter_map(|server| server.parse().ok()).collect(),
+            local: None,
+            uses_known_brokers: true,
+            timeout: METADATA_TIMEOUT,
+            user: "mirror-metadata",
+        };
+        let route = Arc::new(CheckedRoute {
+            route: MetadataRoute::new(Arc::clone(&peers), bootstrap),
+            own_id: Arc::clone(&cluster.cluster_id),
+            ids: Mutex::new(Ids { expected: config.cluster_id.clone(), found: None }),
+        });
+        let client = TopicClient { peers, route: route.clone(), user: "mirror", request_timeout: TIMEOUT };
+        Source { client, route, servers: config.servers.clone(), login: config.client.clone() }
+    }
+
+    /// Whether it was made for the address and the login that `config` has.
+    pub(crate) fn serves(&self, config: &MirrorConfig) -> bool {
+        self.servers == config.servers && self.login == config.client
+    }
+
+    /// The id of this cluster.
+    pub(crate) fn own_id(&self) -> &str {
+        &self.route.own_id
+    }
+
+    pub(crate) fn expect_id(&self, id: Option<Name>) {
+        self.route.ids.lock().expected = id;
+    }
+
+    /// The source's brokers. Call [`Source::metadata`] or [`Source::refresh`] first, which check whose they are.
+    pub(crate) fn brokers(&self) -> &MetadataRoute {
+        &self.route.route
+    }
+
+    /// Describes the given topics, or all. Only a lookup of the given ones is remembered.
+    pub(crate) async fn metadata(&self, topics: Option<&[Name]>) -> Result<MetadataResponse, Error> {
+        let topics: Option<Vec<_>> =
+            topics.map(|topics| topics.iter().cloned().map(TopicRef::Name).collect());
+        self.route.fetch(topics.as_deref()).await
+    }
+
+    /// Looks up the leaders of these topics.
+    pub(crate) async fn refresh(&self, topics: impl IntoIterator<Item = Name>) -> Result<(), Error> {
+        self.route.refresh(topics.into_iter().map(TopicRef::Name).collect()).await
+    }
+
+    /// Returns a partition's leader, as far as it has been looked up.
+    pub(crate) fn leader(&self, partition: &PartitionRef) -> Result<Leader, Error> {
+        self.route.leader(partition)
+    }
+}
+
+impl CheckedRoute {
+    async fn fetch(&self, topics: Option<&[TopicRef]>) -> Result<MetadataResponse, Error> {
+        let response = self.route.fetch_keeping(topics).await?;
+        self.ids.lock().found.clone_from(&response.cluster_id);
+        self.check().map(|()| response)
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        let message = match &*self.ids.lock() {
+            Ids { found: Some(found), .. } if *found == self.own_id => {
+                "the source's address leads to a cluster with this cluster's id".to_owned()
+            }
+            Ids { found: Some(found), expected: Some(expected) } if found != expected => {
+                format!("the source's address leads to the cluster {found}, and no longer to {expected}")
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::Refused { code: ErrorCode::InconsistentClusterId, message: Some(message.into()) })
+    }
+}
+
+impl Route for CheckedRoute {
+    fn leader(&self, partition: &PartitionRef) -> Result<Leader, Error> {
+        self.check().and_then(|()| self.route.leader(partition))
+    }
+
+    fn changed(&self) -> Arc<Wait> {
+        self.route.changed()
+    }
+
+    fn refresh(&self, topics: Vec<TopicRef>) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            for part in topics.chunks(NAMED_MAX) {
+                self.fetch(Some(part)).await?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Describes a failed request to the source for an operator.
+pub(crate) fn explain(error: &Error) -> String {
+    match error {
+        Error::Refused { code: ErrorCode::InconsistentClusterId, message: Some(message) } => {
+            message.to_string()
+        }
+        Error::Refused { code, message: Some(message) } => format!("the source answers {code}: {message}"),
+        Error::Refused { code, message: None } => format!("the source answers {code}"),
+        Error::Call { .. } | Error::InvalidRecords { .. } => error.to_string(),
+        Error::NoLeader => "the partition has no leader at the source".to_owned(),
+        Error::Missing => "the source has no such partition".to_owned(),
+    }
+}

@@ -1,0 +1,171 @@
+//! What a broker tells about its mirrors: the answers to [`Query`], and the metrics.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_metadata::mirror::{self, PartitionStatus, Query, Status, Survey};
+use chronik_runtime::metrics::{Family, Page};
+use chronik_types::Name;
+
+use crate::check::check;
+use crate::mirror::Mirror;
+use crate::source::explain;
+use crate::survey::{is_named, note_empty, survey};
+use crate::{Mirrors, follow};
+
+impl Mirrors {
+    /// Answers an encoded [`Query`]. `may_dial` says whether the client may have this broker use a mirror's login.
+    pub async fn answer(&self, query: &[u8], may_dial: bool) -> Bytes {
+        let refusal = |message: String| mirror::encode(&Err::<(), _>(message));
+        match mirror::decode(query) {
+            Err(message) => refusal(message),
+            Ok(Query::Status { mirror, topics }) => {
+                let wanted = self
+                    .all()
+                    .into_iter()
+                    .filter(|one| mirror.as_deref().is_none_or(|name| *one.name == *name));
+                mirror::encode(&Ok::<Vec<_>, ()>(wanted.map(|one| one.status(topics.as_deref())).collect()))
+            }
+            Ok(_) if !may_dial => {
+                refusal("Reaching a mirror's source needs Alter on the cluster.".to_owned())
+            }
+            Ok(Query::Survey { mirror, topics }) => {
+                mirror::encode(&Box::pin(self.survey(&mirror, &topics)).await)
+            }
+            Ok(Query::Check { mirror, settings, topics }) => {
+                mirror::encode(&Box::pin(check(&self.coordinators.cluster, &mirror, settings, &topics)).await)
+            }
+            Ok(Query::Finish { mirror, topics }) => {
+                let finish = async { follow::finish(&*self.named(&mirror)?, &names(&topics)).await };
+                mirror::encode(&Box::pin(finish).await)
+            }
+            Ok(Query::Rewind { mirror, topics }) => {
+                let rewind = async { follow::rewind(&*self.named(&mirror)?, &names(&topics)).await };
+                mirror::encode(&Box::pin(rewind).await)
+            }
+        }
+    }
+
+    async fn survey(&self, mirror: &str, patterns: &[String]) -> Result<Survey, String> {
+        let mirror = self.named(mirror)?;
+        let found = survey(&mirror.source, None, |name| is_named(patterns, name)).await;
+        let mut found = found.map_err(|error| explain(&error))?;
+        note_empty(mirror.cluster(), &mut found).await;
+        Ok(found)
+    }
+}
+
+impl Mirror {
+    /// Describes the mirror's work on this broker, for these topics or for all.
+    fn status(&self, topics: Option<&[String]>) -> Status {
+        let view = self.view();
+        let now = self.env().now();
+        let names = topics.map_or_else(|| view.topics.keys().cloned().collect(), names);
+        let wanted = names.iter().filter(|name| {
+            view.topics.get(*name).is_some_and(|of| of.state.is_read_only() || topics.is_some())
+        });
+        let mut partitions = Vec::new();
+        for topic in wanted.filter_map(|name| view.image.state.topic_named(name)) {
+            let led = topic.partitions.iter().filter(|(_, one)| one.leader == self.cluster().node_id());
+            for partition in
+                led.filter_map(|(index, _)| self.coordinators.replicas.partitions.get(topic.id, *index))
+            {
+                let holds = partition.settings().topic.mirrored.as_ref().is_some_and(|of| of.state.holds());
+                let is_drained =
+                    holds && self.forwarded.lock().is_drained((topic.id, partition.name.partition));
+                let Ok(offsets) = partition.offsets() else { continue };
+                let mut status = self.copies.lock().status(&partition, offsets.high_watermark, now);
+                if let Some(end) = partition.end_of_copy() {
+                    status.end = end.0;
+                    status.is_compared = true;
+                }
+                #[cfg(debug_assertions)]
+                let status = match status
+                    .lag_ms
+                    .filter(|_| self.has_fault(chronik_runtime::PlantedFault::UnderstateLag))
+                {
+                    Some(_) if status.is_verified => PartitionStatus { lag_ms: Some(0), ..status },
+                    _ => status,
+                };
+                partitions.push(PartitionStatus { is_drained, ..status });
+            }
+        }
+        let forwards =
+            |topic: &str| view.topics.get(topic).is_some_and(|of| of.state.forwards() || of.state.holds());
+        let unmoved = self.forwarded.lock().unmoved(now).filter(|one| forwards(&one.topic)).collect();
+        Status {
+            mirror: self.name.to_string(),
+            problems: self.problems(),
+            partitions,
+            unmoved,
+            groups: if topics.is_none() {
+                self.followed.lock().groups(self.env().elapsed())
+            } else {
+                Vec::new()
+            },
+        }
+    }
+}
+
+fn names(topics: &[String]) -> Vec<Name> {
+    topics.iter().map(|name| Name::from(&**name)).collect()
+}
+
+/// Returns the mirrors' part of the metrics page.
+pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> Page {
+    type OfTopic = fn(&[PartitionStatus]) -> Option<f64>;
+    const BY_TOPIC: [(&str, &str, OfTopic); 3] = [
+        (
+            "chronik_mirror_lag_seconds",
+            "What a failover would lose of the partitions that this broker leads",
+            |all| all.iter().filter_map(|one| one.lag_ms).max().map(|ms| ms as f64 / 1000.0),
+        ),
+        ("chronik_mirror_lag_offsets", "How far those partitions are behind the source", |all| {
+            Some(all.iter().filter_map(|one| Some((one.source_end? - one.end).max(0) as f64)).sum())
+        }),
+        ("chronik_mirror_partitions_failed", "Those that are no longer copied", |all| {
+            Some(all.iter().filter(|one| one.failure.is_some()).count() as f64)
+        }),
+    ];
+    let mut page = Page::default();
+    if mirrors.is_empty() {
+        return page;
+    }
+    let all: Vec<_> = mirrors.iter().map(|mirror| (mirror, mirror.view(), mirror.status(None))).collect();
+    for (name, help, read) in BY_TOPIC {
+        let mut family = Family::new(&mut page, name, help);
+        for (mirror, view, status) in &all {
+            for same in status.partitions.chunk_by(|a, b| a.topic == b.topic) {
+                let topic = &same[0].topic;
+                let Some((of, value)) = view.topics.get(&**topic).zip(read(same)) else { continue };
+                family.sample(&[("mirror", &mirror.name), ("topic", topic), ("state", &of.state)], value);
+            }
+        }
+    }
+    let mut by_mirror = |name, help, read: &dyn Fn(&Mirror, &Status) -> u64| {
+        let mut family = Family::new(&mut page, name, help);
+        for (mirror, _, status) in &all {
+            family.sample(&[("mirror", &mirror.name as &dyn Display)], read(mirror, status));
+        }
+    };
+    by_mirror("chronik_mirror_copied_bytes_total", "Bytes copied from the source", &|mirror, _| {
+        mirror.copied_bytes.get()
+    });
+    by_mirror("chronik_mirror_forwarded_bytes_total", "Bytes forwarded to the source", &|mirror, _| {
+        mirror.forwarded_bytes.get()
+    });
+    by_mirror(
+        "chronik_mirror_unmoved_producers",
+        "Producers that still write to the source of a forwarding topic",
+        &|_, status| status.unmoved.len() as u64,
+    );
+    let mut family =
+        Family::new(&mut page, "chronik_mirror_problem", "1 while this area of a mirror's work fails");
+    for (mirror, _, status) in &all {
+        for area in status.problems.keys() {
+            family.sample(&[("mirror", &mirror.name), ("area", area)], 1);
+        }
+    }
+    page
+}

@@ -1,0 +1,199 @@
+//! The work that one broker does for the whole mirror: it follows the source's topics, ends recoveries, and drives
+//! cut-overs. That broker is the first active one, and the controller refuses the steps of any other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_config::MirrorState;
+use chronik_metadata::mirror::{self, Action, PartitionStatus, Query, Refusal, SourceTopic, Status, Survey};
+use chronik_runtime::wait::unless;
+use chronik_types::{Name, NodeId};
+use futures_util::future::{join_all, join4};
+
+use crate::cutover;
+use crate::follow::acls;
+use crate::mirror::{Mirror, View};
+use crate::source::explain;
+use crate::survey::{is_named, survey};
+
+/// The time between two surveys of the source, and what each topic adds to it.
+const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
+const SURVEY_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(10);
+/// The time between two looks at a recovery.
+const RECOVERY_INTERVAL: Duration = Duration::from_millis(100);
+/// The most partitions of one change.
+const PARTITIONS_MAX: i32 = 10_000;
+
+pub(crate) async fn run(mirror: Arc<Mirror>) {
+    let is_steward = |view: &View| mirror::steward(&view.image.state) == Some(mirror.cluster().node_id());
+    loop {
+        mirror.until(|view| is_steward(view).then_some(())).await;
+        let work =
+            join4(follow_topics(&mirror), end_recoveries(&mirror), cutover::run(&mirror), acls::run(&mirror));
+        unless(work, mirror.until(|view| (!is_steward(view)).then_some(()))).await;
+        for area in ["topics", "cutover", "writes", "acls"] {
+            mirror.note(area, None);
+        }
+    }
+}
+
+async fn follow_topics(mirror: &Mirror) {
+    // What the controller has accepted.
+    let mut followed = BTreeMap::new();
+    loop {
+        let has_work =
+            |view: &View| !view.config.topics.is_empty() || view.topics.values().any(|of| follows(of.state));
+        if !has_work(&mirror.view()) {
+            mirror.note("topics", None);
+        }
+        let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
+        let outcome = follow_once(mirror, &view, &mut followed).await;
+        mirror.note("topics", outcome.err());
+        let pause = SURVEY_INTERVAL.max(SURVEY_INTERVAL_PER_TOPIC * view.topics.len() as u32);
+        let changed = mirror.until(|now| (now.config != view.config).then_some(()));
+        if unless(mirror.env().sleep(pause), changed).await.is_none() {
+            followed.clear();
+        }
+    }
+}
+
+/// Whether a topic gets the source's settings and partitions. During a cut-over those are in flux.
+fn follows(state: MirrorState) -> bool {
+    state == MirrorState::Mirroring || state.forwards()
+}
+
+async fn follow_once(
+    mirror: &Mirror,
+    view: &View,
+    followed: &mut BTreeMap<String, SourceTopic>,
+) -> Result<(), String> {
+    let state = &view.image.state;
+    let known = view.topics_in(follows);
+    let is_known = |name: &str| view.topics.get(name).is_some_and(|of| follows(of.state));
+    let is_new = |name: &str| is_named(&view.config.topics, name) && state.topic_named(name).is_none();
+    let named = view.config.topics.is_empty().then_some(&known[..]);
+    let found = survey(&mirror.source, named, |name| is_known(name) || is_new(name)).await;
+    let Survey { cluster_id, topics } = found.map_err(|error| explain(&error))?;
+    let (mut changed, mut new): (Vec<_>, Vec<_>) =
+        topics.into_iter().partition(|topic| is_known(&topic.name));
+    followed.retain(|name, _| is_known(name));
+    changed.retain(|topic| followed.get(&topic.name) != Some(topic));
+    new.retain(|topic| !topic.was_deleted(state));
+    let mut refusals = Vec::new();
+    for part in in_parts(&changed) {
+        let refused = mirror.change(Action::Follow(part.to_vec())).await?;
+        let accepted = part
+            .iter()
+            .filter(|topic| refused.iter().all(|one| !one.topic.is_empty() && one.topic != topic.name));
+        followed.extend(accepted.map(|topic| (topic.name.clone(), topic.clone())));
+        refusals.extend(refused);
+    }
+    for part in in_parts(&new) {
+        let survey = Survey { cluster_id: cluster_id.clone(), topics: part.to_vec() };
+        refusals.extend(mirror.change(Action::StartMatching(survey)).await?);
+    }
+    describe(&refusals)
+}
+
+/// Splits topics so that each part fits one change.
+fn in_parts(mut topics: &[SourceTopic]) -> Vec<&[SourceTopic]> {
+    let mut parts = Vec::new();
+    while !topics.is_empty() {
+        let mut partitions = 0_i32;
+        // A topic's settings take as much room as some partitions.
+        let fits = topics.iter().take_while(|topic| {
+            partitions = partitions.saturating_add(topic.partitions).saturating_add(10);
+            partitions <= PARTITIONS_MAX
+        });
+        let (part, rest) = topics.split_at(fits.count().max(1));
+        parts.push(part);
+        topics = rest;
+    }
+    parts
+}
+
+fn describe(refusals: &[Refusal]) -> Result<(), String> {
+    match refusals {
+        [] => Ok(()),
+        [Refusal { topic, message }, ..] if topic.is_empty() => Err(message.clone()),
+        [Refusal { topic, message }] => Err(format!("{topic}: {message}")),
+        [Refusal { topic, message }, others @ ..] => {
+            Err(format!("{topic}, and {} more topics: {message}", others.len()))
+        }
+    }
+}
+
+/// Lets each recovering topic go on once all its partitions have been compared, and truncated where that helps.
+async fn end_recoveries(mirror: &Mirror) {
+    loop {
+        let topics = mirror.until_topics(MirrorState::Recovering).await;
+        if let Ok(partitions) = mirror.partitions(&topics).await {
+            let is_done = |one: &Option<PartitionStatus>| one.as_ref().is_some_and(|one| one.is_compared);
+            let done = partitions.into_iter().filter(|(_, all)| all.iter().all(is_done));
+            let done: Vec<Name> = done.map(|(topic, _)| topic).collect();
+            let topics = done.iter().map(ToString::to_string).collect();
+            let rewind = Query::Rewind { mirror: mirror.name.to_string(), topics };
+            if !done.is_empty() && mirror.ask_all(&rewind).await.is_ok() {
+                for topic in done {
+                    let _ = mirror.step(&[topic], MirrorState::Mirroring).await;
+                }
+            }
+        }
+        mirror.env().sleep(RECOVERY_INTERVAL).await;
+    }
+}
+
+impl Mirror {
+    /// Waits until some topics are in `state`, and returns them.
+    pub(crate) async fn until_topics(&self, state: MirrorState) -> Vec<Name> {
+        self.until(|view| Some(view.topics_in(|its| its == state)).filter(|topics| !topics.is_empty())).await
+    }
+
+    /// Has the controller change the state of topics, if this broker is their steward.
+    pub(crate) async fn set(&self, topics: &[Name], state: MirrorState) -> Result<(), String> {
+        let topics = topics.iter().map(ToString::to_string).collect();
+        let steward = Some(self.cluster().node_id().0);
+        describe(&self.change(Action::Set { topics, state, steward }).await?)
+    }
+
+    /// Like [`Mirror::set`], but also waits until this broker has seen the change.
+    pub(crate) async fn step(&self, topics: &[Name], state: MirrorState) -> Result<(), String> {
+        let before = self.view().topics;
+        self.set(topics, state).await?;
+        let seen = self
+            .until(|view| topics.iter().all(|name| view.topics.get(name) != before.get(name)).then_some(()));
+        unless(seen, self.env().sleep(SURVEY_INTERVAL)).await;
+        Ok(())
+    }
+
+    /// Asks the leaders of these topics. Returns the status of each partition by its index, if its leader has given one.
+    pub(crate) async fn partitions(
+        &self,
+        topics: &[Name],
+    ) -> Result<BTreeMap<Name, Vec<Option<PartitionStatus>>>, String> {
+        let image = self.view().image;
+        let known = || topics.iter().filter_map(|name| image.state.topic_named(name));
+        let mut all: BTreeMap<_, _> =
+            known().map(|topic| (topic.name.clone(), vec![None; topic.partitions.len()])).collect();
+        let mut leaders: Vec<NodeId> =
+            known().flat_map(|topic| topic.partitions.values()).map(|one| one.leader).collect();
+        leaders.sort_unstable();
+        leaders.dedup();
+        leaders.retain(|leader| *leader != NodeId::NONE);
+        let query = Query::Status {
+            mirror: Some(self.name.to_string()),
+            topics: Some(topics.iter().map(ToString::to_string).collect()),
+        };
+        for answer in join_all(leaders.iter().map(|leader| self.ask::<Vec<Status>>(*leader, &query))).await {
+            for one in answer?.into_iter().flat_map(|status| status.partitions) {
+                if let Some(place) =
+                    all.get_mut(&*one.topic).and_then(|all| all.get_mut(one.partition as usize))
+                {
+                    *place = Some(one);
+                }
+            }
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,141 @@
+//! Finds topics at a source, with their ids, partitions and effective settings.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_client::Error;
+use chronik_client::offsets::{LATEST, Lookup};
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::Retry;
+use chronik_config::{MirrorConfig, MirroredTopic, Scope, find, matches_pattern};
+use chronik_metadata::cluster::ResourceKind;
+use chronik_metadata::mirror::{SourceTopic, Survey};
+use chronik_types::{ErrorCode, Name, Offset};
+use chronik_wire::messages::DescribeConfigsRequest;
+use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
+use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+use crate::source::{Source, TIMEOUT};
+
+pub(crate) const LIMIT: &str = "max.message.bytes";
+pub(crate) const CODEC: &str = "compression.type";
+/// The size of a batch with a transaction marker, which the fence admits.
+pub(crate) const MARKER_BYTES: u32 = 78;
+/// The most topics in one DescribeConfigs request.
+const DESCRIBED_MAX: usize = 200;
+
+/// The settings of each topic, or why they cannot be read.
+pub(crate) type Described = BTreeMap<Name, Result<Vec<DescribeConfigsResourceResult>, ErrorCode>>;
+
+/// Whether one of the names or patterns matches. A pattern matches no topic whose name begins with `_`, unless it does so itself.
+pub(crate) fn is_named(patterns: &[String], topic: &str) -> bool {
+    patterns.iter().any(|pattern| {
+        (pattern.starts_with('_') || !topic.starts_with('_')) && matches_pattern(pattern, topic)
+    })
+}
+
+/// Describes the source's topics that are `wanted`: of the `named` ones, or else of all. Internal topics are left out.
+pub(crate) async fn survey(
+    source: &Source,
+    named: Option<&[Name]>,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<Survey, Error> {
+    let metadata = source.metadata(named).await?;
+    let usable = metadata.topics.iter().filter(|topic| topic.error_code.is_none() && !topic.is_internal);
+    let found: BTreeMap<_, _> = usable
+        .filter_map(|topic| Some((topic.name.clone()?, topic)))
+        .filter(|(name, _)| !name.starts_with("__") && wanted(name))
+        .collect();
+    let keys = MirrorConfig::FOLLOWED
+        .into_iter()
+        .chain([MirroredTopic::LIMIT, MirroredTopic::SOURCE_CLUSTER])
+        .map(Name::from)
+        .collect();
+    let names: Vec<_> = found.keys().cloned().collect();
+    let described = match describe(source, &names, Some(keys)).await {
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Described::new(),
+        described => described?,
+    };
+    let topics = found.into_iter().map(|(name, topic)| {
+        let entries = described.get(&name).and_then(|entries| entries.as_ref().ok()).into_iter().flatten();
+        let mut settings: BTreeMap<_, _> = entries
+            .filter_map(|entry| Some((entry.name.to_string(), entry.value.as_deref()?.to_owned())))
+            .collect();
+        // Servers ignore the list of keys, and old ones allow values that we do not.
+        settings.retain(|key, value| find(Scope::Topic, key).is_some_and(|key| key.parse(value).is_ok()));
+        let limit: Option<u32> = settings.get(LIMIT).and_then(|limit| limit.trim().parse().ok());
+        if limit == Some(MARKER_BYTES) {
+            // It is part of a cut-over's fence.
+            settings.remove(CODEC);
+        }
+        let is_read_only = limit.is_some_and(|limit| limit <= MARKER_BYTES);
+        if is_read_only {
+            settings.remove(LIMIT);
+            let real = settings.remove(MirroredTopic::LIMIT);
+            settings.extend(real.map(|real| (LIMIT.to_owned(), real)));
+        }
+        let has_id_from_here =
+            settings.get(MirroredTopic::SOURCE_CLUSTER).is_some_and(|id| id == source.own_id());
+        settings.retain(|key, _| MirrorConfig::FOLLOWED.contains(&&**key));
+        SourceTopic {
+            name: name.to_string(),
+            id: topic.topic_id,
+            partitions: topic.partitions.len() as i32,
+            replicas: topic
+                .partitions
+                .iter()
+                .map(|one| one.replica_nodes.len())
+                .min()
+                .and_then(|count| count.try_into().ok())
+                .unwrap_or(1),
+            leader_epoch: topic.partitions.iter().map(|one| one.leader_epoch.0).max().unwrap_or(-1),
+            settings,
+            is_read_only,
+            is_empty_here: false,
+            has_id_from_here,
+        }
+    });
+    Ok(Survey { cluster_id: metadata.cluster_id.as_deref().map(str::to_owned), topics: topics.collect() })
+}
+
+/// Reads these keys of topics, or all.
+pub(crate) async fn describe(
+    source: &Source,
+    topics: &[Name],
+    keys: Option<Vec<Name>>,
+) -> Result<Described, Error> {
+    let mut described = Described::new();
+    for part in topics.chunks(DESCRIBED_MAX) {
+        let channel = source.brokers().any().await?;
+        let response = channel.request(i16::MAX, TIMEOUT, describe_request(part, keys.as_deref())).await?;
+        described.extend(response.results.into_iter().map(|one| {
+            (one.resource_name, if one.error_code.is_none() { Ok(one.configs) } else { Err(one.error_code) })
+        }));
+    }
+    Ok(described)
+}
+
+pub(crate) fn describe_request(topics: &[Name], keys: Option<&[Name]>) -> DescribeConfigsRequest {
+    let resource = |name: &Name| DescribeConfigsResource {
+        resource_type: ResourceKind::Topic.code(),
+        resource_name: name.clone(),
+        configuration_keys: keys.map(<[Name]>::to_vec),
+    };
+    DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() }
+}
+
+/// Marks the topics that exist here, and to which nothing was ever written. A consumer may have had one created.
+pub(crate) async fn note_empty(cluster: &std::sync::Arc<Cluster>, survey: &mut Survey) {
+    let image = cluster.image();
+    let client = cluster.topic_client("mirror");
+    for topic in &mut survey.topics {
+        let is_writable = image.state.mirrored(&topic.name).is_none_or(|of| !of.state.is_read_only());
+        let Some(own) = image.state.topic_named(&topic.name).filter(|_| is_writable) else { continue };
+        let partitions: Vec<_> =
+            own.partitions.keys().map(|index| TopicRef::Id(own.id).partition(*index)).collect();
+        let lookup = Lookup { replica: chronik_client::offsets::DEBUGGING_REPLICA, ..Lookup::at(LATEST) };
+        let ends = client.offsets(&partitions, lookup, Retry::within(Duration::from_secs(5))).await;
+        topic.is_empty_here = ends.iter().all(|end| matches!(end, Ok(Offset::ZERO)));
+    }
+}

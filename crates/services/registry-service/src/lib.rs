@@ -1,0 +1,279 @@
+//! The schema registry of a broker: it follows `_schemas`, answers from what it has read, and has writes
+//! decided by the leader of that partition.
+//!
+//! A request is first decided on this node's state. A success that needs no record is returned at once. For
+//! anything else the node catches up with the topic, so that no refusal comes from a stale state. Only a
+//! request that still needs records goes on to the leader (`write.rs`), which decides it again.
+
+mod follow;
+mod group;
+mod level;
+pub mod validate;
+pub(crate) mod write;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use chronik_broker_core::Service;
+use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::coordinators::Coordinators;
+use chronik_client::topic_client::TopicClient;
+use chronik_config::RegistryConfig;
+use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Settings};
+use chronik_registry::model::Level;
+use chronik_registry::validation::Parsed;
+use chronik_registry::{Code, Error, Record, State, Version};
+use chronik_runtime::heavy::Meter;
+use chronik_runtime::line_limit::LineLimit;
+use chronik_runtime::metrics::{Family, Page};
+use chronik_runtime::owner::Party;
+use chronik_runtime::wait::Changes;
+use chronik_runtime::writers::Writers;
+use chronik_schema::Schema;
+use chronik_types::{Offset, PartitionIndex, TopicId};
+use chronik_wire::messages::EnvelopeRequest;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+
+/// The only partition that is used, as by Confluent.
+const PARTITION: PartitionIndex = PartitionIndex(0);
+/// The longest that a request waits for one step: a leader, a commit, or the topic's records.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The client on whose behalf a request is decided.
+pub trait Requester: Access + Compute + Send + Sync {
+    /// Wraps a forwarded request, together with the client's principal and address.
+    fn envelope(&self, data: Bytes) -> EnvelopeRequest;
+
+    /// Returns whose turn the request takes.
+    fn party(&self) -> Party;
+
+    /// Charges processing time to the client's request quota.
+    fn charge(&self, busy: Duration);
+
+    /// Charges records that are about to be written to the client's produce quota, and holds back its response for at
+    /// most `wait_max`. Fails with the client's debt if that is longer already.
+    fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
+}
+
+/// Work that may keep a thread busy for long.
+pub type HeavyWork = Box<dyn FnOnce(&Meter<'_>) + Send>;
+
+/// Somebody for whom heavy work is done.
+pub trait Compute: Sync {
+    /// Runs `work` on another thread, within the budget that it has, and charges its time.
+    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()>;
+}
+
+/// Has `payer` run `work`, and returns its result.
+async fn compute<T: Send + 'static>(
+    payer: &dyn Compute,
+    work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,
+) -> T {
+    let result = Arc::new(Mutex::new(None));
+    let slot = Arc::clone(&result);
+    payer.run(Box::new(move |meter| *slot.lock() = Some(work(meter)))).await;
+    result.lock().take().expect("the work has run")
+}
+
+/// The result of a request to the registry.
+#[derive(Debug)]
+pub enum RegistryAnswer {
+    Response(Response),
+    /// Another registry leads, at this one of `chronik.registry.forward.urls`, and must get the request.
+    Forward(String),
+}
+
+/// The fold of the topic up to an offset.
+#[derive(Clone, Default)]
+pub struct Snapshot {
+    pub state: State,
+    /// `None` while the topic does not exist.
+    topic: Option<TopicId>,
+    next: Offset,
+}
+
+/// What a [`Caller`] borrows, in a form that can go to another thread.
+struct Asker {
+    cluster: Arc<Cluster>,
+    group: Arc<str>,
+    settings: Settings,
+    requester: Arc<dyn Requester>,
+}
+
+impl Asker {
+    fn caller<'a>(&'a self, is_over: &'a dyn Fn() -> bool) -> Caller<'a> {
+        Caller {
+            access: &*self.requester,
+            cluster: (&self.cluster.cluster_id, &self.group),
+            settings: self.settings,
+            now_ms: self.cluster.env.now().0,
+            random: self.cluster.env.random(),
+            is_over,
+        }
+    }
+}
+
+pub struct Registry {
+    cluster: Arc<Cluster>,
+    coordinators: Arc<Coordinators>,
+    config: RegistryConfig,
+    client: TopicClient,
+    /// `None` until the topic has been read to its end once.
+    snapshot: ArcSwapOption<Snapshot>,
+    advanced: Changes,
+    writers: Writers,
+    parsed: Mutex<Parsed>,
+    /// The number of invalid records that were produced to each topic.
+    invalid: Mutex<BTreeMap<Arc<str>, u64>>,
+    lines: LineLimit,
+}
+
+impl Registry {
+    /// Creates the registry, if this node is a broker that has it switched on.
+    pub fn new(coordinators: &Arc<Coordinators>) -> Option<Arc<Registry>> {
+        let cluster = &coordinators.cluster;
+        let config = cluster.options.registry.clone().filter(|_| cluster.options.is_broker)?;
+        Some(Arc::new(Registry {
+            cluster: Arc::clone(cluster),
+            coordinators: Arc::clone(coordinators),
+            config,
+            client: cluster.topic_client("registry"),
+            snapshot: ArcSwapOption::empty(),
+            advanced: Changes::default(),
+            writers: Writers::default(),
+            parsed: Mutex::default(),
+            invalid: Mutex::default(),
+            lines: LineLimit::default(),
+        }))
+    }
+
+    /// Answers a request of the REST API.
+    pub fn ask(
+        &self,
+        requester: Arc<dyn Requester>,
+        request: Arc<Request>,
+    ) -> BoxFuture<'_, Result<RegistryAnswer, Error>> {
+        Box::pin(async move { self.answer(&requester, request).await })
+    }
+
+    async fn answer(
+        &self,
+        requester: &Arc<dyn Requester>,
+        request: Arc<Request>,
+    ) -> Result<RegistryAnswer, Error> {
+        let is_current = request.needs_current_state();
+        let snapshot = if is_current { self.catch_up().await? } else { self.loaded().await? };
+        let mut outcome = self.decide(requester, &request, &snapshot).await;
+        if !is_current && outcome.response.may_be_stale() {
+            let current = self.catch_up().await?;
+            if (current.topic, current.next) != (snapshot.topic, snapshot.next) {
+                outcome = self.decide(requester, &request, &current).await;
+            }
+        }
+        if outcome.records.is_empty() {
+            return Ok(RegistryAnswer::Response(outcome.response));
+        }
+        let bytes = outcome.records.iter().map(Record::bytes).sum();
+        let is_partial = outcome.is_partial;
+        // The leader decides again, and many writes may be waiting for it.
+        drop((outcome, snapshot));
+        requester.charge_write(bytes, TIMEOUT).map_err(|debt| {
+            Code::OverQuota.with(format!(
+                "What the registry stores counts as produced, and the byte quota is exceeded for another {} ms.",
+                debt.as_millis()
+            ))
+        })?;
+        let answer = self.write(requester, &request).await?;
+        if let RegistryAnswer::Forward(leader) = &answer {
+            self.check_named(leader)?;
+            if is_partial {
+                return Err(Code::InvalidAssociation.with(
+                    "A part of this batch is refused. While another registry leads, all parts must be valid: send them \
+                     one by one to learn which.",
+                ));
+            }
+        }
+        Ok(answer)
+    }
+
+    fn settings(&self) -> Settings {
+        let config = &self.config;
+        Settings {
+            level: config.level.as_deref().and_then(|name| Level::parse(name).ok()),
+            validates_fields: config.validates_fields,
+            validates_new_schemas: config.validates_new_schemas,
+            has_mutable_modes: config.has_mutable_modes,
+            topic_bytes_max: usize::try_from(config.topic_bytes_max).unwrap_or(usize::MAX),
+        }
+    }
+
+    async fn decide(
+        &self,
+        requester: &Arc<dyn Requester>,
+        request: &Arc<Request>,
+        on: &Arc<Snapshot>,
+    ) -> Outcome {
+        let asker = Asker {
+            cluster: Arc::clone(&self.cluster),
+            group: Arc::clone(&self.config.group),
+            settings: self.settings(),
+            requester: Arc::clone(requester),
+        };
+        let began = self.cluster.env.elapsed();
+        let quick = api::handle_if_quick(&on.state, request, asker.caller(&|| false));
+        requester.charge(self.cluster.env.elapsed().saturating_sub(began));
+        if let Some(outcome) = quick {
+            return outcome;
+        }
+        let request = Arc::clone(request);
+        let on = Arc::clone(on);
+        compute(&**requester, move |meter| {
+            api::handle(&on.state, &request, asker.caller(&|| meter.is_over()))
+        })
+        .await
+    }
+
+    /// Returns the parsed schema of a version. It may take milliseconds.
+    pub fn parse(&self, state: &State, version: &Version) -> Result<Arc<Schema>, Error> {
+        if let Some(schema) = self.parsed.lock().get(version) {
+            return Ok(schema);
+        }
+        let schema = Arc::new(state.parse(version)?);
+        self.parsed.lock().insert(state, version, Arc::clone(&schema));
+        Ok(schema)
+    }
+
+    fn timed_out(&self, what: &str) -> Error {
+        Code::Timeout.with(format!("Timed out {what} the topic {}. Try again.", self.config.topic))
+    }
+}
+
+impl Service for Registry {
+    fn start(self: Arc<Self>) {
+        self.cluster.tasks.spawn(Arc::clone(&self).run());
+    }
+
+    fn metrics(&self) -> Page {
+        let snapshot = self.snapshot.load();
+        let (subjects, versions) =
+            snapshot.as_ref().map(|snapshot| snapshot.state.counts()).unwrap_or_default();
+        let mut page = Page::default();
+        for (name, help, value) in [
+            ("loaded", "Whether the registry has read its topic to the end", usize::from(snapshot.is_some())),
+            ("subjects", "Subjects in the registry, including soft-deleted ones", subjects),
+            ("versions", "Versions in the registry, including soft-deleted ones", versions),
+        ] {
+            Family::new(&mut page, &format!("chronik_registry_{name}"), help).sample(&[], value);
+        }
+        let name = "chronik_registry_invalid_records_total";
+        let mut family = Family::new(&mut page, name, "Produced records that failed validation");
+        for (topic, count) in &*self.invalid.lock() {
+            family.sample(&[("topic", topic)], *count);
+        }
+        page
+    }
+}

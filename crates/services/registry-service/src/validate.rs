@@ -1,0 +1,284 @@
+//! Checks produced records against the registry, for topics that ask for it.
+//!
+//! Null keys and values pass, and so does what stands for them in a dead letter. A batch is checked on its connection's
+//! thread if that is cheap, and otherwise on another one. An id that this node does not know may just have been
+//! registered through another node, so the node catches up before it refuses.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::SchemaValidator;
+use chronik_config::{SchemaCheck, SubjectStrategy, Validation};
+use chronik_records::batch::{BatchError, Codec, Record, RecordError, Records, Validated, decompress_body};
+use chronik_registry::State;
+use chronik_registry::framing::{Framed, Identifier, Part};
+use chronik_registry::validation::Subjects;
+use chronik_replica::partition::Partition;
+use chronik_runtime::env::Env;
+use chronik_runtime::heavy::{self, Meter};
+use chronik_runtime::owner::Owner;
+use chronik_schema::{Allowance, Format, Schema};
+use chronik_types::ErrorCode;
+use chronik_types::share::GENERATED_KEY_HEADER;
+use futures_util::future::BoxFuture;
+use smallvec::SmallVec;
+
+use super::{Compute, HeavyWork, Registry};
+
+/// The most payload bytes of a request that are decoded on the connection's thread.
+pub const INLINE_BYTES_MAX: usize = 256 << 10;
+/// The most invalid records that a response names. Checking stops there, unless they are only counted.
+const NAMED_MAX: usize = 20;
+/// The most schemas that are remembered while one batch is checked. They stay in memory, whatever the cache drops.
+const REMEMBERED_MAX: usize = 4;
+
+/// A batch that is to be checked.
+#[derive(Clone)]
+pub struct Produced {
+    pub topic: Arc<str>,
+    pub validation: Validation,
+    /// Whether the topic takes dead letters.
+    pub(crate) takes_letters: bool,
+    pub(crate) batch: Validated,
+}
+
+impl Produced {
+    /// Returns `None` if the partition's topic does not ask for validation.
+    pub fn of(partition: &Partition, batch: &Validated) -> Option<Produced> {
+        let settings = partition.settings();
+        Some(Produced {
+            validation: settings.topic.validation?,
+            topic: partition.name.topic.clone(),
+            takes_letters: settings.topic.dead_letter_enabled,
+            batch: batch.clone(),
+        })
+    }
+}
+
+#[derive(Default)]
+struct Findings {
+    errors: Vec<RecordError>,
+    count: u64,
+    has_unknown_schema: bool,
+}
+
+/// The check of one batch.
+struct Check<'a> {
+    registry: &'a Registry,
+    state: &'a State,
+    topic: &'a str,
+    /// Whether only cheap work may be done.
+    is_inline: bool,
+    known: SmallVec<[Known; 2]>,
+    allowance: Allowance,
+}
+
+/// A schema that was found, parsed if its payloads are to be decoded.
+type Known = (Part, Identifier, Option<Arc<Schema>>);
+
+enum Problem {
+    Invalid(String),
+    UnknownSchema(String),
+    TooExpensive,
+}
+
+impl Check<'_> {
+    fn schema(&mut self, part: Part, identifier: Identifier, wanted: SchemaCheck) -> Result<usize, Problem> {
+        if let Some(at) = self.known.iter().position(|known| (known.0, known.1) == (part, identifier)) {
+            return Ok(at);
+        }
+        let (subjects, place) = match wanted.subjects {
+            SubjectStrategy::TopicName => (Subjects::OfTopic, "the topic's subject"),
+            SubjectStrategy::TopicRecordName => {
+                (Subjects::WithTopicPrefix, "a subject that begins with the topic's name")
+            }
+            SubjectStrategy::RecordName => (Subjects::Any, "any subject"),
+        };
+        let version =
+            self.state.version_of_record(self.topic, part, identifier, subjects).ok_or_else(|| {
+                Problem::UnknownSchema(format!(
+                    "names schema {identifier}, which is not registered in {place}"
+                ))
+            })?;
+        let schema = if !wanted.decodes || version.has_opaque_payloads() {
+            None
+        } else if self.is_inline {
+            // JSON Schema has patterns and alternatives, so its cost does not follow from the payload's size.
+            let parsed =
+                self.registry.parsed.lock().get(version).filter(|schema| schema.format() != Format::Json);
+            Some(parsed.ok_or(Problem::TooExpensive)?)
+        } else {
+            let parsed = self.registry.parse(self.state, version);
+            Some(parsed.map_err(|error| {
+                Problem::Invalid(format!("names the unusable schema {identifier}: {error}"))
+            })?)
+        };
+        self.known.truncate(REMEMBERED_MAX - 1);
+        self.known.push((part, identifier, schema));
+        Ok(self.known.len() - 1)
+    }
+
+    fn part(&mut self, record: &Record<'_>, part: Part, wanted: SchemaCheck) -> Result<(), Problem> {
+        if part.of(record.key, record.value).is_none() {
+            return Ok(());
+        }
+        let headers = record.headers.iter().map(|header| (header.key, header.value));
+        let unnamed = || {
+            Problem::Invalid("names no schema: write it with a serializer that uses the registry".to_owned())
+        };
+        let framed = Framed::of(part, record.key, record.value, headers).ok_or_else(unnamed)?;
+        let at = self.schema(part, framed.identifier, wanted)?;
+        let Some(schema) = &self.known[at].2 else { return Ok(()) };
+        let checked = framed.read_with(schema, |schema, message, payload| {
+            schema.validate_within(message, payload, &mut self.allowance)
+        });
+        checked.map_err(|error| {
+            Problem::Invalid(format!("does not match schema {}: {error}", framed.identifier))
+        })
+    }
+}
+
+impl Registry {
+    /// Checks a batch. Returns `None` if the meter is over or, without a meter, if the check would take long.
+    fn examine(&self, state: &State, produced: &Produced, meter: Option<&Meter<'_>>) -> Option<Findings> {
+        let is_inline = meter.is_none();
+        let is_over = || meter.is_some_and(Meter::is_over);
+        if is_over() {
+            return None;
+        }
+        let Produced { topic, validation, takes_letters, batch } = produced;
+        let header = batch.header();
+        let codec = header.codec().expect("the batch is valid");
+        // The batch has been decompressed within the topic's limit before.
+        let body = decompress_body(codec, batch.body(), i32::MAX as usize).ok()?;
+        let mut check = Check {
+            registry: self,
+            state,
+            topic,
+            is_inline,
+            known: SmallVec::new(),
+            allowance: Allowance::default(),
+        };
+        let mut findings = Findings::default();
+        for (index, record) in Records::new(header, &body).map_while(Result::ok).enumerate() {
+            if is_over() {
+                return None;
+            }
+            // A letter without a key gets one in a compacted topic, and an empty value if it has none.
+            let is_filled_in = *takes_letters
+                && record.headers.iter().any(|header| header.key == GENERATED_KEY_HEADER.as_bytes());
+            let is_empty = record.value.is_some_and(<[u8]>::is_empty);
+            let parts = [
+                (Part::Key, validation.key.filter(|_| !is_filled_in)),
+                (Part::Value, validation.value.filter(|_| !(is_filled_in && is_empty))),
+            ];
+            let problem = parts
+                .into_iter()
+                .find_map(|(part, wanted)| Some((part, check.part(&record, part, wanted?).err()?)));
+            let Some((part, problem)) = problem else { continue };
+            findings.has_unknown_schema |= matches!(problem, Problem::UnknownSchema(_));
+            let (Problem::Invalid(problem) | Problem::UnknownSchema(problem), false) = (problem, is_inline)
+            else {
+                return None;
+            };
+            findings.count += 1;
+            if findings.errors.len() < NAMED_MAX {
+                let message = format!("The {} of record {index} in the batch {problem}.", part.name());
+                findings.errors.push(RecordError { batch_index: index as i32, message });
+            } else if validation.rejects {
+                break;
+            }
+        }
+        Some(findings)
+    }
+
+    /// Returns whether the batch is valid, as far as a quick check shows. `budget` is in payload bytes.
+    pub fn passes_quickly(&self, produced: &Produced, budget: &mut usize) -> bool {
+        let Validation { key, value, .. } = produced.validation;
+        if key.into_iter().chain(value).any(|check| check.decodes) {
+            let Some(rest) = budget.checked_sub(produced.batch.size()) else { return false };
+            *budget = rest;
+        }
+        let snapshot = self.snapshot.load();
+        produced.batch.header().codec() == Ok(Codec::None)
+            && snapshot
+                .as_ref()
+                .is_some_and(|snapshot| self.examine(&snapshot.state, produced, None).is_some())
+    }
+
+    /// Checks a batch on another thread.
+    ///
+    /// Errors: `INVALID_RECORD` with the records concerned; `NOT_ENOUGH_REPLICAS`, which every producer
+    /// retries, while the registry is unavailable; `REQUEST_TIMED_OUT` once the request's budget is spent.
+    pub async fn validate(
+        self: &Arc<Self>,
+        requester: &dyn Compute,
+        produced: Produced,
+    ) -> Result<(), BatchError> {
+        let examine = async |snapshot: Arc<super::Snapshot>| {
+            let this = Arc::clone(self);
+            let produced = produced.clone();
+            super::compute(requester, move |meter| this.examine(&snapshot.state, &produced, Some(meter)))
+                .await
+        };
+        let findings = async {
+            let findings = examine(self.loaded().await?).await;
+            if findings.as_ref().is_some_and(|findings| findings.has_unknown_schema) {
+                Ok(examine(self.catch_up().await?).await)
+            } else {
+                Ok(findings)
+            }
+        };
+        let findings: Result<Option<Findings>, chronik_registry::Error> = findings.await;
+        let error = match findings {
+            Ok(Some(findings)) if findings.errors.is_empty() => return Ok(()),
+            Ok(Some(Findings { errors, count, .. })) => {
+                *self.invalid.lock().entry(Arc::clone(&produced.topic)).or_default() += count;
+                let message = errors[0].message.clone();
+                if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
+                    let is_refused = produced.validation.rejects;
+                    tracing::info!(topic = %produced.topic, reason = message, is_refused, left_out, "a produced record is invalid");
+                }
+                BatchError::Records { code: ErrorCode::InvalidRecord, message, errors }
+            }
+            Ok(None) => BatchError::Records {
+                code: ErrorCode::RequestTimedOut,
+                message: "Checking this request's records takes too long: send smaller batches.".to_owned(),
+                errors: Vec::new(),
+            },
+            Err(error) => BatchError::Records {
+                code: ErrorCode::NotEnoughReplicas,
+                message: error.message,
+                errors: Vec::new(),
+            },
+        };
+        if produced.validation.rejects { Err(error) } else { Ok(()) }
+    }
+}
+
+impl SchemaValidator for Registry {
+    fn validate_own(
+        self: Arc<Self>,
+        user: &'static str,
+        partition: &Partition,
+        batch: &Validated,
+    ) -> BoxFuture<'static, Result<(), BatchError>> {
+        let produced = Produced::of(partition, batch);
+        Box::pin(async move {
+            let Some(produced) = produced else { return Ok(()) };
+            self.validate(&OwnWork { env: &self.cluster.env, user }, produced).await
+        })
+    }
+}
+
+/// The node's own work. It has no time limit, which a record could exceed again and again.
+struct OwnWork<'a> {
+    env: &'a Arc<dyn Env>,
+    user: &'static str,
+}
+
+impl Compute for OwnWork<'_> {
+    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()> {
+        Box::pin(async move { heavy::run(self.env, &Owner::node(self.user), Duration::MAX, work).await })
+    }
+}

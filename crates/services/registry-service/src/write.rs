@@ -1,0 +1,265 @@
+//! Writes to `_schemas`. Only the leader of its partition decides and appends.
+//!
+//! The append is fenced by the leader epoch and by the log's end offset at the decision. So the records
+//! follow exactly the state that they were decided on, or are not appended at all, and no id is given twice.
+//!
+//! Another broker forwards the request in an Envelope (KIP-590) over the inter-broker listener, which carries
+//! the client's principal. That use is not announced in ApiVersions, since Kafka's brokers lack it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_client::peers::{Encoded, Purpose};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_registry::api::{Request, Response};
+use chronik_registry::{Code, Error, Record};
+use chronik_replica::partition::{AppendOptions, Fence, Partition};
+use chronik_types::{ErrorCode, Millis, NodeId, Offset, TopicId};
+use chronik_wire::client::{decode_response, encode_request};
+use chronik_wire::messages::EnvelopeRequest;
+use futures_util::future::BoxFuture;
+
+use super::{PARTITION, Registry, RegistryAnswer, Requester, TIMEOUT};
+
+const BACKOFF: Duration = Duration::from_millis(20);
+/// In a forwarded answer, the status that stands for [`RegistryAnswer::Forward`].
+const FORWARD: u16 = 0;
+
+/// Why an attempt has no answer.
+enum Failure {
+    /// Nothing was written.
+    Refused(Error),
+    /// The records may be committed or not.
+    InDoubt(Error),
+}
+
+/// The leader's answer, and the offset up to which a node must have read to reflect it.
+type Decided = (RegistryAnswer, Offset);
+
+impl Registry {
+    /// Has a request decided by whoever leads, and waits until this node has read its records.
+    pub(super) async fn write(
+        &self,
+        requester: &Arc<dyn Requester>,
+        request: &Arc<Request>,
+    ) -> Result<RegistryAnswer, Error> {
+        let deadline = self.cluster.env.elapsed() + TIMEOUT;
+        loop {
+            if let Some(mirror) = self.mirror() {
+                return Err(Code::NotPermitted.with(format!(
+                    "The registry is read-only while the mirror {mirror} fills {}. Make the change at the source, or \
+                     end that with `chronik mirror cutover` or `stop`.",
+                    self.config.topic
+                )));
+            }
+            let error = match self.attempt(requester, request).await {
+                Ok(answer) => return Ok(answer),
+                // Repeated, a deletion of the latest version would delete two.
+                Err(Failure::InDoubt(error)) if request.method() == "DELETE" => return Err(error),
+                Err(Failure::Refused(error) | Failure::InDoubt(error)) => error,
+            };
+            if self.cluster.env.elapsed() >= deadline {
+                return Err(error);
+            }
+            self.cluster.env.sleep(BACKOFF).await;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        requester: &Arc<dyn Requester>,
+        request: &Arc<Request>,
+    ) -> Result<RegistryAnswer, Failure> {
+        let image = self.cluster.image();
+        let topic = image.state.topic_named(&self.config.topic);
+        let leader = topic.and_then(|topic| Some((topic.id, topic.partition(PARTITION)?.leader)));
+        let leads = leader.is_some_and(|(_, leader)| leader == self.cluster.node_id());
+        if !leads && let Some(url) = self.foreign_leader().await.map_err(Failure::Refused)? {
+            return Ok(RegistryAnswer::Forward(url));
+        }
+        let Some((topic, leader)) = leader else {
+            let created =
+                self.coordinators.topics.ensure_named(CoordinatorTopic::SCHEMAS, &self.config.topic).await;
+            return Err(self.refused(created.err().unwrap_or(ErrorCode::LeaderNotAvailable)));
+        };
+        let (answer, end) = if leads {
+            self.lead(requester, request).await?
+        } else {
+            self.forward(topic, leader, requester, request).await?
+        };
+        // The write stands, even if this node is too slow to read it.
+        let _ = self.reached(topic, end).await;
+        Ok(answer)
+    }
+
+    fn refused(&self, code: ErrorCode) -> Failure {
+        Failure::Refused(
+            Code::NoLeader.with(format!("The topic {} takes no writes: {code}.", self.config.topic)),
+        )
+    }
+
+    /// Decides a request as the partition's leader, and waits for the commit.
+    async fn lead(&self, requester: &Arc<dyn Requester>, request: &Arc<Request>) -> Result<Decided, Failure> {
+        let since = self.cluster.env.elapsed();
+        let place = self.writers.join(requester.party());
+        place.turn().await;
+        if self.cluster.env.elapsed() > since + TIMEOUT {
+            return Err(Failure::Refused(self.timed_out("behind other writes to")));
+        }
+        let refused = |code| self.refused(code);
+        let image = self.cluster.image();
+        let topic = image
+            .state
+            .topic_id(&self.config.topic)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)
+            .map_err(refused)?;
+        let partition = self.coordinators.replicas.led_by_id(&image, topic, PARTITION).map_err(refused)?;
+        let epoch = partition.leader_epoch();
+        let end = partition.offsets_in(epoch).map_err(refused)?.log_end;
+        if partition.settings().topic.cleanup_delete {
+            let topic = &self.config.topic;
+            let advice = format!("Schemas would expire from {topic}: set its cleanup.policy to compact.");
+            return Ok((RegistryAnswer::Response(Code::Store.with(advice).into()), Offset::ZERO));
+        }
+        let snapshot = self.reached(topic, end).await.map_err(Failure::Refused)?;
+        // Ask after reading the end. An instance that joins later reads the topic before it decides anything.
+        if let Some(url) = self.foreign_leader().await.map_err(Failure::Refused)? {
+            return Ok((RegistryAnswer::Forward(url), Offset::ZERO));
+        }
+        let outcome = self.decide(requester, request, &snapshot).await;
+        if !outcome.records.is_empty() {
+            self.commit(&partition, Fence { epoch, end: Some(snapshot.next) }, &outcome.records).await?;
+            tracing::info!(
+                method = request.method(),
+                path = request.target(),
+                records = outcome.records.len(),
+                "the registry has changed"
+            );
+        }
+        for warning in &outcome.warnings {
+            tracing::warn!(path = request.target(), warning, "a compatible schema changes what readers get");
+        }
+        Ok((RegistryAnswer::Response(outcome.response), snapshot.next.plus(outcome.records.len() as i64)))
+    }
+
+    /// Appends the records as one batch, so that all of them count or none.
+    async fn commit(
+        &self,
+        partition: &Arc<Partition>,
+        fence: Fence,
+        records: &[Record],
+    ) -> Result<(), Failure> {
+        let env = &self.cluster.env;
+        let builder = batch_of(records, env.now());
+        let options = AppendOptions { fence: Some(fence), ..AppendOptions::of_client(true) };
+        let appended = partition.append(&mut builder.build_validated(), options, env.now());
+        let appended = appended.map_err(|refusal| self.refused(refusal.code()))?;
+        partition.sync(env);
+        let Some(wait) = appended.committed else { return Ok(()) };
+        match self.cluster.wait_for(&wait, TIMEOUT).await {
+            ErrorCode::None => Ok(()),
+            code => Err(Failure::InDoubt(
+                Code::Timeout.with(format!("The write may have taken effect or not: {code}.")),
+            )),
+        }
+    }
+
+    async fn forward(
+        &self,
+        topic: TopicId,
+        leader: NodeId,
+        requester: &Arc<dyn Requester>,
+        request: &Request,
+    ) -> Result<Decided, Failure> {
+        let channel = self.cluster.channel_to(leader, Purpose::TopicRequests("registry-writes"));
+        let channel = channel.ok_or_else(|| self.refused(ErrorCode::LeaderNotAvailable))?;
+        let head = format!("{} {}\n", request.method(), request.target());
+        let envelope = requester.envelope([head.as_bytes(), request.body()].concat().into());
+        let client_id = Arc::clone(channel.client_id());
+        let call = channel.call(2 * TIMEOUT, move |_, correlation_id| {
+            Ok(Encoded { version: 0, frame: encode_request(0, correlation_id, &client_id, &envelope)? })
+        });
+        let in_doubt = |why: &dyn std::fmt::Display| {
+            Failure::InDoubt(Code::Forwarding.with(format!(
+                "Broker {leader}, which leads {}, did not answer, so the write may have taken effect or not: {why}. \
+                 Every broker with a replica of that topic must run Chronik with chronik.registry.listener.",
+                self.config.topic
+            )))
+        };
+        let answer = self.client.unless_leader_changes(topic, PARTITION, call).await;
+        let answer = answer.ok_or_else(|| in_doubt(&"it was replaced"))?.map_err(|error| in_doubt(&error))?;
+        let (_, response) =
+            decode_response::<EnvelopeRequest>(0, answer.frame).map_err(|error| in_doubt(&error))?;
+        match response.error_code {
+            ErrorCode::None => {
+                read_answer(response.response_data.unwrap_or_default()).ok_or_else(|| in_doubt(&"no answer"))
+            }
+            ErrorCode::RequestTimedOut => Err(in_doubt(&ErrorCode::RequestTimedOut)),
+            code => Err(self.refused(code)),
+        }
+    }
+
+    /// Serves a request that another broker has forwarded. The answer is the HTTP status (16 bits), the offset
+    /// after its records (64 bits), and the body.
+    ///
+    /// Errors: `REQUEST_TIMED_OUT` if the outcome is unknown; with any other, nothing was written.
+    pub fn serve_forwarded<'a>(
+        &'a self,
+        requester: Arc<dyn Requester>,
+        data: &'a [u8],
+    ) -> BoxFuture<'a, Result<Bytes, ErrorCode>> {
+        Box::pin(async move { self.answer_forwarded(&requester, data).await })
+    }
+
+    async fn answer_forwarded(
+        &self,
+        requester: &Arc<dyn Requester>,
+        data: &[u8],
+    ) -> Result<Bytes, ErrorCode> {
+        let request = read_request(data).ok_or(ErrorCode::InvalidRequest)?;
+        let (answer, end) =
+            self.lead(requester, &Arc::new(request)).await.map_err(|failure| match failure {
+                Failure::Refused(_) => ErrorCode::NotLeaderOrFollower,
+                Failure::InDoubt(_) => ErrorCode::RequestTimedOut,
+            })?;
+        let (status, text) = match answer {
+            RegistryAnswer::Response(Response { status, body }) => (status, body),
+            RegistryAnswer::Forward(url) => (FORWARD, url),
+        };
+        let mut bytes = Vec::with_capacity(10 + text.len());
+        bytes.put_u16(status);
+        bytes.put_i64(end.0);
+        bytes.put_slice(text.as_bytes());
+        Ok(bytes.into())
+    }
+}
+
+pub(super) fn batch_of(records: &[Record], timestamp: Millis) -> BatchBuilder {
+    let mut builder = BatchBuilder::new(Compression::None);
+    for Record { key, value } in records {
+        let key = Some(key.as_bytes());
+        let value = value.as_deref().map(str::as_bytes);
+        builder.push(NewRecord { timestamp, key, value, headers: &[] });
+    }
+    builder
+}
+
+fn read_request(data: &[u8]) -> Option<Request> {
+    let (head, body) = data.split_at(data.iter().position(|byte| *byte == b'\n')?);
+    let (method, target) = str::from_utf8(head).ok()?.split_once(' ')?;
+    Request::new(method, target, body[1..].to_vec()).ok()
+}
+
+fn read_answer(mut data: Bytes) -> Option<Decided> {
+    let status = data.try_get_u16().ok()?;
+    let end = Offset(data.try_get_i64().ok()?);
+    let body = String::from_utf8(data.into()).ok()?;
+    let answer = if status == FORWARD {
+        RegistryAnswer::Forward(body)
+    } else {
+        RegistryAnswer::Response(Response { status, body })
+    };
+    Some((answer, end))
+}

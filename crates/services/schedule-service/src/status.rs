@@ -1,0 +1,174 @@
+//! What the task of a schedule's partition shares with requests and with the metrics page.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_calls::Refusal;
+use chronik_calls::schedule::{Pending, Select, Status};
+use chronik_replica::watch::{PartitionEvent, Watch};
+use chronik_runtime::metrics::{Counter, Family, Page};
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::Wait;
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, TopicId, TopicPartition};
+use parking_lot::Mutex;
+
+use crate::store::Fault;
+use crate::target::Connections;
+
+/// The most queries that wait for one partition.
+const QUERIES_MAX: usize = 16;
+/// The least time between two warnings of records that are set aside.
+const WARNING_PAUSE: Duration = Duration::from_mins(1);
+const STALLED_AFTER: Duration = Duration::from_secs(10);
+const STALLED: &str =
+    "the schedule's leader waits for its in-sync replicas, or is still reading its log; see `chronik doctor`";
+
+/// A partition of a schedule that this broker leads.
+pub(crate) struct Handle {
+    pub(crate) name: TopicPartition,
+    pub(crate) topic_id: TopicId,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) connections: Mutex<Arc<Connections>>,
+    pub(crate) tasks: Arc<Tasks>,
+    /// Wakes the task: when records are committed, and through [`Handle::wake`].
+    pub(crate) watch: Arc<Watch>,
+    pub(crate) progress: Mutex<Progress>,
+    pub(crate) delivered: Counter,
+    pub(crate) queries: Mutex<Vec<Arc<Query>>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub(crate) is_loading: bool,
+    pub(crate) pending: u64,
+    pub(crate) aside: u64,
+    pub(crate) next_due: Option<Millis>,
+    /// The last time at which no record was due. One that was produced with a time in the past is late only from here.
+    pub(crate) idle_at: Millis,
+    /// The elapsed time at which the task began to load, or began its current pass.
+    pub(crate) busy_since: Option<Duration>,
+    problem: Option<String>,
+    warned_at: Option<Duration>,
+}
+
+/// A question to the task, which answers when it has ingested what was committed before.
+pub(crate) struct Query {
+    /// `None` only waits for that.
+    pub(crate) select: Option<Select>,
+    pub(crate) limit: usize,
+    pub(crate) reply: Mutex<Option<Result<Vec<Pending>, Refusal>>>,
+    pub(crate) answered: Arc<Wait>,
+}
+
+impl Query {
+    pub(crate) fn answer(&self, listed: Result<Vec<Pending>, Fault>) {
+        let refusal = |fault: Fault| Refusal::new(ErrorCode::KafkaStorageError, fault.to_string());
+        *self.reply.lock() = Some(listed.map_err(refusal));
+        self.answered.complete(ErrorCode::None);
+    }
+}
+
+impl Handle {
+    pub(crate) fn wake(&self) {
+        self.watch.note(0, PartitionEvent::Committed);
+    }
+
+    /// Passes a query to the task. One too many is over at once, without a reply.
+    pub(crate) fn ask(&self, select: Option<Select>, limit: usize) -> Arc<Query> {
+        let query = Arc::new(Query { select, limit, reply: Mutex::default(), answered: Wait::new() });
+        let mut queries = self.queries.lock();
+        queries.retain(|query| Arc::strong_count(query) > 1);
+        if queries.len() < QUERIES_MAX {
+            queries.push(Arc::clone(&query));
+        } else {
+            query.answered.complete(ErrorCode::RequestTimedOut);
+        }
+        drop(queries);
+        self.wake();
+        query
+    }
+
+    pub(crate) fn take_queries(&self) -> Vec<Arc<Query>> {
+        std::mem::take(&mut self.queries.lock())
+    }
+
+    /// Notes why records wait, or that they no longer do, and logs a change.
+    pub(crate) fn report(&self, problem: Option<String>) {
+        let mut progress = self.progress.lock();
+        match &problem {
+            _ if problem == progress.problem => return,
+            Some(problem) => tracing::warn!(partition = %self.name, "scheduled records wait: {problem}"),
+            None => tracing::info!(partition = %self.name, "scheduled records are delivered again"),
+        }
+        progress.problem = problem;
+    }
+
+    pub(crate) fn note_aside(&self, reason: &str, now: Duration) {
+        let mut progress = self.progress.lock();
+        if progress.warned_at.is_none_or(|at| now.saturating_sub(at) >= WARNING_PAUSE) {
+            progress.warned_at = Some(now);
+            tracing::warn!(
+                partition = %self.name, reason,
+                "the target refuses scheduled records, which are set aside; see `chronik schedule describe`"
+            );
+        }
+    }
+
+    pub(crate) fn status(&self, cluster: &Cluster) -> Status {
+        let now = cluster.clocks.now(&*cluster.env);
+        let progress = self.progress.lock();
+        let late_from = progress.next_due.map(|due| due.max(progress.idle_at));
+        let late_ms = late_from.map_or(0, |from| now.0.saturating_sub(from.0).max(0));
+        let busy = progress.busy_since.map(|since| cluster.env.elapsed().saturating_sub(since));
+        let is_stalled = busy.is_some_and(|busy| busy > STALLED_AFTER);
+        // A leader that is loading does not know what is due.
+        let loading_ms = busy.filter(|_| progress.is_loading).map_or(0, |busy| busy.as_millis() as i64);
+        Status {
+            topic: self.name.topic.to_string(),
+            partition: self.name.partition.0,
+            target: self.connections.lock().target.to_string(),
+            is_loading: progress.is_loading,
+            pending: progress.pending,
+            aside: progress.aside,
+            next_due_ms: progress.next_due.map(|due| due.0),
+            late_ms: late_ms.max(loading_ms),
+            problem: progress.problem.clone().or_else(|| is_stalled.then(|| STALLED.to_owned())),
+        }
+    }
+}
+
+/// Returns the schedules' part of the metrics page. The partitions of one topic are adjacent in `handles`.
+pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> Page {
+    type OfTopic = fn(&[(Status, u64)]) -> f64;
+    const METRICS: [(&str, &str, OfTopic); 5] = [
+        (
+            "chronik_schedule_pending_records",
+            "Records that wait in the partitions that this broker leads",
+            |all| all.iter().map(|(one, _)| one.pending as f64).sum(),
+        ),
+        (
+            "chronik_schedule_aside_records",
+            "Records that are set aside because the target refuses them",
+            |all| all.iter().map(|(one, _)| one.aside as f64).sum(),
+        ),
+        ("chronik_schedule_lateness_seconds", "For how long the first pending record has been due", |all| {
+            all.iter().map(|(one, _)| one.late_ms).max().unwrap_or(0) as f64 / 1000.0
+        }),
+        ("chronik_schedule_partitions_blocked", "Partitions that cannot deliver", |all| {
+            all.iter().filter(|(one, _)| one.problem.is_some()).count() as f64
+        }),
+        ("chronik_schedule_delivered_records_total", "Records appended to the target", |all| {
+            all.iter().map(|(_, delivered)| *delivered as f64).sum()
+        }),
+    ];
+    let mut page = Page::default();
+    let all: Vec<_> = handles.iter().map(|handle| (handle.status(cluster), handle.delivered.get())).collect();
+    for (name, help, read) in METRICS.into_iter().filter(|_| !all.is_empty()) {
+        let mut family = Family::new(&mut page, name, help);
+        for same in all.chunk_by(|(one, _), (next, _)| one.topic == next.topic) {
+            family.sample(&[("topic", &same[0].0.topic)], read(same));
+        }
+    }
+    page
+}

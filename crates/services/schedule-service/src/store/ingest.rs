@@ -1,0 +1,228 @@
+//! Follows the committed records of the schedule: adds them to the buffer, and carries out their cancellations.
+
+use std::ops::{ControlFlow, Range};
+
+use chronik_calls::headers::{self, Position, Request};
+use chronik_client::fetch::{DECOMPRESSED_BYTES_MAX, Fetched};
+use chronik_records::batch::{Codec, Entry as LogEntry, Record};
+use chronik_types::{Millis, Offset};
+
+use super::Store;
+use super::entry::{self, Content, Entry, NameHash};
+use super::log::{Fault, Kind, Log};
+use super::table::Named;
+
+const READ_BYTES: usize = 256 << 10;
+/// Decoding stops after the batch that brings its output to this size.
+const DECODED_BYTES_MAX: usize = 1 << 20;
+/// So many uncompressed bytes are decoded on the calling thread.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// What one record asks for.
+enum Change {
+    /// Adds this range of [`Decoded::entries`].
+    Add(Range<usize>),
+    /// Adds the records in this range, which the target has refused.
+    SetAside(Range<usize>),
+    CancelId(NameHash),
+    Cancel(Position),
+    DeliverNow(Position, Millis),
+}
+
+/// A piece of the log.
+#[derive(Default)]
+struct Decoded {
+    changes: Vec<(Offset, Change)>,
+    entries: Vec<u8>,
+    next: Offset,
+    /// The size of all batches, and of those that producers wrote.
+    bytes: u64,
+    produced_bytes: u64,
+}
+
+impl Decoded {
+    fn of(fetched: &Fetched, until: Offset) -> Decoded {
+        let mut decoded = Decoded { next: fetched.next.min(until), ..Decoded::default() };
+        for batch in fetched.batches() {
+            let entry = batch.entry();
+            let header = entry.describe();
+            let offset = header.view().base_offset();
+            if offset >= until || decoded.entries.len() >= DECODED_BYTES_MAX {
+                decoded.next = offset.min(until);
+                break;
+            }
+            decoded.bytes += entry.as_bytes().len() as u64;
+            if let Some(aside) = Kind::Checkpoint.values(entry).nth(1) {
+                let start = decoded.entries.len();
+                decoded.entries.extend_from_slice(aside);
+                decoded.changes.push((offset, Change::SetAside(start..decoded.entries.len())));
+            }
+            if Kind::of(header.view()).is_some() {
+                continue;
+            }
+            decoded.produced_bytes += entry.as_bytes().len() as u64;
+            let visited = batch.visit(DECOMPRESSED_BYTES_MAX, &mut |_, record| {
+                if record.offset < until {
+                    decoded.add(&record);
+                }
+                ControlFlow::Continue(())
+            });
+            if let Err(error) = visited {
+                tracing::warn!(%offset, %error, "a schedule passes over a batch that it cannot decode");
+            }
+        }
+        decoded
+    }
+
+    /// A record that asks for nothing was written before the topic became a schedule.
+    fn add(&mut self, record: &Record<'_>) {
+        let all = || record.headers.iter().map(|header| (header.key, header.value));
+        let change = match headers::read(all(), record.timestamp) {
+            Ok(Request::Deliver { due, id }) => {
+                let start = self.entries.len();
+                let position = Position { due_ms: due.0.min(i64::MAX - 1), offset: record.offset.0 };
+                let content = Content { id, refusal: None, key: record.key, value: record.value };
+                let others = all().filter(|(name, _)| !headers::is_for_schedule(name));
+                entry::put_record(&mut self.entries, position, content, others);
+                Change::Add(start..self.entries.len())
+            }
+            Ok(Request::CancelId(id)) => Change::CancelId(entry::hash_id(id)),
+            Ok(Request::Cancel(position)) => Change::Cancel(position),
+            Ok(Request::DeliverNow(position)) => Change::DeliverNow(position, record.timestamp),
+            Err(_) => return,
+        };
+        self.changes.push((record.offset, change));
+    }
+}
+
+fn is_quick(fetched: &Fetched) -> bool {
+    let is_plain =
+        |entry| matches!(entry, LogEntry::Batch(batch) if batch.header().codec() == Ok(Codec::None));
+    fetched.records.len() <= INLINE_BYTES_MAX && fetched.entries().all(is_plain)
+}
+
+impl Store {
+    /// Ingests the next piece of the log below `until`, which is at most the last stable offset.
+    pub(crate) async fn ingest(&mut self, log: &impl Log, until: Offset) -> Result<(), Fault> {
+        let is_committed = true;
+        #[cfg(debug_assertions)]
+        let is_committed =
+            is_committed && !self.has_fault(chronik_runtime::PlantedFault::ScheduleAbortedRecords);
+        let fetched = log.read(self.ingested, READ_BYTES, is_committed).await?;
+        if fetched.next <= self.ingested {
+            return Err(Fault::Read {
+                offset: self.ingested,
+                code: chronik_types::ErrorCode::OffsetNotAvailable,
+            });
+        }
+        let decoded = if is_quick(&fetched) {
+            Decoded::of(&fetched, until)
+        } else {
+            log.compute(move || Decoded::of(&fetched, until)).await
+        };
+        for (offset, change) in decoded.changes {
+            // Each change reads before it alters anything, so the next call can go on after an error.
+            self.ingested = self.ingested.max(offset);
+            match change {
+                Change::Add(range) => {
+                    let entry = Entry::first(&decoded.entries[range]).expect("it has just been encoded");
+                    if let Some(name) = entry.indexed_name() {
+                        self.cancel_id(log, name).await?;
+                    }
+                    self.add(entry);
+                }
+                Change::SetAside(range) => {
+                    Entry::all(&decoded.entries[range]).for_each(|entry| self.add(entry));
+                }
+                Change::CancelId(name) => self.cancel_id(log, name).await?,
+                Change::Cancel(position) => drop(self.take_out(log, position).await?),
+                Change::DeliverNow(position, now) => self.deliver_now(log, position, offset, now).await?,
+            }
+        }
+        self.ingested = decoded.next;
+        self.unflushed_bytes += decoded.bytes;
+        self.counts.traffic += decoded.produced_bytes;
+        Ok(())
+    }
+
+    fn add(&mut self, entry: Entry<'_>) {
+        let position = entry.position();
+        // Only a new leader comes across records that are delivered already.
+        if self.steps.iter().all(|step| position.offset >= step.ingested.0 || position > step.last) {
+            *self.counts.of(position) += 1;
+            self.insert(entry);
+        }
+    }
+
+    async fn cancel_id(&mut self, log: &impl Log, name: NameHash) -> Result<(), Fault> {
+        if let Some(Named { position, is_tombstone: false }) = self.latest(log, name).await? {
+            self.cancel(position, name);
+        }
+        Ok(())
+    }
+
+    /// Cancels the record at `position`, which is pending.
+    fn cancel(&mut self, position: Position, name: NameHash) {
+        let count = self.counts.of(position);
+        *count = count.saturating_sub(1);
+        if !self.remove(position) {
+            self.insert(Entry::first(&entry::tombstone(position, name)).expect("it has just been encoded"));
+        }
+    }
+
+    /// Cancels the record at `position`, and returns it, if it is pending.
+    async fn take_out(&mut self, log: &impl Log, position: Position) -> Result<Option<Vec<u8>>, Fault> {
+        let found = self.get(log, position).await?;
+        if let Some(entry) = found.as_deref().and_then(Entry::first) {
+            self.cancel(position, entry.name());
+        }
+        Ok(found)
+    }
+
+    /// Replaces a pending record by a copy at `offset`.
+    async fn deliver_now(
+        &mut self,
+        log: &impl Log,
+        position: Position,
+        offset: Offset,
+        now: Millis,
+    ) -> Result<(), Fault> {
+        let found = self.take_out(log, position).await?;
+        let Some((content, headers)) = found.as_deref().and_then(Entry::first).map(Entry::content) else {
+            return Ok(());
+        };
+        // The copy must sort before the original. A new leader that ingests this request again and finds the original
+        // behind the progress makes no copy, which is right only if the copy has been delivered too.
+        let due_ms = now.0.min(position.due_ms.saturating_sub(1));
+        let content =
+            Content { id: content.id.filter(|_| content.refusal.is_none()), refusal: None, ..content };
+        let mut copy = Vec::new();
+        entry::put_record(&mut copy, Position { due_ms, offset: offset.0 }, content, headers);
+        self.add(Entry::first(&copy).expect("it has just been encoded"));
+        Ok(())
+    }
+
+    /// Returns the entry that says whether a record of this name is pending.
+    pub(super) async fn latest(&mut self, log: &impl Log, name: NameHash) -> Result<Option<Named>, Fault> {
+        if let Some(&position) = self.names.get(&name) {
+            let entry = self.buffer.get(&position).and_then(|bytes| Entry::first(bytes));
+            return Ok(Some(Named { position, is_tombstone: entry.is_none_or(Entry::is_tombstone) }));
+        }
+        #[cfg(debug_assertions)]
+        if self.has_fault(chronik_runtime::PlantedFault::ReplaceOnlyInMemory) {
+            return Ok(None);
+        }
+        let mut best: Option<Named> = None;
+        for at in (0..self.tables.len()).rev() {
+            if best.is_some_and(|best| best.position.offset >= self.tables[at].until.0) {
+                break;
+            }
+            if self.tables[at].may_have(name) {
+                let held: usize = self.tables.iter().map(super::Table::filter_held).sum();
+                let found = self.tables[at].find(log, name, self.limits.filters.saturating_sub(held)).await?;
+                best = best.into_iter().chain(found).max_by_key(|named| named.rank());
+            }
+        }
+        Ok(best)
+    }
+}

@@ -1,0 +1,106 @@
+//! The schedule's log as the store sees it, and the batches in which the leader keeps its state there.
+//!
+//! Such a batch has no producer, and its [`Kind`] in place of the producer's epoch. No producer may send such a
+//! batch. Its records have the header [`STATE`], by which consumers can tell them. To Kafka it is a batch like any other.
+
+use bytes::Bytes;
+use chronik_calls::headers::STATE;
+use chronik_client::fetch::Fetched;
+use chronik_records::batch::{
+    Batch, BatchBuilder, Compression, Entry, Header, NewRecord, Records, Validated,
+};
+use chronik_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId};
+
+/// The partition's log, in one epoch of its leader.
+pub(crate) trait Log: Sync {
+    /// Reads at least one batch, unless `from` is at the high watermark or, with `is_committed`, at the last stable
+    /// offset. If `from` is before the log's start, the result has no batch, and that start as `next`.
+    fn read(
+        &self,
+        from: Offset,
+        bytes_max: usize,
+        is_committed: bool,
+    ) -> impl Future<Output = Result<Fetched, Fault>> + Send;
+
+    /// Appends batches, and returns their offsets. Producers' batches may come between them.
+    fn append(&self, batches: Vec<Validated>) -> impl Future<Output = Result<Vec<Offset>, Fault>> + Send;
+
+    /// Waits until the offsets below `until` are committed.
+    fn commit(&self, until: Offset) -> impl Future<Output = Result<(), Fault>> + Send;
+
+    /// Runs `work` where it delays no client.
+    fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + Send;
+}
+
+/// Why the store cannot go on.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Fault {
+    /// The store is as it was, and the operation may be repeated.
+    #[error("the schedule cannot be read at offset {offset} ({code}); see the broker's log")]
+    Read { offset: Offset, code: ErrorCode },
+    /// The outcome is unknown, so the store must be loaded again.
+    #[error("the schedule's leader cannot store its progress ({0}); see the broker's log")]
+    Write(ErrorCode),
+    #[error("the state at offset {0} is of an unknown format; run the release that wrote it")]
+    Format(Offset),
+}
+
+/// What a batch of the leader holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The progress and the current round. A second record has the entries that are set aside with it.
+    Checkpoint = 0x5c01,
+    /// The list of tables.
+    Manifest = 0x5c02,
+    /// A part of a table.
+    Page = 0x5c03,
+}
+
+impl Kind {
+    /// Returns the kind that a batch is marked with.
+    #[inline]
+    pub(crate) fn of(header: Header<'_>) -> Option<Kind> {
+        let mut all = [Kind::Checkpoint, Kind::Manifest, Kind::Page].into_iter();
+        all.find(|kind| header.producer_epoch().0 == *kind as i16).filter(|_| !header.has_producer())
+    }
+
+    fn name(self) -> &'static [u8] {
+        match self {
+            Kind::Checkpoint => b"checkpoint",
+            Kind::Manifest => b"manifest",
+            Kind::Page => b"page",
+        }
+    }
+
+    /// Returns a batch of this kind, with a record for each value.
+    pub(crate) fn batch(self, values: &[&[u8]], now: Millis) -> Validated {
+        let builder = BatchBuilder::new(Compression::None).log_append_time(now);
+        let mut builder = builder.producer(ProducerId(-1), ProducerEpoch(self as i16), -1);
+        let headers = &[(STATE.as_bytes(), Some(self.name()))];
+        for value in values {
+            builder.push(NewRecord { timestamp: now, key: None, value: Some(value), headers });
+        }
+        builder.build_validated()
+    }
+
+    /// Returns the values of a batch if it is of this kind, and otherwise none.
+    pub(crate) fn values(self, entry: Entry<'_>) -> impl Iterator<Item = &[u8]> {
+        let is_marked = |batch: &Batch<'_>| Kind::of(batch.header()) == Some(self);
+        let batch = if let Entry::Batch(batch) = entry { Some(batch).filter(is_marked) } else { None };
+        let records = batch.into_iter().flat_map(|batch| Records::new(batch.header(), batch.body()));
+        records.map_while(|record| record.ok()?.value)
+    }
+
+    /// Reads the value at `offset`. Returns `None` if the log no longer has it.
+    pub(crate) async fn read(self, log: &impl Log, offset: Offset) -> Result<Option<Bytes>, Fault> {
+        let fetched = log.read(offset, 1, false).await?;
+        let Some(entry) = fetched.entries().next() else {
+            return if fetched.next > offset { Ok(None) } else { Err(Fault::Format(offset)) };
+        };
+        let value = self.values(entry).next().ok_or(Fault::Format(offset))?;
+        Ok(Some(fetched.records.slice_ref(value)))
+    }
+}

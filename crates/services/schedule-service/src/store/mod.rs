@@ -1,0 +1,397 @@
+//! The pending records of one partition of a schedule: a log-structured merge tree whose only storage is that
+//! partition's log, so that replication, tiering, mirrors and restores carry it along.
+//!
+//! Committed records are [ingested](ingest) into a sorted buffer. A full buffer is flushed as a [table]. Due records
+//! are [merged](merge) from both into the [outbox]. The store reaches the outside only through [`Log`], and is told the
+//! time.
+//!
+//! - A record is in one place: the buffer, a table or the outbox. A tombstone is newer than its record's table.
+//! - Of the records with one id, at most one is pending, and it has the highest offset.
+//! - The last checkpoint, with what it refers to, gives the store as it was then.
+
+mod entry;
+mod ingest;
+mod log;
+mod merge;
+mod outbox;
+mod persist;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use chronik_calls::headers::Position;
+use chronik_calls::schedule::{NEVER, Pending, SHOWN_BYTES_MAX, Select};
+use chronik_types::{Millis, Offset};
+
+use self::entry::{Entry, NameHash};
+pub(crate) use self::log::{Fault, Kind, Log};
+use self::merge::{Buffer, Merge};
+pub(crate) use self::outbox::{Outbox, Outcome, Round};
+use self::table::{Named, Table};
+
+/// The memory that an entry, or a name, takes in its map.
+const OVERHEAD_BYTES: usize = 64;
+/// The most positions that one call passes or carries.
+const STRIDE: usize = 20_000;
+const CARRY_STRIDE: usize = 2000;
+/// The most steps in a checkpoint, and the number of tables that needs no merging.
+const STEPS_MAX: usize = 64;
+const TABLES_FEW: u64 = 32;
+const DAY_MS: u64 = 86_400_000;
+const FIRST: Position = Position { due_ms: i64::MIN, offset: i64::MIN };
+
+/// The memory of one store, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Limits {
+    buffer: usize,
+    /// The size of a table's blocks.
+    block: usize,
+    /// For the tables' first blocks, and for their filters.
+    heads: usize,
+    filters: usize,
+    #[cfg(debug_assertions)]
+    planted: Option<chronik_runtime::PlantedFault>,
+}
+
+impl Limits {
+    pub(crate) fn of(bytes: usize) -> Limits {
+        // No round begins while the buffer is flushed, so that must not take long.
+        let buffer = (bytes / 3).clamp(512, 8 << 20);
+        Limits {
+            buffer,
+            block: (buffer / 128).clamp(128, 16 << 10),
+            heads: bytes / 6,
+            filters: bytes / 2,
+            #[cfg(debug_assertions)]
+            planted: None,
+        }
+    }
+
+    #[cfg(debug_assertions)]
+    pub(crate) fn with_fault(self, planted: Option<chronik_runtime::PlantedFault>) -> Limits {
+        Limits { planted, ..self }
+    }
+}
+
+/// `retention.ms` and `retention.bytes`; `None` is no limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Retention {
+    pub(crate) ms: Option<u64>,
+    pub(crate) bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counts {
+    /// The records in the buffer and the tables that have a due time, and those that are set aside.
+    pub(crate) pending: u64,
+    pub(crate) aside: u64,
+    /// The bytes that have ever been produced or delivered. It stands still in an idle schedule.
+    traffic: u64,
+}
+
+impl Counts {
+    fn of(&mut self, position: Position) -> &mut u64 {
+        if position.due_ms == NEVER { &mut self.aside } else { &mut self.pending }
+    }
+}
+
+/// Progress: a record is delivered or cancelled if its offset is below `ingested` and its position is at most `last`.
+/// One step does not suffice, because a later record may be due earlier, and a clock may go back.
+#[derive(Clone, Copy, Debug)]
+struct Step {
+    ingested: Offset,
+    last: Position,
+}
+
+/// The last flush.
+#[derive(Clone, Copy, Debug)]
+struct Flushed {
+    manifest: Offset,
+    /// What is pending of the records below this offset is in tables.
+    until: Offset,
+    at: Millis,
+    traffic: u64,
+    /// The first offset that a new leader needs.
+    needed_from: Offset,
+}
+
+pub(crate) struct Store {
+    pub(crate) limits: Limits,
+    buffer: Buffer,
+    /// The position of the highest entry of each name that the buffer has had since the last flush.
+    names: BTreeMap<NameHash, Position>,
+    buffer_bytes: usize,
+    /// Oldest first. None is exhausted.
+    tables: Vec<Table>,
+    /// The progress since the last flush. Offsets ascend, and positions descend.
+    steps: Vec<Step>,
+    flushed: Flushed,
+    /// How much of the log a new leader would have to ingest again.
+    unflushed_bytes: u64,
+    has_carried: bool,
+    pub(crate) ingested: Offset,
+    pub(crate) counts: Counts,
+    pub(crate) outbox: Outbox,
+    /// The offset of the last checkpoint.
+    pub(crate) checkpoint: Offset,
+}
+
+impl Store {
+    fn new(flushed: Flushed, limits: Limits) -> Store {
+        Store {
+            limits,
+            buffer: Buffer::new(),
+            names: BTreeMap::new(),
+            buffer_bytes: 0,
+            tables: Vec::new(),
+            steps: Vec::new(),
+            flushed,
+            unflushed_bytes: 0,
+            has_carried: false,
+            ingested: flushed.until,
+            counts: Counts::default(),
+            outbox: Outbox::default(),
+            checkpoint: Offset::NONE,
+        }
+    }
+
+    #[cfg(debug_assertions)]
+    fn has_fault(&self, fault: chronik_runtime::PlantedFault) -> bool {
+        self.limits.planted == Some(fault)
+    }
+
+    fn insert(&mut self, entry: Entry<'_>) {
+        let position = entry.position();
+        if let Some(name) = entry.indexed_name()
+            && self.names.insert(name, position).is_none()
+        {
+            self.buffer_bytes += OVERHEAD_BYTES;
+        }
+        self.remove(position);
+        self.buffer_bytes += entry.as_bytes().len() + OVERHEAD_BYTES;
+        self.buffer.insert(position, entry.as_bytes().into());
+    }
+
+    /// Returns whether the buffer had an entry at `position`.
+    fn remove(&mut self, position: Position) -> bool {
+        let removed = self.buffer.remove(&position);
+        removed.inspect(|bytes| self.buffer_bytes -= bytes.len() + OVERHEAD_BYTES).is_some()
+    }
+
+    /// Returns a time before which no record is due.
+    pub(crate) fn next_due(&self) -> Option<Millis> {
+        let firsts = self.tables.iter().map(|table| &table.next).chain(self.buffer.keys().next());
+        firsts.map(|position| position.due_ms).min().filter(|due_ms| *due_ms != NEVER).map(Millis)
+    }
+
+    /// Returns the offsets of blocks that are needed next by the tables with a record that is due before `until`.
+    pub(crate) fn blocks_ahead(&mut self, until: Millis) -> Vec<Offset> {
+        let near = self.tables.iter_mut().filter(|table| table.next.due_ms < until.0);
+        near.flat_map(Table::blocks_ahead).collect()
+    }
+
+    /// Returns the first offset that the last checkpoint needs.
+    pub(crate) fn needed_from(&self) -> Offset {
+        self.flushed.needed_from
+    }
+
+    /// Moves the records that are due into the outbox, until that has `bytes_max`; the first may be larger. With 0,
+    /// it only passes what is cancelled, which makes [`Store::next_due`] exact if a record is due.
+    pub(crate) async fn take_due(
+        &mut self,
+        log: &impl Log,
+        now: Millis,
+        bytes_max: usize,
+    ) -> Result<(), Fault> {
+        let Store { tables, buffer, outbox, counts, limits, .. } = self;
+        let mut merge = Merge {
+            tables,
+            buffer,
+            from: FIRST,
+            due_ms_max: now.0.min(NEVER - 1),
+            count_max: STRIDE,
+            heads_bytes_max: limits.heads,
+            last: None,
+        };
+        let take = |entry: Entry<'_>| {
+            let bytes = entry.as_bytes();
+            let fits = outbox.entries.len() + bytes.len() <= bytes_max || outbox.is_empty() && bytes_max > 0;
+            if fits {
+                outbox.entries.extend_from_slice(bytes);
+                counts.pending = counts.pending.saturating_sub(1);
+                counts.traffic += bytes.len() as u64;
+            }
+            fits
+        };
+        let merged = merge.run(log, take).await;
+        if let Some(last) = merge.last {
+            while let Some(first) = self.buffer.first_entry().filter(|first| *first.key() <= last) {
+                self.buffer_bytes -= first.remove().len() + OVERHEAD_BYTES;
+            }
+            self.steps.retain(|step| step.last > last);
+            self.steps.push(Step { ingested: self.ingested, last });
+        }
+        self.tables.retain(|table| !table.is_exhausted());
+        if self.tables.is_empty() && self.buffer.is_empty() {
+            // The counts are too high if the log has lost pages.
+            self.counts = Counts { pending: 0, aside: 0, ..self.counts };
+        }
+        merged
+    }
+
+    /// Whether the buffer is full, or a new leader would take too long to fill it again.
+    pub(crate) fn is_full(&self) -> bool {
+        let is_long = self.unflushed_bytes >= 4 * self.limits.buffer as u64 || self.steps.len() >= STEPS_MAX;
+        self.buffer_bytes >= self.limits.buffer || is_long && self.counts.traffic != self.flushed.traffic
+    }
+
+    /// Returns when a flush is needed to let retention go on.
+    pub(crate) fn flush_time(&self, retention: Retention) -> Option<Millis> {
+        let traffic = self.counts.traffic.saturating_sub(self.flushed.traffic);
+        if self.has_carried || retention.bytes.is_some_and(|bytes| traffic > bytes) {
+            return Some(Millis(0));
+        }
+        let age_ms = retention.ms?.clamp(1000, DAY_MS);
+        (traffic > 0).then(|| Millis(self.flushed.at.0.saturating_add_unsigned(age_ms)))
+    }
+
+    /// Returns when the oldest table is to be carried forward: if it keeps retention from deleting what is behind it,
+    /// or if there are many small tables. Retention gets its way at once only if the traffic since that table exceeds
+    /// the size of all tables, which bounds the cost of rewriting them.
+    pub(crate) fn carry_time(&self, retention: Retention) -> Option<Millis> {
+        let oldest = self.tables.first()?;
+        let traffic =
+            Some(self.counts.traffic.saturating_sub(oldest.traffic)).filter(|traffic| *traffic > 0)?;
+        let live = self.tables.iter().map(Table::weight_left).fold(0, u64::saturating_add);
+        let is_amortized = traffic >= live;
+        let has_many_small = self.tables.len() as u64 > TABLES_FEW + 4 * (live / self.limits.buffer as u64);
+        if has_many_small || is_amortized && retention.bytes.is_some_and(|bytes| traffic > bytes / 2) {
+            return Some(Millis(0));
+        }
+        let age_ms = retention.ms?.max(if is_amortized { 0 } else { DAY_MS });
+        Some(Millis(oldest.written.0.saturating_add_unsigned(age_ms)))
+    }
+
+    /// Moves some records of the oldest table back into the buffer, and drops what is cancelled.
+    pub(crate) async fn carry(&mut self, log: &impl Log) -> Result<(), Fault> {
+        for _ in 0..CARRY_STRIDE {
+            let Some(oldest) = self.tables.first_mut() else { break };
+            oldest.load(log).await?;
+            let Some(bytes) = oldest.first().map(|entry| entry.as_bytes().to_vec()) else {
+                self.tables.remove(0);
+                self.has_carried = true;
+                break;
+            };
+            let entry = Entry::first(&bytes).expect("it is a copy of an entry");
+            let own = Named { position: entry.position(), is_tombstone: false };
+            // The record of a tombstone was in an older table, and has been dropped.
+            if !entry.is_tombstone() {
+                if self.latest(log, entry.name()).await?.is_none_or(|latest| latest == own) {
+                    self.insert(entry);
+                } else {
+                    self.remove(own.position);
+                }
+            }
+            self.tables[0].advance();
+            if self.tables[0].is_exhausted() {
+                self.tables.remove(0);
+                self.has_carried = true;
+            }
+            if self.has_carried || self.is_full() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Offers the pending records from a position on to `take`, and changes nothing.
+    async fn scan(
+        &self,
+        log: &impl Log,
+        mut tables: Vec<Table>,
+        from: Position,
+        count_max: usize,
+        take: impl FnMut(Entry<'_>) -> bool + Send,
+    ) -> Result<(), Fault> {
+        for table in &mut tables {
+            table.seek(log, from).await?;
+        }
+        let Store { buffer, limits, .. } = self;
+        let heads_bytes_max = limits.heads;
+        let mut merge = Merge {
+            tables: &mut tables,
+            buffer,
+            from,
+            due_ms_max: NEVER,
+            count_max,
+            heads_bytes_max,
+            last: None,
+        };
+        merge.run(log, take).await
+    }
+
+    /// Returns the record at `position`, if it is pending.
+    async fn get(&self, log: &impl Log, position: Position) -> Result<Option<Vec<u8>>, Fault> {
+        let may_have = |table: &&Table| (table.offset_min..table.until.0).contains(&position.offset);
+        let tables = self.tables.iter().filter(may_have).cloned().collect();
+        let mut found = None;
+        let take = |entry: Entry<'_>| {
+            found = (entry.position() == position).then(|| entry.as_bytes().to_vec());
+            false
+        };
+        // A table that is not loaded yet counts as one more position.
+        self.scan(log, tables, position, 2, take).await?;
+        Ok(found)
+    }
+
+    /// Describes at most `limit` pending records, those in the outbox first.
+    pub(crate) async fn list(
+        &mut self,
+        log: &impl Log,
+        select: &Select,
+        limit: usize,
+    ) -> Result<Vec<Pending>, Fault> {
+        let mut listed = Vec::new();
+        match select {
+            Select::From(due_ms) => {
+                let outgoing = self.outbox.entries().filter(|entry| entry.position().due_ms >= *due_ms);
+                listed.extend(outgoing.take(limit).map(describe));
+                let take = |entry: Entry<'_>| {
+                    listed.extend((listed.len() < limit).then(|| describe(entry)));
+                    listed.len() < limit
+                };
+                let from = Position { due_ms: *due_ms, ..FIRST };
+                self.scan(log, self.tables.clone(), from, 50 * STRIDE, take).await?;
+            }
+            &Select::At { due_ms, offset } => {
+                let found = self.get(log, Position { due_ms, offset }).await?;
+                listed.extend(found.as_deref().and_then(Entry::first).map(describe));
+            }
+            Select::Id(id) => {
+                if let Some(named) = self.latest(log, entry::hash_id(id.as_bytes())).await? {
+                    let found = self.get(log, named.position).await?;
+                    listed.extend(found.as_deref().and_then(Entry::first).map(describe));
+                }
+            }
+        }
+        Ok(listed)
+    }
+}
+
+fn describe(entry: Entry<'_>) -> Pending {
+    let Position { due_ms, offset } = entry.position();
+    let (content, _) = entry.content();
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let shown = |bytes: &[u8]| bytes[..bytes.len().min(SHOWN_BYTES_MAX)].to_vec();
+    Pending {
+        offset,
+        due_ms,
+        id: content.id.map(text),
+        key: content.key.map(shown),
+        value: content.value.map(shown),
+        value_bytes: content.value.map_or(0, <[u8]>::len),
+        refusal: content.refusal.map(text),
+    }
+}

@@ -1,0 +1,342 @@
+//! A table: entries in the order of delivery, written once into the schedule's log, and read from the front.
+//!
+//! Its pages are one batch each. First come the *blocks* with the entries. If some have a [`NameHash`], the *buckets*
+//! of a hash table follow, and then a Bloom filter of the names.
+
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes, TryGetError};
+use chronik_calls::headers::Position;
+use chronik_records::batch::Validated;
+use chronik_types::{Millis, Offset};
+
+use super::entry::{self, Entry, NameHash};
+use super::log::{Fault, Kind, Log};
+
+const NAMES_PER_BUCKET: usize = 64;
+/// A name sets eight bits in one line of the filter. With 16 bits for each name, about one lookup in 1,000 reads a
+/// bucket in vain.
+const LINE_BYTES: usize = 64;
+const NAMES_PER_LINE: usize = 32;
+/// A name in a bucket: its hash, its entry's position, and whether that is a tombstone.
+const NAME_LEN: usize = 33;
+
+/// A table, and how far it has been read.
+#[derive(Clone)]
+pub(crate) struct Table {
+    /// Runs of pages at consecutive offsets: the first offset, and their number.
+    extents: Arc<[(Offset, u32)]>,
+    blocks: u32,
+    buckets: u32,
+    filter_bytes: u32,
+    /// Its entries have offsets from `offset_min`, and below `until`.
+    pub(crate) offset_min: i64,
+    pub(crate) until: Offset,
+    /// The memory that its entries took.
+    weight: u64,
+    /// The schedule's traffic, and the time, when it was written.
+    pub(crate) traffic: u64,
+    pub(crate) written: Millis,
+    /// The first block that may have entries left.
+    block: u32,
+    /// The entries before this position are consumed. It is that of the first entry while `head` is loaded.
+    pub(crate) next: Position,
+    /// What is left of `block`, or nothing if that is not loaded.
+    head: Bytes,
+    /// The memory that `head` holds.
+    pub(crate) head_bytes: usize,
+    filter: Option<Bytes>,
+    /// The blocks before this one have been named for reading ahead.
+    ahead: u32,
+}
+
+/// An entry that a lookup by name has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Named {
+    pub(crate) position: Position,
+    pub(crate) is_tombstone: bool,
+}
+
+/// The state of the store at the flush that writes a table.
+#[derive(Clone, Copy)]
+pub(crate) struct FlushState {
+    pub(crate) until: Offset,
+    pub(crate) weight: u64,
+    pub(crate) traffic: u64,
+    pub(crate) now: Millis,
+}
+
+impl Named {
+    /// Of the entries of one name, the one with the highest rank says whether a record is pending.
+    pub(crate) fn rank(self) -> (i64, bool) {
+        (self.position.offset, self.is_tombstone)
+    }
+}
+
+fn bucket_of(name: NameHash, buckets: u32) -> u32 {
+    (((name >> 96) as u64 * u64::from(buckets)) >> 32) as u32
+}
+
+/// Returns the bits of a name in a filter of this size, each as the index of a byte and a mask.
+fn filter_bits(name: NameHash, bytes: usize) -> impl Iterator<Item = (usize, u8)> {
+    let line = ((u64::from((name >> 64) as u32) * (bytes / LINE_BYTES) as u64) >> 32) as usize;
+    (0..8).map(move |word| {
+        let bit = (name as u64 >> (6 * word)) as usize % 64;
+        (line * LINE_BYTES + word * 8 + bit / 8, 1 << (bit % 8))
+    })
+}
+
+impl Table {
+    /// Encodes entries, which are in order and at least one. The table is usable after [`Table::place`].
+    pub(crate) fn build(
+        entries: impl Iterator<Item = Box<[u8]>>,
+        block_bytes: usize,
+        FlushState { until, weight, traffic, now }: FlushState,
+    ) -> (Table, Vec<Validated>) {
+        let mut pages = Vec::new();
+        let mut page = Vec::new();
+        let mut names = Vec::new();
+        let mut first = None;
+        let mut offset_min = i64::MAX;
+        for encoded in entries {
+            let entry = Entry::first(&encoded).expect("the buffer holds whole entries");
+            let named = Named { position: entry.position(), is_tombstone: entry.is_tombstone() };
+            first.get_or_insert(named.position);
+            offset_min = offset_min.min(named.position.offset);
+            names.extend(entry.indexed_name().map(|name| (name, named)));
+            if !page.is_empty() && page.len() + encoded.len() > block_bytes {
+                pages.push(Kind::Page.batch(&[&page], now));
+                page.clear();
+            }
+            page.extend_from_slice(&encoded);
+        }
+        pages.push(Kind::Page.batch(&[&page], now));
+        let blocks = pages.len() as u32;
+        let buckets = names.len().div_ceil(NAMES_PER_BUCKET) as u32;
+        let mut filter = vec![0; names.len().div_ceil(NAMES_PER_LINE) * LINE_BYTES];
+        names.sort_unstable_by_key(|(name, _)| *name);
+        let mut names = names.into_iter().peekable();
+        for bucket in 0..buckets {
+            page.clear();
+            while let Some((name, named)) = names.next_if(|(name, _)| bucket_of(*name, buckets) == bucket) {
+                page.put_u128(name);
+                page.put_i64(named.position.due_ms);
+                page.put_i64(named.position.offset);
+                page.put_u8(named.is_tombstone.into());
+                for (at, mask) in filter_bits(name, filter.len()) {
+                    filter[at] |= mask;
+                }
+            }
+            pages.push(Kind::Page.batch(&[&page], now));
+        }
+        pages.extend((buckets > 0).then(|| Kind::Page.batch(&[&filter], now)));
+        let table = Table {
+            extents: Arc::default(),
+            blocks,
+            buckets,
+            filter_bytes: filter.len() as u32,
+            offset_min,
+            until,
+            weight,
+            traffic,
+            written: now,
+            block: 0,
+            next: first.expect("a table has an entry"),
+            head: Bytes::new(),
+            head_bytes: 0,
+            filter: None,
+            ahead: 0,
+        };
+        (table, pages)
+    }
+
+    /// Notes the offsets at which the pages were appended.
+    pub(crate) fn place(&mut self, offsets: &[Offset]) {
+        let runs = offsets.chunk_by(|one, next| one.next() == *next);
+        self.extents = runs.map(|run| (run[0], run.len() as u32)).collect();
+    }
+
+    fn offset_of(&self, mut page: u32) -> Offset {
+        for (first, count) in &*self.extents {
+            match page.checked_sub(*count) {
+                Some(rest) => page = rest,
+                None => return Offset(first.0.saturating_add(page.into())),
+            }
+        }
+        Offset(i64::MAX)
+    }
+
+    /// Returns the first offset of the log that the table still needs.
+    pub(crate) fn needed_from(&self) -> Offset {
+        self.offset_of(self.block)
+    }
+
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.block >= self.blocks
+    }
+
+    /// Estimates the memory that the remaining entries would take.
+    pub(crate) fn weight_left(&self) -> u64 {
+        (self.weight / u64::from(self.blocks.max(1)))
+            .saturating_mul(self.blocks.saturating_sub(self.block).into())
+    }
+
+    /// Loads the first entry, so that `next` is its position, unless the table turns out to be exhausted.
+    pub(crate) async fn load(&mut self, log: &impl Log) -> Result<(), Fault> {
+        while self.head.is_empty() && !self.is_exhausted() {
+            let offset = self.offset_of(self.block);
+            let Some(block) = Kind::Page.read(log, offset).await? else {
+                tracing::error!(%offset, "a schedule has lost pending records: its log was cut while the target was unset");
+                let start = log.read(offset, 1, false).await?.next;
+                let lost = self
+                    .extents
+                    .iter()
+                    .map(|(first, count)| start.0.saturating_sub(first.0).clamp(0, (*count).into()));
+                self.block = u32::try_from(lost.sum::<i64>()).unwrap_or(u32::MAX).max(self.block + 1);
+                continue;
+            };
+            let consumed = Entry::all(&block).take_while(|entry| entry.position() < self.next);
+            let skipped: usize = consumed.map(|entry| entry.as_bytes().len()).sum();
+            match Entry::first(&block[skipped..]) {
+                Some(entry) => {
+                    self.next = entry.position();
+                    self.head = block.slice(skipped..);
+                    self.head_bytes = block.len();
+                }
+                None => self.block += 1,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the offsets of the current block and the next, each only once.
+    pub(crate) fn blocks_ahead(&mut self) -> impl Iterator<Item = Offset> {
+        let first = self.ahead.max(self.block.saturating_add((!self.head.is_empty()).into()));
+        self.ahead = self.block.saturating_add(2).min(self.blocks);
+        (first..self.ahead).map(|block| self.offset_of(block))
+    }
+
+    /// Returns the first entry, if it is loaded.
+    pub(crate) fn first(&self) -> Option<Entry<'_>> {
+        Entry::first(&self.head)
+    }
+
+    /// Consumes the first entry, which is loaded.
+    pub(crate) fn advance(&mut self) {
+        let length = self.first().expect("an entry is loaded before it is consumed").as_bytes().len();
+        self.head.advance(length);
+        self.next = entry::after(self.next);
+        if let Some(next) = self.first() {
+            self.next = next.position().max(self.next);
+        } else {
+            self.block += 1;
+            self.unload();
+        }
+    }
+
+    pub(crate) fn unload(&mut self) {
+        self.head = Bytes::new();
+        self.head_bytes = 0;
+    }
+
+    /// Consumes the entries before `position`, without reading.
+    pub(crate) fn skip_to(&mut self, position: Position) {
+        if position > self.next {
+            self.next = position;
+            self.unload();
+        }
+    }
+
+    /// Like [`Table::skip_to`], but finds the block by a binary search.
+    pub(crate) async fn seek(&mut self, log: &impl Log, position: Position) -> Result<(), Fault> {
+        let mut end = if position > self.next { self.blocks } else { 0 };
+        self.skip_to(position);
+        while self.block + 1 < end {
+            let middle = self.block.midpoint(end);
+            let block = Kind::Page.read(log, self.offset_of(middle)).await?.unwrap_or_default();
+            if Entry::first(&block).is_none_or(|entry| entry.position() <= position) {
+                self.block = middle;
+            } else {
+                end = middle;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the memory that the filter takes, if it is loaded.
+    pub(crate) fn filter_held(&self) -> usize {
+        self.filter.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// Whether the table may have an entry of this name, as far as memory tells.
+    pub(crate) fn may_have(&self, name: NameHash) -> bool {
+        let Some(filter) = &self.filter else { return self.buckets > 0 };
+        filter_bits(name, filter.len()).all(|(at, mask)| filter.get(at).is_some_and(|byte| byte & mask != 0))
+    }
+
+    /// Returns the highest of the remaining entries of a name. Loads the filter if it fits into `room` bytes.
+    pub(crate) async fn find(
+        &mut self,
+        log: &impl Log,
+        name: NameHash,
+        room: usize,
+    ) -> Result<Option<Named>, Fault> {
+        if self.filter.is_none() && self.filter_bytes as usize <= room {
+            self.filter =
+                Kind::Page.read(log, self.offset_of(self.blocks.saturating_add(self.buckets))).await?;
+        }
+        if !self.may_have(name) {
+            return Ok(None);
+        }
+        let offset = self.offset_of(self.blocks.saturating_add(bucket_of(name, self.buckets)));
+        let bucket = Kind::Page.read(log, offset).await?.unwrap_or_default();
+        let found =
+            bucket.chunks_exact(NAME_LEN).filter_map(|fields| fields.strip_prefix(&name.to_be_bytes()));
+        let found = found.map(|mut fields| Named {
+            position: Position { due_ms: fields.get_i64(), offset: fields.get_i64() },
+            is_tombstone: fields.get_u8() == 1,
+        });
+        Ok(found.filter(|named| named.position >= self.next).max_by_key(|named| named.rank()))
+    }
+
+    pub(crate) fn write(&self, out: &mut Vec<u8>) {
+        out.put_u32(self.extents.len() as u32);
+        for (first, count) in &*self.extents {
+            out.put_i64(first.0);
+            out.put_u32(*count);
+        }
+        for number in [self.blocks, self.buckets, self.filter_bytes] {
+            out.put_u32(number);
+        }
+        out.put_i64(self.offset_min);
+        out.put_i64(self.until.0);
+        out.put_u64(self.weight);
+        out.put_u64(self.traffic);
+        out.put_i64(self.written.0);
+        out.put_u32(self.block);
+        out.put_i64(self.next.due_ms);
+        out.put_i64(self.next.offset);
+    }
+
+    pub(crate) fn read(bytes: &mut &[u8]) -> Result<Table, TryGetError> {
+        let extents =
+            (0..bytes.try_get_u32()?).map(|_| Ok((Offset(bytes.try_get_i64()?), bytes.try_get_u32()?)));
+        Ok(Table {
+            extents: extents.collect::<Result<_, TryGetError>>()?,
+            blocks: bytes.try_get_u32()?,
+            buckets: bytes.try_get_u32()?,
+            filter_bytes: bytes.try_get_u32()?,
+            offset_min: bytes.try_get_i64()?,
+            until: Offset(bytes.try_get_i64()?),
+            weight: bytes.try_get_u64()?,
+            traffic: bytes.try_get_u64()?,
+            written: Millis(bytes.try_get_i64()?),
+            block: bytes.try_get_u32()?,
+            next: Position { due_ms: bytes.try_get_i64()?, offset: bytes.try_get_i64()? },
+            head: Bytes::new(),
+            head_bytes: 0,
+            filter: None,
+            ahead: 0,
+        })
+    }
+}

@@ -1,0 +1,329 @@
+//! The store beside a model that keeps every pending record in one map, with a new leader after any append.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use chronik_calls::headers;
+use chronik_client::fetch::Fetched;
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Validated};
+use chronik_types::{ErrorCode, LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use proptest::prelude::*;
+
+use super::*;
+
+/// A log that commits at once.
+#[derive(Default)]
+struct Memory(Mutex<Batches>);
+
+#[derive(Default)]
+struct Batches {
+    /// By the offset after each.
+    all: BTreeMap<Offset, Bytes>,
+    start: Offset,
+    end: Offset,
+    /// The leader dies after so many more appends.
+    appends_left: Option<usize>,
+    /// The read after so many more fails.
+    reads_left: Option<usize>,
+}
+
+impl Batches {
+    fn push(&mut self, mut batch: Validated) -> Offset {
+        batch.assign(self.end, LeaderEpoch(0));
+        self.all.insert(batch.header().next_offset(), batch.to_bytes());
+        std::mem::replace(&mut self.end, batch.header().next_offset())
+    }
+}
+
+impl Log for Memory {
+    async fn read(&self, from: Offset, bytes_max: usize, _: bool) -> Result<Fetched, Fault> {
+        let mut log = self.0.lock();
+        assert!(from >= log.start, "offset {from} was released, and is still needed");
+        if log.reads_left.take_if(|left| std::mem::replace(left, left.saturating_sub(1)) == 0).is_some() {
+            return Err(Fault::Read { offset: from, code: ErrorCode::RequestTimedOut });
+        }
+        let batches = log.all.range(from.next()..).take(bytes_max.min(3));
+        let records: Vec<u8> = batches.flat_map(|(_, batch)| batch.to_vec()).collect();
+        Ok(Fetched::new(PartitionIndex(0), from, records.into()))
+    }
+
+    async fn append(&self, batches: Vec<Validated>) -> Result<Vec<Offset>, Fault> {
+        let mut log = self.0.lock();
+        let append = |batch| {
+            let dies = log.appends_left.take_if(|left| std::mem::replace(left, left.saturating_sub(1)) == 0);
+            let offset = log.push(batch);
+            dies.map_or(Ok(offset), |_| Err(Fault::Write(ErrorCode::NotLeaderOrFollower)))
+        };
+        batches.into_iter().map(append).collect()
+    }
+
+    async fn commit(&self, _: Offset) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        work()
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    /// Records, each with its delay and perhaps an id.
+    Produce(Vec<(i64, Option<u8>)>),
+    CancelId(u8),
+    /// Cancels one of the records that were ever produced, or delivers it now.
+    Amend {
+        at: usize,
+        is_cancel: bool,
+    },
+    Clock(i64),
+    Round {
+        bytes_max: usize,
+    },
+    Flush,
+    Carry,
+    NewLeader,
+    DieAfter(usize),
+    FailRead(usize),
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    let record = (-20..60_i64, proptest::option::of(0..12_u8));
+    prop_oneof![
+        6 => proptest::collection::vec(record, 1..12).prop_map(Action::Produce),
+        1 => (0..12_u8).prop_map(Action::CancelId),
+        2 => (0..1000_usize, any::<bool>()).prop_map(|(at, is_cancel)| Action::Amend { at, is_cancel }),
+        2 => (-10..20_i64).prop_map(Action::Clock),
+        5 => (1..400_usize).prop_map(|bytes_max| Action::Round { bytes_max }),
+        1 => Just(Action::Flush),
+        2 => Just(Action::Carry),
+        2 => Just(Action::NewLeader),
+        1 => (0..8_usize).prop_map(Action::DieAfter),
+        1 => (0..8_usize).prop_map(Action::FailRead),
+    ]
+}
+
+/// The target refuses the records whose number is a multiple of this, the first time that it sees them.
+const REFUSED: u32 = 7;
+
+struct World {
+    log: Memory,
+    store: Store,
+    limits: Limits,
+    now: Millis,
+    epochs: i16,
+    /// The number and the id of each pending record.
+    model: BTreeMap<Position, (u32, Option<u8>)>,
+    positions: Vec<Position>,
+    /// The numbers that have left the model for the outbox, and are not settled yet.
+    outgoing: BTreeMap<u32, i64>,
+    /// What the target did with each round, by its epoch.
+    rounds: BTreeMap<i16, Outcome>,
+    refused: BTreeSet<u32>,
+}
+
+fn number(entry: Entry<'_>) -> u32 {
+    u32::from_be_bytes(entry.content().0.value.unwrap().try_into().unwrap())
+}
+
+impl World {
+    fn produce(&mut self, records: &[(u32, Vec<(&str, String)>)]) -> Offset {
+        let mut batch = BatchBuilder::new(Compression::None).log_append_time(self.now);
+        for (number, headers) in records {
+            let headers: Vec<_> =
+                headers.iter().map(|(name, text)| (name.as_bytes(), Some(text.as_bytes()))).collect();
+            batch.push(NewRecord {
+                value: Some(&number.to_be_bytes()),
+                headers: &headers,
+                ..NewRecord::default()
+            });
+        }
+        self.log.0.lock().push(batch.build_validated())
+    }
+
+    fn cancel_id(&mut self, id: u8) {
+        self.model.retain(|position, (_, own)| *own != Some(id) || position.due_ms == NEVER);
+    }
+
+    async fn act(&mut self, action: &Action) -> Result<(), Fault> {
+        match *action {
+            Action::Produce(ref records) => {
+                let first = self.log.0.lock().end.0;
+                let mut batch = Vec::new();
+                for (&(delay, id), offset) in records.iter().zip(first..) {
+                    let position = Position { due_ms: self.now.0 + delay, offset };
+                    let mut all = vec![(headers::AT, position.due_ms.to_string())];
+                    all.extend(id.map(|id| (headers::ID, id.to_string())));
+                    batch.push((offset as u32, all));
+                    id.inspect(|id| self.cancel_id(*id));
+                    self.model.insert(position, (offset as u32, id));
+                    self.positions.push(position);
+                }
+                self.produce(&batch);
+            }
+            Action::CancelId(id) => {
+                self.produce(&[(0, vec![(headers::ID, id.to_string())])]);
+                self.cancel_id(id);
+            }
+            Action::Amend { at, is_cancel } => {
+                let Some(&position) = self.positions.iter().rev().cycle().nth(at % 40) else { return Ok(()) };
+                let header = if is_cancel { headers::CANCEL } else { headers::NOW };
+                let offset = self.produce(&[(0, vec![(header, position.to_string())])]).0;
+                if let Some((number, id)) = self.model.remove(&position).filter(|_| !is_cancel) {
+                    let copy = Position { due_ms: self.now.0.min(position.due_ms - 1), offset };
+                    self.model.insert(copy, (number, id.filter(|_| position.due_ms != NEVER)));
+                    self.positions.push(copy);
+                }
+            }
+            Action::Clock(step) => self.now.0 += step,
+            Action::Round { bytes_max } => self.round(bytes_max).await?,
+            Action::Flush => self.store.flush(&self.log, self.now).await?,
+            Action::Carry => self.store.carry(&self.log).await?,
+            Action::NewLeader => return Err(Fault::Write(ErrorCode::NotLeaderOrFollower)),
+            Action::DieAfter(appends) => self.log.0.lock().appends_left = Some(appends),
+            Action::FailRead(reads) => self.log.0.lock().reads_left = Some(reads),
+        }
+        Ok(())
+    }
+
+    async fn catch_up(&mut self) -> Result<(), Fault> {
+        let end = self.log.0.lock().end;
+        while self.store.ingested < end {
+            self.store.ingest(&self.log, end).await?;
+            if self.store.is_full() {
+                self.store.flush(&self.log, self.now).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Settles the round that is stored, or else begins one.
+    async fn round(&mut self, bytes_max: usize) -> Result<(), Fault> {
+        if let Some(round) = self.store.outbox.round() {
+            let batch = self.store.outbox.batches(self.now, usize::MAX).remove(&round.keyless).unwrap();
+            let mut sent = Vec::new();
+            for batch in Fetched::new(round.keyless, Offset::ZERO, batch).batches() {
+                let _ = batch.visit(usize::MAX, &mut |_, record| {
+                    assert!(record.headers.is_empty(), "the schedule's headers do not reach the target");
+                    sent.push(u32::from_be_bytes(record.value.unwrap().try_into().unwrap()));
+                    ControlFlow::Continue(())
+                });
+            }
+            let outcome = self.rounds.entry(round.epoch.0).or_insert_with(|| {
+                if sent.iter().any(|number| number % REFUSED == 0 && !self.refused.contains(number)) {
+                    return Outcome::Refused("too large".to_owned());
+                }
+                assert!(sent.iter().all(|number| self.outgoing.remove(number).is_some()), "twice: {sent:?}");
+                Outcome::Delivered
+            });
+            self.store.outbox.settle(&[(round.keyless, outcome.clone())].into());
+            let aside: Vec<_> =
+                Entry::all(&self.store.outbox.aside).map(|one| (one.position(), number(one))).collect();
+            for (position, number) in &aside {
+                assert_eq!(self.outgoing.remove(number), Some(position.offset));
+                self.refused.insert(*number);
+                self.model.insert(*position, (*number, None));
+                self.positions.push(*position);
+            }
+            return if aside.is_empty() { Ok(()) } else { self.store.save(&self.log, self.now).await };
+        }
+        self.catch_up().await?;
+        if self.store.outbox.is_empty() {
+            let taken = self.store.take_due(&self.log, self.now, bytes_max).await;
+            for entry in self.store.outbox.entries() {
+                let (position, (expected, _)) = self.model.pop_first().unwrap();
+                assert_eq!((entry.position(), number(entry)), (position, expected));
+                assert!(position.due_ms <= self.now.0, "early");
+                self.outgoing.insert(expected, position.offset);
+            }
+            if self.store.outbox.is_empty() {
+                taken?;
+                assert!(
+                    self.model.keys().all(|position| position.due_ms > self.now.0),
+                    "a due record is left"
+                );
+                return Ok(());
+            }
+        }
+        self.epochs += 1;
+        let round = Round {
+            target: TopicId::default(),
+            partitions: 1,
+            keyless: PartitionIndex(0),
+            producer: ProducerId(1),
+            epoch: ProducerEpoch(self.epochs),
+            began: self.now,
+        };
+        self.store.outbox.begin(round, bytes_max);
+        self.store.save(&self.log, self.now).await
+    }
+
+    async fn step(&mut self, action: &Action) {
+        if let Err(Fault::Write(_) | Fault::Format(_)) = self.act(action).await {
+            let (start, end) = {
+                let mut log = self.log.0.lock();
+                log.reads_left = None;
+                (log.start, log.end)
+            };
+            self.store = Store::load(&self.log, start, end, self.limits, self.now).await.unwrap();
+        }
+        // Retention deletes all that it may.
+        self.log.0.lock().start = self.store.needed_from();
+    }
+
+    async fn check(&mut self) {
+        self.log.0.lock().appends_left = None;
+        self.log.0.lock().reads_left = None;
+        self.catch_up().await.unwrap();
+        let listed = self.store.list(&self.log, &Select::From(i64::MIN), usize::MAX).await.unwrap();
+        let outgoing = self.store.outbox.entries().count();
+        let listed: Vec<_> = listed[outgoing..].iter().map(|one| (one.due_ms, one.offset)).collect();
+        assert_eq!(listed, self.model.keys().map(|one| (one.due_ms, one.offset)).collect::<Vec<_>>());
+        let aside = self.model.keys().filter(|position| position.due_ms == NEVER).count();
+        let Counts { pending, aside: counted, .. } = self.store.counts;
+        assert_eq!((pending, counted), ((self.model.len() - aside) as u64, aside as u64));
+    }
+}
+
+async fn run(actions: &[Action], memory: usize) {
+    let log = Memory::default();
+    let limits = Limits::of(memory);
+    let now = Millis(1_800_000_000_000);
+    let store = Store::load(&log, Offset::ZERO, Offset::ZERO, limits, now).await.unwrap();
+    let mut world = World {
+        log,
+        store,
+        limits,
+        now,
+        epochs: 0,
+        model: BTreeMap::new(),
+        positions: Vec::new(),
+        outgoing: BTreeMap::new(),
+        rounds: BTreeMap::new(),
+        refused: BTreeSet::new(),
+    };
+    for action in actions {
+        world.step(action).await;
+    }
+    world.check().await;
+    world.now.0 += 10_000;
+    while !world.outgoing.is_empty() || world.model.keys().any(|position| position.due_ms != NEVER) {
+        world.step(&Action::Round { bytes_max: 1000 }).await;
+    }
+    world.check().await;
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn each_record_is_delivered_once_and_in_order_whoever_leads(
+        actions in proptest::collection::vec(action(), 0..120),
+        memory in prop_oneof![Just(0), Just(3000), Just(12_000), Just(1 << 20)],
+    ) {
+        run(&actions, memory).now_or_never().unwrap();
+    }
+}

@@ -1,0 +1,430 @@
+//! The task of one partition of a schedule, for one epoch of its leader.
+//!
+//! Each pass ingests what is committed, answers queries, begins the next round if the last is settled, and tidies up.
+//! Rounds are sent by a task of their own, so that cancellations and queries go on while the target takes nothing.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_calls::schedule::LISTED_MAX;
+use chronik_config::TopicConfig;
+use chronik_replica::schedule::Work;
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::{Wait, unless};
+use chronik_types::{Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId};
+use parking_lot::Mutex;
+
+use crate::Schedules;
+use crate::source::Source;
+use crate::status::{Handle, Query};
+use crate::store::{Fault, Limits, Log, Outcome, Retention, Round, Store};
+use crate::target::{Sender, Target, is_closed};
+
+/// The least time between two passes, unless records are overdue. It trades lateness for larger rounds.
+const PACE: Duration = Duration::from_millis(25);
+/// How long the end of a round may stay unrecorded while no other follows.
+const SAVE_DELAY_MS: i64 = 200;
+/// How long before they are due records are read into the cache.
+const READ_AHEAD_MS: i64 = 2000;
+/// The longest sleep while something is to be done, so that a jump of the clock is noticed.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+type Settled = Arc<Mutex<Option<BTreeMap<PartitionIndex, Outcome>>>>;
+
+struct Task<'a> {
+    schedules: &'a Schedules,
+    cluster: &'a Cluster,
+    handle: &'a Arc<Handle>,
+    source: &'a Source,
+    /// The same log, for reading ahead.
+    ahead: Arc<Source>,
+    children: Arc<Tasks>,
+    store: Store,
+    /// Gets the outcome of the round that is being sent.
+    sending: Option<Settled>,
+    /// The producer id and epoch of the last round that this task began.
+    producer: Option<(ProducerId, ProducerEpoch)>,
+    /// When a checkpoint is to record the end of the last round, unless a new round does so earlier.
+    save_at: Option<Millis>,
+    /// The last time at which no record was due.
+    idle_at: Millis,
+    /// Whether the last pass left records that were due, although the target takes them.
+    has_backlog: bool,
+    /// No table is carried forward before this time.
+    carry_at: Millis,
+    /// Retention may delete the offsets below this one.
+    released: Offset,
+    /// The next value of `released`, while it waits for its checkpoint to be copied.
+    release: Option<Release>,
+}
+
+/// A checkpoint, the first offset that it needs, and the elapsed time at which it was noted.
+#[derive(Clone, Copy)]
+struct Release {
+    checkpoint: Offset,
+    needed_from: Offset,
+    since: Duration,
+}
+
+/// Undoes what a task has set up, however it ends.
+struct Attached<'a> {
+    handle: &'a Handle,
+    source: &'a Source,
+    children: Arc<Tasks>,
+}
+
+impl Drop for Attached<'_> {
+    fn drop(&mut self) {
+        self.children.cancel();
+        self.source.partition.unwatch(&self.handle.watch);
+        self.source.partition.with_log(|log, _| log.set_needed_from(None));
+    }
+}
+
+/// Runs until it is cancelled. After a failure, the state is loaded again.
+pub(crate) async fn run(schedules: Arc<Schedules>, handle: Arc<Handle>) {
+    let replicas = &schedules.coordinators.replicas;
+    let mut backoff = Backoff::from_millis(20, 2000);
+    loop {
+        let began = replicas.cluster.env.elapsed();
+        handle.progress.lock().is_loading = true;
+        handle.progress.lock().busy_since.get_or_insert(began);
+        let fault =
+            match replicas.led_by_id(&replicas.cluster.image(), handle.topic_id, handle.name.partition) {
+                Ok(partition) => {
+                    let source = Source::new(replicas, partition, handle.epoch);
+                    let Err(fault) = Box::pin(lead(&schedules, &handle, &source)).await;
+                    fault
+                }
+                Err(code) => Fault::Write(code),
+            };
+        if replicas.cluster.env.elapsed().saturating_sub(began) > Duration::from_secs(10) {
+            backoff.reset();
+        }
+        // The first failures are changes of leader that this broker is about to learn of.
+        if backoff.pause() >= Duration::from_millis(300) {
+            handle.report(Some(fault.to_string()));
+        }
+        backoff.sleep(&*replicas.cluster.env).await;
+    }
+}
+
+async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> Result<Infallible, Fault> {
+    let cluster = &schedules.coordinators.cluster;
+    let attached = Attached { handle, source, children: handle.tasks.child() };
+    source.partition.watch(&handle.watch, 0);
+    // The former leader's last checkpoint may not be committed yet.
+    let offsets = source.offsets()?;
+    source.commit(offsets.log_end).await?;
+    let now = cluster.clocks.now(&*cluster.env);
+    let store = Store::load(source, offsets.log_start, offsets.log_end, limits(schedules), now).await?;
+    let mut task = Task {
+        schedules,
+        cluster,
+        handle,
+        source,
+        ahead: Arc::new(Source::new(&source.replicas, Arc::clone(&source.partition), handle.epoch)),
+        children: Arc::clone(&attached.children),
+        store,
+        sending: None,
+        producer: None,
+        save_at: None,
+        idle_at: Millis(0),
+        has_backlog: false,
+        carry_at: Millis(0),
+        released: Offset::ZERO,
+        release: None,
+    };
+    #[cfg(debug_assertions)]
+    task.plant();
+    loop {
+        let began = cluster.env.elapsed();
+        handle.watch.take();
+        handle.progress.lock().busy_since = Some(began);
+        let queries = handle.take_queries();
+        let passed = task.pass(&queries).await;
+        handle.progress.lock().busy_since = None;
+        let interval = match passed {
+            Err(fault @ Fault::Read { .. }) => {
+                source.offsets()?;
+                task.publish(Some(fault.to_string()));
+                for query in queries {
+                    query.answer(Err(fault.clone()));
+                }
+                cluster.env.sleep(Duration::from_millis(200)).await;
+                continue;
+            }
+            passed => passed?,
+        };
+        if !task.has_backlog {
+            cluster.env.sleep((began + PACE).saturating_sub(cluster.env.elapsed())).await;
+        }
+        let changed = Wait::new();
+        handle.watch.park(&changed);
+        match interval.map(|interval| interval.saturating_sub(cluster.env.elapsed().saturating_sub(began))) {
+            Some(left) => drop(unless(changed.over(), cluster.env.sleep(left.min(SLEEP_MAX))).await),
+            None => drop(changed.over().await),
+        }
+    }
+}
+
+/// Returns one partition's share of the broker's memory.
+fn limits(schedules: &Schedules) -> Limits {
+    let cluster = &schedules.coordinators.cluster;
+    let bytes = cluster.config.load().schedule_buffer_bytes / schedules.led.lock().len().max(1) as u64;
+    let limits = Limits::of(bytes as usize);
+    #[cfg(debug_assertions)]
+    let limits = limits.with_fault(cluster.env.planted_fault());
+    limits
+}
+
+impl Task<'_> {
+    fn now(&self) -> Millis {
+        let now = self.cluster.clocks.now(&*self.cluster.env);
+        #[cfg(debug_assertions)]
+        if self.cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::DeliverScheduledEarly) {
+            return Millis(now.0 + 1000);
+        }
+        now
+    }
+
+    /// Makes one pass. Returns the time from its beginning to the next, if one is needed although nothing is committed
+    /// or asked. That is measured from the same reading of the clock that decides what is due, so it is zero only if
+    /// this pass has left work.
+    async fn pass(&mut self, queries: &[Arc<Query>]) -> Result<Option<Duration>, Fault> {
+        let settings = self.source.partition.settings();
+        let topic = &settings.topic;
+        self.store.limits = limits(self.schedules);
+        // The clock is read first, so that a cancellation that was committed before a record's time always counts.
+        let now = self.now();
+        let stable = self.source.offsets()?.last_stable;
+        if self.store.outbox.is_empty() && self.store.next_due().is_none_or(|due| due > now) {
+            self.idle_at = now;
+        }
+        let schedule = topic.schedule.as_ref().filter(|_| !is_closed(topic));
+        while self.store.ingested < stable {
+            self.store.ingest(self.source, stable).await?;
+            if self.store.is_full() && schedule.is_some() {
+                self.store.flush(self.source, self.now()).await?;
+                self.count();
+            }
+        }
+        self.settle();
+        let problem = match schedule {
+            Some(schedule) => self.deliver(now, Target::find(self.cluster, &schedule.target)).await?,
+            None => Some("the schedule is read-only; raise its max.message.bytes".to_owned()),
+        };
+        let is_waiting = problem.is_some();
+        self.publish(problem);
+        for query in queries {
+            let limit = query.limit.min(LISTED_MAX);
+            let listed = match &query.select {
+                Some(select) => Box::pin(self.store.list(self.source, select, limit)).await,
+                None => Ok(Vec::new()),
+            };
+            query.answer(listed);
+        }
+        if schedule.is_none() {
+            self.has_backlog = false;
+            return Ok(None);
+        }
+        self.read_ahead(now);
+        let maintain_at = Box::pin(self.maintain(topic, now)).await?;
+        let due_at = match self.store.next_due() {
+            _ if is_waiting => Some(Millis(now.0 + 250)),
+            due_at => due_at.filter(|_| self.sending.is_none()),
+        };
+        let next = [due_at, maintain_at, self.save_at].into_iter().flatten().min();
+        Ok(next.map(|at| Duration::from_millis(at.0.saturating_sub(now.0).max(0).unsigned_abs())))
+    }
+
+    /// Applies the outcome of the round, if it has one.
+    fn settle(&mut self) {
+        let Some(outcomes) = self.sending.as_ref().and_then(|settled| settled.lock().take()) else { return };
+        self.sending = None;
+        let (delivered, refusal) = self.store.outbox.settle(&outcomes);
+        self.handle.delivered.inc_by(delivered);
+        self.save_at = Some(Millis(if refusal.is_some() { 0 } else { self.now().0 + SAVE_DELAY_MS }));
+        if let Some(reason) = refusal {
+            self.handle.note_aside(&reason, self.cluster.env.elapsed());
+        }
+    }
+
+    /// Begins a round if records are due and none is being sent. Returns why they cannot be delivered.
+    async fn deliver(
+        &mut self,
+        now: Millis,
+        target: Result<Target, String>,
+    ) -> Result<Option<String>, Fault> {
+        if self.sending.is_some() {
+            return Ok(None);
+        }
+        self.has_backlog = false;
+        if self.store.outbox.round().is_none() {
+            let open = target.as_ref().ok().filter(|_| self.store.outbox.is_empty());
+            let taken = self.store.take_due(self.source, now, open.map_or(0, Target::round_bytes_max)).await;
+            if self.store.outbox.is_empty() {
+                taken?;
+            }
+            let begun = match target {
+                Ok(target) if !self.store.outbox.is_empty() => self.begin(target, now).await.map(|()| true),
+                target => target.map(|_| false),
+            };
+            self.has_backlog = begun.is_ok() && self.store.next_due().is_some_and(|due| due <= now);
+            if begun == Ok(true) || self.save_at.is_some_and(|at| at <= now) {
+                self.count();
+                self.save_at = None;
+                self.store.save(self.source, self.now()).await?;
+            }
+            if begun != Ok(true) {
+                return Ok(begun.err());
+            }
+        }
+        let settled = Arc::clone(self.sending.insert(Settled::default()));
+        let sender = Sender {
+            cluster: Arc::clone(&self.schedules.coordinators.cluster),
+            connections: Arc::clone(&self.handle.connections.lock()),
+            schedule: Arc::clone(&self.handle.name.topic),
+        };
+        let handle = Arc::clone(self.handle);
+        let outbox = self.store.outbox.clone();
+        self.children.spawn(async move {
+            let outcomes = sender.send(outbox, |problem| handle.report(Some(problem))).await;
+            *settled.lock() = Some(outcomes);
+            handle.wake();
+        });
+        Ok(None)
+    }
+
+    /// Each task takes a producer id of its own: after a restore or an unclean election, the log may not tell which
+    /// epochs of the former one are used.
+    async fn begin(&mut self, target: Target, now: Millis) -> Result<(), String> {
+        let (producer, epoch) = match self.producer {
+            Some((id, epoch)) if epoch.0 < i16::MAX - 1 => (id, ProducerEpoch(epoch.0 + 1)),
+            _ => {
+                let id = self.schedules.coordinators.next_producer_id().await;
+                let problem = |code| format!("it gets no producer id ({code}); see `chronik cluster status`");
+                (id.map_err(problem)?, ProducerEpoch(0))
+            }
+        };
+        self.producer = Some((producer, epoch));
+        let keyless = PartitionIndex(self.handle.name.partition.0 % target.partitions.max(1));
+        let round =
+            Round { target: target.id, partitions: target.partitions, keyless, producer, epoch, began: now };
+        self.store.outbox.begin(round, target.round_bytes_max());
+        Ok(())
+    }
+
+    /// Brings blocks into the cache in the background, so that a round does not wait for each table's disk read.
+    fn read_ahead(&mut self, now: Millis) {
+        // The task that reads holds a reference.
+        if Arc::strong_count(&self.ahead) > 1 {
+            return;
+        }
+        let offsets = self.store.blocks_ahead(Millis(now.0 + READ_AHEAD_MS));
+        if !offsets.is_empty() {
+            let source = Arc::clone(&self.ahead);
+            self.children.spawn(async move {
+                for offset in offsets {
+                    // The round that needs the block reports a failure.
+                    let _ = source.read(offset, 1, false).await;
+                }
+            });
+        }
+    }
+
+    /// Carries old tables forward, flushes, and lets retention follow. Returns when there is more of that to do.
+    async fn maintain(&mut self, topic: &TopicConfig, now: Millis) -> Result<Option<Millis>, Fault> {
+        let limits = Retention { ms: topic.retention_ms, bytes: topic.retention_bytes };
+        let retention = if topic.cleanup_delete { limits } else { Retention::default() };
+        let is_due = |at: Option<Millis>| at.is_some_and(|at| at <= now);
+        if is_due(self.store.carry_time(retention)) && self.carry_at <= now {
+            // An object store that is away must not delay the records that do not need it.
+            match self.store.carry(self.source).await {
+                Err(Fault::Read { .. }) => self.carry_at = Millis(now.0 + 60_000),
+                carried => carried?,
+            }
+        }
+        let carry_at = self.store.carry_time(retention).map(|at| at.max(self.carry_at));
+        if self.store.is_full() || is_due(self.store.flush_time(retention)) && !is_due(carry_at) {
+            self.store.flush(self.source, self.now()).await?;
+        }
+        let release_at =
+            self.release(topic).map(|left| Millis(now.0.saturating_add(left.as_millis() as i64)));
+        Ok([carry_at, self.store.flush_time(retention), release_at].into_iter().flatten().min())
+    }
+
+    /// Lets retention delete what a checkpoint no longer needs. That waits for one retention check, so that a mirror
+    /// has the checkpoint first, and in a tiered topic for its upload. Returns when to look again.
+    fn release(&mut self, topic: &TopicConfig) -> Option<Duration> {
+        let since = self.cluster.env.elapsed();
+        let current =
+            Release { checkpoint: self.store.checkpoint, needed_from: self.store.needed_from(), since };
+        #[cfg(debug_assertions)]
+        let current = match self.cluster.env.planted_fault() {
+            Some(chronik_runtime::PlantedFault::ExpirePendingRecords) => {
+                Release { needed_from: self.store.ingested, ..current }
+            }
+            _ => current,
+        };
+        if current.needed_from <= self.released {
+            return None;
+        }
+        let release = *self.release.get_or_insert(current);
+        let interval =
+            Duration::from_millis(self.cluster.config.load().maintenance.retention_check_interval_ms);
+        let Source { replicas, partition, .. } = self.source;
+        let uploaded =
+            || replicas.remote_segments(partition, |all| all.finished().next_back().map(|last| last.end));
+        let is_copied = !topic.remote_storage
+            || topic.remote_copy_disabled
+            || uploaded().is_ok_and(|end| end.is_some_and(|end| end > release.checkpoint));
+        if is_copied && since >= release.since.saturating_add(interval) {
+            self.released = release.needed_from;
+            self.release = None;
+            partition.with_log(|log, _| log.set_needed_from(Some(release.needed_from)));
+            partition.mark(Work::Retention);
+            if topic.remote_storage {
+                partition.mark(Work::Tiering);
+            }
+        }
+        Some(interval.min(SLEEP_MAX))
+    }
+
+    /// Shows the store's state to queries and metrics. While a round is being sent, its task reports the problems.
+    fn publish(&self, problem: Option<String>) {
+        self.count();
+        if problem.is_some() || self.sending.is_none() {
+            self.handle.report(problem);
+        }
+    }
+
+    fn count(&self) {
+        let Store { outbox, counts, .. } = &self.store;
+        let next_due =
+            outbox.entries().next().map(|first| Millis(first.position().due_ms)).or(self.store.next_due());
+        let mut progress = self.handle.progress.lock();
+        progress.is_loading = false;
+        progress.pending = counts.pending + outbox.entries().count() as u64;
+        progress.aside = counts.aside;
+        progress.next_due = next_due;
+        progress.idle_at = self.idle_at;
+    }
+
+    #[cfg(debug_assertions)]
+    fn plant(&mut self) {
+        use chronik_runtime::PlantedFault::{RepeatScheduledRound, SkipScheduledRound};
+        let outbox = &mut self.store.outbox;
+        let partitions = 0..outbox.round().map_or(0, |round| round.partitions);
+        let delivered = partitions.map(|index| (PartitionIndex(index), Outcome::Delivered));
+        match self.cluster.env.planted_fault() {
+            Some(RepeatScheduledRound) => drop(outbox.settle(&BTreeMap::new())),
+            Some(SkipScheduledRound) => drop(outbox.settle(&delivered.collect())),
+            _ => {}
+        }
+    }
+}

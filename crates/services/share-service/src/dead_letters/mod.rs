@@ -1,0 +1,205 @@
+//! Writes the dead letters of share partitions (KIP-1191): one record in the group's dead-letter topic for each record
+//! that was rejected or has used up its delivery attempts.
+//!
+//! An offset is reported as finished only when its letter is committed, or when it needs none. While the topic takes no
+//! letters the writer waits, tries again with the current settings, and says so in the log and in a gauge. Letters are
+//! written at least once.
+//!
+//! The work is done in rounds: read a piece of the source, make its letters, append them. Few rounds run at a time, and
+//! a writer that waits holds no records, so memory is bounded however many share partitions there are.
+
+mod destination;
+mod letters;
+mod obstacle;
+mod source;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::SchemaValidator;
+use chronik_broker_core::replicas::Replicas;
+use chronik_config::ShareGroupConfig;
+use chronik_replica::partition::Partition;
+use chronik_replica::share::DeadRange;
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
+use chronik_types::share::SharePartitionKey;
+use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset};
+use tokio::sync::Semaphore;
+
+use destination::Destination;
+use letters::{Form, Letters};
+use obstacle::{Blocked, Obstacle, Warnings};
+
+/// The most rounds at a time, and the most of writers whose previous round failed only after [`SLOW_ROUND`]. They are
+/// counted apart, so that a topic that does not answer delays no other.
+const ROUNDS_MAX: usize = 16;
+const RETRIES_MAX: usize = 4;
+const SLOW_ROUND: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(50, 5000);
+/// An obstacle is logged once the backoff has grown to this. Shorter ones are leader changes and topic creations.
+const WARN_FROM: Duration = Duration::from_millis(800);
+/// How many backoffs a record that the topic cannot hold stays unread while the settings are the same.
+const PAUSES_PER_READ: u32 = 12;
+
+/// The dead-letter writer of this broker. It has no task of its own.
+pub(crate) struct DeadLetters {
+    replicas: Arc<Replicas>,
+    registry: Option<Arc<dyn SchemaValidator>>,
+    rounds: Semaphore,
+    retries: Semaphore,
+    warnings: Warnings,
+}
+
+/// One call of [`DeadLetters::write`].
+struct Writer<'a, F> {
+    replicas: &'a Replicas,
+    registry: Option<&'a Arc<dyn SchemaValidator>>,
+    key: &'a SharePartitionKey,
+    source: &'a Arc<Partition>,
+    epoch: LeaderEpoch,
+    left: VecDeque<DeadRange>,
+    finished: F,
+    /// Whether each letter gets a batch of its own, because the topic has refused a batch of several.
+    one_by_one: bool,
+}
+
+impl DeadLetters {
+    pub(crate) fn new(replicas: &Arc<Replicas>, registry: Option<Arc<dyn SchemaValidator>>) -> DeadLetters {
+        DeadLetters {
+            replicas: Arc::clone(replicas),
+            registry,
+            rounds: Semaphore::new(ROUNDS_MAX),
+            retries: Semaphore::new(RETRIES_MAX),
+            warnings: Warnings::default(),
+        }
+    }
+
+    /// Writes the dead letters of `ranges`, which are ascending and disjoint. Calls `finished` with the first and last
+    /// offset of each part of a range that is done, in order. Never gives up on the topic: drop the future to stop.
+    ///
+    /// Errors: as [`Partition::check_leads`], if `source` is no longer led in `epoch`.
+    pub(crate) async fn write(
+        &self,
+        key: &SharePartitionKey,
+        source: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        ranges: &[DeadRange],
+        finished: impl FnMut(Offset, Offset) + Send,
+    ) -> Result<(), ErrorCode> {
+        assert!(ranges.is_sorted_by(|one, next| one.last < next.first), "dead ranges are in order");
+        let replicas = &*self.replicas;
+        let left = ranges.iter().copied().collect();
+        let registry = self.registry.as_ref();
+        let mut writer = Writer { replicas, registry, key, source, epoch, left, finished, one_by_one: false };
+        let cluster = &replicas.cluster;
+        let metrics = &*replicas.metrics.share_state;
+        let mut blocked = None;
+        let mut backoff = BACKOFF;
+        let mut was_slow = false;
+        while let Some(last) = writer.left.back().map(|range| range.last) {
+            let permit =
+                if blocked.is_some() && was_slow { &self.retries } else { &self.rounds }.acquire().await;
+            source.check_leads(epoch)?;
+            let group = cluster.share_group_config(&key.group);
+            // A record of the dead-letter topic itself is there already, and its letter would be delivered in turn.
+            let Some(topic) = group.dead_letter_topic.clone().filter(|topic| **topic != *source.name.topic)
+            else {
+                writer.finish(last.next());
+                break;
+            };
+            let settings = writer.settings();
+            let began = cluster.env.elapsed();
+            let Err(obstacle) = writer.round(&group, &topic).await else {
+                blocked = None;
+                backoff.reset();
+                continue;
+            };
+            drop(permit);
+            was_slow = cluster.env.elapsed().saturating_sub(began) > SLOW_ROUND;
+            source.check_leads(epoch)?;
+            metrics.dead_letter_failures.inc();
+            let blockage = (key.group.clone(), topic, obstacle.reason());
+            if backoff.pause() >= WARN_FROM {
+                self.warnings.warn(cluster.env.elapsed(), &blockage, &source.name, &obstacle);
+            }
+            blocked = Some(Blocked::new(metrics, blockage, writer.offsets_left()));
+            for _ in 0..if obstacle.lasts_until_reconfigured() { PAUSES_PER_READ } else { 1 } {
+                backoff.sleep(&*cluster.env).await;
+                if writer.settings() != settings {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
+    /// Writes the letters of the next piece of the source.
+    async fn round(&mut self, group: &ShareGroupConfig, topic: &Name) -> Result<(), Obstacle> {
+        let replicas = self.replicas;
+        let env = &*self.replicas.cluster.env;
+        let destination = Destination::find_or_create(&replicas.cluster, topic, self.key.partition).await?;
+        let ranges = Vec::from(self.left.clone());
+        let offsets = ranges[0].first..=ranges[ranges.len() - 1].last;
+        let piece =
+            source::read(replicas, self.source, self.epoch, offsets, &self.key.group, group.read_committed)
+                .await?;
+        let form = Form {
+            group: self.key.group.clone(),
+            source: self.source.name.clone(),
+            copies: group.dead_letter_copies,
+            needs_key: destination.is_compacted,
+            batch_bytes_max: destination.batch_bytes_max,
+            one_by_one: self.one_by_one,
+            now: env.now(),
+            #[cfg(debug_assertions)]
+            planted: env.planted_fault(),
+        };
+        let make = move || letters::make(&form, &piece, &ranges);
+        let Letters { batches, until, obstacle } = blocking::run_as(env, Urgency::Heavy, make).await;
+        for batch in batches {
+            let mut appended = destination.append(replicas, self.registry, batch.bytes).await;
+            if appended.as_ref().is_err_and(Obstacle::concerns_content) {
+                if batch.count > 1 {
+                    self.one_by_one = true;
+                    return Ok(());
+                }
+                if let Some(fallback) = batch.fallback {
+                    appended = destination.append(replicas, self.registry, fallback).await;
+                }
+            }
+            appended?;
+            replicas.metrics.share_state.dead_letters.inc_by(batch.count as u64);
+            self.finish(batch.until);
+        }
+        self.finish(until);
+        obstacle.map_or(Ok(()), Err)
+    }
+
+    /// Reports the offsets below `until` as finished.
+    fn finish(&mut self, until: Offset) {
+        while let Some(range) = self.left.pop_front_if(|range| range.first < until) {
+            (self.finished)(range.first, range.last.min(until.plus(-1)));
+            if range.last >= until {
+                self.left.push_front(DeadRange { first: until, ..range });
+            }
+        }
+    }
+
+    fn offsets_left(&self) -> u64 {
+        self.left.iter().map(|range| range.last.0.abs_diff(range.first.0) + 1).sum()
+    }
+
+    /// Returns all that an operator can change to let a record into the topic.
+    fn settings(&self) -> (ShareGroupConfig, Option<Destination>, Option<Offset>) {
+        let cluster = &self.replicas.cluster;
+        let group = cluster.share_group_config(&self.key.group);
+        let topic = group.dead_letter_topic.as_ref();
+        let destination = topic.and_then(|topic| Destination::find(cluster, topic, self.key.partition).ok());
+        (group, destination, self.source.offsets().ok().map(|offsets| offsets.log_start))
+    }
+}

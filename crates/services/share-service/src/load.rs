@@ -1,0 +1,238 @@
+//! Loads a share partition from the share coordinator, and checks later that the stored state is still its own.
+//!
+//! Reading the state stores this leader's epoch, which fences the writes of the former leader. If no start offset is
+//! stored yet, `share.auto.offset.reset` chooses one, and that is durable before the first record is delivered.
+//!
+//! After an unclean election the state may refer to records that this log lacks, and whose offsets it gives to others.
+//! The state then goes back to where the logs diverge, as a consumer's position does (KIP-320).
+//!
+//! A partition is assigned only after its state was initialized. If an assigned one has none, the share coordinator's
+//! topic was deleted or has lost records, and the group coordinator will not initialize it again. So the leader does.
+//!
+//! A coordinator that is away is waited for, and fetches come back empty meanwhile: Java's consumer treats a
+//! coordinator's error codes in a partition of a ShareFetch response as fatal.
+
+use std::time::Duration;
+
+use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_client::peers::Purpose;
+use chronik_config::OffsetReset;
+use chronik_coordinator::share_state::{Initialize, Read, StoredState};
+use chronik_log::TimestampQuery;
+use chronik_replica::share::{Refusal, SharePartition, StateChange};
+use chronik_runtime::owner::Owner;
+use chronik_tier::reader::Client;
+use chronik_types::share::DeliveryState;
+use chronik_types::{ErrorCode, Millis, Offset};
+use chronik_wire::messages::ShareGroupDescribeRequest;
+
+use super::queue::{Closure, Queue};
+use super::{refusal, rules};
+
+/// The pause after a call to the share coordinator has failed, its own retries included.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+const NOT_INITIALIZED: Refusal = Refusal {
+    code: ErrorCode::UnknownServerError,
+    message: "The share group has no state for this partition. Fetch only partitions that it has assigned.",
+};
+
+/// Returns how a share partition closes after the share coordinator's error; `None` if the call is worth repeating.
+pub(super) fn closure_after(code: ErrorCode) -> Option<Closure> {
+    match code {
+        ErrorCode::FencedStateEpoch => Some(Closure::Dropped),
+        ErrorCode::FencedLeaderEpoch => Some(Closure::Refused(refusal(ErrorCode::NotLeaderOrFollower))),
+        ErrorCode::InvalidRequest | ErrorCode::GroupIdNotFound => Some(Closure::Refused(NOT_INITIALIZED)),
+        _ => None,
+    }
+}
+
+impl Queue {
+    pub(super) async fn load(&self) -> Result<(), Closure> {
+        let began = self.env().elapsed();
+        // A write that failed may have taken effect, so a retry must not choose a later offset.
+        let mut chosen = None;
+        let stored = loop {
+            self.with_state(|state| state.wants_check = false);
+            match self.read_or_initialize(&mut chosen).await {
+                Ok(stored) => break stored,
+                Err(code) => self.pause_after(code).await?,
+            }
+            if self.with_state(|state| state.waiters.is_empty()) {
+                return Err(Closure::Dropped);
+            }
+        };
+        let log = self.log_offsets().map_err(Closure::Refused)?;
+        let rules = rules(&self.coordinators.cluster, &self.key.group);
+        let machine = SharePartition::load(stored.start_offset, &stored.batches, rules, self.clocks());
+        self.change(|state, now| {
+            assert!(
+                state.machine.is_none(),
+                "a share partition is loaded once, and a new one takes its place"
+            );
+            (state.machine, state.state_epoch) = (Some(machine), stored.state_epoch);
+            state.observe(log, self.env());
+            let metrics = &self.coordinators.replicas.metrics.shares;
+            metrics.loads.inc();
+            metrics.load_milliseconds.inc_by(now.saturating_sub(began).as_millis() as u64);
+        });
+        tracing::debug!(share_partition = %self.key, start_offset = stored.start_offset.0, "loaded");
+        Ok(())
+    }
+
+    /// Checks that the stored state has not been replaced.
+    pub(super) async fn check(&self) -> Result<(), Closure> {
+        loop {
+            let before =
+                self.with_state(|state| state.machine.as_ref().map_or(0, SharePartition::durable_progress));
+            match self.read_state().await {
+                Ok(StoredState { state_epoch, start_offset, batches, .. }) => {
+                    // A group that was deleted and created again may have the same state epoch.
+                    let is_own =
+                        |machine: &SharePartition| machine.could_have_stored(start_offset, &batches, before);
+                    let is_own = self.with_state(|state| {
+                        state.state_epoch == state_epoch && state.machine.iter().any(is_own)
+                    });
+                    return if is_own { Ok(()) } else { Err(Closure::Dropped) };
+                }
+                Err(code) => self.pause_after(code).await?,
+            }
+        }
+    }
+
+    async fn pause_after(&self, code: ErrorCode) -> Result<(), Closure> {
+        if let Some(closure) = closure_after(code) {
+            return Err(closure);
+        }
+        tracing::debug!(share_partition = %self.key, %code, "the state cannot be read yet");
+        self.env().sleep(RETRY_PAUSE).await;
+        Ok(())
+    }
+
+    async fn read_state(&self) -> Result<StoredState, ErrorCode> {
+        self.coordinators.ask_share_state(None, self.key.clone(), Read { leader_epoch: self.epoch() }).await
+    }
+
+    async fn read_or_initialize(&self, chosen: &mut Option<Offset>) -> Result<StoredState, ErrorCode> {
+        let stored = match self.read_state().await {
+            Err(ErrorCode::InvalidRequest) if self.is_assigned().await => self.replace_lost_state().await?,
+            read => read?,
+        };
+        if stored.start_offset >= Offset::ZERO {
+            return self.undo_divergence(stored).await;
+        }
+        let start_offset = match *chosen {
+            Some(offset) => offset,
+            None => *chosen.insert(self.choose_start().await?),
+        };
+        let change = StateChange { start_offset, delivery_complete_count: 0, batches: Vec::new() };
+        self.submit(None, stored.state_epoch, change).await?;
+        Ok(StoredState { start_offset, ..stored })
+    }
+
+    /// Whether the group coordinator says that a member has this partition.
+    async fn is_assigned(&self) -> bool {
+        let cluster = &self.coordinators.cluster;
+        let coordinator = CoordinatorTopic::GROUPS.leader(&cluster.image().state, &self.key.group);
+        let Some(channel) =
+            coordinator.and_then(|id| cluster.channel_to(id, Purpose::TopicRequests("share groups")))
+        else {
+            return false;
+        };
+        let request =
+            ShareGroupDescribeRequest { group_ids: vec![self.key.group.clone()], ..Default::default() };
+        let groups = channel
+            .ask(DESCRIBE_TIMEOUT, |_| request)
+            .await
+            .map(|response| response.groups)
+            .unwrap_or_default();
+        let members = groups.iter().flat_map(|group| &group.members);
+        let mut topics = members.flat_map(|member| &member.assignment.topic_partitions);
+        topics.any(|topic| topic.topic_id == self.key.topic && topic.partitions.contains(&self.key.partition))
+    }
+
+    /// Stores a state without a start offset. Its epoch is the lowest, so it replaces no other.
+    async fn replace_lost_state(&self) -> Result<StoredState, ErrorCode> {
+        tracing::warn!(
+            group = &*self.key.group, partition = %self.source.name,
+            "__share_group_state has lost the state of a share partition: it begins again at share.auto.offset.reset"
+        );
+        let initialize = Initialize { state_epoch: 0, start_offset: Offset::NONE };
+        self.coordinators.ask_share_state(None, self.key.clone(), initialize).await?;
+        self.read_state().await
+    }
+
+    /// Removes from the stored state what it says about records that this log does not have.
+    async fn undo_divergence(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
+        #[cfg(debug_assertions)]
+        if self.env().planted_fault() == Some(chronik_runtime::PlantedFault::KeepSharePositionAfterDivergence)
+        {
+            return Ok(stored);
+        }
+        self.source.check_leads(self.epoch())?;
+        if stored.log_epoch.0 < 0 {
+            return self.tie_to_log(stored).await;
+        }
+        // A mirror's leader epochs are above all in its log, and a recovery may have truncated that.
+        let is_mirror = self.source.settings().topic.writer == chronik_config::Writer::Mirror;
+        let end = self.source.with_log(|log, _| {
+            let end = log.end_offset_for_epoch(stored.log_epoch).map(|end| end.end_offset);
+            end.or(is_mirror.then(|| log.end_offset()))
+        });
+        let Some(kept) = end.flatten().and_then(|end| stored.truncated(end)) else { return Ok(stored) };
+        tracing::warn!(
+            group = &*self.key.group, partition = %self.source.name, from = %stored.start_offset, to = %kept.start_offset,
+            "the log has lost records that the share group had received: the records at their offsets are delivered"
+        );
+        // Only a new state epoch can move the start back. If the write after it is lost, records are delivered twice.
+        let state_epoch = stored.state_epoch.saturating_add(1);
+        let start_offset = kept.start_offset;
+        self.coordinators
+            .ask_share_state(None, self.key.clone(), Initialize { state_epoch, start_offset })
+            .await?;
+        let finished = kept
+            .batches
+            .iter()
+            .filter(|batch| matches!(batch.state, DeliveryState::Acknowledged | DeliveryState::Archived));
+        let finished: i64 = finished.map(|batch| batch.last.0 - batch.first.0 + 1).sum();
+        let delivery_complete_count = i32::try_from(finished).unwrap_or(i32::MAX);
+        let change = StateChange { start_offset, delivery_complete_count, batches: kept.batches.clone() };
+        self.submit(None, state_epoch, change).await?;
+        Ok(StoredState { state_epoch, ..kept })
+    }
+
+    /// Stores this leader's epoch with a state that has none, as after a reset, so that the next leader can check it. A
+    /// start offset beyond the log's end was chosen on purpose, and refers to no record.
+    async fn tie_to_log(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
+        let start_offset = stored.start_offset;
+        let log = self.log_offsets().map_err(|refusal| refusal.code)?;
+        if start_offset > log.start && start_offset <= log.high_watermark {
+            let change = StateChange { start_offset, delivery_complete_count: -1, batches: Vec::new() };
+            self.submit(None, stored.state_epoch, change).await?;
+        }
+        Ok(stored)
+    }
+
+    async fn choose_start(&self) -> Result<Offset, ErrorCode> {
+        let cluster = &self.coordinators.cluster;
+        if let Some(synced) = self.source.sync_acknowledged(&cluster.env) {
+            synced.over().await;
+        }
+        let log = self.log_offsets().map_err(|refusal| refusal.code)?;
+        let epoch = self.epoch();
+        match cluster.share_group_config(&self.key.group).offset_reset {
+            OffsetReset::Earliest => Ok(log.start),
+            OffsetReset::Latest => Ok(log.high_watermark),
+            OffsetReset::ByDuration { ms } => {
+                let query = TimestampQuery::AtOrAfter(Millis(cluster.env.now().0.saturating_sub(ms).max(0)));
+                let replicas = &self.coordinators.replicas;
+                let client = Client::ShareGroup(self.key.group.clone());
+                let owner = Owner::node("share groups");
+                let found = replicas.search_by_time(&self.source, epoch, query, &client, &owner).await?;
+                Ok(found.map_or(log.high_watermark, |found| found.offset.min(log.high_watermark)))
+            }
+        }
+    }
+}

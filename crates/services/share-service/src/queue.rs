@@ -1,0 +1,306 @@
+//! The shell of one share partition: its lock, and what follows from a change under that lock.
+//!
+//! Requests change the machine directly. Every change ends in [`State::settle`], which offers records to a waiting
+//! session and wakes the share partition's [`super::task`] if there is work for it.
+//!
+//! An administrator may alter or delete a group's offsets while it has no members, and nobody tells the leader. So
+//! whenever a session adds the partition, nothing is delivered until the stored state has been checked again.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use chronik_broker_core::coordinators::Coordinators;
+use chronik_replica::partition::Partition;
+use chronik_replica::share::{Clocks, Counts, LogOffsets, Refusal, SharePartition, Tally};
+use chronik_runtime::critical::Critical;
+use chronik_runtime::env::Env;
+use chronik_runtime::wait::Wait;
+use chronik_types::share::SharePartitionKey;
+use chronik_types::{ErrorCode, LeaderEpoch};
+
+use super::session::Session;
+use super::waiters::Waiters;
+use super::write::Writer;
+
+/// How long batches are kept after the last fetch.
+const BATCHES_KEPT: Duration = Duration::from_secs(5);
+/// How often the group's settings are read while records are deferred. Sessions that wait in line do not bring them.
+const RULES_REVIEW: Duration = Duration::from_secs(1);
+
+/// Why a share partition has closed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Closure {
+    /// Its state is out of date or unused. A session loads it again without telling its client.
+    Dropped,
+    Refused(Refusal),
+}
+
+/// A share partition that this broker leads.
+pub struct Queue {
+    pub(super) key: SharePartitionKey,
+    pub source: Arc<Partition>,
+    pub(super) coordinators: Arc<Coordinators>,
+    epoch: AtomicI32,
+    /// Whether `State::closure` is set.
+    is_closed: AtomicBool,
+    state: Critical<State>,
+}
+
+pub(super) struct State {
+    /// `None` before it is loaded and after it has closed.
+    pub(super) machine: Option<SharePartition>,
+    closure: Option<Closure>,
+    pub(super) state_epoch: i32,
+    pub(super) waiters: Waiters,
+    /// Whether a fetch is getting batches for the machine. The others wait for it and do not read the same.
+    pub(super) is_reading: bool,
+    pub(super) last_fetch: Duration,
+    /// Set while there is no session.
+    pub(super) unused: Option<Unused>,
+    pub(super) writer: Writer,
+    /// The acknowledgements that wait for the write in flight, and for the one after it.
+    pub(super) in_this_write: Vec<Arc<Wait>>,
+    pub(super) in_next_write: Vec<Arc<Wait>>,
+    /// Whether the stored state has to be checked, and whether a check is running.
+    pub(super) wants_check: bool,
+    pub(super) is_checking: bool,
+    pub(super) awaiting_check: Vec<Arc<Wait>>,
+    /// Whether the task is free to write dead letters.
+    pub(super) is_archiver_idle: bool,
+    /// When something is due, and the time that the task's timer is set to.
+    pub(super) due: Option<Duration>,
+    pub(super) timer: Option<Duration>,
+    pub(super) task: Option<Waker>,
+}
+
+/// The times of a share partition without sessions.
+#[derive(Clone, Copy)]
+pub(super) struct Unused {
+    pub(super) since: Duration,
+    pub(super) review_at: Duration,
+}
+
+impl Queue {
+    pub(super) fn new(
+        key: SharePartitionKey,
+        source: Arc<Partition>,
+        epoch: LeaderEpoch,
+        coordinators: &Arc<Coordinators>,
+    ) -> Arc<Queue> {
+        let state = State {
+            machine: None,
+            closure: None,
+            state_epoch: 0,
+            waiters: Waiters::new((key.topic, key.partition)),
+            is_reading: false,
+            last_fetch: Duration::ZERO,
+            unused: None,
+            writer: Writer::Idle,
+            in_this_write: Vec::new(),
+            in_next_write: Vec::new(),
+            wants_check: false,
+            is_checking: false,
+            awaiting_check: Vec::new(),
+            is_archiver_idle: false,
+            due: None,
+            timer: None,
+            task: None,
+        };
+        Arc::new(Queue {
+            key,
+            source,
+            coordinators: Arc::clone(coordinators),
+            epoch: AtomicI32::new(epoch.0),
+            is_closed: AtomicBool::new(false),
+            state: Critical::new(state),
+        })
+    }
+
+    pub(super) fn subscribe(&self, session: &Session) {
+        self.change(|state, _| {
+            if state.closure.is_some() {
+                session.inbox.notify((self.key.topic, self.key.partition));
+                return;
+            }
+            state.waiters.add(session.number, &session.inbox);
+            (state.unused, state.wants_check) = (None, true);
+        });
+    }
+
+    pub(super) fn unsubscribe(&self, session: &Session, releases: bool) {
+        let rules = releases.then(|| super::rules(&self.coordinators.cluster, &session.group));
+        self.change(|state, now| {
+            state.waiters.remove(session.number);
+            if let (Some(machine), Some(rules)) = (&mut state.machine, rules) {
+                machine.set_rules(rules);
+                machine.release(&session.member, now);
+            }
+            if state.waiters.is_empty() {
+                state.unused = Some(Unused { since: now, review_at: now });
+            }
+        });
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Returns what the sessions of a closed share partition tell their clients.
+    pub(super) fn refusal(&self) -> Option<Refusal> {
+        match self.state.lock().closure? {
+            Closure::Refused(refusal) => Some(refusal),
+            Closure::Dropped => None,
+        }
+    }
+
+    /// Forgets the locks, and fails the requests that wait.
+    pub(super) fn close(&self, closure: Closure) {
+        self.change(|state, _| self.close_locked(state, closure));
+    }
+
+    pub(super) fn close_locked(&self, state: &mut State, closure: Closure) {
+        state.closure.get_or_insert(closure);
+        self.is_closed.store(true, Ordering::Release);
+        state.machine = None;
+        state.waiters.dismiss();
+        let waits = [&mut state.in_this_write, &mut state.in_next_write, &mut state.awaiting_check];
+        for wait in waits.into_iter().flat_map(std::mem::take) {
+            wait.complete(ErrorCode::NotLeaderOrFollower);
+        }
+    }
+
+    /// Has the stored state checked if there is no session. Returns the wait for that.
+    pub(super) fn check_if_unused(&self) -> Option<Arc<Wait>> {
+        self.change(|state, _| {
+            state.unused.and(state.machine.as_ref())?;
+            let wait = Wait::new();
+            state.awaiting_check.retain(|wait| Arc::strong_count(wait) > 1);
+            state.awaiting_check.push(Arc::clone(&wait));
+            state.wants_check = true;
+            Some(wait)
+        })
+    }
+
+    pub(super) fn counts(&self) -> Option<Counts> {
+        let log = self.log_offsets().ok()?;
+        self.change(|state, _| state.observe(log, self.env()).map(|machine| machine.counts()))
+    }
+
+    pub(super) fn env(&self) -> &dyn Env {
+        &*self.coordinators.cluster.env
+    }
+
+    /// Reads the wall clock last, so that a delay between the two makes no stored pause shorter.
+    pub(super) fn clocks(&self) -> Clocks {
+        let monotonic = self.env().elapsed();
+        Clocks { monotonic, wall: self.env().now() }
+    }
+
+    pub(super) fn epoch(&self) -> LeaderEpoch {
+        LeaderEpoch(self.epoch.load(Ordering::Relaxed))
+    }
+
+    /// Returns the offsets of the log. If this broker leads in the very next epoch too, no other has led in between, so
+    /// the share partition goes on with its locks.
+    ///
+    /// Errors: `NOT_LEADER_OR_FOLLOWER`.
+    pub(super) fn log_offsets(&self) -> Result<LogOffsets, Refusal> {
+        let epoch = self.epoch();
+        let offsets = self.source.offsets_in(epoch).or_else(|_| {
+            let next = epoch.0.saturating_add(1);
+            self.source.offsets_in(LeaderEpoch(next)).inspect(|_| {
+                self.epoch.fetch_max(next, Ordering::Relaxed);
+            })
+        });
+        let offsets = offsets.map_err(|_| super::refusal(ErrorCode::NotLeaderOrFollower))?;
+        let start = offsets.log_start;
+        Ok(LogOffsets { start, last_stable: offsets.last_stable, high_watermark: offsets.high_watermark })
+    }
+
+    /// Calls `change` under the lock, with the monotonic time, and then does what follows from it.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> T {
+        let mut state = self.state.lock();
+        let now = self.env().elapsed();
+        let result = change(&mut state, now);
+        let tally = state.machine.as_mut().map(SharePartition::take_tally);
+        let task = state.settle(now);
+        drop(state);
+        if let Some(task) = task {
+            task.wake();
+        }
+        if let Some(tally) = tally.filter(|tally| *tally != Tally::default()) {
+            self.count(tally);
+        }
+        result
+    }
+
+    /// Calls `work` under the lock. It must not change what others wait for.
+    pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
+        work(&mut self.state.lock())
+    }
+
+    /// Lets the task wait until `take` finds work. [`State::settle`] must know the condition.
+    pub(super) async fn until<T>(&self, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
+        poll_fn(|cx| {
+            let mut state = self.state.lock();
+            state.task.get_or_insert_with(|| cx.waker().clone());
+            take(&mut state).map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+
+    fn count(&self, tally: Tally) {
+        let metrics = &self.coordinators.replicas.metrics.shares;
+        let Tally { accepted, released, rejected, renewed, timed_out, removed } = tally;
+        let acknowledged = metrics.acknowledged.iter().zip([accepted, released, rejected, renewed]);
+        let others = [(&metrics.lock_timeouts, timed_out), (&metrics.removed, removed)];
+        for (counter, count) in acknowledged.chain(others).filter(|(_, count)| *count > 0) {
+            counter.inc_by(count);
+        }
+    }
+}
+
+impl State {
+    /// Tells the machine the log's offsets, and returns it.
+    pub(super) fn observe(&mut self, log: LogOffsets, env: &dyn Env) -> Option<&mut SharePartition> {
+        let machine = self.machine.as_mut()?;
+        if machine.observe(log, env.now()) {
+            self.waiters.log_has_grown();
+        }
+        Some(machine)
+    }
+
+    /// Whether a fetch may acquire now.
+    pub(super) fn is_open(&self) -> bool {
+        !self.is_reading && !self.wants_check && !self.is_checking
+    }
+
+    /// When the batches are dropped, unless a fetch comes.
+    pub(super) fn batches_end(&self) -> Option<Duration> {
+        let has_batches = self.machine.as_ref().is_some_and(SharePartition::has_batches);
+        (has_batches && !self.is_reading).then(|| self.last_fetch + BATCHES_KEPT)
+    }
+
+    /// Offers records, and returns the task's waker if there is work for it.
+    fn settle(&mut self, now: Duration) -> Option<Waker> {
+        let is_open = self.is_open();
+        let batches_end = self.batches_end();
+        let machine = self.machine.as_ref()?;
+        let next_offer = self.waiters.offer(now, || is_open && machine.first_acquirable().is_some());
+        let review = self.unused.map(|unused| unused.review_at);
+        let takeover = if let Writer::Left { until, .. } = self.writer { Some(until) } else { None };
+        let rules_review = (self.unused.is_none() && machine.has_deferred()).then(|| now + RULES_REVIEW);
+        self.due = [machine.next_expiry(), next_offer, batches_end, review, takeover, rules_review]
+            .into_iter()
+            .flatten()
+            .min();
+        let has_work = (matches!(self.writer, Writer::Idle) && machine.wants_write())
+            || (self.is_archiver_idle && machine.has_dead_letters())
+            || (self.wants_check && !self.is_checking)
+            || self.due.is_some_and(|due| self.timer.is_none_or(|timer| due < timer));
+        if has_work { self.task.take() } else { None }
+    }
+}

@@ -1,0 +1,273 @@
+//! The built-in catalog: the compacted topic `__tables`, which has a record of JSON for each table, under the id of its
+//! topic. Every broker follows all of it.
+//!
+//! Only the leader of a partition appends to it, fenced by its epoch. For a table of this catalog that append is the
+//! commit, so the store needs no conditional write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_calls::table::Totals;
+use chronik_client::fetch::{Fetched, Read};
+use chronik_client::follow::Event;
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::Retry;
+use chronik_metadata::cluster::TABLES_TOPIC;
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_replica::partition::{AppendOptions, Fence, Partition};
+use chronik_runtime::wait::{Changes, unless, until};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::{Failure, Tables, table_name};
+
+const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_secs(5), is_committed: false };
+/// How long an append may take until it is committed, and again until it is read back.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// What the catalog has of a table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    /// 32 hexadecimal digits.
+    pub id: String,
+    pub topic: String,
+    pub(crate) topic_id: String,
+    pub(crate) mode: String,
+    /// It is higher than that of every earlier table with the same name.
+    pub(crate) created_ms: i64,
+    /// The URL of its folder.
+    pub location: String,
+    /// The URL of its current metadata; `None` until that is written, and for a table of an outside catalog.
+    pub metadata: Option<String>,
+    /// The URL of the secret from which the keys of its readers are derived.
+    pub(crate) secret: Option<String>,
+    pub(crate) outside: Option<Outside>,
+    pub(crate) is_dropping: bool,
+    pub(crate) next_offsets: Vec<i64>,
+    pub(crate) totals: Totals,
+}
+
+/// Where a table is in an outside catalog.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Outside {
+    pub(crate) url: String,
+    pub(crate) namespace: String,
+    /// `None` until it is created there.
+    pub(crate) name: Option<String>,
+}
+
+/// A partition of the catalog, in one epoch of its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Seat {
+    pub(crate) topic: TopicId,
+    pub(crate) index: PartitionIndex,
+    pub(crate) epoch: LeaderEpoch,
+}
+
+/// What this broker has read of the catalog.
+#[derive(Default)]
+pub(crate) struct Catalog {
+    state: Mutex<State>,
+    /// Notified when a partition is read further, and when a table appears or disappears.
+    pub(crate) advanced: Changes,
+    pub(crate) listed: Changes,
+}
+
+#[derive(Default)]
+struct State {
+    topic: Option<TopicId>,
+    partitions: Vec<Followed>,
+}
+
+#[derive(Clone, Default)]
+struct Followed {
+    next: Offset,
+    /// Whether it has been read to its end once.
+    is_loaded: bool,
+    entries: BTreeMap<TopicId, Arc<Entry>>,
+}
+
+impl Entry {
+    pub(crate) fn topic_id(&self) -> TopicId {
+        TopicId(Uuid::try_parse(&self.topic_id).unwrap_or_default())
+    }
+
+    /// Returns its name where a later table has its topic's.
+    pub(crate) fn suffixed_name(&self) -> String {
+        format!("{}__{:.8}", table_name(&self.topic), self.id)
+    }
+}
+
+impl Catalog {
+    pub(crate) fn entries(&self) -> Vec<Arc<Entry>> {
+        self.state.lock().partitions.iter().flat_map(|one| one.entries.values().cloned()).collect()
+    }
+
+    pub(crate) fn entry(&self, topic_id: TopicId) -> Option<Arc<Entry>> {
+        self.state.lock().partitions.iter().find_map(|one| one.entries.get(&topic_id).cloned())
+    }
+
+    /// Returns the tables by their names in their catalogs.
+    pub(crate) fn named(&self) -> Vec<(String, Arc<Entry>)> {
+        let mut entries = self.entries();
+        entries.sort_by_key(|entry| entry.created_ms);
+        let newest: BTreeMap<_, _> =
+            entries.iter().map(|entry| (table_name(&entry.topic), &entry.id)).collect();
+        let name = |entry: &Entry| {
+            let plain = table_name(&entry.topic);
+            let own = entry.outside.as_ref().and_then(|outside| outside.name.clone());
+            own.unwrap_or_else(|| if *newest[&plain] == entry.id { plain } else { entry.suffixed_name() })
+        };
+        entries.iter().map(|entry| (name(entry), Arc::clone(entry))).collect()
+    }
+
+    fn reset(&self, topic: Option<TopicId>, partitions: usize) {
+        *self.state.lock() = State { topic, partitions: vec![Followed::default(); partitions] };
+        self.listed.notify();
+        self.advanced.notify();
+    }
+
+    fn apply(&self, fetched: &Fetched) {
+        let mut records = Vec::new();
+        let read = fetched.for_each_record(|record| {
+            let key = record.key.and_then(|key| Uuid::try_parse_ascii(key).ok());
+            match (key, record.value.map(serde_json::from_slice::<Entry>).transpose()) {
+                (Some(key), Ok(entry)) => records.push((TopicId(key), entry)),
+                _ => tracing::warn!(offset = %record.offset, "{TABLES_TOPIC} has an unreadable record"),
+            }
+        });
+        if let Err(error) = read {
+            tracing::warn!(offset = %fetched.from, %error, "{TABLES_TOPIC} has an unreadable batch");
+        }
+        let mut state = self.state.lock();
+        let followed = &mut state.partitions[fetched.index.0 as usize];
+        let mut has_listed = false;
+        for (topic_id, entry) in records {
+            has_listed |= match entry {
+                Some(entry) => followed.entries.insert(topic_id, Arc::new(entry)).is_none(),
+                None => followed.entries.remove(&topic_id).is_some(),
+            };
+        }
+        let before = (followed.next, followed.is_loaded);
+        followed.next = fetched.next;
+        followed.is_loaded |= fetched.next >= fetched.high_watermark;
+        let has_advanced = (followed.next, followed.is_loaded) != before;
+        drop(state);
+        if has_listed {
+            self.listed.notify();
+        }
+        if has_advanced {
+            self.advanced.notify();
+        }
+    }
+}
+
+/// Follows whichever topic has the catalog's name.
+pub(crate) async fn run(tables: Arc<Tables>) {
+    let cluster = &tables.cluster;
+    loop {
+        let image = cluster.image_where(|image| image.state.topic_named(TABLES_TOPIC).is_some()).await;
+        let Some((id, count)) =
+            image.state.topic_named(TABLES_TOPIC).map(|topic| (topic.id, topic.partitions.len()))
+        else {
+            continue;
+        };
+        drop(image);
+        tables.catalog.reset(Some(id), count);
+        let from = (0..count as i32).map(|index| (PartitionIndex(index), Offset::ZERO)).collect();
+        // Its fetches wait at the leaders, so those of a round must not queue behind them on one connection.
+        let client = cluster.topic_client("tables-catalog");
+        let mut follower = client.follow(&cluster.tasks, TopicRef::Id(id), &from, READ);
+        let follow = async {
+            loop {
+                match follower.next(Retry::NEVER).await {
+                    Ok(Event::Fetched(fetched)) => tables.catalog.apply(&fetched),
+                    Ok(Event::Reset { index, start }) => {
+                        let followed = Followed { next: start, ..Followed::default() };
+                        tables.catalog.state.lock().partitions[index.0 as usize] = followed;
+                    }
+                    Err(_) => {}
+                }
+            }
+        };
+        unless::<()>(follow, cluster.image_where(|image| image.state.topic(id).is_none())).await;
+        tables.catalog.reset(None, 0);
+    }
+}
+
+impl Tables {
+    /// Returns the tables of the built-in catalog that can be read, by name. Waits until the catalog is loaded.
+    ///
+    /// # Errors
+    /// It is not loaded in time.
+    pub async fn list(&self) -> Result<Vec<(String, Arc<Entry>)>, Failure> {
+        let is_loaded = || {
+            let topic = self.cluster.image().state.topic_id(TABLES_TOPIC);
+            let state = self.catalog.state.lock();
+            (state.topic == topic && state.partitions.iter().all(|one| one.is_loaded)).then_some(())
+        };
+        self.await_catalog(is_loaded).await?;
+        let mut tables = self.catalog.named();
+        tables.retain(|(_, entry)| entry.metadata.is_some() && !entry.is_dropping);
+        Ok(tables)
+    }
+
+    /// Returns the table of the built-in catalog with this id, as far as this broker knows.
+    pub fn find(&self, id: &str) -> Option<Arc<Entry>> {
+        let state = self.catalog.state.lock();
+        state.partitions.iter().flat_map(|one| one.entries.values()).find(|entry| entry.id == id).cloned()
+    }
+
+    async fn await_catalog(&self, check: impl FnMut() -> Option<()>) -> Result<(), Failure> {
+        let reached = unless(until(|| self.catalog.advanced.next(), check), self.env().sleep(TIMEOUT)).await;
+        Ok(reached.ok_or(ErrorCode::RequestTimedOut)?)
+    }
+
+    fn led(&self, seat: Seat) -> Result<Arc<Partition>, ErrorCode> {
+        self.coordinators.replicas.led_by_id(&self.cluster.image(), seat.topic, seat.index)
+    }
+
+    /// Waits until all that a partition's log has is committed and read, so that no earlier append is in doubt.
+    pub(crate) async fn settle(&self, seat: Seat) -> Result<(), Failure> {
+        let partition = self.led(seat)?;
+        let end = partition.offsets_in(seat.epoch)?.log_end;
+        let durable = partition.make_durable(&self.cluster.env, false);
+        for wait in [durable, partition.when_committed(seat.epoch, end)?].into_iter().flatten() {
+            match self.cluster.wait_for(&wait, TIMEOUT).await {
+                ErrorCode::None => {}
+                code => return Err(code.into()),
+            }
+        }
+        self.await_catalog(|| {
+            let state = self.catalog.state.lock();
+            let followed =
+                state.partitions.get(seat.index.0 as usize).filter(|_| state.topic == Some(seat.topic))?;
+            (followed.next >= end).then_some(())
+        })
+        .await
+    }
+
+    /// Stores or removes a table's entry. After an error it may take effect even so.
+    pub(crate) async fn record(
+        &self,
+        seat: Seat,
+        topic_id: TopicId,
+        entry: Option<&Entry>,
+    ) -> Result<(), Failure> {
+        let timestamp = self.env().now();
+        let key = topic_id.0.simple().to_string();
+        let value = entry.map(|entry| serde_json::to_vec(entry).expect("it has no maps"));
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.push(NewRecord { timestamp, key: Some(key.as_bytes()), value: value.as_deref(), headers: &[] });
+        let fence = Some(Fence { epoch: seat.epoch, end: None });
+        let options = AppendOptions { fence, ..AppendOptions::of_client(true) };
+        self.led(seat)?
+            .append(&mut batch.build_validated(), options, timestamp)
+            .map_err(|refusal| refusal.code())?;
+        self.settle(seat).await
+    }
+}

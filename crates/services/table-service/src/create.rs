@@ -1,0 +1,227 @@
+//! Creates, loads and drops a table, and copies that of a restored topic.
+//!
+//! A table's entry is recorded before its first file is written, and removed after its last one is deleted. So no
+//! failure leaves a folder that nothing names.
+
+use std::sync::Arc;
+
+use chronik_calls::table::folder;
+use chronik_config::{TableConfig, TableMode};
+use chronik_table::columns::OWN_PREFIX;
+use chronik_table::metadata::{Metadata, Properties};
+use chronik_table::names::{self, Namer};
+use chronik_table::progress::{Position, Progress};
+use chronik_table::table::{Change, Table};
+use chronik_types::{Offset, PartitionIndex};
+use uuid::Uuid;
+
+use crate::catalog::Outside;
+use crate::outside::Client;
+use crate::status::Handle;
+use crate::{Entry, Failure, Tables, table_name};
+
+/// The property by which a table is recognized in an outside catalog.
+const ID: &str = "chronik.table-id";
+
+fn is_own(metadata: &Metadata, entry: &Entry) -> bool {
+    metadata.properties.get(ID) == Some(&entry.id)
+}
+
+impl Tables {
+    /// Records the entry of a new table.
+    pub(crate) async fn create_entry(&self, handle: &Handle, mode: TableMode) -> Result<Entry, Failure> {
+        let options = &self.cluster.options;
+        let id = uuid::Builder::from_random_bytes(self.env().random().to_be_bytes())
+            .into_uuid()
+            .simple()
+            .to_string();
+        let outside = options.table_catalog.as_ref().map(|catalog| Outside {
+            url: catalog.url.to_string(),
+            namespace: catalog.namespace.to_string(),
+            name: None,
+        });
+        let prefix = options.tier.as_ref().map_or("", |tier| &tier.layout.prefix);
+        let key = format!("{prefix}{}/{id}", folder(&handle.topic, handle.topic_id));
+        let others = self
+            .catalog
+            .entries()
+            .into_iter()
+            .filter(|other| table_name(&other.topic) == table_name(&handle.topic));
+        let entry = Entry {
+            id,
+            topic: handle.topic.to_string(),
+            topic_id: handle.topic_id.0.simple().to_string(),
+            mode: mode.name().to_owned(),
+            created_ms: others.map(|other| other.created_ms + 1).fold(self.env().now().0, i64::max),
+            location: self.files.url(&key, outside.is_some()),
+            outside,
+            ..Entry::default()
+        };
+        self.record(handle.seat, handle.topic_id, Some(&entry)).await?;
+        tracing::info!(topic = %handle.topic, location = entry.location, "the topic has got a table");
+        Ok(entry)
+    }
+
+    /// Loads the table of an entry, and first creates it in its catalog if need be. That changes the entry, which the
+    /// caller must record.
+    pub(crate) async fn open(&self, entry: &mut Entry) -> Result<Table, Failure> {
+        let mode = TableMode::named(&entry.mode)
+            .ok_or_else(|| Failure(format!("the table has the unknown mode {}", entry.mode)))?;
+        let properties = Properties::from([
+            (ID.to_owned(), entry.id.clone()),
+            ("chronik.topic".to_owned(), entry.topic.clone()),
+            ("write.parquet.compression-codec".to_owned(), "zstd".to_owned()),
+        ]);
+        let uuid = Uuid::try_parse(&entry.id).unwrap_or_default().to_string();
+        let empty = Metadata::new(uuid, entry.location.clone(), mode, properties, self.env().now());
+        let metadata = match (entry.outside.clone(), &entry.metadata) {
+            (Some(outside), _) => self.open_outside(entry, outside, &empty).await?,
+            (None, Some(url)) => self.files.metadata(url).await?,
+            (None, None) => {
+                let mut namer = Namer::new(&entry.location, 0, self.env().random());
+                let secret = [self.env().random(), self.env().random()].map(u128::to_be_bytes).concat();
+                let json = empty.encode();
+                let objects = vec![(namer.secret(&secret), secret), (namer.metadata(&json), json)];
+                entry.secret = Some(objects[0].0.clone());
+                entry.metadata = Some(objects[1].0.clone());
+                self.files.put(objects).await?;
+                empty
+            }
+        };
+        self.files.load(metadata, mode).await
+    }
+
+    /// A table whose topic's name is taken there gets a suffix.
+    async fn open_outside(
+        &self,
+        entry: &mut Entry,
+        outside: Outside,
+        empty: &Metadata,
+    ) -> Result<Metadata, Failure> {
+        let client = Client::new(self, &outside)?;
+        let names = outside
+            .name
+            .clone()
+            .map_or_else(|| vec![table_name(&entry.topic), entry.suffixed_name()], |name| vec![name]);
+        for name in names {
+            let metadata = match client.load(&name).await? {
+                None if outside.name.is_none() => client.create(&name, empty).await?,
+                Some(metadata) if is_own(&metadata, entry) => metadata,
+                _ => continue,
+            };
+            entry.outside = Some(Outside { name: Some(name), ..outside.clone() });
+            entry.location.clone_from(&metadata.location);
+            return Ok(metadata);
+        }
+        Err(Failure("the catalog has lost the table, or has another under its name; `chronik table drop` lets a new one begin".to_owned()))
+    }
+
+    /// Deletes a table from its catalog, then its files, then its entry.
+    pub(crate) async fn remove(&self, handle: &Handle, entry: &Entry) -> Result<(), Failure> {
+        if !entry.is_dropping {
+            self.record(handle.seat, handle.topic_id, Some(&Entry { is_dropping: true, ..entry.clone() }))
+                .await?;
+            handle.changed.notify();
+        }
+        // A catalog that has lost the table may have given a folder of its own choice to another.
+        let mut owns_folder = entry.location.trim_end_matches('/').ends_with(&entry.id);
+        if let Some(outside) = &entry.outside {
+            let client = Client::new(self, outside)?;
+            for name in [table_name(&entry.topic), entry.suffixed_name()] {
+                if client.load(&name).await?.is_some_and(|metadata| is_own(&metadata, entry)) {
+                    // If this is cut short after the removal, the next attempt may not touch the folder.
+                    self.delete_files(entry, |key| names::version(key).is_some()).await?;
+                    client.remove(&name).await?;
+                    owns_folder = true;
+                }
+            }
+        }
+        if owns_folder {
+            self.delete_files(entry, |_| true).await?;
+        } else {
+            tracing::warn!(
+                topic = entry.topic,
+                location = entry.location,
+                "the folder of a dropped table stays"
+            );
+        }
+        self.record(handle.seat, handle.topic_id, None).await?;
+        tracing::info!(topic = entry.topic, location = entry.location, "the table is dropped");
+        Ok(())
+    }
+
+    async fn delete_files(&self, entry: &Entry, is_doomed: fn(&str) -> bool) -> Result<(), Failure> {
+        // No file was written where a catalog has put a table outside of the store.
+        if self.files.key(&entry.location).is_err() {
+            return Ok(());
+        }
+        let mut objects = self.files.list(&entry.location).await?;
+        objects.retain(|object| is_doomed(&object.key));
+        self.files.delete(&objects).await
+    }
+
+    /// Returns the first commit of a restored topic's table: a copy of the table that it had in the other cluster, if
+    /// any. That one is only read, since its cluster may still be running.
+    pub(crate) async fn copy_origin(
+        &self,
+        handle: &Handle,
+        table: &Table,
+        config: &TableConfig,
+    ) -> Result<Option<(Change, Progress)>, Failure> {
+        let Some(origin) = config.origin.as_deref() else { return Ok(None) };
+        let mut objects = self.files.store.list(&format!("{origin}/")).await?;
+        objects.retain(|object| names::is_metadata(&object.key));
+        // A dropped table may have left files beside its successor. Within a table, names begin with the version.
+        let folder = |key: &str| key[..key.len() - names::file_name(key).len()].to_owned();
+        let Some(newest) =
+            objects.iter().max_by_key(|object| object.modified).map(|object| folder(&object.key))
+        else {
+            return Ok(None);
+        };
+        let version = |key: &str| {
+            names::file_name(key).trim_start_matches('v').split(['-', '.']).next()?.parse::<u64>().ok()
+        };
+        let last = objects
+            .iter()
+            .filter(|object| folder(&object.key) == newest)
+            .max_by_key(|object| (version(&object.key), object.modified));
+        let url = self.files.url(last.map_or("", |object| &object.key), false);
+        let failed = |why: &dyn std::fmt::Display| {
+            Failure(format!(
+                "cannot copy the table in {origin}: {why}; without chronik.table.origin it is filled from the topic alone"
+            ))
+        };
+        let _permit = self.jobs.acquire().await;
+        let source = async { self.files.load(self.files.metadata(&url).await?, table.mode).await };
+        let source = source.await.map_err(|failure| failed(&failure))?;
+        let own = source.columns.fields.iter().filter(|field| field.name.starts_with(OWN_PREFIX));
+        if !table.columns.fields.iter().all(|field| own.clone().any(|other| other == field)) {
+            return Err(failed(&"it was created in another kind of catalog"));
+        }
+        let mut progress = Progress::of(&source.metadata.properties)
+            .ok_or_else(|| failed(&"its properties are malformed"))?;
+        for index in (0..progress.positions.len() as i32).map(PartitionIndex) {
+            let end = self.restored_end(handle, index)?;
+            progress.jump(index, Position::at(progress.positions[index.0 as usize].next.min(end)));
+        }
+        let groups: Vec<_> = source.data_files().map(|entry| vec![Arc::clone(entry)]).collect();
+        let added = self
+            .rewrite((&source, &source.deletes()?), &groups, table)
+            .await
+            .map_err(|failure| failed(&failure))?;
+        tracing::info!(topic = %handle.topic, origin, files = added.len(), "the table of the restored topic is copied");
+        Ok(Some((Change { columns: Some(source.columns), added, ..Change::default() }, progress)))
+    }
+
+    /// Returns the offset from which on a restored partition has records of its own.
+    fn restored_end(&self, handle: &Handle, index: PartitionIndex) -> Result<Offset, Failure> {
+        let is_tiered = self.cluster.topic_config(&self.cluster.image(), &handle.topic).remote_storage;
+        let Some(remote) = self.coordinators.replicas.remote.as_ref().filter(|_| is_tiered) else {
+            return Ok(Offset::ZERO);
+        };
+        let end =
+            remote.with(handle.topic_id, index, |segments| segments.restored().map(|one| one.end).max());
+        end.map(Option::unwrap_or_default)
+            .ok_or_else(|| Failure("the catalog of remote segments is not loaded yet".to_owned()))
+    }
+}

@@ -1,0 +1,365 @@
+//! Reads the files of tables from the object store, and checks them.
+//!
+//! Tables name their files by URL. Those of the built-in catalog begin with `s3://` whatever the store is, since the
+//! brokers serve them by S3's protocol. Those of an outside catalog have the store's own URL.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_config::{StoreConfig, TableMode, TierConfig};
+use chronik_runtime::blocking;
+use chronik_runtime::env::{Env, Urgency};
+use chronik_runtime::store::{Object, Store};
+use chronik_table::columns::Columns;
+use chronik_table::manifest::{self, DataFile, Listed, Manifest};
+use chronik_table::metadata::Metadata;
+use chronik_table::parquet::{Footer, GroupReader, Tail};
+use chronik_table::rows::Rows;
+use chronik_table::table::Table;
+use chronik_table::{names, upsert};
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
+
+use crate::{Entry, Failure, Tables};
+
+/// How many requests of one table the store gets at a time.
+pub(crate) const PARALLEL: usize = 8;
+/// How much of a Parquet file's end is read first. A small file takes no other request.
+const TAIL_BYTES: u64 = 256 << 10;
+/// How much memory the rows of a file take that are only looked at.
+pub(crate) const SCAN_BYTES: usize = 1 << 20;
+/// How many sizes of files, and how many secrets, are remembered for readers.
+const REMEMBERED_MAX: usize = 4096;
+
+pub(crate) struct Files {
+    env: Arc<dyn Env>,
+    pub(crate) store: Arc<dyn Store>,
+    /// What the URLs of keys begin with: in the built-in catalog, and in an outside one.
+    served_root: String,
+    native_root: String,
+    sizes: Mutex<BTreeMap<String, u64>>,
+    secrets: Mutex<BTreeMap<String, Bytes>>,
+}
+
+/// Reads the rows of a Parquet file in order.
+pub(crate) struct Scan<'a> {
+    files: &'a Files,
+    file: &'a DataFile,
+    footer: Arc<Footer>,
+    /// The last bytes of the file.
+    tail: Bytes,
+    next_group: usize,
+    reader: Option<GroupReader>,
+    /// The position of the next row in the file.
+    position: u64,
+    /// The positions to leave out, ascending.
+    deleted: Arc<[u64]>,
+}
+
+fn unreadable(path: &str) -> impl Fn(chronik_table::Error) -> Failure {
+    move |error| Failure(format!("cannot read {path}: {error}"))
+}
+
+fn remember<T>(known: &Mutex<BTreeMap<String, T>>, name: &str, value: T) {
+    let mut known = known.lock();
+    if known.len() == REMEMBERED_MAX {
+        known.clear();
+    }
+    known.insert(name.to_owned(), value);
+}
+
+impl Files {
+    pub(crate) fn new(env: &Arc<dyn Env>, tier: &TierConfig) -> Option<Files> {
+        let native_root = match &tier.store {
+            StoreConfig::Azure(azure) => {
+                format!(
+                    "abfss://{}@{}.dfs.core.windows.net/",
+                    azure.container,
+                    azure.account.as_deref().unwrap_or_default()
+                )
+            }
+            store => format!("{}/", store.to_string().trim_end_matches('/')),
+        };
+        let served_root =
+            if matches!(tier.store, StoreConfig::S3(_)) { &native_root } else { "s3://chronik/" }.to_owned();
+        let store = env.store()?;
+        Some(Files {
+            env: Arc::clone(env),
+            store,
+            served_root,
+            native_root,
+            sizes: Mutex::default(),
+            secrets: Mutex::default(),
+        })
+    }
+
+    /// Runs CPU-bound work on a thread of low priority.
+    pub(crate) fn compute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> {
+        blocking::run_as(&*self.env, Urgency::Bulk, work)
+    }
+
+    pub(crate) fn url(&self, key: &str, is_outside: bool) -> String {
+        format!("{}{key}", if is_outside { &self.native_root } else { &self.served_root })
+    }
+
+    /// Returns the key of a URL. Engines spell its scheme and the slashes after it in several ways.
+    pub(crate) fn key<'a>(&self, url: &'a str) -> Result<&'a str, Failure> {
+        fn bare(url: &str) -> &str {
+            url.split_once(":/").map_or(url, |(_, rest)| rest).trim_start_matches('/')
+        }
+        let key =
+            [&self.native_root, &self.served_root].iter().find_map(|root| bare(url).strip_prefix(bare(root)));
+        key.ok_or_else(|| Failure(format!("{url} is not in the brokers' object store, {}", self.native_root)))
+    }
+
+    /// Whether the checksums of a file are checked. Those of other engines have none.
+    fn is_checked(&self, url: &str) -> bool {
+        #[cfg(debug_assertions)]
+        if self.env.planted_fault() == Some(chronik_runtime::PlantedFault::TrustTableFiles) {
+            return false;
+        }
+        names::version(url).is_some()
+    }
+
+    /// Reads a whole file that is not Parquet.
+    pub(crate) async fn get(&self, url: &str) -> Result<Bytes, Failure> {
+        let bytes = self.store.get(self.key(url)?, None).await?;
+        if self.is_checked(url) {
+            names::check(url, &bytes).map_err(unreadable(url))?;
+        }
+        Ok(bytes)
+    }
+
+    async fn get_range(&self, url: &str, range: Range<u64>) -> Result<Bytes, Failure> {
+        let bytes = self.store.get(self.key(url)?, Some(range.clone())).await?;
+        if bytes.len() as u64 != range.end - range.start {
+            return Err(Failure(format!("cannot read {url}: it ends before byte {}", range.end)));
+        }
+        Ok(bytes)
+    }
+
+    /// Writes whole files, by their URLs.
+    pub(crate) async fn put(&self, objects: Vec<(String, Vec<u8>)>) -> Result<(), Failure> {
+        let put = async |(url, bytes): (String, Vec<u8>)| {
+            let mut upload = self.store.put(self.key(&url)?, bytes.len() as u64);
+            upload.write(bytes.into()).await?;
+            Ok::<_, Failure>(upload.finish().await?)
+        };
+        try_join_all(objects.into_iter().map(put)).await.map(drop)
+    }
+
+    /// Lists the objects of the table at `location`. Its folder may be a catalog's choice, and hold other things.
+    pub(crate) async fn list(&self, location: &str) -> Result<Vec<Object>, Failure> {
+        let folder = format!("{}/", self.key(location.trim_end_matches('/'))?);
+        let mut objects = self.store.list(&folder).await?;
+        let is_own = |rest: &str| ["data/", "metadata/", "keys/"].iter().any(|own| rest.starts_with(own));
+        objects.retain(|object| object.key.strip_prefix(&folder).is_some_and(is_own));
+        // Metadata comes first, so that none is left whose files are deleted.
+        objects.sort_by(|a, b| {
+            (!names::is_metadata(&a.key), &a.key).cmp(&(!names::is_metadata(&b.key), &b.key))
+        });
+        Ok(objects)
+    }
+
+    pub(crate) async fn delete(&self, objects: &[Object]) -> Result<(), Failure> {
+        for some in objects.chunks(PARALLEL) {
+            try_join_all(some.iter().map(|object| self.store.delete(&object.key))).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn metadata(&self, url: &str) -> Result<Metadata, Failure> {
+        let bytes = self.get(url).await?;
+        self.compute(move || Metadata::parse(&bytes)).await.map_err(unreadable(url))
+    }
+
+    pub(crate) async fn manifest_list(&self, url: &str) -> Result<Vec<Listed>, Failure> {
+        let bytes = self.get(url).await?;
+        self.compute(move || manifest::decode_list(&bytes)).await.map_err(unreadable(url))
+    }
+
+    pub(crate) async fn manifest(
+        &self,
+        table: &Arc<Table>,
+        listed: Listed,
+    ) -> Result<Arc<Manifest>, Failure> {
+        let path = listed.path.clone();
+        let bytes = self.get(&path).await?;
+        let table = Arc::clone(table);
+        self.compute(move || table.decode(listed, &bytes)).await.map(Arc::new).map_err(unreadable(&path))
+    }
+
+    /// Reads the manifests of a table's current snapshot.
+    pub(crate) async fn load(&self, metadata: Metadata, mode: TableMode) -> Result<Table, Failure> {
+        let table = Arc::new(Table::new(metadata, mode)?);
+        let mut manifests = Vec::new();
+        if let Some(snapshot) = table.metadata.current() {
+            for some in self.manifest_list(&snapshot.manifest_list).await?.chunks(PARALLEL) {
+                manifests.extend(
+                    try_join_all(some.iter().map(|listed| self.manifest(&table, listed.clone()))).await?,
+                );
+            }
+        }
+        let mut table = Arc::unwrap_or_clone(table);
+        table.manifests = manifests;
+        Ok(table)
+    }
+
+    /// Begins to read those columns of a file that are among `wanted`, without the rows at the positions `deleted`.
+    pub(crate) async fn scan<'a>(
+        &'a self,
+        file: &'a DataFile,
+        wanted: &Arc<Columns>,
+        deleted: Vec<u64>,
+    ) -> Result<Scan<'a>, Failure> {
+        let is_checked = self.is_checked(&file.path);
+        let mut length = TAIL_BYTES.min(file.size_bytes);
+        loop {
+            let tail = self.get_range(&file.path, file.size_bytes - length..file.size_bytes).await?;
+            let wanted = Arc::clone(wanted);
+            let bytes = tail.clone();
+            match self
+                .compute(move || Footer::parse(&bytes, &wanted, is_checked))
+                .await
+                .map_err(unreadable(&file.path))?
+            {
+                Tail::Footer(footer) => {
+                    let footer = footer.into();
+                    return Ok(Scan {
+                        files: self,
+                        file,
+                        footer,
+                        tail,
+                        next_group: 0,
+                        reader: None,
+                        position: 0,
+                        deleted: deleted.into(),
+                    });
+                }
+                Tail::TooShort(needed) if needed.min(file.size_bytes) > length => {
+                    length = needed.min(file.size_bytes);
+                }
+                Tail::TooShort(_) => {
+                    return Err(Failure(format!("cannot read {}: its footer is damaged", file.path)));
+                }
+            }
+        }
+    }
+
+    /// Returns the positions that `deletes` name in a data file, ascending.
+    pub(crate) async fn deleted(
+        &self,
+        data: &DataFile,
+        deletes: &[Arc<manifest::Entry>],
+    ) -> Result<Vec<u64>, Failure> {
+        let mut positions = Vec::new();
+        for entry in deletes {
+            let mut scan = self.scan(&entry.file, &upsert::delete_columns(), Vec::new()).await?;
+            while let Some(rows) = scan.next().await? {
+                let path = data.path.clone();
+                positions.extend(self.compute(move || upsert::deleted_positions(&rows, &path)).await);
+            }
+        }
+        positions.sort_unstable();
+        positions.dedup();
+        Ok(positions)
+    }
+}
+
+impl Scan<'_> {
+    /// Returns the next few rows, or `None` at the end.
+    pub(crate) async fn next(&mut self) -> Result<Option<Rows>, Failure> {
+        let mut rows = Rows::default();
+        Ok(self.fill(&mut rows, SCAN_BYTES).await?.then_some(rows))
+    }
+
+    /// Adds some rows, until `rows` take `bytes_max`. Returns `false`, and adds none, at the end.
+    pub(crate) async fn fill(&mut self, rows: &mut Rows, bytes_max: usize) -> Result<bool, Failure> {
+        let path = &self.file.path;
+        let mut reader = match self.reader.take() {
+            Some(reader) => reader,
+            None if self.next_group < self.footer.groups() => self.open_group().await?,
+            None if self.position == self.file.rows => return Ok(false),
+            None => {
+                return Err(Failure(format!(
+                    "cannot read {path}: it has {} rows, not {}",
+                    self.position, self.file.rows
+                )));
+            }
+        };
+        let mut own = std::mem::take(rows);
+        let mut position = self.position;
+        let deleted = Arc::clone(&self.deleted);
+        let read = move || {
+            let mut ahead = deleted[deleted.partition_point(|one| *one < position)..].iter().peekable();
+            let mut keep = || {
+                position += 1;
+                ahead.next_if_eq(&&(position - 1)).is_none()
+            };
+            let has_more = loop {
+                let count = reader.read(&mut own, &mut keep)?;
+                if count == 0 || own.size_bytes() >= bytes_max {
+                    break count > 0;
+                }
+            };
+            Ok((own, position, has_more.then_some(reader)))
+        };
+        (*rows, self.position, self.reader) = self.files.compute(read).await.map_err(unreadable(path))?;
+        Ok(true)
+    }
+
+    async fn open_group(&mut self) -> Result<GroupReader, Failure> {
+        let path = &self.file.path;
+        let group = self.next_group;
+        self.next_group += 1;
+        let range = self.footer.range(group).map_err(unreadable(path))?;
+        let bytes = match range.start.checked_sub(self.file.size_bytes - self.tail.len() as u64) {
+            _ if range.is_empty() => Bytes::new(),
+            Some(start) if range.end <= self.file.size_bytes => self.tail.slice(start as usize..),
+            _ => self.files.get_range(path, range).await?,
+        };
+        let footer = Arc::clone(&self.footer);
+        self.files.compute(move || footer.open(group, bytes)).await.map_err(unreadable(path))
+    }
+}
+
+/// What the readers of the built-in catalog are served. The callers authorize them.
+impl Tables {
+    /// Returns the current `metadata.json` of a table that [`Tables::list`] has returned.
+    pub async fn metadata(&self, entry: &Entry) -> Result<Bytes, Failure> {
+        self.files.get(entry.metadata.as_deref().unwrap_or_default()).await
+    }
+
+    /// Returns the secret from which the keys of a table's readers are derived.
+    pub async fn secret(&self, entry: &Entry) -> Result<Bytes, Failure> {
+        let url = entry.secret.as_deref().unwrap_or_default();
+        if let Some(known) = self.files.secrets.lock().get(url) {
+            return Ok(known.clone());
+        }
+        self.files.get(url).await.inspect(|secret| remember(&self.files.secrets, url, secret.clone()))
+    }
+
+    /// Returns the size of the file at `url`, or `None` if it does not exist.
+    pub async fn file_size(&self, url: &str) -> Result<Option<u64>, Failure> {
+        if let Some(known) = self.files.sizes.lock().get(url) {
+            return Ok(Some(*known));
+        }
+        // The beginning of many names would list them all.
+        if names::version(url).is_none() {
+            return Ok(None);
+        }
+        let key = self.files.key(url)?;
+        let found = self.files.store.list(key).await?.into_iter().find(|object| object.key == key);
+        Ok(found.map(|object| object.size_bytes).inspect(|size| remember(&self.files.sizes, url, *size)))
+    }
+
+    /// Reads a range, which is not empty, of the file at `url`.
+    pub async fn read_file(&self, url: &str, range: Range<u64>) -> Result<Bytes, Failure> {
+        self.files.get_range(url, range).await
+    }
+}

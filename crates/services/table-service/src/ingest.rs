@@ -1,0 +1,475 @@
+//! One round: reads a topic as a `read_committed` consumer does, from a table's next offsets, into new files.
+//!
+//! Partitions are read one after the other, or several at once if they have few records. One that fails holds up no
+//! other. Each fetch names the epoch of the last batch, so a log that has lost that batch is noticed before anything
+//! that follows it is read.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_client::Error;
+use chronik_client::fetch::{DECOMPRESSED_BYTES_MAX, Fetched, FetchedBatch, Read};
+use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
+use chronik_client::peers::Purpose;
+use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::topic_client::{Attempt, Led, Results, Retry};
+use chronik_config::{RegistryConfig, TableConfig, TableMode, Writer};
+use chronik_records::batch::{Entry, Record};
+use chronik_runtime::env::Env;
+use chronik_table::convert::{self, Converter, Halt};
+use chronik_table::maintenance::day;
+use chronik_table::manifest::{DataFile, PartitionValue};
+use chronik_table::progress::{Position, Progress};
+use chronik_table::rows::Rows;
+use chronik_table::table::Table;
+use chronik_table::upsert::{Changes, Hasher, Key};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
+
+use crate::output::Output;
+use crate::{Failure, SchemaLookup, Tables, planted};
+
+/// How long the leader of a partition is waited for.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// A round that takes longer is committed, and lets other tables have their turn.
+const ROUND_MAX: Duration = Duration::from_secs(10);
+/// How long a mirrored record waits for its schema, which is copied apart from it.
+const MIRROR_WAIT: Duration = Duration::from_secs(2);
+/// A fetch is copied by the threads that serve producers, so a large one delays them.
+const FETCH_BYTES: usize = 512 << 10;
+/// Partitions share a fetch while they are fewer than this, and have fewer records than that together.
+const GROUP_MAX: usize = 32;
+const GROUP_RECORDS_MAX: i64 = 4096;
+/// After so many fetches in a row without a record, a partition is left to the next round.
+const IDLE_FETCHES_MAX: usize = 20;
+/// The limits of a round are looked at once in so many records.
+const CHECK_RECORDS: usize = 32;
+/// A round ends once it has written so many files.
+const FILES_MAX: usize = 512;
+/// What a record of an upsert table takes until its round ends, as a share of the memory for rows.
+const CHANGE_BYTES: usize = 16;
+
+/// Reads a topic.
+pub(crate) struct Ingest<'a> {
+    tables: &'a Tables,
+    topic: Name,
+    topic_id: TopicId,
+    /// The elapsed time at which the round began.
+    began: Duration,
+    /// `None` discards the rows, and reads to the end however long it takes.
+    output: Option<Output<'a>>,
+    /// It is taken while another thread has it.
+    batch: Option<Box<Batch>>,
+    pub(crate) progress: Progress,
+    /// The partitions that were read up to their ends.
+    pub(crate) reached: Vec<PartitionIndex>,
+    /// Why the first of the others has failed.
+    pub(crate) problem: Option<String>,
+}
+
+/// The rows that are not yet written, and what is known of all records of the round.
+pub(crate) struct Batch {
+    pub(crate) converter: Converter,
+    mode: TableMode,
+    hasher: Hasher,
+    rows: BTreeMap<PartitionValue, Rows>,
+    size_bytes: usize,
+    bytes_max: usize,
+    bad_records: u64,
+    records: usize,
+    env: Arc<dyn Env>,
+    /// The elapsed time at which the round ends; `None` if it has no limits.
+    deadline: Option<Duration>,
+    /// For an upsert table, and if the rows are discarded.
+    pub(crate) changes: BTreeMap<PartitionIndex, Changes>,
+    /// The offset of each of those, if the rows are discarded.
+    pub(crate) offsets: Option<BTreeMap<PartitionIndex, Vec<Offset>>>,
+}
+
+/// Why the records of a fetch were not all converted.
+enum Pause {
+    /// Rows must be written first, or the round is over.
+    Full,
+    Halt(Halt),
+}
+
+/// A leader's answer for one partition.
+enum Answer {
+    Records(Fetched),
+    /// Its log lacks the last batch. This is the last epoch before, and where that ends.
+    Diverged(LeaderEpoch, Offset),
+}
+
+impl Tables {
+    /// Returns where the first `count` partitions of a topic end for a reader of committed records.
+    pub(crate) async fn stable_offsets(&self, topic_id: TopicId, count: usize) -> Results<Offset> {
+        let all: Vec<_> =
+            (0..count as i32).map(|index| TopicRef::Id(topic_id).partition(PartitionIndex(index))).collect();
+        self.client
+            .offsets(&all, Lookup { is_committed: true, ..Lookup::at(LATEST) }, Retry::within(TIMEOUT))
+            .await
+    }
+}
+
+impl<'a> Ingest<'a> {
+    pub(crate) fn new(
+        tables: &'a Tables,
+        (topic_id, topic): (TopicId, &Name),
+        (table, config): (&Table, &TableConfig),
+        (progress, hasher): (Progress, Hasher),
+        output: Option<Output<'a>>,
+    ) -> Ingest<'a> {
+        let batch = Batch {
+            converter: Converter::new(
+                &table.columns,
+                TableConfig { mode: Some(table.mode), ..config.clone() },
+            ),
+            mode: table.mode,
+            hasher,
+            rows: BTreeMap::new(),
+            size_bytes: 0,
+            bytes_max: tables.rows_bytes_max(),
+            bad_records: 0,
+            records: 0,
+            env: Arc::clone(&tables.cluster.env),
+            deadline: output.is_some().then(|| tables.env().elapsed() + ROUND_MAX),
+            changes: BTreeMap::new(),
+            offsets: output.is_none().then(BTreeMap::new),
+        };
+        let topic = Arc::clone(topic);
+        Ingest {
+            tables,
+            topic,
+            topic_id,
+            began: tables.env().elapsed(),
+            output,
+            batch: Some(Box::new(batch)),
+            progress,
+            reached: Vec::new(),
+            problem: None,
+        }
+    }
+
+    fn batch(&mut self) -> &mut Batch {
+        self.batch.as_mut().expect("the other thread has returned it")
+    }
+
+    fn position(&self, index: PartitionIndex) -> Position {
+        self.progress.positions[index.0 as usize]
+    }
+
+    /// Whether the round has reached one of its limits.
+    fn is_over(&mut self) -> bool {
+        self.batch().is_over() || self.output.as_ref().is_some_and(|output| output.count() >= FILES_MAX)
+    }
+
+    /// Reads each partition up to at least its offset, in this order. Returns those that a round's limits have left.
+    pub(crate) async fn read(
+        &mut self,
+        mut ends: VecDeque<(PartitionIndex, Offset)>,
+    ) -> Result<Vec<PartitionIndex>, Failure> {
+        let mut idle_fetches = 0;
+        while !ends.is_empty() && !self.is_over() {
+            idle_fetches += 1;
+            let mut records = 0;
+            let is_small = |(index, end): &&(PartitionIndex, Offset)| {
+                records += (end.0 - self.position(*index).next.0).max(0);
+                records <= GROUP_RECORDS_MAX
+            };
+            let count = ends.iter().take(GROUP_MAX).take_while(is_small).count().max(1);
+            let group: Vec<_> = ends.drain(..count).collect();
+            let answers = self.fetch(&group).await;
+            for ((index, end), answer) in group.into_iter().zip(answers) {
+                let before = self.position(index);
+                let taken = self.take(index, answer).await?;
+                if self.position(index) != before {
+                    idle_fetches = 0;
+                }
+                match taken {
+                    Ok(true) if self.position(index).next >= end => self.reached.push(index),
+                    Ok(_) if self.position(index) != before || self.is_over() => {
+                        ends.push_front((index, end));
+                    }
+                    // Others have filled the response, or a read of the remote part has not ended yet.
+                    Ok(_) if idle_fetches < IDLE_FETCHES_MAX => ends.push_back((index, end)),
+                    Ok(_) => {
+                        self.problem.get_or_insert_with(|| format!("partition {index} returns no records"));
+                    }
+                    Err(problem) => {
+                        self.problem.get_or_insert_with(|| format!("partition {index} {problem}"));
+                    }
+                }
+            }
+        }
+        Ok(ends.into_iter().map(|(index, _)| index).collect())
+    }
+
+    /// Writes the remaining rows, and returns the files.
+    pub(crate) async fn finish(&mut self) -> Result<(Vec<DataFile>, Box<Batch>), Failure> {
+        while !self.batch().rows.is_empty() {
+            self.flush().await?;
+        }
+        self.progress.bad_records += self.batch().bad_records;
+        let files = if let Some(output) = self.output.take() { output.finish().await? } else { Vec::new() };
+        Ok((files, self.batch.take().expect("the other thread has returned it")))
+    }
+
+    async fn fetch(&mut self, group: &[(PartitionIndex, Offset)]) -> Results<Answer> {
+        let client = &self.tables.client;
+        let bytes_max = FETCH_BYTES.min(self.tables.rows_bytes_max());
+        let is_committed = !planted!(self.tables, TableAbortedRecords);
+        let read = Read { bytes_max: bytes_max as i32, wait: Duration::ZERO, is_committed };
+        let partitions: Vec<PartitionRef> =
+            group.iter().map(|(index, _)| TopicRef::Id(self.topic_id).partition(*index)).collect();
+        let positions: Vec<_> = group.iter().map(|(index, _)| self.position(*index)).collect();
+        let names_epochs = !planted!(self.tables, SkipTableDivergence);
+        let call = |led: &Led| -> Attempt<Answer> {
+            let from: Vec<_> = led.positions.iter().map(|&at| positions[at].next.max(Offset::ZERO)).collect();
+            let mut request = read.request(&led.partitions, &from);
+            // The limit of the response must leave each partition its own.
+            request.max_bytes = request.max_bytes.saturating_mul(4);
+            for (wanted, &at) in
+                request.topics[0].partitions.iter_mut().zip(&led.positions).filter(|_| names_epochs)
+            {
+                wanted.last_fetched_epoch = positions[at].epoch();
+            }
+            let response = led.channel.request(i16::MAX, client.request_timeout, request);
+            let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
+            Box::pin(async move {
+                let response = response.await?;
+                Error::check(response.error_code, None)?;
+                let answers = response.responses.into_iter().flat_map(|topic| topic.partitions);
+                let mut answers: BTreeMap<_, _> = answers.map(|data| (data.partition_index, data)).collect();
+                let answer =
+                    |(index, from)| match answers.remove(&index).ok_or(ErrorCode::ThrottlingQuotaExceeded)? {
+                        data if data.diverging_epoch.end_offset >= Offset::ZERO => {
+                            Ok(Answer::Diverged(data.diverging_epoch.epoch, data.diverging_epoch.end_offset))
+                        }
+                        data => Fetched::of(from, data).and_then(Fetched::unless_stuck).map(Answer::Records),
+                    };
+                Ok(indexes.into_iter().zip(from).map(answer).collect())
+            })
+        };
+        // A read of the remote part may take longer than a leader is waited for.
+        let retry = Retry { abandons_calls: false, ..Retry::within(TIMEOUT) };
+        client.scatter(&partitions, Purpose::TopicFetches(client.user), retry, &call).await
+    }
+
+    /// Handles an answer. Returns whether the log has the partition's position, or else what keeps it from being read.
+    async fn take(
+        &mut self,
+        index: PartitionIndex,
+        answer: Result<Answer, Error>,
+    ) -> Result<Result<bool, String>, Failure> {
+        let position = self.position(index);
+        let failed = |error: &dyn std::fmt::Display| Ok(Err(format!("cannot be read: {error}")));
+        let to = match answer {
+            Ok(Answer::Records(fetched)) => {
+                return self.convert(fetched).await.map(|done| done.map(|()| true));
+            }
+            Ok(Answer::Diverged(epoch, end)) => position.diverged(epoch, end),
+            Err(error) if error.code() == ErrorCode::OffsetOutOfRange => {
+                let offset = |timestamp| self.tables.client.offset(self.topic_id, index, timestamp, TIMEOUT);
+                match (offset(EARLIEST).await, offset(LATEST).await) {
+                    (Ok(start), Ok(end)) => Position::at(position.next.min(end).max(start)),
+                    (Err(code), _) | (_, Err(code)) => return failed(&code),
+                }
+            }
+            Err(error) => return failed(&error),
+        };
+        self.progress.jump(index, to);
+        Ok(Ok(false))
+    }
+
+    async fn convert(&mut self, fetched: Fetched) -> Result<Result<(), String>, Failure> {
+        let at = fetched.index.0 as usize;
+        let mut position = self.progress.positions[at];
+        position.next = fetched.from;
+        let fetched = Arc::new(fetched);
+        let mut schemas =
+            self.schemas(false).await.unwrap_or_else(|_| Arc::new(|_, _| convert::Lookup::Unknown));
+        loop {
+            let mut batch = self.batch.take().expect("the other thread has returned it");
+            let records = Arc::clone(&fetched);
+            let known = Arc::clone(&schemas);
+            let convert = move || {
+                let paused = batch.add(&records, &mut position, &known);
+                (Some(batch), position, paused)
+            };
+            let paused;
+            (self.batch, position, paused) = self.tables.files.compute(convert).await;
+            self.progress.positions[at] = position;
+            match paused {
+                ControlFlow::Continue(()) => return Ok(Ok(())),
+                ControlFlow::Break(Pause::Full) if self.is_over() => return Ok(Ok(())),
+                ControlFlow::Break(Pause::Full) => self.flush().await?,
+                ControlFlow::Break(Pause::Halt(Halt::UnknownSchema)) => match self.schemas(true).await {
+                    Ok(current) => schemas = current,
+                    Err(why) => {
+                        return Ok(Err(format!("waits at offset {} for a schema: {why}", position.next)));
+                    }
+                },
+                ControlFlow::Break(Pause::Halt(Halt::Bad(why))) => {
+                    let advice = "set chronik.table.bad.records to row or skip";
+                    return Ok(Err(format!("has stopped at offset {}: {why}; {advice}", position.next)));
+                }
+            }
+        }
+    }
+
+    fn schemas(&self, is_current: bool) -> impl Future<Output = Result<SchemaLookup, String>> + use<> {
+        let asked = self
+            .tables
+            .registry
+            .clone()
+            .map(|registry| registry.schemas(Arc::clone(&self.topic), is_current));
+        let advice =
+            "this broker has no registry; set its chronik.registry.listener, or chronik.table.value=binary";
+        let has_schemas =
+            self.tables.cluster.image().state.topic_named(RegistryConfig::DEFAULT_TOPIC).is_some();
+        let cluster = &self.tables.cluster;
+        let is_mirrored =
+            |topic: &Name| cluster.topic_config(&cluster.image(), topic).writer == Writer::Mirror;
+        let may_lag =
+            is_current && is_mirrored(&self.topic) && is_mirrored(&RegistryConfig::DEFAULT_TOPIC.into());
+        let wait = (self.began + MIRROR_WAIT).checked_sub(cluster.env.elapsed()).filter(|_| may_lag);
+        let copied = wait.map(|wait| cluster.env.sleep(wait));
+        async move {
+            if let Some(copied) = copied {
+                copied.await;
+            }
+            match asked {
+                Some(asked) => asked.await,
+                None if has_schemas => Err(advice.to_owned()),
+                // In a cluster without any registry, a value only looks as if it named a schema.
+                None => Ok(Arc::new(|_, _| convert::Lookup::Opaque) as SchemaLookup),
+            }
+        }
+    }
+
+    /// Writes the rows of that partition of the table which has the most.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let batch = self.batch();
+        let largest =
+            batch.rows.iter().max_by_key(|(_, rows)| rows.size_bytes()).map(|(partition, _)| *partition);
+        let Some((partition, rows)) = largest.and_then(|partition| batch.rows.remove_entry(&partition))
+        else {
+            return Ok(());
+        };
+        batch.size_bytes -= rows.size_bytes();
+        let columns = Arc::clone(batch.converter.columns());
+        match &mut self.output {
+            Some(output) => output.write(partition, &columns, rows).await,
+            None => Ok(()),
+        }
+    }
+}
+
+impl Batch {
+    /// A round takes some records however long it has waited for them.
+    fn is_over(&self) -> bool {
+        let is_full = match self.mode {
+            TableMode::Upsert => self.records * CHANGE_BYTES >= self.bytes_max,
+            TableMode::Append => self.rows.len() >= FILES_MAX,
+        };
+        self.deadline.is_some_and(|deadline| is_full || (self.records > 0 && self.env.elapsed() >= deadline))
+    }
+
+    /// Converts the records from `position` on, and advances that past each.
+    fn add(
+        &mut self,
+        fetched: &Fetched,
+        position: &mut Position,
+        schemas: &SchemaLookup,
+    ) -> ControlFlow<Pause> {
+        let mut batches = fetched.batches();
+        let outcome =
+            batches.try_for_each(|batch| self.add_batch(fetched.index, batch, &mut position.next, schemas));
+        if outcome.is_continue() {
+            position.next = fetched.next;
+        }
+        for entry in fetched.entries() {
+            // The position may be past a gap of compaction, in which the last epoch has ended.
+            if let Entry::Batch(batch) = entry
+                && batch.header().base_offset() <= position.next
+            {
+                position.note(batch.header().leader_epoch(), batch.header().base_offset().max(fetched.from));
+            }
+        }
+        outcome
+    }
+
+    fn add_batch(
+        &mut self,
+        index: PartitionIndex,
+        batch: FetchedBatch<'_>,
+        next: &mut Offset,
+        schemas: &SchemaLookup,
+    ) -> ControlFlow<Pause> {
+        let end = batch.entry().next_offset();
+        if end <= *next {
+            return ControlFlow::Continue(());
+        }
+        let mut outcome = ControlFlow::Continue(());
+        let visited = batch.visit(DECOMPRESSED_BYTES_MAX, &mut |_, record| {
+            if record.offset >= *next {
+                outcome = self.add_record(index, &record, None, schemas);
+                *next = if outcome.is_continue() { record.offset.next() } else { record.offset };
+            }
+            if outcome.is_continue() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        // What is left of a batch that cannot be read becomes one bad record, at its last offset.
+        if let (Err(error), true) = (visited, *next < end) {
+            let offset = Offset(end.0 - 1);
+            let record = Record {
+                offset,
+                timestamp: Millis::NONE,
+                key: None,
+                value: None,
+                headers: Default::default(),
+            };
+            self.add_record(
+                index,
+                &record,
+                Some(format!("the batch that ends here cannot be read: {error}")),
+                schemas,
+            )?;
+            *next = end;
+        }
+        outcome
+    }
+
+    fn add_record(
+        &mut self,
+        index: PartitionIndex,
+        record: &Record<'_>,
+        damage: Option<String>,
+        schemas: &SchemaLookup,
+    ) -> ControlFlow<Pause> {
+        let is_over = self.records % CHECK_RECORDS == CHECK_RECORDS - 1 && self.is_over();
+        if is_over || self.size_bytes >= self.bytes_max {
+            return ControlFlow::Break(Pause::Full);
+        }
+        let is_upsert = self.mode == TableMode::Upsert;
+        let partition = if is_upsert { Some(index.0) } else { convert::micros(record.timestamp).map(day) };
+        let rows = self.rows.entry(partition).or_default();
+        let before = rows.size_bytes();
+        let converted = self.converter.convert(rows, (index, record), damage, &**schemas);
+        self.size_bytes += rows.size_bytes() - before;
+        let converted = match converted {
+            Ok(converted) => converted,
+            Err(halt) => return ControlFlow::Break(Pause::Halt(halt)),
+        };
+        self.records += 1;
+        self.bad_records += u64::from(converted.is_bad);
+        if is_upsert || self.offsets.is_some() {
+            let key = if is_upsert { self.hasher.key(record.key) } else { Key::NONE };
+            self.changes.entry(index).or_default().push((key, converted.has_row));
+        }
+        if let Some(offsets) = &mut self.offsets {
+            offsets.entry(index).or_default().push(record.offset);
+        }
+        ControlFlow::Continue(())
+    }
+}

@@ -1,0 +1,102 @@
+//! The long work on a table, which runs beside its rounds: merging files, and deleting those that it no longer names.
+//!
+//! A table has one job at a time, and a merge is committed or given up before the next job begins. So a sweep never
+//! sees the files of a merge that may still be committed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronik_runtime::store::Object;
+use chronik_table::manifest::{Content, DataFile, Entry};
+use chronik_table::rows::Rows;
+use chronik_table::table::{Change, Deletes, Table};
+use chronik_table::{maintenance, names};
+use futures_util::future::try_join_all;
+
+use crate::files::PARALLEL;
+use crate::output::Output;
+use crate::{Failure, Tables, planted};
+
+impl Tables {
+    /// Writes the live rows of each group of `source`'s data files to a file for `target`, which may be the same table.
+    pub(crate) async fn rewrite(
+        &self,
+        (source, deletes): (&Table, &Deletes),
+        groups: &[Vec<Arc<Entry>>],
+        target: &Table,
+    ) -> Result<Vec<DataFile>, Failure> {
+        let bytes_max = self.rows_bytes_max();
+        let mut output = Output::new(self, target, Content::Data);
+        for group in groups {
+            let partition = group[0].file.partition;
+            let mut rows = Rows::default();
+            for entry in group {
+                let own = if planted!(self, MergeWithoutDeletes) { Vec::new() } else { deletes.all(entry) };
+                let deleted = self.files.deleted(&entry.file, &own).await?;
+                let mut scan = self.files.scan(&entry.file, &source.columns, deleted).await?;
+                while scan.fill(&mut rows, bytes_max).await? {
+                    if rows.size_bytes() >= bytes_max {
+                        output.write(partition, &source.columns, std::mem::take(&mut rows)).await?;
+                    }
+                }
+            }
+            output.write(partition, &source.columns, rows).await?;
+            output.close().await?;
+        }
+        output.finish().await
+    }
+
+    /// Merges each group of files, and returns the change that replaces them.
+    pub(crate) async fn merge(&self, table: &Table, groups: &[Vec<Arc<Entry>>]) -> Result<Change, Failure> {
+        let deletes = table.deletes()?;
+        let added = self.rewrite((table, &deletes), groups, table).await?;
+        let replaced = groups.iter().flatten().flat_map(|entry| deletes.own(entry).iter().chain([entry]));
+        let removed = replaced.map(|entry| entry.file.path.clone()).collect();
+        Ok(Change { added, removed, keeps_rows: true, ..Change::default() })
+    }
+
+    /// Returns the objects in a table's folder that none of its snapshots names, nor `entry`.
+    pub(crate) async fn unnamed(
+        &self,
+        table: &Arc<Table>,
+        entry: &crate::Entry,
+    ) -> Result<Vec<Object>, Failure> {
+        let metadata = &table.metadata;
+        let mut objects = self.files.list(&metadata.location).await?;
+        let name = |path: &str| names::file_name(path).to_owned();
+        let own = metadata.former_files().chain(entry.metadata.as_deref()).chain(entry.secret.as_deref());
+        let lists = metadata.snapshots.iter().map(|snapshot| snapshot.manifest_list.as_str());
+        let manifests = table.manifests.iter().map(|manifest| manifest.listed.path.as_str());
+        let live = table.entries().map(|entry| entry.file.path.as_str());
+        let mut named: BTreeSet<_> = own.chain(lists).chain(manifests).chain(live).map(name).collect();
+        for snapshots in metadata.snapshots.chunks(PARALLEL) {
+            let lists =
+                try_join_all(snapshots.iter().map(|one| self.files.manifest_list(&one.manifest_list)))
+                    .await?;
+            let unread: Vec<_> =
+                lists.into_iter().flatten().filter(|listed| named.insert(name(&listed.path))).collect();
+            for some in unread.chunks(PARALLEL) {
+                let manifests =
+                    try_join_all(some.iter().map(|listed| self.files.manifest(table, listed.clone())))
+                        .await?;
+                named.extend(
+                    manifests.iter().flat_map(|one| &one.entries).map(|entry| name(&entry.file.path)),
+                );
+            }
+        }
+        // An outside catalog looks after its own metadata.
+        let is_theirs = |key: &str| entry.outside.is_some() && names::is_metadata(key);
+        objects.retain(|object| !named.contains(names::file_name(&object.key)) && !is_theirs(&object.key));
+        Ok(objects)
+    }
+
+    /// Deletes the files of expired snapshots, and those of commits that have failed.
+    pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<(), Failure> {
+        let version = if planted!(self, SweepUndecidedFiles) { u64::MAX } else { table.version() };
+        let mut objects = self.unnamed(table, entry).await?;
+        objects.retain(|object| {
+            maintenance::is_garbage(&object.key, object.modified, version, self.env().now())
+        });
+        self.files.delete(&objects).await
+    }
+}

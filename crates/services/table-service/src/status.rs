@@ -1,0 +1,267 @@
+//! What a table's committer shares with requests and with the metrics page.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_calls::Refusal;
+use chronik_calls::table::{State, Status, Verdict};
+use chronik_runtime::metrics::{Family, Page};
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::{Changes, unless, until};
+use chronik_types::{ErrorCode, Name, Offset, TopicId};
+use parking_lot::Mutex;
+
+use crate::catalog::Seat;
+use crate::{Entry, Failure, Tables, config_of, table_name};
+
+/// How long a query waits for the committer.
+const QUERY_WAIT: Duration = Duration::from_secs(10);
+/// For how long a verdict waits to be fetched.
+const VERDICT_KEPT: Duration = Duration::from_secs(10);
+
+/// A table whose committer this broker is.
+pub(crate) struct Handle {
+    pub(crate) topic_id: TopicId,
+    pub(crate) topic: Name,
+    pub(crate) seat: Seat,
+    pub(crate) tasks: Arc<Tasks>,
+    /// Wakes the committer.
+    pub(crate) woken: Changes,
+    /// Wakes the queries that wait for it.
+    pub(crate) changed: Changes,
+    pub(crate) state: Mutex<Shared>,
+}
+
+#[derive(Default)]
+pub(crate) struct Shared {
+    /// How often the committer has done all that was due.
+    pub(crate) passes: u64,
+    /// The last stable offsets, when they were last asked for.
+    pub(crate) ends: Vec<Offset>,
+    /// The table has all that was stable at this elapsed time, or the committer has started then.
+    current_at: Duration,
+    problem: Option<String>,
+    maintenance_problem: Option<String>,
+    /// The id of a table that is to be dropped.
+    to_drop: Option<String>,
+    pub(crate) wants_verdict: bool,
+    /// With the elapsed time at which it was reached.
+    verdict: Option<(Result<Verdict, Failure>, Duration)>,
+}
+
+/// How a round has ended.
+pub(crate) struct Round {
+    /// In elapsed time.
+    pub(crate) began: Duration,
+    /// Whether its limits have left nothing for the next one.
+    pub(crate) is_complete: bool,
+    pub(crate) problem: Option<String>,
+}
+
+impl Handle {
+    pub(crate) fn new(cluster: &Cluster, topic_id: TopicId, topic: Name, seat: Seat) -> Handle {
+        let state = Mutex::new(Shared { current_at: cluster.env.elapsed(), ..Shared::default() });
+        Handle {
+            topic_id,
+            topic,
+            seat,
+            tasks: cluster.tasks.child(),
+            woken: Changes::default(),
+            changed: Changes::default(),
+            state,
+        }
+    }
+
+    pub(crate) fn is_to_drop(&self, entry: &Entry) -> bool {
+        self.state.lock().to_drop.as_ref() == Some(&entry.id)
+    }
+
+    /// Notes why records do not reach the table, or that they do again, and logs a change.
+    pub(crate) fn report(&self, problem: Option<String>) {
+        match (std::mem::replace(&mut self.state.lock().problem, problem.clone()), problem) {
+            (None, Some(problem)) => {
+                tracing::warn!(topic = %self.topic, "records wait for their table: {problem}");
+            }
+            (Some(_), None) => tracing::info!(topic = %self.topic, "records reach their table again"),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn report_maintenance(&self, problem: Option<String>) {
+        if let (None, Some(problem)) =
+            (std::mem::replace(&mut self.state.lock().maintenance_problem, problem.clone()), problem)
+        {
+            tracing::warn!(topic = %self.topic, "the maintenance of a table failed and will be tried again: {problem}");
+        }
+    }
+
+    pub(crate) fn note_round(&self, round: Round) {
+        if round.is_complete && round.problem.is_none() {
+            self.state.lock().current_at = round.began;
+        }
+        self.report(round.problem);
+    }
+
+    pub(crate) fn note_verdict(&self, verdict: Result<Verdict, Failure>, at: Duration) {
+        let mut state = self.state.lock();
+        state.wants_verdict = false;
+        state.verdict = Some((verdict, at));
+        drop(state);
+        self.changed.notify();
+    }
+}
+
+impl Tables {
+    /// Returns the state of the tables that this broker commits to, of the topics that `is_wanted` accepts.
+    pub fn status(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Status> {
+        let mut handles: Vec<_> = self.committers.lock().values().cloned().collect();
+        handles.retain(|handle| is_wanted(&handle.topic));
+        let named = if handles.is_empty() { Vec::new() } else { self.catalog.named() };
+        let named: BTreeMap<_, _> = named.into_iter().map(|one| (one.1.topic_id(), one)).collect();
+        handles.iter().map(|handle| self.status_of(handle, named.get(&handle.topic_id))).collect()
+    }
+
+    fn status_of(&self, handle: &Handle, named: Option<&(String, Arc<Entry>)>) -> Status {
+        let image = self.cluster.image();
+        let config = config_of(&image.state, handle.topic_id);
+        let mode = config.mode.map_or("", |mode| mode.name());
+        let unborn =
+            || (table_name(&handle.topic), Arc::new(Entry { mode: mode.to_owned(), ..Entry::default() }));
+        let (name, entry) = named.cloned().unwrap_or_else(unborn);
+        let state = match image.state.topic(handle.topic_id) {
+            _ if entry.is_dropping => State::Dropping,
+            None => State::Orphaned,
+            Some(_) if self.active_config(handle).is_some() => State::Active,
+            Some(_) => State::Off,
+        };
+        let shared = handle.state.lock();
+        let next = |at: usize| entry.next_offsets.get(at).map_or(0, |next| (*next).max(0));
+        let lag = shared.ends.iter().enumerate().map(|(at, end)| (end.0 - next(at)).max(0) as u64).sum();
+        let behind = self.env().elapsed().saturating_sub(shared.current_at);
+        let (lag, behind_ms) = if state == State::Active { (lag, behind.as_millis() as u64) } else { (0, 0) };
+        let maintenance =
+            shared.maintenance_problem.as_ref().map(|problem| format!("its maintenance fails: {problem}"));
+        Status {
+            id: entry.id.clone(),
+            name,
+            topic: handle.topic.to_string(),
+            mode: entry.mode.clone(),
+            state,
+            catalog: entry.outside.as_ref().map(|outside| (outside.url.clone(), outside.namespace.clone())),
+            port: self.cluster.options.registry.as_ref().map(|registry| registry.address.1),
+            location: entry.location.clone(),
+            interval_ms: config.interval_ms,
+            next_offsets: entry.next_offsets.clone(),
+            lag,
+            behind_ms,
+            totals: entry.totals,
+            problem: shared.problem.clone().or(maintenance),
+        }
+    }
+
+    /// Returns the committer of a table, if the client may use its topic.
+    fn committer_of(
+        &self,
+        id: &str,
+        authorize: impl Fn(&str) -> Result<(), ErrorCode>,
+    ) -> Result<Arc<Handle>, Refusal> {
+        let entry = self
+            .find(id)
+            .ok_or_else(|| Refusal::new(ErrorCode::ResourceNotFound, "there is no such table"))?;
+        authorize(&entry.topic)?;
+        Ok(self.committers.lock().get(&entry.topic_id()).cloned().ok_or(ErrorCode::NotCoordinator)?)
+    }
+
+    /// Compares a table with its topic. Returns `None` while that is still running.
+    ///
+    /// # Errors
+    /// The client is refused, this broker is not the table's committer, or the table or the topic cannot be read.
+    pub async fn verdict(
+        &self,
+        id: &str,
+        authorize: impl Fn(&str) -> Result<(), ErrorCode>,
+    ) -> Result<Option<Verdict>, Refusal> {
+        let handle = self.committer_of(id, authorize)?;
+        let take = || {
+            let mut state = handle.state.lock();
+            let fresh = state.verdict.take().filter(|(_, at)| self.env().elapsed() < *at + VERDICT_KEPT);
+            if fresh.is_none() && !std::mem::replace(&mut state.wants_verdict, true) {
+                handle.woken.notify();
+            }
+            fresh.map(|(verdict, _)| verdict)
+        };
+        let verdict = unless(until(|| handle.changed.next(), take), self.env().sleep(QUERY_WAIT)).await;
+        verdict.transpose().map_err(|failure| Refusal::new(ErrorCode::KafkaStorageError, failure.0))
+    }
+
+    /// Has a table deleted, and waits until that is decided.
+    ///
+    /// # Errors
+    /// The client is refused, this broker is not the table's committer, or the table is not switched off.
+    pub async fn drop_table(
+        &self,
+        id: &str,
+        authorize: impl Fn(&str) -> Result<(), ErrorCode>,
+    ) -> Result<(), Refusal> {
+        let handle = self.committer_of(id, authorize)?;
+        // The client may just have switched it off through another broker.
+        let image = self.cluster.current_image().await?;
+        if config_of(&image.state, handle.topic_id).mode.is_some() {
+            let message =
+                format!("{} would get a new table at once: first set its chronik.table to off", handle.topic);
+            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+        }
+        handle.state.lock().to_drop = Some(id.to_owned());
+        handle.woken.notify();
+        let is_decided = || self.find(id).is_none_or(|entry| entry.is_dropping).then_some(());
+        let decided = unless(until(|| handle.changed.next(), is_decided), self.env().sleep(QUERY_WAIT)).await;
+        Ok(decided.ok_or(ErrorCode::RequestTimedOut)?)
+    }
+}
+
+/// Returns the tables' part of the metrics page. Those of deleted topics have none: a name may be in use again.
+/// The topics in `waiting` have a problem, and no table.
+pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> Page {
+    type Read = fn(&Status) -> f64;
+    const METRICS: [(&str, &str, Read); 10] = [
+        ("lag_offsets", "Stable offsets of the topic that its table lacks", |one| one.lag as f64),
+        ("behind_seconds", "For how long the table has not had all stable records", |one| {
+            one.behind_ms as f64 / 1000.0
+        }),
+        ("interval_seconds", "The topic's chronik.table.interval.ms", |one| one.interval_ms as f64 / 1000.0),
+        ("has_problem", "Whether records do not reach the table, or its maintenance fails", |one| {
+            one.problem.is_some().into()
+        }),
+        ("rows", "Rows in the table", |one| one.totals.rows as f64),
+        ("files", "Data files and delete files of the table's current snapshot", |one| {
+            (one.totals.data_files + one.totals.delete_files) as f64
+        }),
+        ("bytes", "The size of those files", |one| one.totals.bytes as f64),
+        ("bad_records_total", "Records that could not be decoded", |one| one.totals.bad_records as f64),
+        ("missed_offsets_total", "Offsets that were deleted before the table had them", |one| {
+            one.totals.missed_offsets as f64
+        }),
+        ("diverged_offsets_total", "Offsets that the table has and the topic has lost", |one| {
+            one.totals.diverged_offsets as f64
+        }),
+    ];
+    let shown: Vec<_> = tables.iter().filter(|one| matches!(one.state, State::Active | State::Off)).collect();
+    let mut page = Page::default();
+    for (name, help, read) in METRICS {
+        let waiting = if name == "has_problem" { waiting } else { &[] };
+        if shown.is_empty() && waiting.is_empty() {
+            continue;
+        }
+        let name = format!("chronik_table_{name}");
+        let mut family = Family::new(&mut page, &name, help);
+        for table in &shown {
+            family.sample(&[("topic", &table.topic)], read(table));
+        }
+        for topic in waiting {
+            family.sample(&[("topic", topic)], 1.0);
+        }
+    }
+    page
+}

@@ -1,0 +1,189 @@
+//! Tiered storage on a broker (KIP-405; docs/design/tiered-storage.md): everything that writes to the object store or
+//! to `__remote_log_metadata`. Reads, local retention and followers are in [`chronik_broker_core::replicas`].
+//!
+//! - [`catalogs`] follows and writes the metadata topic.
+//! - [`schedule`] gives each tiered replica a [`job`] when it has something to do: a leader uploads, expires and
+//!   rewrites.
+//! - [`store`] decides whether the store is the cluster's, and whether it takes writes.
+//! - [`cleanup`] deletes objects, also those of topics that are gone.
+//! - [`save`] keeps in the bucket what a restore needs besides the segments.
+//! - [`switch_off`] checks that a topic loses no records when its tiering is switched off.
+//!
+//! A broker without an object store has none of this.
+
+mod catalogs;
+mod cleanup;
+mod expire;
+mod job;
+mod restored;
+mod rewrite;
+mod save;
+mod schedule;
+mod status;
+mod store;
+pub mod switch_off;
+mod upload;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::time::Duration;
+
+use chronik_broker_core::Service;
+use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::limits::rate::Rate;
+use chronik_broker_core::replicas::Replicas;
+use chronik_client::topic_client::TopicClient;
+use chronik_config::TieringConfig;
+use chronik_log::LogError;
+use chronik_metadata::cluster::{ClusterState, ResourceKind, has_tier_feature};
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::env::Env;
+use chronik_runtime::line_limit::LineLimit;
+use chronik_runtime::metrics::Page;
+use chronik_tier::{Remote, bucket};
+use chronik_types::{ErrorCode, Name, NodeId};
+use imbl::OrdMap;
+use parking_lot::Mutex;
+
+/// The longest time between two looks at what has changed.
+const TICK_MAX: Duration = Duration::from_millis(500);
+
+/// The tiered storage of a broker that has an object store.
+pub struct Tiering {
+    cluster: Arc<Cluster>,
+    replicas: Arc<Replicas>,
+    coordinators: Arc<Coordinators>,
+    remote: Arc<Remote>,
+    client: TopicClient,
+    catalogs: Mutex<catalogs::Shared>,
+    jobs: Mutex<schedule::Jobs>,
+    store: Mutex<store::Health>,
+    /// The rate of uploaded bytes, for the copy quota.
+    copied: Rate,
+    /// The number of running compaction passes.
+    compactions: AtomicU32,
+    warnings: LineLimit,
+}
+
+/// Why a piece of work was not done. It is tried again after a backoff.
+#[derive(Clone, Debug, thiserror::Error)]
+enum Failure {
+    #[error(transparent)]
+    Store(#[from] bucket::Error),
+    /// The store lacks this.
+    #[error(
+        "it is not this cluster's store, since it lacks {0}. This broker uploads nothing and keeps its local \
+         segments until its mount, URL and prefix are those of the others"
+    )]
+    WrongStore(String),
+    #[error(
+        "only {sharing} of {brokers} brokers have written to this store, so it is not used yet: all brokers need the \
+         same bucket and prefix, or the same mounted folder"
+    )]
+    Unshared { sharing: usize, brokers: usize },
+    #[error("__remote_log_metadata answers {0}")]
+    Catalog(ErrorCode),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error("{0}")]
+    Other(String),
+    /// The replica, its log or its remote segments have changed, so the work has to be planned again.
+    #[error("the partition has changed meanwhile")]
+    Stale,
+}
+
+impl Service for Tiering {
+    fn start(self: Arc<Self>) {
+        let tasks = &self.cluster.tasks;
+        tasks.spawn(catalogs::run(Arc::clone(&self)));
+        tasks.spawn(store::run(Arc::clone(&self)));
+        tasks.spawn(schedule::run(Arc::clone(&self)));
+        tasks.spawn(cleanup::run(Arc::clone(&self)));
+        tasks.spawn(save::run(Arc::clone(&self)));
+        tasks.spawn(save::schemas::run(Arc::clone(&self)));
+    }
+
+    fn metrics(&self) -> Page {
+        self.remote.metrics.is_store_unusable.set(self.store_failure().is_some().into());
+        self.remote.metrics.page()
+    }
+}
+
+impl Tiering {
+    /// Returns `None` if the broker has no object store.
+    pub fn new(coordinators: &Arc<Coordinators>) -> Option<Arc<Tiering>> {
+        let cluster = &coordinators.cluster;
+        let replicas = &coordinators.replicas;
+        Some(Arc::new(Tiering {
+            remote: replicas.remote.clone()?,
+            client: cluster.topic_client("tiering"),
+            cluster: Arc::clone(cluster),
+            replicas: Arc::clone(replicas),
+            coordinators: Arc::clone(coordinators),
+            catalogs: Mutex::default(),
+            jobs: Mutex::default(),
+            store: Mutex::default(),
+            copied: Rate::default(),
+            compactions: AtomicU32::new(0),
+            warnings: LineLimit::default(),
+        }))
+    }
+
+    fn env(&self) -> &dyn Env {
+        &*self.cluster.env
+    }
+
+    /// Reads from the current settings.
+    fn setting<T>(&self, read: impl FnOnce(&TieringConfig) -> T) -> T {
+        read(&self.cluster.config.load().tier)
+    }
+
+    /// The time between two looks at what has changed.
+    fn tick(&self) -> Duration {
+        TICK_MAX.min(Duration::from_millis(self.setting(|tier| tier.task_interval_ms)))
+    }
+
+    /// `chronik.tier.settle.ms`.
+    fn settle(&self) -> Duration {
+        Duration::from_millis(self.setting(|tier| tier.settle_ms))
+    }
+
+    /// The pause after `failures` failures in a row.
+    fn backoff(&self, failures: u32) -> Duration {
+        let backoff = Backoff::from_millis(
+            self.setting(|tier| tier.backoff_ms),
+            self.setting(|tier| tier.backoff_max_ms),
+        );
+        backoff.after(failures.saturating_sub(1))
+    }
+
+    /// Logs that `what` has failed, in a few lines a minute for the whole node.
+    fn warn(&self, what: std::fmt::Arguments<'_>, failure: &Failure) {
+        if matches!(failure, Failure::Stale) {
+            return;
+        }
+        match self.warnings.take(self.env().elapsed() / 60) {
+            Some(left_out) => tracing::warn!(left_out, "{what} failed and will be tried again: {failure}"),
+            None => tracing::debug!("{what} failed and will be tried again: {failure}"),
+        }
+    }
+}
+
+/// Whether a topic with these overrides is tiered. The key has no default at the broker.
+fn is_tiered(overrides: &OrdMap<Name, Name>) -> bool {
+    overrides.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+}
+
+fn has_tiered_topic(state: &ClusterState) -> bool {
+    state.configs_of(ResourceKind::Topic).any(|(_, overrides)| is_tiered(overrides))
+}
+
+/// Whether a broker is registered as Chronik with an object store.
+fn is_chronik(state: &ClusterState, broker: NodeId) -> bool {
+    state.broker(broker).is_some_and(|broker| has_tier_feature(&broker.features))
+}
+
+fn are_all_chronik(state: &ClusterState) -> bool {
+    state.brokers().all(|broker| has_tier_feature(&broker.features))
+}

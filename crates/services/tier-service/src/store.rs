@@ -1,0 +1,222 @@
+//! Whether this broker may write to its store: it must be the cluster's, and it must take writes.
+//!
+//! An address proves nothing, since an empty mount point or a mistyped prefix answers too. The catalog therefore names
+//! the store's identity, and a broker looks for it before and after each upload, and before it deletes or saves.
+//!
+//! A failed upload counts as an outage only if a probe fails too. Otherwise it is the trouble of its partition alone.
+//! During an outage no upload is announced, so the metadata topic does not grow, and only [`run`] asks the store.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::replicas::replication::Key;
+use chronik_runtime::wait::unless;
+use chronik_tier::Record;
+use chronik_tier::bucket::{self, OWN_FOLDER, StoreId, identity_object};
+use uuid::Uuid;
+
+use super::job::Job;
+use super::{Failure, Tiering, is_chronik};
+
+/// How many of the catalog's segments are looked for in a store without an identity.
+const SAMPLE_MAX: usize = 16;
+/// The other brokers get this many attempts' time to leave their probes, before their absence is reported.
+const QUIET_ATTEMPTS: u32 = 3;
+/// How long a trial of the store may take.
+const TRIAL_TIME: Duration = Duration::from_secs(4);
+
+/// What this broker knows of its store.
+#[derive(Default)]
+pub(super) struct Health {
+    is_usable: bool,
+    /// Why it is not usable; `None` also before the first answer.
+    failure: Option<String>,
+    /// Whether an upload has failed since the last probe.
+    is_suspect: bool,
+    /// The replicas that get a job once it is usable.
+    waiting: BTreeSet<Key>,
+}
+
+/// Examines the store until it is usable, and again after each failure, or if the catalog names another identity.
+pub(super) async fn run(tiering: Arc<Tiering>) {
+    let proposal = StoreId(Uuid::from_u128(tiering.env().random()));
+    let mut failures = 0;
+    loop {
+        let mut pause = tiering.tick();
+        let is_suspect = std::mem::take(&mut tiering.store.lock().is_suspect);
+        let is_renamed = tiering.remote.named_store() != tiering.remote.confirmed_store();
+        if is_suspect || is_renamed || !tiering.is_store_usable() {
+            match tiering.examine_store(proposal, is_suspect).await {
+                Ok(()) => {
+                    failures = 0;
+                    tiering.resume();
+                }
+                Err(Failure::Stale) => {}
+                Err(failure) => {
+                    failures += 1;
+                    if failures > QUIET_ATTEMPTS || !matches!(failure, Failure::Unshared { .. }) {
+                        tiering.warn(format_args!("using the object store"), &failure);
+                        tiering.suspend(&failure);
+                        pause = tiering.backoff(failures);
+                    }
+                }
+            }
+        }
+        tiering.env().sleep(pause).await;
+    }
+}
+
+impl Job {
+    /// Whether the store takes uploads. If not, the replica gets a job as soon as it does.
+    pub(super) fn may_upload(&self) -> bool {
+        let mut health = self.tiering.store.lock();
+        if !health.is_usable {
+            health.waiting.insert((self.id.topic_id, self.id.index));
+        }
+        health.is_usable
+    }
+}
+
+impl Tiering {
+    /// Writes, reads, lists and deletes a small object. Nothing else asks the store before a topic is tiered.
+    ///
+    /// # Errors
+    /// Which of these failed, and why.
+    pub async fn try_store(&self) -> Result<(), String> {
+        let bucket = &self.remote.bucket;
+        // Trials that overlap must not delete each other's objects.
+        let name = format!("{OWN_FOLDER}trials/{}", Uuid::from_u128(self.env().random()));
+        let failed =
+            |verb: &'static str| move |error: bucket::Error| format!("cannot {verb} an object: {error}");
+        let trial = async {
+            bucket.put_object(&name, "\n".into()).await.map_err(failed("write"))?;
+            let read = bucket.get_object(&name).await.map_err(failed("read"));
+            let listed = bucket.list_objects(&name).await.map_err(failed("list"));
+            let deleted = bucket.delete_object(&name).await.map_err(failed("delete"));
+            read.and(listed).and(deleted)
+        };
+        let outcome = unless(trial, self.env().sleep(TRIAL_TIME)).await;
+        outcome.unwrap_or_else(|| Err(format!("it does not answer within {} seconds", TRIAL_TIME.as_secs())))
+    }
+
+    pub(super) fn is_store_usable(&self) -> bool {
+        self.store.lock().is_usable
+    }
+
+    /// Returns why the store cannot be used.
+    pub(super) fn store_failure(&self) -> Option<String> {
+        self.store.lock().failure.clone()
+    }
+
+    /// Asks the store whether it is still the cluster's. Uploads are suspended unless it is.
+    ///
+    /// Errors: `Stale` if it was not known to be; `WrongStore`; `Store`.
+    pub(super) async fn confirm_store(&self) -> Result<(), Failure> {
+        let id = self.remote.confirmed_store().ok_or(Failure::Stale)?;
+        self.find_identity(id).await.inspect_err(|failure| self.suspend(failure))
+    }
+
+    /// Has [`run`] find out whether an upload has failed because the store takes no writes.
+    pub(super) fn suspect_store(&self) {
+        self.store.lock().is_suspect = true;
+    }
+
+    fn suspend(&self, failure: &Failure) {
+        let mut health = self.store.lock();
+        health.is_usable = false;
+        health.failure = Some(failure.to_string());
+    }
+
+    fn resume(&self) {
+        let mut health = self.store.lock();
+        health.is_usable = true;
+        let has_failed = health.failure.take().is_some();
+        let waiting = std::mem::take(&mut health.waiting);
+        drop(health);
+        if has_failed {
+            tracing::info!("the object store can be used again");
+        }
+        for (topic_id, index) in waiting {
+            self.remote.touch(topic_id, index);
+        }
+    }
+
+    /// Errors: `Stale` while the catalog is loading; otherwise why the store cannot be used.
+    async fn examine_store(&self, proposal: StoreId, is_suspect: bool) -> Result<(), Failure> {
+        let id = match self.remote.named_store() {
+            Some(id) => id,
+            None => self.name_store(proposal).await?,
+        };
+        self.find_identity(id).await?;
+        if is_suspect || self.store_failure().is_some() {
+            self.probe().await?;
+        }
+        Ok(())
+    }
+
+    async fn find_identity(&self, id: StoreId) -> Result<(), Failure> {
+        let bucket = &self.remote.bucket;
+        let is_found = bucket.has_identity(id).await?;
+        self.remote.set_confirmed_store(is_found.then_some(id));
+        if is_found {
+            return Ok(());
+        }
+        bucket.counters().failures.inc();
+        Err(Failure::WrongStore(format!("the object {}{}", bucket.prefix(), identity_object(id))))
+    }
+
+    async fn probe(&self) -> Result<(), Failure> {
+        let topic = self.metadata_topic().ok_or(Failure::Stale)?;
+        Ok(self.remote.bucket.put_probe(topic, self.cluster.node_id()).await?)
+    }
+
+    /// Proposes this broker's store as the cluster's, given evidence that it is. Returns the identity that has won.
+    async fn name_store(&self, proposal: StoreId) -> Result<StoreId, Failure> {
+        let bucket = &self.remote.bucket;
+        let sample = self.remote.sample(SAMPLE_MAX).ok_or(Failure::Stale)?;
+        // The catalog has lost the record, but this broker remembers it.
+        if let Some(id) = self.remote.confirmed_store() {
+            self.write(&[Record::Store(id)]).await?;
+            return self.remote.named_store().ok_or(Failure::Stale);
+        }
+        let mut found = 0;
+        for segment in &sample {
+            found += usize::from(bucket.has_segment(segment).await?);
+        }
+        match sample.first() {
+            Some(segment) if found == 0 => {
+                return Err(Failure::WrongStore(format!(
+                    "its segments, such as {}",
+                    bucket.keys(segment)[0]
+                )));
+            }
+            Some(_) if found == sample.len() => {}
+            // A broker with another store finds what it has uploaded there itself.
+            _ => self.check_is_shared().await?,
+        }
+        bucket.add_identity(proposal, &self.cluster.cluster_id).await?;
+        self.write(&[Record::Store(proposal)]).await?;
+        let named = self.remote.named_store().ok_or(Failure::Stale)?;
+        if named != proposal {
+            bucket.delete_object(&identity_object(proposal)).await?;
+        }
+        Ok(named)
+    }
+
+    /// Checks that most of the running brokers that have a store have this one.
+    async fn check_is_shared(&self) -> Result<(), Failure> {
+        self.probe().await?;
+        let topic = self.metadata_topic().ok_or(Failure::Stale)?;
+        let probes = self.remote.bucket.list_probes(topic).await?;
+        let image = self.cluster.image();
+        let running =
+            image.state.brokers().filter(|broker| !broker.fenced && is_chronik(&image.state, broker.id));
+        let running: BTreeSet<_> = running.map(|broker| broker.id).collect();
+        let sharing = running.intersection(&probes).count();
+        if 2 * sharing > running.len() {
+            return Ok(());
+        }
+        Err(Failure::Unshared { sharing, brokers: running.len() })
+    }
+}

@@ -1,0 +1,434 @@
+//! Carries out one line of a script, and notes what it allows.
+//!
+//! | line | meaning |
+//! | --- | --- |
+//! | `chronik ...` | a command |
+//! | `elect`, `reassign` and so on | a request that no command sends (see `requests`) |
+//! | `load KIND TOPIC [GROUP]` | starts a client (see `load`) |
+//! | `load KIND SCHEDULE for TARGET` | starts a producer of records that are due later |
+//! | `pause GROUP` | its clients leave, until the next check |
+//! | `node N stop`, `kill`, `start` | |
+//! | `node N restart [KEY=VALUE]` | the line is added to its file, until the next check |
+//! | `node N replace`, `replace-disk` | all its log directories, or the second, are lost |
+//! | `fault NAME N` | one of the site's faults, at node N |
+//! | `wait MILLISECONDS` | |
+//! | `check` | ends a round |
+//! | `disaster` | the cluster is lost, and restored from its bucket |
+//!
+//! `as alice` or `as app` before a command, a request or a client names its user.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use chronik_admin::{Changes, Error};
+use chronik_config::{Scope, TableMode, find};
+use chronik_metadata::cluster::InternalTopic;
+use chronik_types::NodeId;
+
+use crate::excuses::{ALL, Excuse, SCHEMAS};
+use crate::ledger::{Job, Scheduled};
+use crate::load::read::{EARLIEST_LOCAL, Replica};
+use crate::operator::{BOUND, Operator, SECRET};
+use crate::settings::{Level, TARGET, TIERING, changes_in};
+use crate::site::User;
+use crate::terminal::Outcome;
+use crate::{load, requests};
+
+/// After this time the operator interrupts a command.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long the operator waits for other replicas to take over from a node whose disk he replaces.
+const TAKEOVER: Duration = Duration::from_secs(8);
+
+impl Operator {
+    /// Carries out a line of the script.
+    pub(crate) fn step(&mut self, line: &str) -> Result<()> {
+        self.coverage.steps += 1;
+        self.coverage.refused += u64::from(!self.act(line)?);
+        if let Ok(topics) = self.client.all_topics() {
+            self.topics = topics;
+        }
+        self.read_tables();
+        self.check_ends()
+    }
+
+    /// Carries out a line. Returns whether the cluster has accepted it.
+    pub(crate) fn act(&mut self, line: &str) -> Result<bool> {
+        self.site.note(&format!("> {line}"));
+        let line = self.expand(line);
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let (user, words) = match &words[..] {
+            ["as", "alice", words @ ..] => (User::Alice, words),
+            ["as", "app", words @ ..] => (User::App, words),
+            words => (User::Admin, words),
+        };
+        match *words {
+            ["load", kind, topic, ref rest @ ..] => {
+                let (group, target) = match rest {
+                    ["for", target] => (String::new(), Some((*target).to_owned())),
+                    group => (group.concat(), None),
+                };
+                let job = Job { kind: kind.into(), topic: topic.into(), group, target, user };
+                if job.is_queue() && self.ledger.lock().clients.iter().all(|it| it.job.group != job.group) {
+                    self.settings.settle(Level::Group(job.group.clone()));
+                }
+                load::start(&mut *self.site, &self.tasks, &self.terminals[&user], &self.ledger, job)?;
+            }
+            ["pause", group] => {
+                let clients = &mut self.ledger.lock().clients;
+                clients.iter_mut().filter(|it| it.job.group == group).for_each(|it| it.is_paused = true);
+            }
+            ["node", id, verb, ref lines @ ..] => return self.at_node(NodeId(id.parse()?), verb, lines),
+            ["fault", name, id] => {
+                let node = NodeId(id.parse()?);
+                self.round.has_faults = true;
+                self.round.faulty_disks.extend(name.starts_with("disk-").then_some(node));
+                match name {
+                    "clock" => self.excuses.give(Excuse::Jump, ALL),
+                    "disk-full" => self.excuses.give(Excuse::Outrun, ALL),
+                    _ => {}
+                }
+                self.site.inject(name, node);
+            }
+            ["wait", millis] => self.client.sleep(Duration::from_millis(millis.parse()?)),
+            ["check"] => self.check(false)?,
+            ["disaster"] => self.disaster()?,
+            _ => return self.request(user, words),
+        }
+        Ok(true)
+    }
+
+    fn expand(&self, line: &str) -> String {
+        let line = line.replace("$FILES", concat!(env!("CARGO_MANIFEST_DIR"), "/files"));
+        if !line.contains('$') {
+            return line;
+        }
+        self.site.variables().iter().fold(line, |line, (name, value)| line.replace(name, value))
+    }
+
+    /// Runs a command, of which the model notes nothing. `line` lacks the word `chronik`.
+    pub(crate) fn command(&mut self, user: User, line: &str) -> Outcome {
+        let line = self.expand(line);
+        let patience =
+            if line.starts_with("tier re") && !line.starts_with("tier recall") { BOUND } else { PATIENCE };
+        self.terminals[&user].run(&mut self.commands, &line.split_whitespace().collect::<Vec<_>>(), patience)
+    }
+
+    /// Runs a command or sends a request.
+    fn request(&mut self, user: User, words: &[&str]) -> Result<bool> {
+        let changes = changes_in(words);
+        if let ["chronik", "topic", "alter", topic, ..] | ["replace-settings", topic, ..] = words
+            && (words[0] != "chronik"
+                || changes.iter().any(|(key, to)| key == TIERING && to.as_deref() != Some("true")))
+        {
+            self.excuse_remote_records(topic);
+        }
+        let (words, outcome) = match words {
+            ["chronik", words @ ..] => (words, self.command(user, &words.join(" "))),
+            _ => {
+                let result = requests::send(&mut self.terminals[&user].client(), words)?;
+                (words, Outcome { output: String::new(), result: result.map_err(Into::into) })
+            }
+        };
+        if let Err(error) = &outcome.result {
+            self.site.note(&format!("  error: {:.300}", format!("{error:#}")));
+        }
+        if user == User::Alice {
+            ensure!(
+                !outcome.output.contains(&format!("of {SECRET}.")),
+                "rights: alice reads records of {SECRET}"
+            );
+            if is_forbidden(words) {
+                ensure!(outcome.result.is_err(), "rights: alice may `{}`", words.join(" "));
+                return Ok(false);
+            }
+        }
+        let cause = outcome.result.as_ref().err().and_then(|error| error.downcast_ref::<Error>());
+        let is_refused = matches!(cause, Some(Error::Refused { code, .. }) if !code.is_retriable());
+        self.note_settings(words, changes, outcome.result.is_ok(), is_refused)?;
+        self.note_words(words, &outcome)?;
+        Ok(outcome.result.is_ok())
+    }
+
+    fn note_settings(
+        &mut self,
+        words: &[&str],
+        changes: Changes,
+        is_accepted: bool,
+        is_refused: bool,
+    ) -> Result<()> {
+        let level = match *words {
+            ["topic", "create" | "alter", topic, ..] | ["replace-settings", topic, ..] => {
+                Level::Topic(topic.into())
+            }
+            ["group", "alter", group, ..] => Level::Group(group.into()),
+            ["config", "set", "--broker", id, ..] => Level::Broker(NodeId(id.parse()?)),
+            ["config", "set", ..] => Level::Cluster,
+            ["subscription", ..] => Level::Subscription,
+            _ => return Ok(()),
+        };
+        let is_new = words.get(1) == Some(&"create");
+        if is_accepted
+            && is_new
+            && !self.settings.checked.contains_key(&level)
+            && !self.settings.cleared.contains(&level)
+        {
+            let values = changes.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+            self.settings.checked.insert(level.clone(), values.collect());
+        }
+        if is_accepted && !is_new {
+            let scope = match level {
+                Level::Topic(_) => Scope::Topic,
+                Level::Group(_) => Scope::Group,
+                Level::Subscription => Scope::ClientMetrics,
+                _ => Scope::Broker,
+            };
+            let keys =
+                changes.iter().filter(|(_, value)| value.is_some()).filter_map(|(key, _)| find(scope, key));
+            self.coverage.keys.extend(keys.map(|key| (level.word(), key.name)));
+        }
+        // A creation whose first answer was lost is refused when it is repeated.
+        if !is_refused || is_new {
+            self.settings.cleared.extend((words[0] == "replace-settings").then(|| level.clone()));
+            self.settings.ask(level, changes);
+        }
+        Ok(())
+    }
+
+    /// Notes what a command or request allows, and how it is undone.
+    fn note_words(&mut self, words: &[&str], outcome: &Outcome) -> Result<()> {
+        match *words {
+            ["topic", "delete", topic, ..] => {
+                self.excuses.give(Excuse::Delete, topic);
+                self.settings.cleared.insert(Level::Topic(topic.into()));
+            }
+            ["apply", _, "--prefix", topic, "--prune", ..] => {
+                self.excuses.give(Excuse::Delete, topic);
+                self.settings.cleared.insert(Level::Topic(topic.into()));
+            }
+            // A queue's setting makes a share group of a name that a consumer is yet to use.
+            ["group", "alter", group, ..] if outcome.json()["created"] == true => {
+                let clients = &self.ledger.lock().clients;
+                if clients.iter().any(|it| it.job.group == group && !it.job.is_queue()) {
+                    self.excuses.give(Excuse::Move, group);
+                }
+            }
+            ["topic", "alter", topic, "--partitions", ..] => self.excuses.give(Excuse::Grow, topic),
+            ["topic", "trim", topic, "--before", offset, "--partition", partition, ..] => {
+                self.excuses.trim(topic, partition.parse()?, offset.parse()?);
+            }
+            ["schedule", verb @ ("cancel" | "deliver"), schedule, "--id", id, ..] => {
+                self.excuses.give(if verb == "cancel" { Excuse::Cancel } else { Excuse::Hurry }, id);
+                self.note_withdrawn(schedule, outcome);
+            }
+            ["table", "drop", topic, ..] => {
+                self.excuses.give(Excuse::Drop, &topic.replace('.', "_"));
+                self.settings.ask(Level::Topic(topic.into()), vec![(TableMode::KEY.to_owned(), None)]);
+            }
+            ["schedule", "cancel", schedule, "--aside", ..] => self.excuses.give(Excuse::Discard, schedule),
+            ["group", "deliver", group, ..] => self.excuses.give(Excuse::Hurry, group),
+            ["group", "reset" | "delete" | "delete-offsets" | "cancel", group, ..]
+            | ["group", "copy-offsets", _, group, ..]
+            | ["delete-share-offsets", group, ..] => {
+                self.excuses.give(Excuse::Move, group);
+            }
+            // It writes records again as they were, also those of aborted transactions.
+            ["group", "redrive", ..] => {
+                self.excuses.give(Excuse::Repeat, ALL);
+                self.excuses.give(Excuse::Tear, ALL);
+            }
+            ["elect", "unclean", topic] if !requests::was_not_needed(&outcome.result) => {
+                // A second one may bring back records at offsets that a queue has passed in the meantime.
+                if self.excuses.covers(Excuse::Lose, topic, 0) {
+                    self.excuses.give(Excuse::Revive, topic);
+                }
+                self.excuses.give(Excuse::Lose, topic);
+            }
+            ["move-replica", topic, ..] if outcome.result.is_ok() => {
+                self.ledger.lock().meet(topic, crate::ledger::Feature::Disks);
+            }
+            ["cluster", "unregister" | "resize", ..] => self.round.gives_up_replicas = true,
+            ["cluster", "features", "--downgrade", ..] => {
+                self.excuses.give(Excuse::Discard, ALL);
+                self.round.undo.push("chronik cluster features --upgrade --execute".to_owned());
+            }
+            ["transaction", "abort", "--partition", ..] => self.excuses.give(Excuse::Tear, ALL),
+            ["schema", "register", subject, file] => {
+                let Some(id) = outcome.json()["id"].as_i64() else { return Ok(()) };
+                let known = self.schemas.insert(id, file.to_owned()).unwrap_or_else(|| file.to_owned());
+                ensure!(
+                    known == file || self.may_have_lost_schemas(),
+                    "schemas: {known} and {file} both got the id {id}"
+                );
+                self.ledger.lock().schema_ids.insert(subject.to_owned(), id as i32);
+            }
+            ["schema", "delete", _, "--permanent", ..] => self.excuses.give(Excuse::Compact, SCHEMAS),
+            ["acl", "add", "app", ..] => {
+                self.round.restricts_app = true;
+                self.round.undo.push(format!("chronik acl delete {}", words[2..].join(" ")));
+            }
+            ["quota", "delete", ..] => self.ledger.lock().deleted_quotas += 1,
+            ["quota", "set", _, ref whom @ ..] => {
+                self.round.restricts_app = true;
+                self.round.undo.push(format!("chronik quota delete {}", whom.join(" ")));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Notes the records that a command says it has cancelled or delivered.
+    fn note_withdrawn(&self, schedule: &str, outcome: &Outcome) {
+        let scheduled = &mut self.ledger.lock().scheduled;
+        for named in outcome.json()["records"].as_array().into_iter().flatten() {
+            let record = scheduled.iter_mut().rfind(|Scheduled { sent, .. }| {
+                sent.topic == schedule
+                    && named["partition"] == sent.partition
+                    && sent.offset.is_some_and(|offset| named["offset"] == offset)
+            });
+            if let Some(record) = record.filter(|it| it.id.as_deref() == named["id"].as_str()) {
+                record.is_withdrawn = true;
+            }
+        }
+    }
+
+    /// Excuses the records that switching a topic's tiering off may delete: those that no replica has on its disk.
+    fn excuse_remote_records(&mut self, topic: &str) {
+        self.round.untiered.insert(topic.to_owned());
+        let is_moving = !requests::moving(&mut self.client).is_ok_and(|moving| moving.is_empty());
+        let wire = &mut self.wire;
+        wire.reset();
+        let starts = self.client.block_on(async {
+            let route = wire.route(topic).await.ok()?;
+            let mut starts = Vec::new();
+            for (partition, replicas) in (0..).zip(&route.partitions) {
+                let mut lowest = i64::MAX;
+                for address in replicas {
+                    let replica = Replica { route: &route, partition, address };
+                    lowest = lowest.min(wire.offset(replica, EARLIEST_LOCAL, false).await.ok()?);
+                }
+                starts.push((partition, lowest));
+            }
+            Some(starts)
+        });
+        match starts.filter(|_| !is_moving) {
+            Some(starts) => {
+                for (partition, start) in starts {
+                    self.excuses.trim(topic, partition, start);
+                }
+            }
+            None => self.excuses.give(Excuse::Expire, topic),
+        }
+    }
+
+    fn at_node(&mut self, node: NodeId, verb: &str, lines: &[&str]) -> Result<bool> {
+        ensure!(self.layout.nodes.contains_key(&node), "there is no node {node}");
+        match verb {
+            "stop" | "kill" => self.stop(node, verb == "stop"),
+            "start" => self.start(node).map_err(anyhow::Error::msg).context("start: the file is refused")?,
+            "restart" => {
+                self.stop(node, true);
+                let changes = changes_in(lines);
+                let file = self.round.files.entry(node).or_default();
+                let before = file.clone();
+                file.extend(changes.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
+                if let Err(reason) = self.start(node) {
+                    self.site.note(&format!("  error: {reason}"));
+                    self.round.files.insert(node, before);
+                    return self.at_node(node, "start", &[]).map(|_| false);
+                }
+                self.settings.ask(Level::File(node), changes);
+            }
+            "replace" => return self.replace(node, 0),
+            "replace-disk" => return self.replace(node, 1),
+            other => bail!("a node cannot {other}"),
+        }
+        Ok(true)
+    }
+
+    pub(crate) fn stop(&mut self, node: NodeId, is_clean: bool) {
+        if self.stopped.insert(node) {
+            self.site.stop(node, is_clean);
+        }
+    }
+
+    pub(crate) fn start(&mut self, node: NodeId) -> Result<(), String> {
+        if self.stopped.contains(&node) {
+            let mut extra = self.round.files.get(&node).cloned().unwrap_or_default();
+            extra.extend(
+                self.lost_dirs.get(&node).map(|ids| ("chronik.log.dirs.lost".to_owned(), ids.join(","))),
+            );
+            self.site.start(node, &extra)?;
+            self.stopped.remove(&node);
+        }
+        Ok(())
+    }
+
+    /// Kills a broker, empties its directories from the one with the index `first` on, and starts it. Only partitions
+    /// that no other replica takes over may lose records.
+    fn replace(&mut self, node: NodeId, first: usize) -> Result<bool> {
+        self.site.heal();
+        self.stop(node, false);
+        let mut dependent = None;
+        let _ = self.within(TAKEOVER, |operator| {
+            // Without a controller, the brokers' metadata may be out of date.
+            let quorum = chronik_admin::quorum::describe(&mut operator.client)?;
+            operator.client.sleep(Duration::from_millis(500));
+            ensure!(
+                quorum.leader != node && !operator.client.brokers()?.contains(&node),
+                "it is not fenced yet"
+            );
+            let needs_node =
+                |it: &chronik_admin::Partition| it.replicas.contains(&node.0) && it.leader.is_none();
+            let topics = operator
+                .client
+                .all_topics()?
+                .into_iter()
+                .filter(|topic| topic.partitions.iter().any(needs_node));
+            dependent = Some(topics.map(|topic| topic.name).collect::<Vec<_>>());
+            Ok(())
+        });
+        if let Some(dependent) = &dependent {
+            let ids = self.site.wipe(node, first);
+            if !dependent.is_empty() {
+                self.lost_dirs.entry(node).or_default().extend(ids);
+                self.round.gives_up_replicas = true;
+            }
+            for topic in dependent {
+                self.excuses.give(Excuse::Lose, topic);
+            }
+        }
+        self.at_node(node, "start", &[]).map(|_| dependent.is_some())
+    }
+
+    /// Fails if a node has ended for a reason that the documentation does not name.
+    pub(crate) fn check_ends(&mut self) -> Result<()> {
+        for (node, reason) in self.site.take_ends() {
+            let is_documented =
+                self.round.faulty_disks.contains(&node) || reason.contains("registration.timeout");
+            assert!(is_documented, "a node ends: node {node}: {reason}");
+        }
+        Ok(())
+    }
+}
+
+/// Whether the rights of [`User::Alice`] do not name all that a command or request changes or reads.
+fn is_forbidden(words: &[&str]) -> bool {
+    let is_secret = |name: &str| name == SECRET || name == format!("{SECRET}-value");
+    match *words {
+        _ if words.contains(&&*format!("{TARGET}={SECRET}")) => true,
+        ["topic", "create" | "alter" | "trim" | "delete", topic, ..]
+        | ["produce" | "replace-settings", topic, ..]
+        | ["tier", "recall", topic, ..] => {
+            is_secret(topic) || InternalTopic::find(topic, Some(SCHEMAS)).is_some()
+        }
+        ["topic", "describe", name, ..]
+        | ["consume", name, ..]
+        | ["table", "describe" | "verify" | "drop", name, ..]
+        | ["schema", "register" | "delete", name, ..] => is_secret(name),
+        ["cluster", "status" | "why" | "can-stop" | "features", ..] => words.contains(&"--downgrade"),
+        ["cluster" | "elect" | "reassign" | "move-replica" | "subscription", ..]
+        | ["config" | "quota", "set" | "delete", ..]
+        | ["acl" | "user", "add" | "delete", ..] => true,
+        _ => false,
+    }
+}

@@ -1,0 +1,83 @@
+//! The three places where an operator hears of trouble: `doctor`, the health page, and the alert rules.
+//!
+//! `chronik cluster status` stands for the console's health page, which has the same judge. A rule counts as firing if
+//! it would once its condition has lasted. Only the rules about the nodes' own state count: `doctor` judges neither
+//! Prometheus' scrapes nor how fast consumers are, and only warns of the records that a schedule has set aside.
+
+use crate::excuses::{ALL, Excuse};
+use crate::operator::Operator;
+use crate::site::User;
+
+const RULES: &str = include_str!("../../../../../deploy/prometheus/alerts.yml");
+/// The age in seconds at which a rule with a higher threshold counts as firing.
+const AGE_MAX: f64 = 10.0;
+/// What `doctor` finds on the machine where it runs.
+const OF_MACHINE: [&str; 2] = ["limits", "configuration"];
+
+/// What each place says; `None` if it is silent.
+pub(super) struct Alarms([(&'static str, Option<String>); 3]);
+
+impl Alarms {
+    pub(super) fn raised(self) -> Vec<String> {
+        self.0.into_iter().filter_map(|(place, says)| Some(format!("{place}: {}", says?))).collect()
+    }
+
+    pub(super) fn silent(self) -> Vec<&'static str> {
+        self.0.into_iter().filter(|(_, says)| says.is_none()).map(|(place, _)| place).collect()
+    }
+}
+
+impl Operator {
+    /// Looks at all three. `pages` has the metrics of the previous look, if any, and gets the new ones.
+    pub(super) fn alarms(&mut self, pages: &mut Vec<String>) -> Alarms {
+        let doctor = self.command(User::Admin, "doctor");
+        let findings = doctor.json().as_array().cloned().unwrap_or_default();
+        let is_wrong = |finding: &&serde_json::Value| {
+            finding["state"] == "wrong" && OF_MACHINE.iter().all(|about| finding["about"] != *about)
+        };
+        let wrong = findings.iter().find(is_wrong).map(|finding| finding["text"].to_string());
+        let wrong =
+            wrong.or(doctor.result.err().filter(|_| findings.is_empty()).map(|error| error.to_string()));
+        let status = self.command(User::Admin, "cluster status").result.err().map(|error| error.to_string());
+        let earlier = std::mem::replace(pages, self.site.metrics());
+        // A clock stays wrong. If it is behind by more than `retention.ms`, that does hold up the node's retention.
+        if self.excuses.covers(Excuse::Jump, ALL, 0) {
+            for page in pages.iter_mut() {
+                *page =
+                    page.split_inclusive('\n').filter(|line| !line.contains("future_timestamp")).collect();
+            }
+        }
+        let group = RULES.split("- name: ").find(|group| group.starts_with("chronik-nodes\n"));
+        let lines = group.expect("the rules have a group about nodes").lines();
+        let rules = lines.filter_map(|line| line.trim().strip_prefix("expr: "));
+        let mut rules = rules.filter(|rule| !rule.contains("chronik_schedule_aside_records"));
+        let rule = rules.find(|rule| fires(rule, &earlier, pages)).map(String::from);
+        Alarms([("doctor", wrong), ("the health page", status), ("the alert rules", rule)])
+    }
+}
+
+/// Evaluates a rule of the form `[sum|max|increase ..(]METRIC[)] > N` or `!= N`. Rules about trends never fire.
+fn fires(rule: &str, earlier: &[String], pages: &[String]) -> bool {
+    let Some(start) = rule.find("chronik_").filter(|_| !rule.contains(" / ") && !rule.contains("1h")) else {
+        return false;
+    };
+    let metric =
+        rule[start..].split(|c: char| !c.is_ascii_lowercase() && c != '_').next().unwrap_or_default();
+    let (rest, threshold) = rule.rsplit_once(' ').expect("a rule ends with its threshold");
+    let threshold: f64 = threshold.parse().expect("a rule ends with its threshold");
+    let sum = |pages| samples(pages, metric).sum::<f64>();
+    if rule.starts_with("increase") {
+        !earlier.is_empty() && sum(pages) - sum(earlier) > threshold
+    } else if rest.ends_with("!=") {
+        (sum(pages) - threshold).abs() > 0.5
+    } else if metric.ends_with("_age_seconds") || metric.ends_with("_lateness_seconds") {
+        samples(pages, metric).any(|age| age > threshold.min(AGE_MAX))
+    } else {
+        samples(pages, metric).any(|value| value > threshold)
+    }
+}
+
+fn samples<'a>(pages: &'a [String], metric: &'a str) -> impl Iterator<Item = f64> + 'a {
+    let lines = pages.iter().flat_map(|page| page.lines()).filter_map(move |line| line.strip_prefix(metric));
+    lines.filter(|rest| rest.starts_with([' ', '{'])).filter_map(|rest| rest.rsplit(' ').next()?.parse().ok())
+}

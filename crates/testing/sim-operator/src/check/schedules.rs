@@ -1,0 +1,387 @@
+//! A committed record of a schedule is pending until it is due, and then in the target: once, never early, as it was
+//! sent, in its key's partition, and behind those of its time that came before it. An aborted, replaced or cancelled
+//! record is in neither place.
+//!
+//! Some records are due long after the run, so a schedule that delivers the others is held up by none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use chronik_calls::schedule::{LISTED_MAX, NEVER, Pending, Query, Select};
+use chronik_calls::{Refusal, decode, encode};
+use chronik_types::{TopicId, java};
+use chronik_wire::messages::DescribeLogDirsRequest;
+
+use super::GRACE;
+use super::records::Log;
+use crate::excuses::{Excuse, Excuses};
+use crate::ledger::{Ending, Failure, Feature, Job, Ledger, Scheduled, Sent, When};
+use crate::load::producer::LARGE_BYTES;
+use crate::load::read::Found;
+use crate::load::schedule::note_arrivals;
+use crate::operator::{BOUND, Operator};
+use crate::settings::{Level, TARGET};
+
+/// A clock may tick between two readings.
+const ROUNDING_MS: i64 = 3;
+/// The settings with which a target may refuse an ordinary record, each with the broker's key.
+const LIMITS: [[&str; 2]; 5] = [
+    ["max.message.bytes", "message.max.bytes"],
+    ["segment.bytes", "log.segment.bytes"],
+    ["internal.segment.bytes", ""],
+    ["message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms"],
+    ["message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"],
+];
+
+/// What the leaders of a schedule list.
+#[derive(Default)]
+struct Listed {
+    id: TopicId,
+    /// By partition and offset.
+    pending: BTreeMap<(i32, i64), Pending>,
+}
+
+impl Operator {
+    /// Returns each schedule that has a producer, with its target.
+    pub(super) fn schedules(&self) -> BTreeSet<(String, String)> {
+        let jobs: Vec<Job> = self.ledger.lock().jobs(|_| true);
+        jobs.into_iter().filter_map(|job| Some((job.topic, job.target?))).collect()
+    }
+
+    /// Whether a topic has been the schedule of `target` throughout this round.
+    fn is_schedule(&self, schedule: &str, target: &str) -> bool {
+        self.settings.constant(&Level::Topic(schedule.to_owned()), TARGET, "") == Some(target)
+    }
+
+    /// Describes a schedule that has got records since `since`, and has no target for them.
+    pub(super) fn schedule_trouble(&self, since: Duration) -> Option<String> {
+        self.ledger.lock().clients.iter().filter(|client| client.served >= since).find_map(|client| {
+            let Job { topic, target, .. } = &client.job;
+            let is_missing = |target: &&String| self.topics.iter().all(|it| it.name != **target);
+            let target =
+                target.as_ref().filter(is_missing).filter(|target| self.is_schedule(topic, target))?;
+            Some(format!("the records of {topic} wait for {target}"))
+        })
+    }
+
+    pub(super) fn check_schedules(&mut self) -> Result<()> {
+        for (schedule, target) in self.schedules() {
+            let is_in_force = self.is_schedule(&schedule, &target);
+            if !is_in_force {
+                self.excuses.give(Excuse::Cancel, &schedule);
+            }
+            let may_refuse = LIMITS.iter().any(|keys| self.settings.may(&target, *keys, is_tight))
+                || ["chronik.key.validation", "chronik.value.validation"]
+                    .iter()
+                    .any(|key| self.settings.may(&target, [key; 2], |value| value != "off"));
+            if may_refuse {
+                self.excuses.give(Excuse::Refuse, &target);
+            }
+            let since_ms = self.wire.env.now().0;
+            self.within(BOUND, |operator| {
+                if operator.wire.env.now().0 > since_ms + GRACE.as_millis() as i64 {
+                    operator.remedy()?;
+                }
+                operator.check_schedule(&schedule, &target, is_in_force, since_ms)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// What was due at `since_ms` must have arrived.
+    fn check_schedule(
+        &mut self,
+        schedule: &str,
+        target: &str,
+        is_in_force: bool,
+        since_ms: i64,
+    ) -> Result<()> {
+        let listed = if is_in_force { self.list(schedule)? } else { Listed::default() };
+        let (target_id, logs) = self.read_topic(target, false)?;
+        let now = self.wire.env.now();
+        let ledger = &mut *self.ledger.lock();
+        for log in &logs {
+            note_arrivals(ledger, target_id, log.partition, &log.records, now);
+        }
+        let stamps = ["message.timestamp.type", "log.message.timestamp.type"];
+        let judge = Judge {
+            ledger,
+            excuses: &self.excuses,
+            schedule,
+            target,
+            logs: &logs,
+            since_ms,
+            now_ms: now.0,
+            error_ms: self.site.clock_error_ms() + ROUNDING_MS,
+            may_restamp: self.settings.may(target, stamps, |value| value == "LogAppendTime"),
+        };
+        logs.iter().try_for_each(|log| judge.check_log(log))?;
+        let mut has_delivered = false;
+        for (number, record) in
+            ledger.scheduled.iter().enumerate().filter(|(_, it)| it.sent.topic == schedule)
+        {
+            let checked = judge.check_arrivals(record).and_then(|()| judge.check_kept(record, &listed));
+            checked.map_err(|error| anyhow!("{error}: {}", describe(number, record)))?;
+            has_delivered |= record.sent.round == ledger.round && !record.arrivals.is_empty();
+        }
+        if has_delivered {
+            ledger.meet(schedule, Feature::Schedules);
+            ledger.meet(target, Feature::Schedules);
+        }
+        Ok(())
+    }
+
+    fn list(&mut self, schedule: &str) -> Result<Listed> {
+        let wire = &mut self.wire;
+        wire.reset();
+        let listed = self.client.block_on(async {
+            let route = wire.route(schedule).await?;
+            let mut pending = BTreeMap::new();
+            for (partition, leader) in route.leaders() {
+                let topic = schedule.to_owned();
+                let query = Query::Pending { topic, partition, select: Select::From(0), limit: LISTED_MAX };
+                let queue_query = encode(&chronik_calls::Query::Schedule(query));
+                let request = DescribeLogDirsRequest { queue_query, ..Default::default() };
+                let reply = decode(&wire.call(leader, 4, request).await?.queue_reply);
+                let reply: Result<Vec<Pending>, Refusal> = reply.flatten();
+                let records = reply.map_err(|refusal| Failure::Lost(refusal.message))?;
+                pending.extend(records.into_iter().map(|record| ((partition, record.offset), record)));
+            }
+            Ok(Listed { id: route.id, pending })
+        });
+        listed
+            .map_err(|failure: Failure| anyhow!("{failure}"))
+            .with_context(|| format!("unreadable: {schedule}"))
+    }
+}
+
+/// Whether a limit in bytes or milliseconds may be reached by an ordinary record.
+fn is_tight(value: &str) -> bool {
+    value.parse().is_ok_and(|limit: i64| limit <= 1000)
+}
+
+fn describe(number: usize, record: &Scheduled) -> String {
+    let Scheduled { sent, when, id, sent_ms, acknowledged_ms, arrivals, .. } = record;
+    format!(
+        "record {number} at {}-{}@{:?} (round {}, transaction {:?}, id {id:?}), due {when:?}, sent at {sent_ms}, \
+         acknowledged at {acknowledged_ms:?}, found at {arrivals:?}",
+        sent.topic, sent.partition, sent.offset, sent.round, sent.transaction
+    )
+}
+
+struct Judge<'a> {
+    ledger: &'a Ledger,
+    excuses: &'a Excuses,
+    schedule: &'a str,
+    target: &'a str,
+    logs: &'a [Log],
+    since_ms: i64,
+    now_ms: i64,
+    /// By how much two clocks may differ.
+    error_ms: i64,
+    /// Whether the target's leader may have replaced the times of delivery with its own.
+    may_restamp: bool,
+}
+
+impl Judge<'_> {
+    fn check_log(&self, log: &Log) -> Result<()> {
+        let mut last_of_time = BTreeMap::new();
+        for (number, found) in log.records.iter().filter_map(|found| Some((found.scheduled()?, found))) {
+            let record = &self.ledger.scheduled[number];
+            let sent = &record.sent;
+            // `group redrive` writes a record again, with headers of its own.
+            if self.excuses.covers(Excuse::Repeat, self.target, sent.round) {
+                continue;
+            }
+            let checked = self.check_found(record, found, log.partition);
+            checked.map_err(|error| anyhow!("{error}: {}", describe(number, record)))?;
+            if let (When::At(due_ms), Some(offset)) = (record.when, sent.offset)
+                && !self.may_repeat(record)
+                && !self.may_be_refused(record)
+                && !self.covers(Excuse::Hurry, record)
+            {
+                let before = last_of_time.insert((sent.topic_id, sent.partition, due_ms), offset);
+                ensure!(
+                    before <= Some(offset),
+                    "overtaken: offset {before:?} is before {}",
+                    describe(number, record)
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn check_found(&self, record: &Scheduled, found: &Found, partition: i32) -> Result<()> {
+        let sent = &record.sent;
+        ensure!(
+            found.key == sent.key && found.value == sent.value && found.headers.len() == 1,
+            "changed: the target has another key or value, or the headers {:?}",
+            found.headers
+        );
+        let count = self.logs.len() as i32;
+        let fewest = if self.excuses.covers(Excuse::Grow, self.target, sent.round) { 1 } else { count };
+        ensure!(
+            sent.key.is_empty() || (fewest..=count).any(|it| java::partition_of(&sent.key, it) == partition),
+            "misplaced: its key belongs in another of {count} partitions"
+        );
+        let error_ms = if self.may_restamp || sent.round < self.ledger.round { self.error_ms } else { 0 };
+        ensure!(
+            self.covers(Excuse::Hurry, record) || found.timestamp_ms + error_ms >= self.due_ms_min(record),
+            "early: it has the time {}",
+            found.timestamp_ms
+        );
+        Ok(())
+    }
+
+    /// Checks what any reader of the target has found.
+    fn check_arrivals(&self, record: &Scheduled) -> Result<()> {
+        let Some(first_ms) = record.arrivals.values().min() else { return Ok(()) };
+        ensure!(record.when != When::Never, "cancelled: a cancellation has arrived");
+        ensure!(!self.is_aborted(record), "aborted: it has arrived, and was never committed");
+        let topics: BTreeSet<_> = record.arrivals.keys().map(|place| place.topic_id).collect();
+        ensure!(
+            record.arrivals.len() == topics.len() || self.may_repeat(record),
+            "repeated: it has arrived twice"
+        );
+        if self.covers(Excuse::Hurry, record) {
+            return Ok(());
+        }
+        let due_ms = self.due_ms_min(record);
+        ensure!(first_ms + self.error_ms >= due_ms, "early: a reader has got it");
+        // A record takes effect only once the transactions up to it have ended, which may be at any time later.
+        let is_in_time = |it: &Scheduled| {
+            it.acknowledged_ms.is_some_and(|at| at + self.error_ms < due_ms)
+                && self.ledger.scheduled.iter().all(|other| other.sent.transaction.is_none())
+        };
+        let replacement = self.successors(record).find(|it| self.replaces(it, record) && is_in_time(it));
+        ensure!(
+            replacement.is_none(),
+            "replaced: it has arrived, in spite of offset {:?}",
+            replacement.and_then(|it| it.sent.offset)
+        );
+        Ok(())
+    }
+
+    /// Checks that a record is pending for as long as it should be, and no longer.
+    fn check_kept(&self, record: &Scheduled, listed: &Listed) -> Result<()> {
+        let sent = &record.sent;
+        let is_known = sent.topic_id == listed.id
+            && record.acknowledged_ms.is_some_and(|at| at < self.since_ms)
+            && !self.covers(Excuse::Lose, record)
+            && (sent.is_sent_by_id || !self.covers(Excuse::Delete, record));
+        let Some(offset) = sent.offset.filter(|_| is_known && record.when != When::Never) else {
+            return Ok(());
+        };
+        let may_be_due = self.due_ms_min(record) <= self.now_ms + self.error_ms;
+        match listed.pending.get(&(sent.partition, offset)) {
+            Some(_) if self.is_aborted(record) => bail!("aborted: it is pending, and was never committed"),
+            // It was due, so its id no longer names it.
+            Some(Pending { due_ms: NEVER, refusal, .. }) => {
+                ensure!(
+                    self.may_be_refused(record),
+                    "set aside: the target can take it, but says {refusal:?}"
+                );
+            }
+            Some(_)
+                if self.successors(record).any(|it| {
+                    self.replaces(it, record) && it.acknowledged_ms.is_some_and(|at| at < self.since_ms)
+                }) =>
+            {
+                bail!("replaced: it is still pending")
+            }
+            Some(_) if record.is_withdrawn && !self.logs.is_empty() && !self.may_repeat(record) => {
+                bail!("cancelled: a command has cancelled or delivered it, and it is still pending")
+            }
+            Some(pending) => ensure!(
+                pending.due_ms + self.error_ms >= self.since_ms || self.logs.is_empty(),
+                "late: it is still pending at {}",
+                self.now_ms
+            ),
+            None => ensure!(
+                !record.arrivals.is_empty()
+                    || !self.is_committed(record)
+                    || self.covers(Excuse::Cancel, record)
+                    || self.covers(Excuse::Discard, record) && self.may_be_refused(record)
+                    || self.successors(record).any(|it| !self.is_aborted(it))
+                    || (may_be_due || self.covers(Excuse::Hurry, record))
+                        && self.may_have_left_target(record),
+                "lost: it is neither pending nor in the target"
+            ),
+        }
+        Ok(())
+    }
+
+    /// Returns the earliest time at which a record may be due, by its leader's clock.
+    fn due_ms_min(&self, record: &Scheduled) -> i64 {
+        match record.when {
+            When::At(due_ms) => due_ms,
+            // A batch that is sent again may be stored again, with a later time.
+            When::After(delay_ms) => {
+                let appended_ms = record.appended_ms.filter(|_| !self.may_repeat(record));
+                appended_ms.unwrap_or(record.sent_ms - self.error_ms) + delay_ms
+            }
+            When::Never => NEVER,
+        }
+    }
+
+    /// Returns the records that have the id of `record`, and may be behind it in its partition.
+    fn successors<'a>(&'a self, record: &'a Scheduled) -> impl Iterator<Item = &'a Scheduled> {
+        self.ledger.scheduled.iter().filter(move |other| {
+            let offsets = other.sent.offset.zip(record.sent.offset);
+            record.id.is_some()
+                && (&other.id, other.sent.partition) == (&record.id, record.sent.partition)
+                && !std::ptr::eq(*other, record)
+                && (offsets.is_none_or(|(its, own)| its > own) || self.may_repeat(other))
+        })
+    }
+
+    /// Whether it is certain that a successor has taken the place of `record`.
+    fn replaces(&self, successor: &Scheduled, record: &Scheduled) -> bool {
+        successor.sent.topic_id == record.sent.topic_id
+            && record.sent.offset.is_some_and(|offset| successor.sent.offset > Some(offset))
+            && self.is_committed(successor)
+            && !self.may_repeat(record)
+    }
+
+    fn is_committed(&self, record: &Scheduled) -> bool {
+        self.ledger.ending(&record.sent) == Ending::Committed && !self.may_be_torn(record)
+    }
+
+    fn is_aborted(&self, record: &Scheduled) -> bool {
+        self.ledger.ending(&record.sent) == Ending::Uncommitted && !self.may_be_torn(record)
+    }
+
+    fn may_be_torn(&self, record: &Scheduled) -> bool {
+        record.sent.transaction.is_some() && self.excuses.may_be_torn(self.schedule, record.sent.round)
+    }
+
+    fn may_repeat(&self, record: &Scheduled) -> bool {
+        self.covers(Excuse::Repeat, record)
+            || self.excuses.may_have_lost(self.schedule, record.sent.round)
+            || self.excuses.covers(Excuse::Lose, self.target, record.sent.round)
+    }
+
+    fn may_be_refused(&self, Scheduled { sent, .. }: &Scheduled) -> bool {
+        sent.key.is_empty()
+            || sent.value.as_ref().is_some_and(|value| value.len() > LARGE_BYTES)
+            || self.excuses.covers(Excuse::Refuse, self.target, sent.round)
+    }
+
+    fn may_have_left_target(&self, record: &Scheduled) -> bool {
+        let is_trimmed = |log: &Log| {
+            log.start > 0
+                && (self.excuses.covers(Excuse::Expire, self.target, record.sent.round)
+                    || self.excuses.floor(self.target, log.partition) > 0)
+        };
+        let Sent { key, round, .. } = &record.sent;
+        // The cleaner removes the records without a key, which the target took before it was compacted.
+        let is_cleaned = key.is_empty() && self.excuses.covers(Excuse::Compact, self.target, *round);
+        is_cleaned || self.excuses.may_have_lost(self.target, *round) || self.logs.iter().any(is_trimmed)
+    }
+
+    fn covers(&self, excuse: Excuse, record: &Scheduled) -> bool {
+        let mut subjects = record.id.as_deref().into_iter().chain([self.schedule]);
+        subjects.any(|subject| self.excuses.covers(excuse, subject, record.sent.round))
+    }
+}

@@ -1,0 +1,191 @@
+//! Takes back what the operator has changed in a round, and applies the documented remedies for what he has broken.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result, ensure};
+use chronik_admin::{Changes, Owner, Source};
+use chronik_config::{TableConfig, TableMode};
+use chronik_metadata::cluster::InternalTopic;
+use chronik_types::ErrorCode;
+
+use crate::draw::{DEAD_LETTER_SETTINGS, DEAD_LETTERS, FEATURES, QUEUE_SETTINGS};
+use crate::excuses::{CATALOG, Excuse, SCHEMAS};
+use crate::ledger::{Failure, Status};
+use crate::operator::{BOUND, Operator};
+use crate::requests::moving;
+use crate::settings::{Level, Overrides, TIERING};
+use crate::site::User;
+
+impl Operator {
+    pub(super) fn undo(&mut self) -> Result<()> {
+        self.site.note("the changes of this round are undone");
+        self.ledger.lock().clients.iter_mut().for_each(|client| client.is_paused = false);
+        for (node, lines) in std::mem::take(&mut self.round.files) {
+            if !lines.is_empty() {
+                self.stop(node, true);
+            }
+        }
+        for node in self.stopped.clone() {
+            self.act(&format!("node {node} start"))?;
+        }
+        let undo_all = |operator: &mut Operator| {
+            operator.restart_for_disks()?;
+            moving(&mut operator.client)?;
+            for line in std::mem::take(&mut operator.round.undo) {
+                // What has nothing to undo is refused too, so only a cluster that does not answer is asked again.
+                if !operator.act(&line)? && moving(&mut operator.client).is_err() {
+                    operator.round.undo.push(line);
+                }
+            }
+            ensure!(operator.round.undo.is_empty(), "{:?} fail", operator.round.undo);
+            operator.undo_settings()
+        };
+        self.within(BOUND, undo_all).context("cannot be undone")
+    }
+
+    fn undo_settings(&mut self) -> Result<()> {
+        let mut failed = Vec::new();
+        for (level, now) in self.overrides()? {
+            let changes = self.to_undo(&level, &now);
+            // A feature that was switched meanwhile may rule the former value out.
+            let removals = changes.iter().map(|(key, _)| (key.clone(), None)).collect();
+            if !changes.is_empty()
+                && !self.act(&level.step(&changes))?
+                && !self.act(&level.step(&removals))?
+            {
+                failed.extend(
+                    changes
+                        .iter()
+                        .filter(|(key, _)| now.contains_key(key))
+                        .map(|(key, _)| format!("{key} of {level:?}")),
+                );
+            }
+        }
+        ensure!(failed.is_empty(), "{failed:?} cannot be set back");
+        for (_, target) in self.schedules() {
+            if self.topics.iter().all(|topic| topic.name != target) {
+                self.act(&format!("chronik topic create {target} --if-not-exists"))?;
+            }
+        }
+        if self.excuses.has(Excuse::Delete, DEAD_LETTERS) {
+            self.act(&format!("chronik topic create {DEAD_LETTERS} --if-not-exists"))?;
+            self.act(&format!(
+                "chronik topic alter {DEAD_LETTERS} {}",
+                DEAD_LETTER_SETTINGS.replace("--config", "--set")
+            ))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the changes that take a level from its overrides `now` back to those of the last check.
+    fn to_undo(&self, level: &Level, now: &BTreeMap<String, String>) -> Changes {
+        let before = self.settings.checked.get(level);
+        let topic = if let Level::Topic(name) = level { Some(name.as_str()) } else { None };
+        let internal = topic.and_then(|name| InternalTopic::find(name, Some(SCHEMAS)));
+        // What brokers and commands create has settings that nobody has asked for.
+        let is_recreated = internal.is_some() && self.settings.cleared.contains(level);
+        let is_new = topic.is_some() && (before.is_none() || is_recreated);
+        let was_asked =
+            |key: &str| self.settings.asked.get(level).is_some_and(|all| all.iter().any(|(it, _)| it == key));
+        let lasts = |key: &str| {
+            let setting = format!("{key}={}", now.get(key).map_or("", String::as_str));
+            match (internal, topic) {
+                (Some(internal), _) => {
+                    internal.pinned.iter().any(|(pinned, _)| *pinned == key) || key == TIERING
+                }
+                (None, Some(DEAD_LETTERS)) => key == TIERING,
+                (None, Some(_)) => {
+                    [TIERING, TableMode::KEY, TableConfig::ORIGIN].contains(&key)
+                        || FEATURES.iter().flat_map(|all| all.split(' ')).any(|it| it == setting)
+                }
+                (None, None) => QUEUE_SETTINGS.contains(&&*setting),
+            }
+        };
+        let keys: BTreeSet<&String> = now.keys().chain(before.into_iter().flat_map(BTreeMap::keys)).collect();
+        let changes = keys.into_iter().filter(|key| !lasts(key) && (!is_new || was_asked(key)));
+        let changes = changes.map(|key| (key.clone(), before.and_then(|all| all.get(key)).cloned()));
+        changes.filter(|(key, value)| now.get(key) != value.as_ref()).collect()
+    }
+
+    /// Reads the overrides of all levels.
+    pub(crate) fn overrides(&mut self) -> Result<Overrides> {
+        self.topics = self.client.all_topics()?;
+        let mut levels = vec![(Level::Cluster, Owner::AllBrokers, Source::AllBrokers)];
+        for name in self.topics.iter().map(|topic| &topic.name) {
+            levels.push((Level::Topic(name.clone()), Owner::Topic(name.clone()), Source::Topic));
+        }
+        let mut groups: BTreeSet<String> = self.client.configured_groups()?.into_iter().collect();
+        groups.extend(
+            self.settings
+                .checked
+                .keys()
+                .filter_map(|level| if let Level::Group(name) = level { Some(name.clone()) } else { None }),
+        );
+        levels.extend(
+            groups.into_iter().map(|name| (Level::Group(name.clone()), Owner::Group(name), Source::Group)),
+        );
+        levels.extend(
+            self.layout
+                .brokers()
+                .into_iter()
+                .map(|id| (Level::Broker(id), Owner::Broker(id), Source::Broker)),
+        );
+        let mut overrides = Overrides::new();
+        for (level, owner, source) in levels {
+            let own = self.client.settings(&owner)?.into_iter().filter(|setting| setting.source == source);
+            overrides.insert(
+                level,
+                own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect(),
+            );
+        }
+        Ok(overrides)
+    }
+
+    /// Restarts the brokers that have a failed directory or log after a disk fault.
+    fn restart_for_disks(&mut self) -> Result<()> {
+        for node in self.round.faulty_disks.clone() {
+            let storage = self.client.brokers().and_then(|_| self.client.storage(Some(node)));
+            if storage.is_ok_and(|it| !it.unserved.is_empty() || it.dirs.iter().any(|dir| dir.is_offline)) {
+                self.act(&format!("node {node} restart"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Does what the documentation tells an operator who has given up data. Without such a word, it does nothing.
+    pub(super) fn remedy(&mut self) -> Result<()> {
+        self.restart_for_disks()?;
+        self.settings_excuse();
+        for topic in self.topics.clone() {
+            if self.round.gives_up_replicas
+                && topic.partitions.iter().any(|partition| partition.leader.is_none())
+            {
+                self.act(&format!("elect unclean {}", topic.name))?;
+            }
+        }
+        // Offsets that are committed after a share group's deletion make a consumer group of that name.
+        let is_displaced = |client: &&Status| matches!(client.failure, Some((at, Failure::Refused(_, ErrorCode::GroupIdNotFound))) if at > client.served);
+        let displaced: Vec<_> =
+            self.ledger.lock().clients.iter().filter(is_displaced).map(|it| it.job.group.clone()).collect();
+        for group in displaced {
+            if self.excuses.has(Excuse::Move, &group) {
+                self.act(&format!("chronik group delete {group}"))?;
+            }
+        }
+        if self.excuses.has(Excuse::Lose, CATALOG) {
+            self.act("chronik tier rebuild --url $STORE")?;
+        }
+        if self.topics.iter().any(|topic| self.excuses.may_be_torn(&topic.name, 0)) {
+            for open in self.command(User::Admin, "transaction why").json().as_array().into_iter().flatten() {
+                let topic = open["topic"].as_str().unwrap_or_default();
+                if open["hanging"] == true && self.excuses.may_be_torn(topic, 0) {
+                    let [partition, offset] = [&open["partition"], &open["startOffset"]];
+                    self.act(&format!(
+                        "chronik transaction abort --partition={topic}-{partition} --start-offset {offset}"
+                    ))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

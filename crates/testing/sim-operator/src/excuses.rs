@@ -1,0 +1,108 @@
+//! What the operator's own words allow. Without an excuse, whatever was acknowledged must stay as it is.
+//!
+//! An excuse covers what was written until the end of the round in which it was last given.
+
+use std::collections::BTreeMap;
+
+use chronik_metadata::cluster::{REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC};
+
+/// Stands for every topic and group.
+pub(crate) const ALL: &str = "*";
+pub(crate) const OFFSETS: &str = "__consumer_offsets";
+pub(crate) const TRANSACTIONS: &str = "__transaction_state";
+pub(crate) const SHARE_STATE: &str = "__share_group_state";
+pub(crate) const SCHEMAS: &str = "_schemas";
+pub(crate) const CATALOG: &str = REMOTE_LOG_METADATA_TOPIC;
+pub(crate) const TABLES: &str = TABLES_TOPIC;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Excuse {
+    /// The topic's oldest records may be gone.
+    Expire,
+    /// A record may be gone if a later one has its key, and so may a tombstone.
+    Compact,
+    /// Any record may be gone: an unclean election, a lost only copy, or a fault while syncs were relaxed.
+    Lose,
+    /// Records that were lost may be back.
+    Revive,
+    /// The topic may be gone.
+    Delete,
+    /// A retried batch may be stored twice.
+    Repeat,
+    /// A transaction may hang, or end otherwise than its producer was told.
+    Tear,
+    /// The group's offsets may have moved.
+    Move,
+    /// The group's rejected records may lack their dead letters, or the schedule may lack what it has set aside.
+    Discard,
+    /// A record of the group, or with that `deliver-id`, may come before its time.
+    Hurry,
+    /// The group may deliver a key's records out of order.
+    Reorder,
+    /// A node's clock has jumped.
+    Jump,
+    /// The pending records of the schedule, or with that `deliver-id`, may never arrive.
+    Cancel,
+    /// The topic may refuse any record of its schedule for good.
+    Refuse,
+    /// The topic may have got more partitions.
+    Grow,
+    /// Retention and compaction may not have waited for the topic's table.
+    Outrun,
+    /// The topic's append table may have dropped old rows.
+    Outdate,
+    /// The topic's table may have left out the records that it cannot decode.
+    Skip,
+    /// The table of this name may be gone.
+    Drop,
+    /// The topic may be restored, with fewer records than its table has.
+    Restore,
+}
+
+#[derive(Default)]
+pub(crate) struct Excuses {
+    /// The current round.
+    pub(crate) round: u32,
+    last: BTreeMap<(Excuse, String), u32>,
+    /// The offset below which a partition's records may be gone.
+    floors: BTreeMap<(String, i32), i64>,
+}
+
+impl Excuses {
+    pub(crate) fn give(&mut self, excuse: Excuse, subject: &str) {
+        self.last.insert((excuse, subject.to_owned()), self.round);
+    }
+
+    /// Whether the excuse covers what was written in `round`.
+    pub(crate) fn covers(&self, excuse: Excuse, subject: &str, round: u32) -> bool {
+        [subject, ALL]
+            .iter()
+            .any(|name| self.last.get(&(excuse, (*name).to_owned())).is_some_and(|last| *last >= round))
+    }
+
+    /// Whether the excuse was given in this round.
+    pub(crate) fn has(&self, excuse: Excuse, subject: &str) -> bool {
+        self.covers(excuse, subject, self.round)
+    }
+
+    /// Whether a topic may have lost records of `round` other than by retention and compaction.
+    pub(crate) fn may_have_lost(&self, topic: &str, round: u32) -> bool {
+        self.covers(Excuse::Lose, topic, round) || self.covers(Excuse::Delete, topic, round)
+    }
+
+    /// Whether the transactions of `round` in a topic may be torn.
+    pub(crate) fn may_be_torn(&self, topic: &str, round: u32) -> bool {
+        self.covers(Excuse::Tear, topic, round)
+            || self.covers(Excuse::Lose, topic, round)
+            || self.may_have_lost(TRANSACTIONS, round)
+    }
+
+    pub(crate) fn trim(&mut self, topic: &str, partition: i32, offset: i64) {
+        let floor = self.floors.entry((topic.to_owned(), partition)).or_default();
+        *floor = offset.max(*floor);
+    }
+
+    pub(crate) fn floor(&self, topic: &str, partition: i32) -> i64 {
+        self.floors.get(&(topic.to_owned(), partition)).copied().unwrap_or(0)
+    }
+}

@@ -1,0 +1,78 @@
+//! The operator at random, with all features at once. `chronik_sim_operator` has the steps and the model, and this is the
+//! cluster that they run on.
+
+mod platform;
+mod site;
+
+use anyhow::Result;
+use chronik_runtime::PlantedFault;
+use chronik_sim_operator::{Focus, Length, Report, Script};
+
+use self::site::SimSite;
+use crate::cluster::Tally;
+use crate::journal;
+use crate::world::World;
+
+/// Runs the script that the seed draws.
+///
+/// # Errors
+/// None: a violation is returned as such.
+pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, planted, tally, Focus::All))
+}
+
+/// Runs a script that is only about pauses, order by key and schedules, and so costs less.
+///
+/// # Errors
+/// None: a violation is returned as such.
+pub fn run_queues(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, planted, tally, Focus::Queues))
+}
+
+/// Runs a script that is only about the table of one topic, and so costs less.
+///
+/// # Errors
+/// None: a violation is returned as such.
+pub fn run_tables(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, planted, tally, Focus::Tables))
+}
+
+/// Returns the focus of the scenario with this name, if it is one of these.
+pub fn focus_of(name: &str) -> Option<Focus> {
+    match name {
+        "operator" => Some(Focus::All),
+        "queues" => Some(Focus::Queues),
+        "tables" => Some(Focus::Tables),
+        _ => None,
+    }
+}
+
+/// Runs a script: a step on each line, and comments that begin with `#`. The seed decides the timing.
+pub fn replay(text: &str, seed: u64, planted: Option<PlantedFault>, echo: bool) -> Report {
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    journal::begin(echo);
+    run_in(&World::new(seed), planted, Script::Given(lines.map(String::from).collect()))
+}
+
+/// Returns the shortest script that was found to fail as the seed does.
+pub fn shrink(seed: u64, focus: Focus, planted: Option<PlantedFault>) -> Report {
+    journal::begin(false);
+    let failed = run_in(&World::new(seed), planted, drawn(seed, focus));
+    chronik_sim_operator::shrink(failed, |lines| replay(&lines.join("\n"), seed, planted, false))
+}
+
+fn run_drawn(world: &World, planted: Option<PlantedFault>, tally: &mut Tally, focus: Focus) -> Vec<String> {
+    let report = run_in(world, planted, drawn(world.seed(), focus));
+    tally.operator = report.coverage;
+    report.violation.into_iter().collect()
+}
+
+fn drawn(seed: u64, focus: Focus) -> Script {
+    // With few features, only some seeds need a second round, which a disaster may precede.
+    let rounds = if focus != Focus::All && seed % 4 != 3 { 1 } else { 2 };
+    Script::Drawn { seed, length: Length::Rounds(rounds), focus }
+}
+
+fn run_in(world: &World, planted: Option<PlantedFault>, script: Script) -> Report {
+    chronik_sim_operator::run(script, |layout| Ok(Box::new(SimSite::new(world, layout, planted)?)))
+}

@@ -1,0 +1,300 @@
+//! The simulated cluster, as the operator sees its machines.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::Result;
+use chronik_admin::platform::Platform;
+use chronik_client::Address;
+use chronik_config::{Finding, Layers};
+use chronik_config_loader::validate::validate;
+use chronik_log::disk::Disk;
+use chronik_runtime::PlantedFault;
+use chronik_runtime::store::Store;
+use chronik_sim_operator::{LOG_DIRS, Layout, PASSWORD, Site, User};
+use chronik_types::NodeId;
+use futures_util::FutureExt;
+use uuid::Uuid;
+
+use super::platform::SimPlatform;
+use crate::cluster::{Cluster, Repair};
+use crate::env::{Machine, SimEnv};
+use crate::journal;
+use crate::network::Network;
+use crate::node::{Death, SimNode};
+use crate::outside::Outside;
+use crate::plan::{self, BROKER_PORT, CLUSTER_ID, CONTROLLER_PORT, DATA, LOGIN_PORT, NodePlan, Plan};
+use crate::store::{Condition, SimStore};
+use crate::tools::{Tools, servers};
+use crate::world::{CLIENTS, World};
+
+const DIRS: [&str; LOG_DIRS] = [DATA, "/second"];
+const STORE: &str = "s3://bucket/sim";
+const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
+/// How long a node may take to stop, before it is killed as a supervisor would.
+const STOP_MAX: Duration = Duration::from_secs(30);
+const FAULT_MIN: Duration = Duration::from_millis(200);
+const FAULT_MAX: Duration = Duration::from_secs(8);
+const FAULTS: &[&str] = &[
+    "crash",
+    "power-loss",
+    "blackout",
+    "freeze",
+    "partition",
+    "bad-network",
+    "resets",
+    "clock",
+    "disk-error",
+    "disk-full",
+    "slow-disk",
+    "hanging-disk",
+    "store-down",
+    "store-hangs",
+    "store-lies",
+    "store-garbles",
+];
+
+pub(super) struct SimSite {
+    tools: Arc<Tools>,
+    store: SimStore,
+    /// The offsets that clocks have had. That of the clients is 0.
+    skews_ms: BTreeSet<i64>,
+}
+
+impl SimSite {
+    pub(super) fn new(world: &World, layout: &Layout, planted: Option<PlantedFault>) -> Result<SimSite> {
+        let users = [User::App, User::Alice].map(|user| format!("user_{}={PASSWORD}", user.name())).join(" ");
+        let mut common = layout.file.clone();
+        for (key, value) in [
+            ("cluster.id", CLUSTER_ID),
+            ("controller.listener.names", "CONTROLLER"),
+            ("log.dirs", &DIRS.join(",")),
+            ("listener.security.protocol.map", PROTOCOLS),
+            ("sasl.enabled.mechanisms", "PLAIN"),
+            ("listener.name.sasl_plaintext.plain.sasl.jaas.config", &format!("x required {users};")),
+            ("chronik.registry.listener", "localhost:8081"),
+            ("chronik.tier.url", STORE),
+        ] {
+            common.insert(key.to_owned(), value.to_owned());
+        }
+        let nodes = layout.nodes.iter().map(|(id, roles)| NodePlan {
+            id: *id,
+            is_broker: roles.is_broker,
+            is_controller: roles.is_controller,
+            votes: roles.votes,
+            directory: Uuid::from_u128(u128::from(world.bits()) << 64 | u128::from(world.bits() | 1 << 63)),
+        });
+        let plan = Plan { nodes: nodes.collect(), is_dynamic: layout.is_dynamic, planted, common };
+        let store = SimStore::new(world);
+        let tools = Tools::new(build(world, Network::new(world), plan, &store)?);
+        let mut site = SimSite { tools, store, skews_ms: BTreeSet::from([0]) };
+        site.note_skews();
+        Ok(site)
+    }
+
+    fn note_skews(&mut self) {
+        let cluster = self.tools.cluster();
+        self.skews_ms.extend(cluster.nodes.values().map(|node| node.machine.skew_ms.load(Ordering::Relaxed)));
+    }
+}
+
+fn build(world: &World, network: Network, plan: Plan, store: &SimStore) -> Result<Cluster> {
+    let mut cluster = Cluster::on(world, network, plan)?;
+    cluster.invariants.ignores_replicas = true;
+    cluster.held = cluster.nodes.keys().copied().collect();
+    for node in cluster.nodes.values_mut() {
+        node.machine.store = node.plan.is_broker.then(|| store.clone());
+        node.machine.skew_ms.store(world.below(1000) as i64 - 500, Ordering::Relaxed);
+        node.validate = Arc::new(|layers, _| validate(layers, &[]));
+        node.reserve_bytes = 4096;
+        node.open_files_max = [8, 1000][world.below(2) as usize];
+    }
+    Ok(cluster)
+}
+
+/// Ends the run if a step outside of any tool has failed.
+fn or_unwind(outcome: Result<()>) {
+    if let Err(violation) = outcome {
+        std::panic::resume_unwind(Box::new(format!("{violation:#}")));
+    }
+}
+
+impl Site for SimSite {
+    fn platform(&self, user: User) -> Arc<dyn Platform> {
+        let cluster = self.tools.cluster();
+        // Partitions of the network affect the host c1.
+        let machine = Machine::new(if user == User::App { "c1" } else { "c9" }.into(), 0, None);
+        let env = SimEnv::new(cluster.network.clone(), cluster.world.clone(), CLIENTS, machine);
+        let jaas = format!("x required username={} password={PASSWORD};", user.name());
+        let outside = Outside { env, jaas: (user != User::Admin).then(|| jaas.into()) };
+        Arc::new(SimPlatform { tools: Arc::clone(&self.tools), outside, store: self.store.clone(), user })
+    }
+
+    fn servers(&self, user: User) -> Vec<Address> {
+        servers(&self.tools.cluster(), if user == User::Admin { BROKER_PORT } else { LOGIN_PORT })
+    }
+
+    fn variables(&self) -> BTreeMap<String, String> {
+        let common = [("$STORE", STORE), ("$LISTENER", "sasl_plaintext"), ("$PROTOCOLS", PROTOCOLS)];
+        let mut variables = BTreeMap::from(common.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        for (id, node) in &self.tools.cluster().nodes {
+            variables
+                .extend((1..).zip(DIRS).map(|(number, dir)| (format!("$DIR{number}_{id}"), dir.to_owned())));
+            variables.insert(format!("$ENDPOINTS_{id}"), node.file["listeners"].clone());
+            variables.insert(format!("$CONTROLLER_{id}"), format!("{}:{CONTROLLER_PORT}", plan::host(*id)));
+        }
+        variables
+    }
+
+    fn start(&mut self, id: NodeId, extra: &BTreeMap<String, String>) -> Result<(), String> {
+        let cluster = &mut *self.tools.cluster();
+        let node = cluster.nodes.get_mut(&id).ok_or("there is no such node")?;
+        let mut file = cluster.plan.configuration(&node.plan);
+        file.extend(extra.clone());
+        if let Some(fault) =
+            validate(&Layers { file: &file, ..Layers::none() }, &[]).into_iter().find(Finding::is_fault)
+        {
+            return Err(fault.message);
+        }
+        node.file = file;
+        cluster.held.remove(&id);
+        cluster.start(id).map_err(|error| error.to_string())
+    }
+
+    fn stop(&mut self, id: NodeId, is_clean: bool) {
+        let mut cluster = self.tools.cluster();
+        cluster.held.insert(id);
+        // A node that is still starting ends at once.
+        if is_clean && cluster.nodes[&id].has_joined() {
+            cluster.set_paused(id, false);
+            cluster.stop(id);
+            let until = cluster.world.now() + STOP_MAX;
+            or_unwind(cluster.run_until(until, |cluster| cluster.down().contains(&id)));
+        }
+        cluster.crash(id, Death::Killed);
+    }
+
+    fn wipe(&mut self, id: NodeId, first: usize) -> Vec<String> {
+        let cluster = self.tools.cluster();
+        let disk = &cluster.nodes[&id].disk;
+        let ids = DIRS[first..].iter().map(Path::new).filter_map(|dir| {
+            let properties = String::from_utf8(disk.content(&dir.join("meta.properties")).ok()?).ok()?;
+            disk.remove_dir_all(dir)
+                .and_then(|()| disk.sync_dir(Path::new("/")))
+                .expect("the disk has no fault");
+            properties.lines().find_map(|line| line.strip_prefix("directory.id=")).map(String::from)
+        });
+        ids.collect()
+    }
+
+    fn lose_cluster(&mut self) {
+        let mut cluster = self.tools.cluster();
+        for id in cluster.alive() {
+            cluster.crash(id, Death::PowerLoss);
+        }
+        let mut plan = cluster.plan.clone();
+        plan.common.insert("cluster.id".to_owned(), "cmVzdG9yZWQtY2x1c3Rlcg".to_owned());
+        *cluster = build(&cluster.world, cluster.network.clone(), plan, &self.store)
+            .expect("the plan has worked before");
+        drop(cluster);
+        self.note_skews();
+    }
+
+    fn faults(&self) -> &'static [&'static str] {
+        FAULTS
+    }
+
+    fn inject(&mut self, fault: &str, id: NodeId) {
+        let mut cluster = self.tools.cluster();
+        let duration = cluster.world.duration(FAULT_MIN, FAULT_MAX);
+        match fault {
+            "crash" => cluster.crash_for_a_while(id, Death::Killed),
+            "power-loss" => cluster.crash_for_a_while(id, Death::PowerLoss),
+            "blackout" => {
+                let alive = cluster.alive();
+                cluster.many_lose_power(&alive);
+            }
+            "freeze" => {
+                cluster.set_paused(id, true);
+                cluster.repair_in(duration, Repair::Resume(id));
+            }
+            "partition" => cluster.partition(Some(id)),
+            "bad-network" => cluster.change_conditions(),
+            "resets" => drop(cluster.network.reset_some(50)),
+            "clock" => cluster.move_clock(id),
+            "disk-error" => cluster.inject_disk_fault(id),
+            "disk-full" => cluster.fill_disk(id),
+            "slow-disk" => cluster.slow_disk(id),
+            "hanging-disk" => cluster.hang_disk(id, duration),
+            "store-down" => self.store.set_condition(Condition::Down, duration),
+            "store-hangs" => self.store.set_condition(Condition::Hanging, duration),
+            "store-lies" => self.store.set_condition(Condition::Lying, duration),
+            "store-garbles" => self.store.set_condition(Condition::Garbling, duration),
+            other => panic!("there is no fault {other}"),
+        }
+        drop(cluster);
+        self.note_skews();
+    }
+
+    fn clock_error_ms(&self) -> i64 {
+        self.skews_ms.last().zip(self.skews_ms.first()).map_or(0, |(most, least)| most - least)
+    }
+
+    fn heal(&mut self) {
+        self.store.set_condition(Condition::Good, Duration::ZERO);
+        or_unwind(self.tools.cluster().heal());
+    }
+
+    fn take_ends(&mut self) -> Vec<(NodeId, String)> {
+        std::mem::take(&mut self.tools.cluster().ends)
+    }
+
+    fn metrics(&self) -> Vec<String> {
+        self.tools
+            .cluster()
+            .nodes
+            .values()
+            .filter_map(SimNode::node)
+            .map(|node| node.metrics_page())
+            .collect()
+    }
+
+    fn file_names(&self) -> BTreeSet<String> {
+        let objects = self.store.objects.list("").now_or_never().and_then(Result::ok).unwrap_or_default();
+        let mut names: BTreeSet<String> =
+            objects.iter().flat_map(|object| object.key.split('/')).map(String::from).collect();
+        for node in self.tools.cluster().nodes.values() {
+            let mut dirs = Vec::from(DIRS.map(PathBuf::from));
+            while let Some(dir) = dirs.pop() {
+                for entry in node.disk.list(&dir).unwrap_or_default() {
+                    dirs.push(dir.join(&entry.name));
+                    names.insert(entry.name);
+                }
+            }
+        }
+        names
+    }
+
+    fn objects(&self) -> Option<Arc<dyn Store>> {
+        Some(Arc::new(self.store.objects.clone()))
+    }
+
+    fn note(&self, line: &str) {
+        journal::step(self.tools.cluster().world.now(), CLIENTS);
+        journal::note(line);
+    }
+}
+
+impl Drop for SimSite {
+    /// Tasks and the world hold each other, so a run's memory is freed only once all its lives have ended.
+    fn drop(&mut self) {
+        let mut cluster = self.tools.cluster();
+        if !std::thread::panicking() {
+            cluster.nodes.values_mut().for_each(|node| node.die(Death::Killed));
+            cluster.world.end(CLIENTS);
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! The state and members of a group of any type.
+//!
+//! Each type has its own request, which answers `GROUP_ID_NOT_FOUND` for a group of another type.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, bail};
+use chronik_records::internal::subscription::read_assignment;
+use chronik_types::{ErrorCode, NodeId, PartitionIndex};
+use chronik_wire::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, ShareGroupDescribeRequest,
+    StreamsGroupDescribeRequest,
+};
+
+use super::streams::{Instance, Topology};
+use super::{Listed, coordinator, share, streams};
+use crate::{Client, Error, Owner, Source};
+
+/// The most groups that one request describes.
+const GROUPS_MAX: usize = 250;
+
+/// The type of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Classic,
+    Consumer,
+    Share,
+    Streams,
+}
+
+impl Kind {
+    /// Returns the type's name, as in ListGroups.
+    pub fn name(self) -> &'static str {
+        match self {
+            Kind::Classic => "classic",
+            Kind::Consumer => "consumer",
+            Kind::Share => "share",
+            Kind::Streams => "streams",
+        }
+    }
+}
+
+/// A group and its members.
+pub struct Described {
+    pub group: String,
+    pub kind: Kind,
+    pub state: String,
+    pub assignor: String,
+    /// The group epoch; `None` for classic groups.
+    pub epoch: Option<i32>,
+    pub members: Vec<Member>,
+    /// Only a streams group has one.
+    pub topology: Option<Topology>,
+}
+
+impl Described {
+    /// The owner of each partition: the member's client id and host.
+    pub(super) fn owners(&self) -> BTreeMap<(String, i32), String> {
+        let of_member = |member: &Member| {
+            let owner = format!("{} {}", member.client, member.host);
+            let partitions = member.assigned.iter().flat_map(|(topic, partitions)| {
+                partitions.iter().map(|partition| (topic.clone(), *partition))
+            });
+            partitions.map(|partition| (partition, owner.clone())).collect::<Vec<_>>()
+        };
+        self.members.iter().flat_map(of_member).collect()
+    }
+}
+
+/// A member of a group.
+pub struct Member {
+    pub id: String,
+    pub instance: Option<String>,
+    pub client: String,
+    pub host: String,
+    /// The assigned partitions, by topic.
+    pub assigned: Vec<(String, Vec<i32>)>,
+    /// Only a member of a streams group has this. Its `assigned` are the partitions that its active tasks read.
+    pub streams: Option<Instance>,
+}
+
+/// Fails if the group has members. The coordinator would reject a non-member's commit anyway, but with a less helpful
+/// error.
+pub fn check_empty(client: &mut Client, group: &str) -> Result<()> {
+    let members = describe_if_exists(client, group)?.map_or(0, |described| described.members.len());
+    if members > 0 {
+        bail!("group {group} has {members} members; stop them first");
+    }
+    Ok(())
+}
+
+/// Describes a group of any type.
+///
+/// Errors: there is no such group.
+pub fn describe(client: &mut Client, group: &str) -> Result<Described, Error> {
+    let node = coordinator::find(client, group)?;
+    for describe in [describe_consumer, share::describe, streams::describe] {
+        match describe(client, node, group) {
+            // The group has another type, or the broker does not support this one.
+            Err(
+                Error::Refused { code: ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion, .. }
+                | Error::Unsupported { .. },
+            ) => {}
+            described => return described,
+        }
+    }
+    describe_classic(client, node, group)
+}
+
+/// Like [`describe`], with retries. Returns `None` if there is no such group.
+pub fn describe_if_exists(client: &mut Client, group: &str) -> Result<Option<Described>, Error> {
+    match client.retry(|client| describe(client, group)) {
+        Err(Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) => Ok(None),
+        // Before version 6, DescribeGroups calls an unknown group dead.
+        described => described.map(|found| Some(found).filter(|found| found.state != "Dead")),
+    }
+}
+
+/// Returns the number of members of each group. A group is missing if its coordinator refuses or does not answer.
+pub fn member_counts(client: &mut Client, groups: &[Listed]) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    let mut to_ask: BTreeMap<(NodeId, &str), Vec<_>> = BTreeMap::new();
+    for listed in groups {
+        if listed.state == "Empty" {
+            counts.insert(listed.group.clone(), 0);
+        } else {
+            to_ask.entry((listed.coordinator, &listed.kind)).or_default().push(listed.group.as_str().into());
+        }
+    }
+    // The four responses have the same fields, but no common type.
+    macro_rules! count {
+        ($node:expr, $version:expr, $request:expr) => {{
+            let answer = client.call_node($node, $version, |_| $request).unwrap_or_default();
+            let known = answer.groups.iter().filter(|group| group.error_code.is_none());
+            counts.extend(known.map(|group| (group.group_id.to_string(), group.members.len())));
+        }};
+    }
+    for ((node, kind), names) in to_ask {
+        for group_ids in names.chunks(GROUPS_MAX).map(<[_]>::to_vec) {
+            match kind {
+                "consumer" => {
+                    count!(node, 1, ConsumerGroupDescribeRequest { group_ids, ..Default::default() });
+                }
+                "share" => count!(node, 1, ShareGroupDescribeRequest { group_ids, ..Default::default() }),
+                "streams" => count!(node, 1, StreamsGroupDescribeRequest { group_ids, ..Default::default() }),
+                _ => count!(node, 6, DescribeGroupsRequest { groups: group_ids, ..Default::default() }),
+            }
+        }
+    }
+    counts
+}
+
+/// Returns the settings that are set for the group itself, by name; `None` if the client may not see them, or the
+/// broker has no settings for groups.
+pub fn own_settings(client: &mut Client, group: &str) -> Result<Option<BTreeMap<String, String>>, Error> {
+    let settings = match client.settings(&Owner::Group(group.to_owned())) {
+        Err(Error::Refused { .. }) => return Ok(None),
+        settings => settings?,
+    };
+    let own = settings.into_iter().filter(|setting| setting.source == Source::Group);
+    Ok(Some(own.map(|setting| (setting.name, setting.value.unwrap_or_default())).collect()))
+}
+
+fn describe_consumer(client: &mut Client, node: NodeId, group: &str) -> Result<Described, Error> {
+    let request = ConsumerGroupDescribeRequest { group_ids: vec![group.into()], ..Default::default() };
+    let answer = client.call_node(node, 1, |_| request)?;
+    let found = answer.groups.into_iter().next().unwrap_or_default();
+    Error::check(format!("group {group}"), found.error_code, found.error_message.as_deref())?;
+    let members = found.members.into_iter().map(|member| Member {
+        id: member.member_id.to_string(),
+        instance: member.instance_id.map(|instance| instance.to_string()),
+        client: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        assigned: member
+            .assignment
+            .topic_partitions
+            .iter()
+            .map(|topic| {
+                (topic.topic_name.to_string(), topic.partitions.iter().map(|index| index.0).collect())
+            })
+            .collect(),
+        streams: None,
+    });
+    Ok(Described {
+        group: group.to_owned(),
+        kind: Kind::Consumer,
+        state: found.group_state.to_string(),
+        assignor: found.assignor_name.to_string(),
+        epoch: Some(found.group_epoch),
+        members: members.collect(),
+        topology: None,
+    })
+}
+
+fn describe_classic(client: &mut Client, node: NodeId, group: &str) -> Result<Described, Error> {
+    let request = DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
+    let answer = client.call_node(node, 6, |_| request)?;
+    let found = answer.groups.into_iter().next().unwrap_or_default();
+    Error::check(format!("group {group}"), found.error_code, found.error_message.as_deref())?;
+    let members = found.members.into_iter().map(|member| Member {
+        id: member.member_id.to_string(),
+        instance: member.group_instance_id.map(|instance| instance.to_string()),
+        client: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        assigned: assigned(&member.member_assignment),
+        streams: None,
+    });
+    Ok(Described {
+        group: group.to_owned(),
+        kind: Kind::Classic,
+        state: found.group_state.to_string(),
+        assignor: found.protocol_data.to_string(),
+        epoch: None,
+        members: members.collect(),
+        topology: None,
+    })
+}
+
+/// Decodes a classic member's assignment. Returns nothing if it is not in the consumer format (Kafka Connect, for
+/// example, has its own).
+fn assigned(assignment: &[u8]) -> Vec<(String, Vec<i32>)> {
+    let topics = read_assignment(assignment).unwrap_or_default().into_iter();
+    let ids = |partitions: Vec<PartitionIndex>| partitions.iter().map(|index| index.0).collect::<Vec<_>>();
+    topics.map(|(topic, partitions)| (topic.to_string(), ids(partitions))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::assigned;
+
+    #[test]
+    fn a_classic_consumers_assignment_is_read_and_others_are_left_alone() {
+        // As Kafka's Java consumer writes it: version 3, one topic with partitions 0 and 2, no user data.
+        let bytes = b"\0\x03\0\0\0\x01\0\x06orders\0\0\0\x02\0\0\0\0\0\0\0\x02\xff\xff\xff\xff";
+        assert_eq!(assigned(bytes), [("orders".to_owned(), vec![0, 2])]);
+        assert_eq!(assigned(b""), []);
+        assert_eq!(assigned(b"\0\x01\0\0\x01\0connect"), []);
+    }
+}

@@ -1,0 +1,187 @@
+//! Mirrors: whether they copy, and how much a failover would lose.
+
+use anyhow::Result;
+use chronik_metadata::mirror::{Query, Report};
+
+use super::Finding;
+use crate::Client;
+use crate::mirror::{Definition, Mirror, MirrorState, Progress, Remedy, TopicProgress, remedy};
+use crate::text::time::lag;
+use crate::text::{counted, joined, named};
+
+const ABOUT: &str = "mirror";
+/// A lag above this is worth a warning.
+const LAG_MS_MAX: i64 = 60_000;
+
+/// Judges all mirrors. It is silent if there is none, or the user may not know.
+pub(super) fn check(client: &mut Client) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (one, progress) in Mirror::all_with_progress(client).unwrap_or_default() {
+        let found = mirror(&one, &progress);
+        if found.is_empty() {
+            let lag = progress.lag_ms().map(|ms| format!(", lag {}", lag(Some(ms)))).unwrap_or_default();
+            findings.push(Finding::fine(ABOUT, format!("{}: {}{lag}", one.name(), one.states())));
+        }
+        findings.extend(found);
+    }
+    findings
+}
+
+/// Returns what is wrong with a mirror, or worth a warning.
+pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
+    let name = mirror.name();
+    let mut findings: Vec<Finding> =
+        progress.topics.iter().filter_map(|topic| failure(name, topic)).collect();
+    findings.extend(held(name, progress));
+    // Without the source nothing follows.
+    let has_source = progress.problem("source").is_none();
+    let is_cause =
+        |(area, _): &&(String, String)| has_source || !["topics", "groups", "acls"].contains(&&**area);
+    findings.extend(
+        progress.problems.keys().filter(is_cause).map(|(area, text)| problem(name, area).because(text)),
+    );
+    let mut warn = |names: Vec<String>, what: &str, remedy: String| {
+        if !names.is_empty() {
+            findings.push(Finding::warning(ABOUT, format!("{name}: {what}"), remedy).because(named(&names)));
+        }
+    };
+    let paused = progress.topics.iter().filter(|topic| topic.state == MirrorState::Paused);
+    warn(
+        paused.map(|topic| topic.name.clone()).collect(),
+        "paused, while the source's retention goes on",
+        format!("`chronik mirror resume {name}`"),
+    );
+    let is_active = |state: MirrorState| state.copies() || state == MirrorState::Recovering;
+    let copied =
+        || progress.topics.iter().filter(|topic| is_active(topic.state) && topic.failed().next().is_none());
+    let behind = copied().filter(|topic| topic.lag_ms().is_some_and(|ms| ms > LAG_MS_MAX));
+    warn(
+        behind.map(|topic| format!("{} by {}", topic.name, lag(topic.lag_ms()))).collect(),
+        "behind the source",
+        format!(
+            "a first copy takes time; if the lag grows, see the throttle in `chronik mirror describe {name}`"
+        ),
+    );
+    let retried = copied().flat_map(|topic| topic.partitions.iter().flatten());
+    let retried =
+        retried.filter_map(|one| Some(format!("{}-{} ({})", one.topic, one.partition, one.error.as_ref()?)));
+    warn(
+        retried.filter(|_| has_source).collect(),
+        "the last fetch has failed",
+        format!("it is repeated; if this lasts, run `chronik mirror check {name}`"),
+    );
+    let split = progress.groups.iter().filter(|one| one.has_moved && one.has_members_at_source);
+    warn(
+        split.map(|one| one.group.clone()).collect(),
+        "groups read on both sides, and so process records twice",
+        "stop their members at the source".to_owned(),
+    );
+    warn(
+        progress.silent.iter().map(|(id, why)| format!("broker {id} ({why})")).collect(),
+        "not all brokers report",
+        "see `chronik cluster status`".to_owned(),
+    );
+    findings
+}
+
+/// Warns of the ids that [`Mirror::colliding_producers`] has found.
+pub fn colliding_producers(mirror: &str, ids: &[i64]) -> Option<Finding> {
+    let text = format!("{mirror}: producers of this cluster have ids that also occur in mirrored partitions");
+    let remedy =
+        "restart them before they write to those topics, which could drop their batches as duplicates";
+    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+    (!ids.is_empty()).then(|| Finding::warning(ABOUT, text, remedy).because(named(&ids)))
+}
+
+/// Reports the topics that take writes on neither side, because a failed cut-over has not yet opened the source.
+fn held(name: &str, progress: &Progress) -> Option<Finding> {
+    let topics = progress.topics.iter().filter(|topic| topic.state == MirrorState::Unfencing);
+    let topics: Vec<String> = topics.map(|topic| topic.name.clone()).collect();
+    let text = format!("{name}: producers wait until a failed cut-over has opened the source again");
+    let remedy = format!("if the source is lost, fail over with `chronik mirror stop {name}`");
+    (!topics.is_empty()).then(|| Finding::wrong(ABOUT, text, remedy).because(named(&topics)))
+}
+
+/// Has a broker try the source of the mirror `name`, as it would be with `definition`, and the source's `topics`.
+///
+/// # Errors
+/// The broker does not answer, or cannot reach the source.
+pub fn try_source(
+    client: &mut Client,
+    name: &str,
+    definition: &Definition,
+    topics: &[String],
+) -> Result<Vec<Finding>> {
+    let settings = definition.changes(name).into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
+    let query =
+        Query::Check { mirror: name.to_owned(), settings: settings.collect(), topics: topics.to_vec() };
+    let Report { brokers, survey, findings } = client.retry(|client| client.ask_mirror(None, &query))?;
+    let mut all = Vec::new();
+    if brokers > 0 {
+        let id = survey.cluster_id.as_deref().unwrap_or("without an id");
+        all.push(Finding::fine(
+            "source",
+            format!("cluster {id} answers, with {}", counted(brokers, "broker")),
+        ));
+    }
+    if !survey.topics.is_empty() {
+        let partitions = survey.topics.iter().map(|topic| topic.partitions.max(0) as usize).sum();
+        let found =
+            format!("{} with {}", counted(survey.topics.len(), "topic"), counted(partitions, "partition"));
+        all.push(Finding::fine("topics", found));
+    }
+    for one in findings {
+        let finding = if one.is_error { Finding::wrong } else { Finding::warning };
+        all.push(finding(ABOUT, one.text, one.remedy));
+    }
+    Ok(all)
+}
+
+fn failure(name: &str, topic: &TopicProgress) -> Option<Finding> {
+    let first = topic.failed().next()?;
+    let failure = first.failure.as_ref()?;
+    let text = match topic.failed().count() {
+        1 => format!("{name}: {}-{} is no longer copied", topic.name, first.partition),
+        count => {
+            let some = joined(topic.failed().take(3).map(|one| one.partition), ", ");
+            let more = if count > 3 { ", ..." } else { "" };
+            format!(
+                "{name}: {} of {} ({some}{more}) are no longer copied",
+                counted(count, "partition"),
+                topic.name
+            )
+        }
+    };
+    let keep = format!("`chronik mirror stop {name} --topic {}` keeps the copy as it is", topic.name);
+    let effect = match failure.remedy {
+        Remedy::Truncate => "sets aside what the source lacks",
+        Remedy::AcceptGaps => "goes on without what was missed, and --anew copies the topic again",
+        Remedy::CopyAnew | Remedy::Other => "deletes the topic and copies it again",
+    };
+    let remedy = remedy(name, first).map_or(keep.clone(), |command| format!("`{command}` {effect}; {keep}"));
+    Some(Finding::wrong(ABOUT, text, remedy).because(&failure.reason))
+}
+
+fn problem(name: &str, area: &str) -> Finding {
+    let check = format!("`chronik mirror check {name}` tries the source and the mirror's rights there");
+    match area {
+        "source" => Finding::wrong(
+            ABOUT,
+            format!("{name}: the source cannot be read"),
+            format!("{check}; if the source is lost, fail over with `chronik mirror stop {name}`"),
+        ),
+        "writes" => Finding::wrong(
+            ABOUT,
+            format!("{name}: the source has taken writes after the cut-over"),
+            format!(
+                "move their producers here, and send those records again; `chronik mirror stop {name}` ends the watch"
+            ),
+        ),
+        "cutover" => Finding::warning(
+            ABOUT,
+            format!("{name}: the topics have not moved"),
+            format!("remove the cause, and repeat `chronik mirror cutover {name}`"),
+        ),
+        _ => Finding::warning(ABOUT, format!("{name}: {area} do not follow the source"), check),
+    }
+}

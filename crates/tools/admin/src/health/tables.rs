@@ -1,0 +1,109 @@
+//! Tables: whether records reach them, and what they lack.
+
+use chronik_metadata::cluster::TABLES_TOPIC;
+
+use super::{Finding, answering};
+use crate::Client;
+use crate::facts::Facts;
+use crate::table::{State, Status, Table};
+use crate::text::counted;
+use crate::text::time::lag;
+
+const ABOUT: &str = "table";
+/// A table is far behind once it has lacked records for this much longer than its interval.
+const BEHIND_MS_MAX: u64 = 15 * 60_000;
+const WAITING: &str = "retention and compaction wait for the table, so the disks fill";
+
+/// Whether the cluster has had a table, as far as the user may know.
+pub fn has_tables(facts: &Facts) -> bool {
+    facts.topics.iter().any(|topic| topic.name == TABLES_TOPIC)
+}
+
+/// Judges all tables that the user may describe. Unless [`has_tables`], this reads a setting of every topic.
+pub fn tables(client: &mut Client, facts: &Facts) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for one in Table::among(client, &facts.topics, &answering(facts)) {
+        let found = table(&one);
+        if found.is_empty() {
+            findings.push(Finding::fine(ABOUT, format!("{}: {}", one.status.name, one.summary())));
+        }
+        findings.extend(found);
+    }
+    findings
+}
+
+/// Returns what is wrong with a table, or worth a warning.
+pub fn table(table: &Table) -> Vec<Finding> {
+    let Status { name, totals, .. } = &table.status;
+    if table.committer.is_none() {
+        let remedy = format!(
+            "{WAITING}; see `chronik topic describe {TABLES_TOPIC}`, or the brokers' logs if it cannot be created"
+        );
+        let why = format!("{TABLES_TOPIC} does not exist yet, or the leader of its partition is missing");
+        return vec![
+            Finding::wrong(ABOUT, format!("{name}: no broker writes the table"), remedy).because(why),
+        ];
+    }
+    let counts = [
+        (
+            totals.missed_offsets,
+            "offset",
+            "deleted before the table had them",
+            "DeleteRecords and a full disk do not wait for a table; its property chronik.gaps names the offsets",
+        ),
+        (
+            totals.diverged_offsets,
+            "offset",
+            "lost by the topic, whose rows stay",
+            "such an offset may have two rows; the table's property chronik.gaps names them",
+        ),
+        (
+            totals.bad_records,
+            "record",
+            "could not be decoded",
+            "the column _kafka_error says why, unless chronik.table.bad.records is skip",
+        ),
+    ];
+    let counts = counts.into_iter().filter(|(count, ..)| *count > 0).map(|(count, what, text, remedy)| {
+        Finding::warning(ABOUT, format!("{name}: {} {text}", counted(count as usize, what)), remedy)
+    });
+    progress(&table.status).into_iter().chain(counts).collect()
+}
+
+fn progress(status: &Status) -> Option<Finding> {
+    let Status { name, topic, lag: offsets, behind_ms, interval_ms, .. } = status;
+    let behind = format!(
+        "{name} is {} behind, by {}",
+        lag(Some(*behind_ms as i64)),
+        counted(*offsets as usize, "offset")
+    );
+    let Some(problem) = &status.problem else {
+        let remedy =
+            format!("{WAITING}; if the lag does not fall, {topic} gets more than one thread converts");
+        return (*behind_ms > interval_ms.saturating_add(BEHIND_MS_MAX))
+            .then(|| Finding::warning(ABOUT, behind, remedy));
+    };
+    // One round may fail, and rounds go on while the maintenance fails.
+    let finding = if status.state == State::Active && *behind_ms > interval_ms.saturating_mul(2) {
+        Finding::wrong(ABOUT, behind, format!("{WAITING}; it catches up once this is mended"))
+    } else {
+        Finding::warning(ABOUT, name.clone(), "it is tried again until this is mended")
+    };
+    Some(finding.because(problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::Severity::{self, Warning, Wrong};
+
+    #[test]
+    fn a_problem_is_wrong_once_rounds_are_missing() {
+        let judge = |behind_ms, problem: Option<&str>| -> Option<Severity> {
+            let problem = problem.map(str::to_owned);
+            Some(progress(&Status { interval_ms: 60_000, behind_ms, problem, ..Status::default() })?.severity)
+        };
+        assert_eq!([judge(900_000, None), judge(1_000_000, None)], [None, Some(Warning)]);
+        assert_eq!([judge(61_000, Some("why")), judge(121_000, Some("why"))], [Some(Warning), Some(Wrong)]);
+    }
+}

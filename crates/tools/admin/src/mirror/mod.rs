@@ -1,0 +1,314 @@
+//! Mirrors, as an operator creates, watches and ends them (docs/operate/mirroring.md).
+//!
+//! A mirror and the states of its topics are read from the cluster's settings, and its progress from the brokers.
+//! Nothing here connects to a source: brokers do.
+
+mod cutover;
+mod definition;
+mod login;
+mod recover;
+mod start;
+mod status;
+mod stop;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use chronik_config::matches_pattern;
+pub use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
+use chronik_metadata::mirror::{Action, Refusal};
+pub use chronik_metadata::mirror::{GroupStatus, PartitionStatus, Remedy, UnmovedProducer};
+use chronik_types::ErrorCode;
+
+use crate::text::named;
+use crate::{Client, Error, Owner, Setting, Topic, platform};
+
+pub use cutover::{Cutover, QUIET};
+pub use definition::Definition;
+pub use recover::{Recovery, remedy};
+pub use start::{Start, Started};
+pub use status::{Progress, TopicProgress};
+pub use stop::{Aborted, Stopped};
+
+/// The most partitions of one change.
+const PARTITIONS_MAX: usize = 10_000;
+/// A topic's settings take as much room in a change as this many partitions.
+const TOPIC_WEIGHT: usize = 10;
+/// How long a broker may take to notice a new mirror, and the pause before it is asked again.
+const NOTICED_WITHIN: Duration = Duration::from_secs(2);
+const NOTICE_PAUSE: Duration = Duration::from_millis(50);
+
+/// A mirror, with the topics that it fills or has filled.
+#[derive(Clone)]
+pub struct Mirror {
+    /// Without the login, which brokers do not reveal.
+    pub config: MirrorConfig,
+    /// Sorted by name.
+    pub topics: Vec<Mirrored>,
+    /// The topics whose settings the user may not read. They may be the mirror's too.
+    hidden: Vec<String>,
+}
+
+/// A topic that has or had a mirror.
+#[derive(Clone)]
+pub struct Mirrored {
+    pub topic: Topic,
+    pub of: MirroredTopic,
+}
+
+/// A change of state that needs nothing but the controller's consent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verb {
+    Pause,
+    Resume,
+    Forward,
+}
+
+impl Verb {
+    /// Returns the state of the topics afterwards.
+    pub fn state(self) -> MirrorState {
+        match self {
+            Verb::Pause => MirrorState::Paused,
+            Verb::Resume => MirrorState::Mirroring,
+            Verb::Forward => MirrorState::Forwarding,
+        }
+    }
+
+    /// Whether it changes a topic in this state. `resume` ends forwarding only where topics are named, since their
+    /// producers then fail.
+    pub fn applies(self, state: MirrorState, is_named: bool) -> bool {
+        use MirrorState::{Forwarding, Mirroring, Paused, Stopping};
+        match self {
+            // A recovery must reach its end, at which the groups' offsets are moved back.
+            Verb::Pause => matches!(state, Mirroring | Forwarding | Stopping),
+            Verb::Resume => state == Paused || state == Forwarding && is_named,
+            Verb::Forward => matches!(state, Mirroring | Paused | Stopping),
+        }
+    }
+}
+
+/// Whether `text` is a pattern, and not a topic's name.
+pub fn is_pattern(text: &str) -> bool {
+    text.contains(['*', '?'])
+}
+
+/// Returns the settings of all mirrors, sorted by name.
+///
+/// # Errors
+/// The cluster's settings cannot be read.
+pub fn configs(client: &mut Client) -> Result<Vec<MirrorConfig>, Error> {
+    let settings = client.settings(&Owner::AllBrokers)?.into_iter();
+    let values: BTreeMap<String, String> = settings.filter_map(|one| Some((one.name, one.value?))).collect();
+    Ok(MirrorConfig::all(&values))
+}
+
+/// Returns those of `topics` that have or had a mirror, and the names of those whose settings the user may not read.
+///
+/// # Errors
+/// The cluster does not respond.
+pub fn mirrored(client: &mut Client, topics: &[Topic]) -> Result<(Vec<Mirrored>, Vec<String>), Error> {
+    const KEYS: [&str; 4] =
+        [MirroredTopic::MIRROR, MirroredTopic::STATE, MirroredTopic::FROM, MirroredTopic::SINCE];
+    let topics: Vec<&Topic> = topics.iter().filter(|topic| !topic.name.starts_with("__")).collect();
+    let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    let mut found = Vec::new();
+    let mut hidden = Vec::new();
+    for (topic, values) in topics.iter().zip(client.topic_values(&names, &KEYS)?) {
+        match values {
+            Ok(values) => {
+                found.extend(MirroredTopic::of(&values).map(|of| Mirrored { topic: (*topic).clone(), of }));
+            }
+            Err(ErrorCode::UnknownTopicOrPartition) => {}
+            Err(_) => hidden.push(topic.name.clone()),
+        }
+    }
+    Ok((found, hidden))
+}
+
+/// Returns those of `topics` that a mirror fills, as far as the user may know. Without a mirror, it looks at none.
+pub fn filled(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, MirroredTopic> {
+    if configs(client).unwrap_or_default().is_empty() {
+        return BTreeMap::new();
+    }
+    let found = mirrored(client, topics).unwrap_or_default().0.into_iter();
+    found.filter(|one| one.of.state.is_read_only()).map(|one| (one.topic.name, one.of)).collect()
+}
+
+/// Returns what a topic's settings say of its mirror, if it has or had one.
+pub fn of_settings(settings: &[Setting]) -> Option<MirroredTopic> {
+    let own = settings.iter().filter(|one| MirrorConfig::owns(&one.name));
+    let own: BTreeMap<String, String> =
+        own.filter_map(|one| Some((one.name.clone(), one.value.clone()?))).collect();
+    MirroredTopic::of(&own)
+}
+
+impl Mirror {
+    /// Returns all mirrors, sorted by name. Without one, it does not look at any topic.
+    ///
+    /// # Errors
+    /// The cluster's settings cannot be read.
+    pub fn all(client: &mut Client) -> Result<Vec<Mirror>, Error> {
+        let configs = configs(client)?;
+        if configs.is_empty() {
+            return Ok(Vec::new());
+        }
+        let topics = client.retry(|client| client.metadata(None, false))?.topics;
+        let (mut topics, hidden) = mirrored(client, &topics)?;
+        let with_topics = |config: MirrorConfig| Mirror {
+            topics: topics.extract_if(.., |one| one.of.mirror == config.name).collect(),
+            hidden: hidden.clone(),
+            config,
+        };
+        Ok(configs.into_iter().map(with_topics).collect())
+    }
+
+    /// Returns the mirror of this name, with those of its topics that match `wanted`, or with all if that is empty.
+    ///
+    /// # Errors
+    /// There is no such mirror, or a name or pattern matches none of its topics.
+    pub fn named(client: &mut Client, name: &str, wanted: &[String]) -> Result<Mirror> {
+        let deadline = platform::elapsed() + NOTICED_WITHIN;
+        let mut mirror = loop {
+            match Mirror::all(client)?.into_iter().find(|one| *one.config.name == *name) {
+                Some(mirror) => break mirror,
+                None if platform::elapsed() < deadline => client.sleep(NOTICE_PAUSE),
+                None => bail!(missing(name)),
+            }
+        };
+        let matches = |pattern: &String, one: &Mirrored| matches_pattern(pattern, &one.topic.name);
+        if let Some(pattern) =
+            wanted.iter().find(|one| !mirror.topics.iter().any(|topic| matches(one, topic)))
+        {
+            bail!("the mirror {name} has no topic {pattern}; see `chronik mirror describe {name}`");
+        }
+        if !wanted.is_empty() {
+            mirror.topics.retain(|topic| wanted.iter().any(|pattern| matches(pattern, topic)));
+            mirror.hidden.retain(|topic| wanted.iter().any(|pattern| matches_pattern(pattern, topic)));
+        }
+        Ok(mirror)
+    }
+
+    pub fn name(&self) -> &str {
+        &self.config.name
+    }
+
+    /// Returns the topics whose state is `wanted`.
+    pub fn topics_in(&self, wanted: &dyn Fn(MirrorState) -> bool) -> Vec<&Mirrored> {
+        self.topics.iter().filter(|one| wanted(one.of.state)).collect()
+    }
+
+    /// Applies a verb to the topics that it changes, and returns their names.
+    ///
+    /// # Errors
+    /// The controller refuses, or it changes no topic and none is in its state already.
+    pub fn apply(&self, client: &mut Client, verb: Verb, is_named: bool) -> Result<Vec<String>> {
+        self.ensure_visible()?;
+        let topics = self.topics_in(&|state| verb.applies(state, is_named));
+        if topics.is_empty() && self.topics_in(&|state| state == verb.state()).is_empty() {
+            bail!("no topic can be {} next: {}", verb.state(), self.states());
+        }
+        self.set(client, &topics, verb.state())?;
+        Ok(names(&topics))
+    }
+
+    /// Deletes the mirror. Its topics stay, as ordinary ones.
+    ///
+    /// # Errors
+    /// It still fills a topic.
+    pub fn delete(&self, client: &mut Client) -> Result<()> {
+        let name = self.name();
+        let filled = names(&self.topics_in(&MirrorState::is_read_only));
+        ensure!(
+            filled.is_empty(),
+            "the mirror {name} still fills {}; first run `chronik mirror cutover {name}` or `chronik mirror stop \
+             {name}`, or delete the topics",
+            named(&filled)
+        );
+        self.set(client, &self.topics_in(&|state| state == MirrorState::Moved), MirrorState::Stopped)?;
+        let keys = client.settings(&Owner::AllBrokers)?.into_iter().map(|setting| setting.name);
+        let own = keys.filter(|key| MirrorConfig::split(key).is_some_and(|(of, _)| of == name));
+        Ok(client.alter_settings(&[(Owner::AllBrokers, own.map(|key| (key, None)).collect())])?)
+    }
+
+    /// Counts the topics by state, as in `2 mirroring, 1 paused`.
+    pub fn states(&self) -> String {
+        let count = |(state, word): (MirrorState, &str)| {
+            let count = self.topics_in(&|its| its == state).len();
+            (count > 0).then(|| format!("{count} {word}"))
+        };
+        let counts: Vec<String> = MirrorState::ALL.into_iter().filter_map(count).collect();
+        if counts.is_empty() { "no topics".to_owned() } else { counts.join(", ") }
+    }
+
+    /// Refuses to act on some of the mirror's topics where all are meant.
+    fn ensure_visible(&self) -> Result<()> {
+        ensure!(
+            self.hidden.is_empty(),
+            "you may not read the settings of {}, which may be mirrored; name the topics with --topic",
+            named(&self.hidden)
+        );
+        Ok(())
+    }
+
+    /// Changes the state of any number of topics. After a failure, only some of them may have it.
+    fn set(&self, client: &mut Client, mut topics: &[&Mirrored], state: MirrorState) -> Result<()> {
+        while !topics.is_empty() {
+            let (part, rest) =
+                topics.split_at(fitting(&mut topics.iter().map(|one| one.topic.partitions.len())));
+            self.set_at_once(client, names(part), state)?;
+            topics = rest;
+        }
+        Ok(())
+    }
+
+    fn set_at_once(&self, client: &mut Client, topics: Vec<String>, state: MirrorState) -> Result<()> {
+        ensure_accepted(&client.change_mirror(self.name(), Action::Set { topics, state, steward: None })?)
+    }
+
+    /// Reads the present states of `topics`. A deleted one is left out.
+    fn states_of(client: &mut Client, topics: &[String]) -> Result<Vec<MirrorState>, Error> {
+        let names: Vec<&str> = topics.iter().map(String::as_str).collect();
+        let values = client.topic_values(&names, &[MirroredTopic::MIRROR, MirroredTopic::STATE])?;
+        Ok(values.iter().flatten().filter_map(|values| Some(MirroredTopic::of(values)?.state)).collect())
+    }
+}
+
+/// Returns the names of topics.
+pub fn names(topics: &[&Mirrored]) -> Vec<String> {
+    topics.iter().map(|one| one.topic.name.clone()).collect()
+}
+
+fn missing(name: &str) -> String {
+    format!("there is no mirror {name}; see `chronik mirror list`, or create it with `chronik mirror create`")
+}
+
+/// Returns how many of the first topics, which have these numbers of partitions, go into one change: at least one.
+fn fitting(partitions: &mut dyn Iterator<Item = usize>) -> usize {
+    let mut weight = 0;
+    let fits = |count: &usize| {
+        weight += count + TOPIC_WEIGHT;
+        weight <= PARTITIONS_MAX
+    };
+    partitions.take_while(fits).count().max(1)
+}
+
+fn ensure_accepted(refusals: &[Refusal]) -> Result<()> {
+    match refusals {
+        [] => Ok(()),
+        [only] => bail!("{}: {}", only.topic, only.message),
+        [first, others @ ..] => bail!("{}, and {} more topics: {}", first.topic, others.len(), first.message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::fitting;
+
+    #[test]
+    fn a_change_takes_what_fits_and_at_least_one_topic() {
+        assert_eq!(fitting(&mut [4000, 4000, 4000].into_iter()), 2);
+        assert_eq!(fitting(&mut [10_000, 1].into_iter()), 1);
+        assert_eq!(fitting(&mut std::iter::repeat_n(1, 10_000)), 909);
+    }
+}

@@ -1,0 +1,110 @@
+//! Lets topics with failed partitions follow their source again.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chronik_metadata::mirror::{Action, Survey};
+
+use super::{
+    Mirror, MirrorState, Mirrored, PartitionStatus, Progress, Remedy, Start, ensure_accepted, names,
+};
+use crate::{Client, platform};
+
+const POLL: Duration = Duration::from_millis(100);
+
+/// How a failed partition comes to follow the source again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recovery {
+    /// What the source does not have is set aside.
+    Truncate,
+    /// The same, and it goes on although it may have missed tombstones.
+    AcceptGaps,
+    /// Its topic is deleted and copied again.
+    Anew,
+}
+
+/// Returns the command that ends a failure, unless only its reason can say.
+pub fn remedy(mirror: &str, one: &PartitionStatus) -> Option<String> {
+    let recover = format!("chronik mirror recover {mirror} --topic {}", one.topic);
+    match one.failure.as_ref()?.remedy {
+        Remedy::Truncate => Some(recover),
+        Remedy::CopyAnew => Some(format!("{recover} --anew")),
+        Remedy::AcceptGaps => Some(format!("{recover} --accept-gaps")),
+        Remedy::Other => None,
+    }
+}
+
+impl Mirror {
+    /// Returns the topics that have a failed partition. `progress` is this mirror's.
+    pub fn failed(&self, progress: &Progress) -> Vec<&Mirrored> {
+        let pairs = self.topics.iter().zip(&progress.topics);
+        pairs.filter(|(_, progress)| progress.failed().next().is_some()).map(|(topic, _)| topic).collect()
+    }
+
+    /// Recovers topics, and waits until their leaders have compared them with the source. Those that forwarded do so
+    /// again afterwards.
+    ///
+    /// # Errors
+    /// The source or the controller cannot be reached, or the client's timeout has passed.
+    pub fn recover(&self, client: &mut Client, topics: &[&Mirrored], recovery: Recovery) -> Result<()> {
+        let forwarding: Vec<&Mirrored> =
+            topics.iter().copied().filter(|one| one.of.state.forwards()).collect();
+        if recovery == Recovery::Anew {
+            self.copy_anew(client, topics)?;
+        } else {
+            if recovery == Recovery::AcceptGaps {
+                ensure_accepted(&client.change_mirror(self.name(), Action::AcceptGaps(names(topics)))?)?;
+            }
+            self.set(client, &forwarding, MirrorState::Paused)?;
+            self.set(client, topics, MirrorState::Recovering)?;
+            self.await_recovery(client, &names(topics))?;
+        }
+        self.set(client, &forwarding, MirrorState::Forwarding)
+    }
+
+    /// Waits until none of these topics is recovering.
+    ///
+    /// # Errors
+    /// The client's timeout has passed.
+    pub fn await_recovery(&self, client: &mut Client, topics: &[String]) -> Result<()> {
+        let deadline = client.deadline();
+        while Mirror::states_of(client, topics)?.contains(&MirrorState::Recovering) {
+            ensure!(
+                platform::elapsed() < deadline,
+                "the topics are still being compared with the source, and the brokers go on with that; see `chronik \
+                 mirror describe {}`",
+                self.name()
+            );
+            client.sleep(POLL);
+        }
+        Ok(())
+    }
+
+    fn copy_anew(&self, client: &mut Client, topics: &[&Mirrored]) -> Result<()> {
+        let wanted = names(topics);
+        let survey = self.survey(client, wanted.clone())?;
+        // A copy is deleted only if another can be made.
+        self.ensure_found(&survey, &wanted).context("nothing was deleted")?;
+        ensure!(
+            self.config.cluster_id.is_none()
+                || self.config.cluster_id.as_deref() == survey.cluster_id.as_deref(),
+            "nothing was deleted: another cluster answers at the source's address"
+        );
+        for Mirrored { topic, of } in topics {
+            let name = &topic.name;
+            client.delete_topic(name)?;
+            let own = survey.topics.iter().filter(|one| one.name == *name).cloned().collect();
+            let survey = Survey { cluster_id: survey.cluster_id.clone(), topics: own };
+            let created = self.create(client, &survey, &Start { from: of.from, ..Start::default() });
+            created.map_err(Into::into).and_then(|refusals| ensure_accepted(&refusals)).with_context(
+                || {
+                    format!(
+                        "{name} is deleted, and needs `chronik mirror start {} --topic {name}`",
+                        self.name()
+                    )
+                },
+            )?;
+        }
+        Ok(())
+    }
+}

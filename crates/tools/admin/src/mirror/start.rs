@@ -1,0 +1,140 @@
+//! Begins to mirror topics: a broker finds them at the source, and the controller creates them.
+
+use anyhow::{Result, bail};
+use chronik_config::{RegistryConfig, matches_pattern};
+use chronik_metadata::mirror::{Action, Query, Refusal, SourceTopic, Survey};
+use chronik_types::Millis;
+
+use super::{Mirror, MirrorConfig, NOTICE_PAUSE, NOTICED_WITHIN, fitting, is_pattern};
+use crate::text::{named, time};
+use crate::{Client, Error, Owner, platform};
+
+const SCHEMAS: &str = RegistryConfig::DEFAULT_TOPIC;
+
+/// What to mirror.
+#[derive(Clone, Debug, Default)]
+pub struct Start {
+    /// Names and patterns. The mirror keeps the patterns, for topics that the source gets later.
+    pub topics: Vec<String>,
+    /// The time of the first record; `None` copies all.
+    pub from: Option<Millis>,
+    /// Whether topics that take writes here follow the source again.
+    pub is_failback: bool,
+}
+
+impl Start {
+    /// Parses where a copy begins: `earliest`, `latest`, or a [`time::moment`].
+    ///
+    /// # Errors
+    /// The text is none of these. The message shows the forms.
+    pub fn beginning(text: &str) -> Result<Option<Millis>, String> {
+        match text {
+            "earliest" => Ok(None),
+            "latest" => Ok(Some(platform::now())),
+            _ => time::moment(text).map(Some).map_err(|how| format!("{how}, or earliest or latest")),
+        }
+    }
+}
+
+/// The outcome of a [`Start`].
+#[derive(Debug, Default)]
+pub struct Started {
+    /// The topics that the mirror now fills, or already did.
+    pub topics: Vec<SourceTopic>,
+    pub refusals: Vec<Refusal>,
+    /// Whether the source has a registry's topic that was not asked for, and is not mirrored.
+    pub leaves_schemas: bool,
+}
+
+impl Mirror {
+    /// Starts each topic independently of the others.
+    ///
+    /// # Errors
+    /// The source cannot be reached or lacks a named topic, or the controller refuses all topics alike.
+    pub fn start(&self, client: &mut Client, start: &Start) -> Result<Started> {
+        let wants_schemas =
+            start.topics.iter().any(|one| one.starts_with('_') && matches_pattern(one, SCHEMAS));
+        let mut survey = self.survey(client, [&start.topics[..], &[SCHEMAS.to_owned()]].concat())?;
+        let unwanted = survey.topics.extract_if(.., |topic| topic.name == SCHEMAS && !wants_schemas).count();
+        let leaves_schemas = unwanted > 0 && self.topics.iter().all(|one| one.topic.name != SCHEMAS);
+        self.ensure_found(&survey, &start.topics)?;
+        let refusals = self.create(client, &survey, start)?;
+        survey.topics.retain(|topic| refusals.iter().all(|one| one.topic != topic.name));
+        // Only now, or else the brokers would start the matching topics from their beginnings.
+        let mut patterns = self.config.topics.clone();
+        patterns.extend(
+            start.topics.iter().filter(|one| is_pattern(one) && !self.config.topics.contains(one)).cloned(),
+        );
+        if refusals.is_empty() || !survey.topics.is_empty() {
+            self.keep_patterns(client, &patterns)?;
+        }
+        Ok(Started { topics: survey.topics, refusals, leaves_schemas })
+    }
+
+    /// Keeps the mirror from copying topics that the source gets later.
+    ///
+    /// # Errors
+    /// The cluster refuses the change.
+    pub fn forget_patterns(&self, client: &mut Client) -> Result<(), Error> {
+        self.keep_patterns(client, &[])
+    }
+
+    /// Replaces the patterns by which new topics of the source are mirrored.
+    pub(super) fn keep_patterns(&self, client: &mut Client, patterns: &[String]) -> Result<(), Error> {
+        if patterns == self.config.topics {
+            return Ok(());
+        }
+        let value = Some(patterns.join(",")).filter(|value| !value.is_empty());
+        client.alter_settings(&[(Owner::AllBrokers, vec![(MirrorConfig::key(self.name(), "topics"), value)])])
+    }
+
+    pub(super) fn survey(&self, client: &mut Client, topics: Vec<String>) -> Result<Survey, Error> {
+        let query = Query::Survey { mirror: self.name().to_owned(), topics };
+        let deadline = platform::elapsed() + NOTICED_WITHIN;
+        loop {
+            match client.retry(|client| client.ask_mirror(None, &query)) {
+                Err(Error::Mirror(why))
+                    if why.starts_with("There is no mirror") && platform::elapsed() < deadline =>
+                {
+                    client.sleep(NOTICE_PAUSE);
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    /// Checks that the source has each of `wanted` that is not a pattern.
+    pub(super) fn ensure_found(&self, survey: &Survey, wanted: &[String]) -> Result<()> {
+        let is_missing =
+            |name: &&String| !is_pattern(name) && survey.topics.iter().all(|one| one.name != **name);
+        let missing: Vec<String> = wanted.iter().filter(is_missing).cloned().collect();
+        if !missing.is_empty() {
+            bail!(
+                "the source has no topic {}, or does not let the mirror describe it; see `chronik mirror check {}`",
+                named(&missing),
+                self.name()
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) fn create(
+        &self,
+        client: &mut Client,
+        survey: &Survey,
+        start: &Start,
+    ) -> Result<Vec<Refusal>, Error> {
+        let mut refusals = Vec::new();
+        let mut topics = &survey.topics[..];
+        while !topics.is_empty() {
+            let (part, rest) =
+                topics.split_at(fitting(&mut topics.iter().map(|one| one.partitions.max(0) as usize)));
+            let survey = Survey { cluster_id: survey.cluster_id.clone(), topics: part.to_vec() };
+            let from_ms = start.from.map(|from| from.0);
+            let action = Action::Start { survey, from_ms, is_failback: start.is_failback };
+            refusals.extend(client.change_mirror(self.name(), action)?);
+            topics = rest;
+        }
+        Ok(refusals)
+    }
+}

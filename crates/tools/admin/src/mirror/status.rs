@@ -1,0 +1,157 @@
+//! How far a mirror has come: its topics, joined with what each broker reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_config::TransactionConfig;
+use chronik_metadata::mirror::{Query, Status};
+use chronik_types::NodeId;
+
+use super::{GroupStatus, Mirror, MirrorState, Mirrored, PartitionStatus, UnmovedProducer};
+use crate::{Client, Error, Owner, Topic, platform};
+
+/// A producer is in use if it has written this recently.
+const IN_USE_MS: i64 = 600_000;
+
+/// What the brokers report of a mirror.
+#[derive(Default)]
+pub struct Progress {
+    /// One for each of the mirror's topics, in their order.
+    pub topics: Vec<TopicProgress>,
+    /// What fails, by area and text, with the brokers that say so.
+    pub problems: BTreeMap<(String, String), Vec<NodeId>>,
+    /// The brokers that have not answered, and why.
+    pub silent: Vec<(NodeId, String)>,
+    /// Sorted by topic and id.
+    pub unmoved: Vec<UnmovedProducer>,
+    /// Sorted by name.
+    pub groups: Vec<GroupStatus>,
+}
+
+/// The copy of one topic.
+pub struct TopicProgress {
+    pub name: String,
+    pub state: MirrorState,
+    /// By index; `None` if no leader reports it. Leaders report only what is read-only.
+    pub partitions: Vec<Option<PartitionStatus>>,
+}
+
+impl TopicProgress {
+    /// Returns what a failover would lose, if it is known for every partition.
+    pub fn lag_ms(&self) -> Option<i64> {
+        self.partitions.iter().try_fold(0, |lag, one| Some(one.as_ref()?.lag_ms?.max(lag)))
+    }
+
+    /// Returns how far the partitions are behind the source's ends as last seen, if all have seen them.
+    pub fn lag_offsets(&self) -> Option<i64> {
+        let behind = |one: &PartitionStatus| Some((one.source_end? - one.end).max(0));
+        self.partitions.iter().map(|one| behind(one.as_ref()?)).sum()
+    }
+
+    /// Returns the partitions that are no longer copied.
+    pub fn failed(&self) -> impl Iterator<Item = &PartitionStatus> {
+        self.partitions.iter().flatten().filter(|one| one.failure.is_some())
+    }
+}
+
+impl Progress {
+    /// Returns the highest lag of the topics that the mirror fills, if there are any and it is known for all.
+    pub fn lag_ms(&self) -> Option<i64> {
+        let mut filled = self.topics.iter().filter(|topic| topic.state.is_read_only()).peekable();
+        filled.peek()?;
+        filled.try_fold(0, |lag, topic| Some(topic.lag_ms()?.max(lag)))
+    }
+
+    /// Returns the text of a problem in this area.
+    pub fn problem(&self, area: &str) -> Option<&str> {
+        self.problems.keys().find(|(its, _)| its == area).map(|(_, text)| &**text)
+    }
+
+    fn add(&mut self, broker: NodeId, status: Status) {
+        for problem in status.problems {
+            self.problems.entry(problem).or_default().push(broker);
+        }
+        for one in status.partitions {
+            let topic = self.position(&one.topic).map(|at| &mut self.topics[at]);
+            if let Some(place) = topic.and_then(|topic| topic.partitions.get_mut(one.partition as usize)) {
+                *place = Some(one);
+            }
+        }
+        for one in status.unmoved {
+            if self.position(&one.topic).is_some() {
+                self.unmoved.push(one);
+            }
+        }
+        self.groups.extend(status.groups);
+    }
+
+    fn position(&self, topic: &str) -> Option<usize> {
+        self.topics.binary_search_by(|one| (*one.name).cmp(topic)).ok()
+    }
+}
+
+impl Mirror {
+    /// Returns all mirrors, each with its progress.
+    ///
+    /// # Errors
+    /// The cluster's settings cannot be read.
+    pub fn all_with_progress(client: &mut Client) -> Result<Vec<(Mirror, Progress)>, Error> {
+        let all = Mirror::all(client)?.into_iter();
+        all.map(|mirror| mirror.progress(client).map(|progress| (mirror, progress))).collect()
+    }
+
+    /// Asks each live broker once.
+    ///
+    /// # Errors
+    /// The cluster does not name its brokers.
+    pub fn progress(&self, client: &mut Client) -> Result<Progress, Error> {
+        let unknown = |Mirrored { topic, of }: &Mirrored| TopicProgress {
+            name: topic.name.clone(),
+            state: of.state,
+            partitions: vec![None; topic.partitions.len()],
+        };
+        let mut progress =
+            Progress { topics: self.topics.iter().map(unknown).collect(), ..Progress::default() };
+        let query = Query::Status { mirror: Some(self.name().to_owned()), topics: None };
+        for broker in client.retry(Client::brokers)? {
+            match client.ask_mirror::<Vec<Status>>(Some(broker), &query) {
+                Ok(all) => all.into_iter().for_each(|status| progress.add(broker, status)),
+                Err(error) => progress.silent.push((broker, error.to_string())),
+            }
+        }
+        if self.topics.iter().all(|one| one.of.state == MirrorState::Stopped) {
+            progress.groups.clear();
+        }
+        progress.groups.sort_by(|a, b| a.group.cmp(&b.group));
+        // Each leader reports a producer for itself. The latest write counts.
+        let key = |one: &UnmovedProducer| (one.topic.clone(), one.producer_id, one.idle_ms);
+        progress.unmoved.sort_by_key(key);
+        progress.unmoved.dedup_by(|a, b| a.topic == b.topic && a.producer_id == b.producer_id);
+        Ok(progress)
+    }
+
+    /// Returns the ids that this cluster gave out before it mirrored, that are in use in its own topics, and that a
+    /// mirrored partition also knows. There, such a producer's batches could be taken for duplicates.
+    ///
+    /// # Errors
+    /// The producers of a partition cannot be read.
+    pub fn colliding_producers(&self, client: &mut Client) -> Result<Vec<i64>, Error> {
+        let min = client.setting(Owner::AllBrokers, TransactionConfig::PRODUCER_ID_MIN)?;
+        let Some(min) = min.and_then(|min| min.parse::<i64>().ok()) else { return Ok(Vec::new()) };
+        let mut own = client.retry(|client| client.metadata(None, false))?.topics;
+        let (mirrored, hidden) = super::mirrored(client, &own)?;
+        let foreign: BTreeSet<&String> = mirrored.iter().map(|one| &one.topic.name).chain(&hidden).collect();
+        own.retain(|topic| !topic.is_internal && !foreign.contains(&topic.name));
+        let since = platform::now().0 - IN_USE_MS;
+        let mut ids = |topics: &[Topic], since: i64| -> Result<BTreeSet<i64>, Error> {
+            let found =
+                client.producers(topics, |one| one.producer_id.0 < min && one.last_timestamp >= since)?;
+            Ok(found.into_iter().map(|one| one.producer.producer_id.0).collect())
+        };
+        let in_use = ids(&own, since)?;
+        if in_use.is_empty() {
+            return Ok(Vec::new());
+        }
+        let copies: Vec<Topic> = self.topics.iter().map(|one| one.topic.clone()).collect();
+        Ok(ids(&copies, i64::MIN)?.intersection(&in_use).copied().collect())
+    }
+}

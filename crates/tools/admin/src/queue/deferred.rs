@@ -1,0 +1,152 @@
+//! The records of a share group that are paused until their next attempt, or blocked behind a record of their key.
+//!
+//! Only the leaders know them, and only from the group's first fetch on.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+use chronik_calls::share::{self, Key, Paused, Query, Status};
+use chronik_types::{ErrorCode, NodeId};
+
+use crate::group::{self, Kind};
+use crate::schedule::Action;
+use crate::text::{counted, joined};
+use crate::{Client, Error, Topic, Wanted, led_partitions};
+
+/// The partitions of a share group in which records can be deferred.
+#[derive(Default)]
+pub struct Deferred {
+    pub partitions: Vec<Status>,
+}
+
+/// Something that waits, with the counts of its partition.
+pub struct InPartition<'a, T> {
+    pub of: &'a Status,
+    pub item: T,
+}
+
+/// The paused records that are due next, and the keys that hold up most.
+#[derive(Default)]
+pub struct Waiting<'a> {
+    pub paused: Vec<InPartition<'a, Paused>>,
+    pub keys: Vec<InPartition<'a, Key>>,
+}
+
+impl Deferred {
+    /// Asks the leaders of all partitions that a share group has read.
+    ///
+    /// # Errors
+    /// There is no such share group, or a leader does not answer.
+    pub fn of(client: &mut Client, name: &str) -> Result<Deferred> {
+        let kind = client.retry(|client| group::describe(client, name))?.kind;
+        ensure!(kind == Kind::Share, "{name} is a {} group; records wait only in share groups", kind.name());
+        let wanted = group::share::partitions_of(&group::share::starts(client, name, None)?);
+        Ok(client.retry(|client| Deferred::within(client, name, &wanted))?)
+    }
+
+    /// Asks the leaders of the `wanted` topics once.
+    pub(super) fn within(client: &mut Client, group: &str, wanted: &Wanted) -> Result<Deferred, Error> {
+        let mut partitions = Vec::new();
+        if !wanted.is_empty() {
+            let names: Vec<&str> = wanted.keys().map(String::as_str).collect();
+            for leader in led_partitions(&client.metadata(Some(&names), false)?.topics).into_keys() {
+                partitions.extend(ask(client, leader, Some(group))?);
+            }
+        }
+        partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
+        Ok(Deferred { partitions })
+    }
+
+    /// Returns what `brokers` know of all groups. Those that do not answer are passed over.
+    pub(crate) fn by_group(client: &mut Client, brokers: &[NodeId]) -> BTreeMap<String, Deferred> {
+        let mut groups: BTreeMap<String, Deferred> = BTreeMap::new();
+        for status in brokers.iter().flat_map(|broker| ask(client, *broker, None).unwrap_or_default()) {
+            groups.entry(status.group.clone()).or_default().partitions.push(status);
+        }
+        groups
+    }
+
+    /// Adds up one count of the partitions.
+    pub fn sum(&self, count: fn(&Status) -> u64) -> u64 {
+        self.partitions.iter().map(count).sum()
+    }
+
+    /// Says what waits, if anything does: `3 records paused, 5 records blocked by key, 1 key stuck`.
+    pub fn summary(&self) -> Option<String> {
+        let part = |count: u64, noun, state| {
+            (count > 0).then(|| format!("{} {state}", counted(count as usize, noun)))
+        };
+        let parts = [
+            part(self.sum(|one| one.paused), "record", "paused"),
+            part(self.sum(|one| one.blocked), "record", "blocked by key"),
+            part(self.sum(|one| one.stuck_keys), "key", "stuck"),
+        ];
+        Some(joined(parts.into_iter().flatten(), ", ")).filter(|text| !text.is_empty())
+    }
+
+    /// Returns at most `limit` paused records and as many keys.
+    ///
+    /// # Errors
+    /// A leader does not answer.
+    pub fn waiting(&self, client: &mut Client, limit: usize) -> Result<Waiting<'_>, Error> {
+        let mut all = Waiting::default();
+        for of in self.partitions.iter().filter(|one| one.paused + one.blocked + one.stuck_keys > 0) {
+            let Status { group, topic, partition, .. } = of.clone();
+            let found: share::Waiting =
+                ask_leader(client, of, Query::Waiting { group, topic, partition, limit })?;
+            all.paused.extend(found.paused.into_iter().map(|item| InPartition { of, item }));
+            all.keys.extend(found.keys.into_iter().map(|item| InPartition { of, item }));
+        }
+        all.paused.sort_by_key(|one| one.item.until_ms);
+        all.paused.truncate(limit);
+        all.keys.sort_by_key(|one| std::cmp::Reverse((one.item.is_stuck, one.item.blocked)));
+        all.keys.truncate(limit);
+        Ok(all)
+    }
+
+    /// Changes the records at `offsets` in each partition, or without them all paused ones. Returns how many there were.
+    ///
+    /// # Errors
+    /// The client may not read group or topic, or a leader does not answer.
+    pub fn change(&self, client: &mut Client, action: Action, offsets: Option<&[i64]>) -> Result<u64, Error> {
+        let action = match action {
+            Action::Cancel => share::Action::Cancel,
+            Action::Deliver => share::Action::DeliverNow,
+        };
+        let mut changed = 0;
+        for of in &self.partitions {
+            // A query cancels a limited number. Counting down keeps records that fail meanwhile from prolonging this.
+            let mut left = offsets.map_or(of.paused, |offsets| offsets.len() as u64);
+            while left > 0 {
+                let Status { group, topic, partition, .. } = of.clone();
+                let query =
+                    Query::Act { group, topic, partition, action, offsets: offsets.map(<[i64]>::to_vec) };
+                let count: u64 = ask_leader(client, of, query)?;
+                changed += count;
+                left = if count == 0 || action == share::Action::DeliverNow {
+                    0
+                } else {
+                    left.saturating_sub(count)
+                };
+            }
+        }
+        Ok(changed)
+    }
+}
+
+fn ask(client: &mut Client, broker: NodeId, group: Option<&str>) -> Result<Vec<Status>, Error> {
+    let query = chronik_calls::Query::Share(Query::Status { group: group.map(str::to_owned) });
+    match client.ask_queue(broker, "the records that wait", &query) {
+        Err(Error::Refused { code: ErrorCode::UnsupportedVersion, .. }) => Ok(Vec::new()),
+        found => found,
+    }
+}
+
+fn ask_leader<T: serde::de::DeserializeOwned>(
+    client: &mut Client,
+    of: &Status,
+    query: Query,
+) -> Result<T, Error> {
+    let topic: Topic = client.retry(|client| client.topic_now(&of.topic, false))?;
+    client.ask_queue_leader(&topic, of.partition, &chronik_calls::Query::Share(query))
+}

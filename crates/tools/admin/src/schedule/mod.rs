@@ -1,0 +1,217 @@
+//! Schedules: which there are, how much waits in them, and whether they deliver on time.
+//!
+//! Only a partition's leader knows that. It tells whoever may describe the topic.
+
+mod records;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use chronik_calls::schedule::Query;
+use chronik_records::batch::Record;
+use chronik_types::NodeId;
+
+pub use chronik_calls::headers;
+pub use chronik_calls::schedule::{LISTED_MAX, NEVER, Status};
+pub use records::{Action, Scheduled};
+
+use crate::text::counted;
+use crate::{Client, Error, Owner, Topic};
+
+/// The topic setting that makes a schedule.
+pub const TARGET_KEY: &str = chronik_config::Schedule::TARGET;
+
+/// How long a broker is waited for where schedules are only a remark.
+const REMARK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A topic whose records are appended to `target` when they are due.
+pub struct Schedule {
+    pub topic: Topic,
+    pub target: String,
+    /// What the leaders report, by partition. It lacks those that have no leader, or whose leader is still loading.
+    pub reports: BTreeMap<i32, Status>,
+    /// The reports of the leaders that are still loading and name a problem. Their counts mean nothing.
+    stalled: Vec<Status>,
+}
+
+impl Schedule {
+    /// Returns the schedules that the client may describe.
+    ///
+    /// # Errors
+    /// The topics cannot be listed.
+    pub fn all(client: &mut Client) -> Result<Vec<Schedule>, Error> {
+        let topics = client.retry(Client::all_topics)?;
+        let brokers = client.brokers()?;
+        Ok(Schedule::among(client, &topics, &brokers))
+    }
+
+    /// Returns those of `topics` that are schedules, with the reports of `brokers`.
+    pub(crate) fn among(client: &mut Client, topics: &[Topic], brokers: &[NodeId]) -> Vec<Schedule> {
+        let (mut reports, answered) = reports(client, brokers, None);
+        if answered.is_empty() {
+            return Vec::new();
+        }
+        let is_unheard = |topic: &&Topic| {
+            !topic.partitions.iter().any(|one| one.leader.is_some_and(|leader| answered.contains(&leader)))
+        };
+        let unheard: Vec<&str> = topics.iter().filter(is_unheard).map(|topic| &*topic.name).collect();
+        let values = client.topic_values(&unheard, &[TARGET_KEY]).unwrap_or_default();
+        let configured =
+            |(name, values): (_, Result<BTreeMap<_, _>, _>)| Some((name, values.ok()?.remove(TARGET_KEY)?));
+        let mut targets: BTreeMap<&str, String> =
+            unheard.into_iter().zip(values).filter_map(configured).collect();
+        let schedule = |topic: &Topic| {
+            let reports = reports.remove(&topic.name).unwrap_or_default();
+            let target =
+                reports.first().map(|one| one.target.clone()).or_else(|| targets.remove(&*topic.name));
+            Some(Schedule::new(topic.clone(), target.filter(|target| !target.is_empty())?, reports))
+        };
+        topics.iter().filter_map(schedule).collect()
+    }
+
+    /// Returns the schedule of this name.
+    ///
+    /// # Errors
+    /// There is no such topic, or it is no schedule.
+    pub fn named(client: &mut Client, name: &str) -> Result<Schedule> {
+        let topic = client.existing_topics(&[name])?.remove(0);
+        Schedule::of(client, &topic).with_context(|| {
+            format!(
+                "{name} is not a schedule; see `chronik schedule list`, or create one with `chronik topic create NAME \
+                 --config {TARGET_KEY}={name}`"
+            )
+        })
+    }
+
+    /// Returns `topic` as a schedule, if it is one.
+    fn of(client: &mut Client, topic: &Topic) -> Option<Schedule> {
+        let leaders: BTreeSet<NodeId> = topic.partitions.iter().filter_map(|one| one.leader).collect();
+        let (mut reports, _) = reports(client, &Vec::from_iter(leaders), Some(&topic.name));
+        let reports = reports.remove(&topic.name).unwrap_or_default();
+        let target = match reports.first() {
+            Some(report) => report.target.clone(),
+            None => client.setting(Owner::Topic(topic.name.clone()), TARGET_KEY).ok()??,
+        };
+        Some(Schedule::new(topic.clone(), target, reports))
+    }
+
+    /// Returns the schedules that are one of the topics `names`, or deliver to one, as far as their leaders say so
+    /// quickly.
+    pub fn concerning(client: &Client, names: &[&str]) -> Vec<Schedule> {
+        let mut client = client.impatient(REMARK_TIMEOUT);
+        let names: BTreeSet<&str> = names.iter().copied().collect();
+        let brokers = client.brokers().unwrap_or_default();
+        let (reports, _) = reports(&mut client, &brokers, None);
+        let schedule = |(name, reports): (String, Vec<Status>)| {
+            let target = reports.first()?.target.clone();
+            let is_wanted = names.contains(&*name) || names.contains(&*target);
+            let topic = is_wanted.then(|| client.topic_now(&name, false))?.ok()?;
+            Some(Schedule::new(topic, target, reports))
+        };
+        reports.into_iter().filter_map(schedule).collect()
+    }
+
+    pub(crate) fn new(topic: Topic, target: String, reports: Vec<Status>) -> Schedule {
+        let (mut stalled, loaded): (Vec<_>, Vec<_>) = reports.into_iter().partition(|one| one.is_loading);
+        stalled.retain(|one| one.problem.is_some());
+        let reports = loaded.into_iter().map(|one| (one.partition, one)).collect();
+        Schedule { topic, target, reports, stalled }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.topic.name
+    }
+
+    /// Returns the number of partitions about which nothing is known.
+    pub fn unreported(&self) -> usize {
+        self.topic.partitions.iter().filter(|one| !self.reports.contains_key(&one.index)).count()
+    }
+
+    /// Returns the records that wait for their time in the reported partitions.
+    pub fn pending(&self) -> u64 {
+        self.reports.values().map(|one| one.pending).sum()
+    }
+
+    /// Returns the records that are set aside in the reported partitions.
+    pub fn aside(&self) -> u64 {
+        self.reports.values().map(|one| one.aside).sum()
+    }
+
+    pub fn next_due_ms(&self) -> Option<i64> {
+        self.reports.values().filter_map(|one| one.next_due_ms).min()
+    }
+
+    pub fn late_ms(&self) -> Option<i64> {
+        self.reports.values().chain(&self.stalled).map(|one| one.late_ms).max()
+    }
+
+    /// Returns the distinct reasons for which records wait.
+    pub fn problems(&self) -> BTreeSet<&str> {
+        self.reports.values().chain(&self.stalled).filter_map(|one| one.problem.as_deref()).collect()
+    }
+
+    /// Returns why the records of a partition wait.
+    pub fn problem(&self, partition: i32) -> Option<&str> {
+        let stalled = || self.stalled.iter().find(|one| one.partition == partition);
+        self.reports.get(&partition).or_else(stalled)?.problem.as_deref()
+    }
+
+    /// Says how many records are not delivered yet: `3 pending records`.
+    pub fn undelivered(&self) -> String {
+        let bound = if self.unreported() > 0 { "at least " } else { "" };
+        format!("{bound}{}", counted((self.pending() + self.aside()) as usize, "pending record"))
+    }
+
+    /// Says what happens to the pending records, if there may be any, when the topics `names` are deleted.
+    pub fn deletion_warning(&self, names: &[&str]) -> Option<String> {
+        let Schedule { topic: Topic { name, .. }, target, .. } = self;
+        let records = self.undelivered();
+        if self.pending() + self.aside() == 0 && self.unreported() == 0 {
+            None
+        } else if names.contains(&self.name()) {
+            Some(format!("{name} is a schedule with {records}, which will never reach {target}"))
+        } else {
+            Some(format!("{target} is the target of {name}, whose {records} will wait until it exists again"))
+        }
+    }
+}
+
+/// Returns what `brokers` report by schedule, and which of them have answered. Kafka's answer is that it has none.
+fn reports(
+    client: &mut Client,
+    brokers: &[NodeId],
+    topic: Option<&str>,
+) -> (BTreeMap<String, Vec<Status>>, BTreeSet<NodeId>) {
+    let query = chronik_calls::Query::Schedule(Query::Status { topic: topic.map(str::to_owned) });
+    let mut reports: BTreeMap<String, Vec<Status>> = BTreeMap::new();
+    let mut answered = BTreeSet::new();
+    for broker in brokers {
+        let found: Vec<Status> = match client.ask_queue(*broker, "the schedules", &query) {
+            Ok(found) => found,
+            Err(Error::Refused { .. }) => Vec::new(),
+            Err(_) => continue,
+        };
+        answered.insert(*broker);
+        for status in found {
+            reports.entry(status.topic.clone()).or_default().push(status);
+        }
+    }
+    (reports, answered)
+}
+
+/// Recognizes the records in which the leaders of one topic keep their state, if it is a schedule.
+///
+/// In any other topic their header means nothing, so that a producer cannot hide a record with it.
+#[derive(Default)]
+pub struct StateRecords {
+    is_schedule: Option<bool>,
+}
+
+impl StateRecords {
+    /// Whether `record` of `topic` is one of them. The cluster is asked once, when the first may be.
+    pub fn contains(&mut self, client: &mut Client, topic: &Topic, record: &Record<'_>) -> bool {
+        record.headers.iter().any(|header| header.key == headers::STATE.as_bytes())
+            && *self.is_schedule.get_or_insert_with(|| Schedule::of(client, topic).is_some())
+    }
+}

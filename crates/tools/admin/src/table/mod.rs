@@ -1,0 +1,268 @@
+//! The topics' Iceberg tables: which there are, how far they are, and comparing or dropping one.
+//!
+//! Only a table's committer knows its state, so every broker is asked. A topic that has `chronik.table`, and that no
+//! broker reports, is listed without a committer.
+
+mod readers;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use chronik_calls::table::Query;
+use chronik_config::{TableConfig, TableMode};
+use chronik_metadata::cluster::TABLES_TOPIC;
+use chronik_types::{ErrorCode, NodeId};
+use serde::de::DeserializeOwned;
+
+pub use chronik_calls::table::{State, Status, Verdict};
+pub use readers::{Catalog, Reader};
+
+use crate::text::counted;
+use crate::{Changes, Client, Error, Owner, Source, Topic};
+
+/// The topic setting that makes a table.
+pub const MODE_KEY: &str = TableMode::KEY;
+
+/// How long a broker is waited for where tables are only a remark.
+const REMARK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The table of a topic.
+pub struct Table {
+    /// Without a committer, it has only the names and the mode.
+    pub status: Status,
+    /// The broker that has reported it.
+    pub committer: Option<NodeId>,
+}
+
+impl Table {
+    /// Returns the tables of the topics that the client may describe, by name.
+    ///
+    /// # Errors
+    /// The topics cannot be listed.
+    pub fn all(client: &mut Client) -> Result<Vec<Table>, Error> {
+        let topics = client.retry(Client::all_topics)?;
+        let brokers = client.brokers()?;
+        Ok(Table::among(client, &topics, &brokers))
+    }
+
+    /// Returns the tables that `brokers` report. Unless all committers are among those that answer, the settings of
+    /// `topics` are read too.
+    pub(crate) fn among(client: &mut Client, topics: &[Topic], brokers: &[NodeId]) -> Vec<Table> {
+        let (mut tables, answered) = reports(client, brokers, None);
+        let is_heard = topics.iter().find(|topic| topic.name == TABLES_TOPIC).is_some_and(|catalog| {
+            catalog.partitions.iter().all(|one| one.leader.is_some_and(|leader| answered.contains(&leader)))
+        });
+        if !is_heard && !answered.is_empty() {
+            let names = topics.iter().filter(|topic| !topic.is_internal).map(|topic| &*topic.name);
+            add_unreported(client, &mut tables, names);
+        }
+        tables.sort_by(|a, b| a.status.name.cmp(&b.status.name));
+        tables
+    }
+
+    /// Returns the table of this name, or else that of the topic of this name.
+    ///
+    /// # Errors
+    /// There is none, or the brokers cannot be listed.
+    pub fn named(client: &mut Client, name: &str) -> Result<Table> {
+        let brokers = client.retry(Client::brokers)?;
+        let (mut tables, _) = reports(client, &brokers, None);
+        add_unreported(client, &mut tables, [name]);
+        tables.retain(|one| one.status.name == name || one.status.topic == name);
+        let best = tables.into_iter().min_by_key(|one| (one.status.name != name, !one.has_topic()));
+        best.with_context(|| {
+            format!(
+                "there is no table {name}; see `chronik table list`, or give a topic one with `chronik topic alter \
+                 {name} --set {MODE_KEY}=append`"
+            )
+        })
+    }
+
+    /// Returns the tables of the topics `names`, as far as the brokers say so quickly.
+    pub fn concerning(client: &Client, names: &[&str]) -> Vec<Table> {
+        let mut client = client.impatient(REMARK_TIMEOUT);
+        let is_unused = matches!(client.topic_now(TABLES_TOPIC, false), Err(Error::MissingTopic { .. }));
+        let brokers = if is_unused { Vec::new() } else { client.brokers().unwrap_or_default() };
+        let only = if let [name] = names { Some(*name) } else { None };
+        let (mut tables, _) = reports(&mut client, &brokers, only);
+        let names: BTreeSet<&str> = names.iter().copied().collect();
+        tables.retain(|one| one.has_topic() && names.contains(&*one.status.topic));
+        add_unreported(&mut client, &mut tables, names);
+        tables
+    }
+
+    /// Whether its topic exists. A topic of the same name may have replaced a deleted one.
+    fn has_topic(&self) -> bool {
+        matches!(self.status.state, State::Active | State::Off)
+    }
+
+    /// Returns what its committer reports, if one does.
+    pub fn reported(&self) -> Option<&Status> {
+        self.committer.map(|_| &self.status)
+    }
+
+    /// Returns its state in words.
+    pub fn state(&self) -> &'static str {
+        match self.status.state {
+            _ if self.committer.is_none() => "no committer",
+            State::Active => "active",
+            State::Off => "off",
+            State::Orphaned => "topic deleted",
+            State::Dropping => "dropping",
+        }
+    }
+
+    /// Describes it in a few words: `append, 3 rows, lag 0`.
+    pub fn summary(&self) -> String {
+        let Status { mode, lag, totals, .. } = &self.status;
+        let rows = counted(totals.rows as usize, "row");
+        match self.reported().map(|status| status.state) {
+            None => format!("{mode}, {}", self.state()),
+            Some(State::Active) => format!("{mode}, {rows}, lag {lag}"),
+            Some(_) => format!("{mode}, {rows}, {}", self.state()),
+        }
+    }
+
+    /// Says what the table would never get if these ranges of offsets were deleted, each of a partition.
+    pub fn trim_warning(&self, doomed: impl IntoIterator<Item = (i32, i64, i64)>) -> Option<String> {
+        let Status { name, next_offsets, state, .. } = &self.status;
+        let lacking = |(partition, start, end): (i32, i64, i64)| {
+            (end - start.max(next_offsets.get(partition as usize).copied().unwrap_or(0))).max(0)
+        };
+        let lacking: i64 = doomed.into_iter().map(lacking).sum();
+        let verb = if self.committer.is_some() { "lacks" } else { "may lack" };
+        (lacking > 0 && *state == State::Active).then(|| {
+            format!("the table {name} {verb} {lacking} of these offsets, and cannot get them afterwards")
+        })
+    }
+
+    /// Says what becomes of the table when its topic is deleted.
+    pub fn deletion_warning(&self) -> String {
+        let Status { name, topic, .. } = &self.status;
+        format!("the table of {topic} stays as it is ({}), until `chronik table drop {name}`", self.summary())
+    }
+
+    /// Compares the table with its topic. That takes as long as reading all its files.
+    ///
+    /// # Errors
+    /// The client may not read the topic, or the committer cannot read the table.
+    pub fn verify(&self, client: &mut Client) -> Result<Verdict, Error> {
+        loop {
+            if let Some(verdict) = self.ask(client, |id| Query::Verify { id })? {
+                return Ok(verdict);
+            }
+        }
+    }
+
+    /// Switches the table off if it is on, and has it deleted. Its files go afterwards.
+    ///
+    /// # Errors
+    /// The client may not delete the topic or change its settings, or the table has no committer.
+    pub fn delete(&self, client: &mut Client) -> Result<(), Error> {
+        let request = |client: &mut Client| match self.ask(client, |id| Query::Drop { id }) {
+            // The answer to an earlier attempt was lost.
+            Err(Error::Refused { code: ErrorCode::ResourceNotFound, .. }) => Ok(()),
+            answer => answer,
+        };
+        // This comes first, so that the table stays on if the client may not drop it.
+        let is_on = match request(client) {
+            Err(Error::Refused { code: ErrorCode::PolicyViolation, .. }) => true,
+            answer => answer.map(|()| false)?,
+        };
+        if self.has_topic() {
+            let owner = Owner::Topic(self.status.topic.clone());
+            let keys = [MODE_KEY, TableConfig::ORIGIN];
+            let unset = client.settings_of(std::slice::from_ref(&owner), Some(&keys)).and_then(|settings| {
+                if !is_on && settings.iter().flatten().all(|one| one.source != Source::Topic) {
+                    return Ok(());
+                }
+                client.alter_settings(&[(owner, Changes::from(keys.map(|key| (key.to_owned(), None))))])
+            });
+            // A table that was off is dropped already.
+            unset.or_else(|error| if error.is_denied() && !is_on { Ok(()) } else { Err(error) })?;
+        }
+        if is_on { request(client) } else { Ok(()) }
+    }
+
+    /// Asks the committer, and after a change of committer the new one. A table that is being created is waited for.
+    fn ask<T: DeserializeOwned>(&self, client: &mut Client, query: fn(String) -> Query) -> Result<T, Error> {
+        let Status { id, name, topic, .. } = &self.status;
+        let subject = format!("table {name}");
+        let mut known = self.committer.filter(|_| !id.is_empty()).map(|node| (node, id.clone()));
+        let is_it = |one: &Table| {
+            !one.status.id.is_empty() && (one.status.id == *id || id.is_empty() && one.has_topic())
+        };
+        client.retry(|client| {
+            let (node, id) = match known.take() {
+                Some(known) => known,
+                None => {
+                    let brokers = client.brokers()?;
+                    let found = reports(client, &brokers, Some(topic)).0.into_iter().find(is_it);
+                    let leaderless = || Error::NoLeader {
+                        subject: format!("the partition of {TABLES_TOPIC} with {subject}"),
+                    };
+                    found.and_then(|one| Some((one.committer?, one.status.id))).ok_or_else(leaderless)?
+                }
+            };
+            client.ask_queue(node, &subject, &chronik_calls::Query::Table(query(id)))
+        })
+    }
+}
+
+/// Returns what `brokers` report, and which of them have answered. Kafka's answer is that it has no tables.
+fn reports(client: &mut Client, brokers: &[NodeId], topic: Option<&str>) -> (Vec<Table>, BTreeSet<NodeId>) {
+    let query = chronik_calls::Query::Table(Query::Status { topic: topic.map(str::to_owned) });
+    // While a committer changes, both may report the table.
+    let mut tables = BTreeMap::new();
+    let mut answered = BTreeSet::new();
+    for broker in brokers {
+        let found: Vec<Status> = match client.ask_queue(*broker, "the tables", &query) {
+            Ok(found) => found,
+            Err(Error::Refused { .. }) => Vec::new(),
+            Err(_) => continue,
+        };
+        answered.insert(*broker);
+        for status in found {
+            let key = (status.topic.clone(), status.id.clone());
+            tables.insert(key, Table { status, committer: Some(*broker) });
+        }
+    }
+    (tables.into_values().collect(), answered)
+}
+
+/// Adds a table without a committer for each of `topics` that should have one in `tables`.
+fn add_unreported<'a>(
+    client: &mut Client,
+    tables: &mut Vec<Table>,
+    topics: impl IntoIterator<Item = &'a str>,
+) {
+    let known: BTreeSet<&str> =
+        tables.iter().filter(|one| one.has_topic()).map(|one| &*one.status.topic).collect();
+    let others: Vec<&str> = topics.into_iter().filter(|topic| !known.contains(topic)).collect();
+    let values = client.topic_values(&others, &[MODE_KEY]).unwrap_or_default();
+    for (topic, values) in others.into_iter().zip(values) {
+        let Some(mode) = values.ok().and_then(|values| TableMode::of(&values)) else { continue };
+        let status = Status {
+            name: topic.to_owned(),
+            topic: topic.to_owned(),
+            mode: mode.name().to_owned(),
+            ..Status::default()
+        };
+        tables.push(Table { status, committer: None });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trim_costs_the_table_what_lies_beyond_its_next_offsets() {
+        let status = Status { name: "orders".to_owned(), next_offsets: vec![10, 3], ..Status::default() };
+        let table = Table { status, committer: Some(NodeId(1)) };
+        assert_eq!(table.trim_warning([(0, 0, 10), (1, 0, 2)]), None);
+        let warning = table.trim_warning([(0, 0, 12), (1, 5, 6), (2, 0, 4)]).unwrap();
+        assert!(warning.contains("lacks 7 of"), "{warning}");
+    }
+}

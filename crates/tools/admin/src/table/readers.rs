@@ -1,0 +1,161 @@
+//! The lines with which each reader queries a table.
+
+use anyhow::{Context, Result};
+use chronik_calls::table::NAMESPACE;
+use chronik_config::SecurityProtocol;
+
+use super::Table;
+use crate::schemas::Registry;
+use crate::{Client, Owner, Source};
+
+const WAREHOUSE_KEY: &str = "chronik.tables.catalog.warehouse";
+const LOGIN_KEYS: [&str; 2] = ["chronik.tables.catalog.token", "chronik.tables.catalog.credential"];
+
+/// A program that reads Iceberg tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[value(rename_all = "lower")]
+pub enum Reader {
+    DuckDb,
+    PyIceberg,
+    Polars,
+    Daft,
+    Spark,
+    ClickHouse,
+}
+
+/// Where readers find a table.
+pub struct Catalog {
+    pub url: String,
+    pub namespace: String,
+    warehouse: Option<String>,
+    /// The words that stand for the two parts of a login, if one is needed.
+    login: Option<[&'static str; 2]>,
+}
+
+impl Catalog {
+    /// Finds the catalog of a table. The built-in one is taken to have the TLS and the logins of `protocol`.
+    ///
+    /// # Errors
+    /// The table has no committer, or no broker is known to serve the built-in catalog.
+    pub fn of(client: &mut Client, table: &Table, protocol: SecurityProtocol) -> Result<Catalog> {
+        let committer = table.committer.context("only a table's committer knows its catalog")?;
+        if let Some((url, namespace)) = table.status.catalog.clone() {
+            let keys = [WAREHOUSE_KEY, LOGIN_KEYS[0], LOGIN_KEYS[1]];
+            let settings = client.settings_of(&[Owner::Broker(committer)], Some(&keys)).unwrap_or_default();
+            let set = |key: &str| {
+                settings.iter().flatten().find(|one| one.name == key && one.source != Source::Default)
+            };
+            let warehouse = set(WAREHOUSE_KEY).and_then(|one| one.value.clone());
+            let login = LOGIN_KEYS.into_iter().find_map(set).map(|_| ["CLIENT_ID", "SECRET"]);
+            return Ok(Catalog { url, namespace, warehouse, login });
+        }
+        let own = table.status.port.and_then(|port| Registry::url_at(client, committer, port, protocol));
+        let base = if own.is_some() { own } else { Registry::url_of(client, protocol)? };
+        let base = base.context("no broker serves the catalog: set chronik.registry.listener")?;
+        let login = protocol.has_sasl().then_some(["USER", "PASSWORD"]);
+        Ok(Catalog {
+            url: format!("{base}/iceberg"),
+            namespace: NAMESPACE.to_owned(),
+            warehouse: None,
+            login,
+        })
+    }
+
+    fn credential(&self) -> Option<String> {
+        self.login.map(|login| login.join(":"))
+    }
+
+    /// Returns the options that PyIceberg and Spark have in common.
+    fn properties(&self) -> impl Iterator<Item = (&str, String)> {
+        let all = [
+            ("uri", Some(self.url.clone())),
+            ("warehouse", self.warehouse.clone()),
+            ("credential", self.credential()),
+        ];
+        all.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    }
+}
+
+impl Reader {
+    pub const ALL: [Reader; 6] =
+        [Reader::DuckDb, Reader::PyIceberg, Reader::Polars, Reader::Daft, Reader::Spark, Reader::ClickHouse];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Reader::DuckDb => "DuckDB",
+            Reader::PyIceberg => "PyIceberg",
+            Reader::Polars => "Polars",
+            Reader::Daft => "Daft",
+            Reader::Spark => "Spark",
+            Reader::ClickHouse => "ClickHouse",
+        }
+    }
+
+    /// Returns the lines that show the first rows of the table `name`.
+    pub fn lines(self, catalog: &Catalog, name: &str) -> String {
+        match self {
+            Reader::DuckDb => duckdb(catalog, name),
+            Reader::PyIceberg => python(catalog, name, "", "print(table.scan(limit=10).to_arrow())"),
+            Reader::Polars => python(
+                catalog,
+                name,
+                "import polars\n",
+                "print(polars.scan_iceberg(table).head(10).collect())",
+            ),
+            Reader::Daft => python(catalog, name, "import daft\n", "daft.read_iceberg(table).show(10)"),
+            Reader::Spark => spark(catalog, name),
+            Reader::ClickHouse => clickhouse(catalog, name),
+        }
+    }
+}
+
+fn duckdb(catalog: &Catalog, name: &str) -> String {
+    let Catalog { url, namespace, warehouse, login } = catalog;
+    let warehouse = warehouse.as_deref().unwrap_or_default();
+    let login = login.map_or_else(
+        || "AUTHORIZATION_TYPE 'none'".to_owned(),
+        |[id, secret]| format!("CLIENT_ID '{id}', CLIENT_SECRET '{secret}'"),
+    );
+    format!(
+        "ATTACH '{warehouse}' AS chronik (TYPE iceberg, ENDPOINT '{url}', {login});\n\
+         SELECT * FROM chronik.\"{namespace}\".\"{name}\" LIMIT 10;"
+    )
+}
+
+fn python(catalog: &Catalog, name: &str, import: &str, query: &str) -> String {
+    let options: Vec<_> = catalog.properties().map(|(key, value)| format!("{key}={value:?}")).collect();
+    format!(
+        "{import}from pyiceberg.catalog import load_catalog\n\
+         table = load_catalog({}).load_table(\"{}.{name}\")\n{query}",
+        options.join(", "),
+        catalog.namespace
+    )
+}
+
+fn spark(catalog: &Catalog, name: &str) -> String {
+    let packages = ["iceberg-spark-runtime-4.1_2.13", "iceberg-aws-bundle"];
+    let packages = packages.map(|package| format!("org.apache.iceberg:{package}:1.12.0")).join(",");
+    let mut lines = vec![
+        format!("spark-sql --packages {packages}"),
+        "--conf spark.sql.catalog.chronik=org.apache.iceberg.spark.SparkCatalog".to_owned(),
+        "--conf spark.sql.catalog.chronik.type=rest".to_owned(),
+    ];
+    lines.extend(
+        catalog.properties().map(|(key, value)| format!("--conf spark.sql.catalog.chronik.{key}={value}")),
+    );
+    lines.push(format!("-e 'SELECT * FROM chronik.{}.`{name}` LIMIT 10'", catalog.namespace));
+    lines.join(" \\\n  ")
+}
+
+fn clickhouse(catalog: &Catalog, name: &str) -> String {
+    let Catalog { url, namespace, warehouse, .. } = catalog;
+    let warehouse = warehouse.as_deref().unwrap_or("chronik");
+    let login =
+        catalog.credential().map(|login| format!(", catalog_credential = '{login}'")).unwrap_or_default();
+    format!(
+        "SET allow_database_iceberg = 1;\n\
+         CREATE DATABASE chronik ENGINE = DataLakeCatalog('{url}')\n  \
+         SETTINGS catalog_type = 'rest', warehouse = '{warehouse}'{login};\n\
+         SELECT * FROM chronik.`{namespace}.{name}` LIMIT 10;"
+    )
+}

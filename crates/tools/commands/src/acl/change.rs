@@ -1,0 +1,109 @@
+//! `chronik acl add` and `delete`.
+
+use anyhow::{Result, bail};
+use chronik_admin::text::acl::{Resource, User, operation, sentence};
+use chronik_admin::{Client, Error, credentials, note};
+use chronik_metadata::acl::{Acl, WILDCARD};
+use chronik_types::Network;
+use chronik_types::acl::{Operation, PatternType, ResourceType};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::connect::Connect;
+use crate::output::print::printable;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The user: a name such as alice, a full principal such as User:CN=alice, or '*' for all users
+    user: User,
+    /// The operations: read, write, describe, all, ... (separated by commas)
+    #[arg(required = true, value_delimiter = ',', value_parser = operation)]
+    operations: Vec<Operation>,
+    /// The resource: topic:orders, topic:'ord*' for all names with that prefix, group:billing,
+    /// transactional-id:x, cluster
+    resource: Resource,
+    /// Deny instead of allow; a deny ACL takes precedence over all allow ACLs
+    #[arg(long)]
+    deny: bool,
+    /// Only for clients at this address, or in this network (10.0.0.0/8)
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<Network>,
+}
+
+impl Arguments {
+    fn acls(&self) -> Vec<Acl> {
+        let acl = |operation: &Operation| self.resource.acl(&self.user, *operation, self.deny, self.from);
+        self.operations.iter().map(acl).collect()
+    }
+}
+
+/// Runs `chronik acl add`.
+///
+/// # Errors
+/// The cluster has no authorizer, or rejects the request.
+pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    if let Some((kind, name)) = arguments.user.0.split_once(':')
+        && kind != "User"
+        && kind.eq_ignore_ascii_case("user")
+    {
+        bail!("no client has the principal {kind}:{name}; write User:{name}, or just {name}");
+    }
+    let acls = arguments.acls();
+    let mut client = connect.client();
+    for acl in &acls {
+        client.add_acl(acl)?;
+        printer.line(sentence(acl))?;
+    }
+    for note in unknown_names(&mut client, arguments) {
+        note!("note: {}", printable(&note));
+    }
+    if !arguments.deny {
+        let all = client.acls().unwrap_or_default();
+        for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl)) {
+            note!("warning: another ACL takes precedence: {}", printable(&sentence(&denying)));
+        }
+    }
+    let added: Vec<String> = acls.iter().map(ToString::to_string).collect();
+    printer.document(&json!({ "added": added }))
+}
+
+/// Returns a sentence for a user and for a topic that the cluster does not know, which is often a typing mistake.
+fn unknown_names(client: &mut Client, arguments: &Arguments) -> Vec<String> {
+    let mut notes = Vec::new();
+    // Only SCRAM users can be listed. A cluster without any knows its users in another way.
+    let users = credentials::find(client, None).ok().flatten().unwrap_or_default();
+    if let Some(name) = arguments.user.0.strip_prefix("User:")
+        && !users.is_empty()
+        && ![WILDCARD, "ANONYMOUS"].contains(&name)
+        && !name.contains('=')
+        && !users.iter().any(|user| user.name == name)
+    {
+        notes.push(format!("there is no SCRAM user {name} (`chronik user list`); it may log in otherwise"));
+    }
+    let Resource { kind, pattern, name } = &arguments.resource;
+    if *kind == ResourceType::Topic
+        && *pattern == PatternType::Literal
+        && name != WILDCARD
+        && let Err(Error::MissingTopic { .. }) = client.existing_topics(&[name])
+    {
+        notes.push(format!("there is no topic {name}; the ACL applies once it is created"));
+    }
+    notes
+}
+
+/// Runs `chronik acl delete`.
+///
+/// # Errors
+/// The ACL does not exist.
+pub fn delete(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let acls = arguments.acls();
+    let mut client = connect.client();
+    for acl in &acls {
+        if !client.delete_acl(acl)? {
+            bail!("there is no ACL \"{}\"; see `chronik acl list`", sentence(acl));
+        }
+        printer.line(format!("deleted: {}", sentence(acl)))?;
+    }
+    let deleted: Vec<String> = acls.iter().map(ToString::to_string).collect();
+    printer.document(&json!({ "deleted": deleted }))
+}

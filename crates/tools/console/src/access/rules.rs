@@ -1,0 +1,144 @@
+//! `/rules`: the ACLs, in the same syntax as `chronik acl`.
+
+use anyhow::{Result, anyhow, bail};
+use chronik_admin::Error;
+use chronik_admin::text::acl::{self as words, Resource, User};
+use chronik_admin::view::{self, Cell};
+use chronik_metadata::acl::{Acl, WILDCARD};
+use chronik_types::ErrorCode;
+use chronik_types::acl::{Operation, Permission};
+use maud::html;
+
+use super::parts;
+use crate::page;
+use crate::parts::{State, badge, command, confirm, counted, quiet};
+use crate::table::{Table, TablePage, search};
+use crate::visit::{Answer, Visit, link};
+
+/// Returns the form fields that identify an ACL.
+fn fields(acl: &Acl) -> [(&'static str, String); 5] {
+    [
+        ("user", acl.principal.to_string()),
+        ("operation", words::word(acl.operation.word())),
+        ("resource", words::resource(acl)),
+        ("deny", if acl.permission == Permission::Deny { "1".to_owned() } else { String::new() }),
+        ("from", if &*acl.host == WILDCARD { String::new() } else { acl.host.to_string() }),
+    ]
+}
+
+/// Parses an ACL from the form fields.
+fn read(visit: &Visit) -> Result<Acl> {
+    let in_field = |what: &'static str| move |reason: String| anyhow!("{what}: {reason}");
+    let user: User = visit.field("user").parse().map_err(in_field("Principal"))?;
+    let resource: Resource = visit.field("resource").parse().map_err(in_field("Resource"))?;
+    let host = Some(visit.field("from")).filter(|from| !from.is_empty()).unwrap_or(WILDCARD);
+    if host != WILDCARD
+        && let Err(error) = host.parse::<chronik_types::Network>()
+    {
+        bail!("Host: {host:?}: {error}");
+    }
+    let operation = words::operation(visit.field("operation")).map_err(in_field("Operation"))?;
+    // The host is not normalized, so that an ACL can be deleted however it was written.
+    Ok(Acl { host: host.into(), ..resource.acl(&user, operation, !visit.field("deny").is_empty(), None) })
+}
+
+/// Renders the ACLs, and a form to add one.
+pub(crate) fn show(visit: &Visit) -> Result<Answer> {
+    let mut acls = match visit.client().acls() {
+        Err(Error::Refused { code: ErrorCode::SecurityDisabled, .. }) => {
+            return Ok(no_authorizer_page(visit));
+        }
+        acls => acls?,
+    };
+    let acls = table(visit, &mut acls);
+    let body = html! {
+        div.title { h1 { "ACLs" } (parts(visit)) }
+        (search(visit, "Principal, resource or operation", None))
+        div #found {
+            p.quiet { (counted(acls.found, "ACL")) }
+            @if acls.found > 0 { (acls.render()) }
+        }
+        section.card {
+            h2 { "Add an ACL" }
+            form.filter method="post" action="/rules" {
+                input type="hidden" name="token" value=(visit.token());
+                label { "Principal" input name="user" required placeholder="alice, or * for all" size="16"; }
+                label { "Permission" select name="deny" { option value="" { "allow" } option value="1" { "deny" } } }
+                label { "Operation" select name="operation" { @for operation in Operation::ALL {
+                    @let word = words::word(operation.word());
+                    option value=(word) selected[word == "read"] { (word) }
+                } } }
+                label { "Resource" input name="resource" required placeholder="topic:orders, group:bill*, cluster" size="30"; }
+                label { "Host (address or network)" input name="from" placeholder="anywhere" size="12"; }
+                button.main { "Add" }
+            }
+        }
+        (command(visit, "acl add alice read,write topic:orders"))
+    };
+    Ok(Answer::Page(page::frame(visit, "ACLs", &body)))
+}
+
+fn table<'a>(visit: &'a Visit, acls: &'a mut [Acl]) -> TablePage<'a> {
+    let table = Table::new(visit, "", view::access::acls(acls))
+        .draw("Rule", |acl| {
+            if acl.permission == Permission::Allow {
+                badge(State::Good, "allow")
+            } else {
+                badge(State::Bad, "deny")
+            }
+        })
+        .draw("From", |acl| {
+            if &*acl.host == WILDCARD {
+                quiet("anywhere")
+            } else {
+                html! { (acl.host) }
+            }
+        })
+        .plain("", Cell::Text, |acl| {
+            let fields = fields(acl);
+            let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
+            html! { a href=(link("/rules/delete", &fields)) { "Delete…" } }
+        });
+    table.rename("Rule", "Permission").rename("From", "Host").page("principal")
+}
+
+fn no_authorizer_page(visit: &Visit) -> Answer {
+    let body = html! {
+        div.title { h1 { "ACLs" } (parts(visit)) }
+        p { "This cluster has no authorizer, so every client is allowed to do everything. Set " code { "authorizer.class.name" } " to enable ACLs." }
+    };
+    Answer::Page(page::frame(visit, "ACLs", &body))
+}
+
+/// Creates an ACL.
+pub(crate) fn add(visit: &Visit) -> Result<Answer> {
+    visit.client().add_acl(&read(visit)?)?;
+    Ok(Answer::Redirect("/rules".to_owned()))
+}
+
+/// Asks for confirmation before an ACL is deleted.
+pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
+    let acl = read(visit)?;
+    let fields = fields(&acl);
+    let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
+    let line = words::command("delete", &acl);
+    let body = html! {
+        section.narrow.card {
+            h1 { "Delete this ACL?" }
+            div.scroll { table { tbody { tr { (table(visit, &mut [acl]).cells(0)) } } } }
+            p { "This takes effect at once, also for open connections." }
+            (confirm(visit, "/rules/delete", &fields, "Delete ACL", true))
+            p { a href="/rules" { "Cancel" } }
+            (command(visit, line.strip_prefix("chronik ").unwrap_or(&line)))
+        }
+    };
+    Ok(Answer::Page(page::frame(visit, "Delete an ACL", &body)))
+}
+
+/// Deletes an ACL.
+pub(crate) fn delete(visit: &Visit) -> Result<Answer> {
+    if !visit.client().delete_acl(&read(visit)?)? {
+        bail!("This ACL no longer exists.");
+    }
+    Ok(Answer::Redirect("/rules".to_owned()))
+}

@@ -1,0 +1,144 @@
+//! Turns metadata records from the change feed into short sentences for the history page.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+/// The description of one metadata record.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    /// A change that is not about a single partition.
+    Cluster(String),
+    Partition(PartitionChange),
+    /// A record that is not worth showing.
+    Nothing,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct PartitionChange {
+    pub topic: String,
+    pub index: i64,
+    /// What has changed.
+    pub how: String,
+}
+
+/// Topic names by topic id. Topic records add to the map as they are read.
+pub(crate) type Names = BTreeMap<String, String>;
+
+/// Describes the change that the record makes.
+pub(crate) fn describe(record: &Value, names: &mut Names) -> Event {
+    let data = &record["data"];
+    let text = |name: &str| data[name].as_str().unwrap_or_default();
+    let number = |name: &str| data[name].as_i64().unwrap_or_default();
+    let event = match record["type"].as_str().unwrap_or_default() {
+        "REGISTER_BROKER_RECORD" => format!("broker {} registered", number("brokerId")),
+        "UNREGISTER_BROKER_RECORD" => format!("broker {} was unregistered", number("brokerId")),
+        "BROKER_REGISTRATION_CHANGE_RECORD" => match (number("fenced"), number("inControlledShutdown")) {
+            (1, _) => format!(
+                "broker {} was fenced: it has shut down, or its heartbeats have stopped",
+                number("brokerId")
+            ),
+            (-1, _) => format!("broker {} was unfenced", number("brokerId")),
+            (_, 1) => format!("broker {} began a controlled shutdown", number("brokerId")),
+            _ => format!("the log directories of broker {} changed", number("brokerId")),
+        },
+        "REGISTER_CONTROLLER_RECORD" => format!("controller {} registered", number("controllerId")),
+        "TOPIC_RECORD" => {
+            names.insert(text("topicId").to_owned(), text("name").to_owned());
+            format!("topic {} was created", text("name"))
+        }
+        "REMOVE_TOPIC_RECORD" => format!("topic {} was deleted", name(names, text("topicId"))),
+        "CONFIG_RECORD" => setting(data),
+        "PARTITION_CHANGE_RECORD" => {
+            let topic = name(names, text("topicId"));
+            let change = PartitionChange { topic, index: number("partitionId"), how: change(data) };
+            return if change.how.is_empty() { Event::Nothing } else { Event::Partition(change) };
+        }
+        "ACCESS_CONTROL_ENTRY_RECORD" => {
+            format!("an ACL was added for {} on {}", text("principal"), text("resourceName"))
+        }
+        "REMOVE_ACCESS_CONTROL_ENTRY_RECORD" => "an ACL was deleted".to_owned(),
+        "USER_SCRAM_CREDENTIAL_RECORD" => format!("the password of user {} was set", text("name")),
+        "REMOVE_USER_SCRAM_CREDENTIAL_RECORD" => {
+            format!("a password of user {} was deleted", text("name"))
+        }
+        "CLIENT_QUOTA_RECORD" => format!("quota {} changed", text("key")),
+        "FEATURE_LEVEL_RECORD" => format!("feature {} is at level {}", text("name"), number("featureLevel")),
+        _ => return Event::Nothing,
+    };
+    Event::Cluster(event)
+}
+
+fn name(names: &Names, id: &str) -> String {
+    names.get(id).cloned().unwrap_or_else(|| format!("(deleted, {id})"))
+}
+
+fn setting(data: &Value) -> String {
+    let text = |name: &str| data[name].as_str().unwrap_or_default();
+    // `ConfigResource.Type`
+    let owner = match (data["resourceType"].as_i64(), text("resourceName")) {
+        (Some(2), name) => format!("topic {name}"),
+        (Some(4), "") => "all brokers".to_owned(),
+        (Some(4), name) => format!("broker {name}"),
+        (_, name) => name.to_owned(),
+    };
+    match data["value"].as_str() {
+        Some(value) => format!("{owner}: {} is {value}", text("name")),
+        None => format!("{owner}: {} was reset to its default", text("name")),
+    }
+}
+
+/// Describes a partition change record's new leader, replicas and ISR.
+fn change(data: &Value) -> String {
+    let ids = |name: &str| {
+        let ids = data[name].as_array()?.iter().map(ToString::to_string).collect::<Vec<_>>();
+        Some(ids.join(", "))
+    };
+    let leader = data["leader"].as_i64().map(|leader| match leader {
+        -1 => "no leader".to_owned(),
+        leader => format!("leader: {leader}"),
+    });
+    let replicas = ids("replicas").map(|ids| format!("replicas: {ids}"));
+    let isr =
+        ids("isr").map(|ids| if ids.is_empty() { "ISR: empty".to_owned() } else { format!("ISR: {ids}") });
+    [leader, replicas, isr].into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_metadata::records::{
+        BrokerRegistrationChangeRecord, Change, PartitionChangeRecord, TopicRecord,
+    };
+    use chronik_types::{NodeId, PartitionIndex, TopicId};
+
+    use super::*;
+
+    #[test]
+    fn decisions_are_described() {
+        let mut names = Names::new();
+        let mut event_of =
+            |change: Change| describe(&serde_json::from_str(&change.to_json()).unwrap(), &mut names);
+        let topic_id = TopicId(uuid::Uuid::from_u128(7));
+        let topic = TopicRecord { name: "orders".into(), topic_id, ..TopicRecord::default() };
+        assert_eq!(event_of(Change::new(topic)), Event::Cluster("topic orders was created".into()));
+        let partition = PartitionChangeRecord {
+            partition_id: PartitionIndex(3),
+            topic_id,
+            leader: NodeId(2),
+            isr: Some(vec![NodeId(2), NodeId(1)]),
+            ..PartitionChangeRecord::default()
+        };
+        let how = "leader: 2; ISR: 2, 1".to_owned();
+        assert_eq!(
+            event_of(Change::new(partition)),
+            Event::Partition(super::PartitionChange { topic: "orders".into(), index: 3, how })
+        );
+        let fenced = BrokerRegistrationChangeRecord {
+            broker_id: NodeId(1),
+            fenced: 1,
+            ..BrokerRegistrationChangeRecord::default()
+        };
+        let Event::Cluster(text) = event_of(Change::new(fenced)) else { panic!("it is an event") };
+        assert!(text.starts_with("broker 1 was fenced"), "{text}");
+    }
+}
