@@ -129,13 +129,14 @@ def _cargo_metadata(cwd, *args):
 
 
 @functools.cache
-def chronik_binary():
+def chronik_binary(is_release=True):
     """Returns CHRONIK_BIN, or builds this tree: in release mode for the long form, else in the dev profile."""
     if os.environ.get("CHRONIK_BIN"):
         return pathlib.Path(os.environ["CHRONIK_BIN"]).resolve()
-    release = ["--release", "--locked", "--features=ring"] if options.long else []
+    release = ["--release", "--locked", "--features=ring"] if options.long and is_release else []
     subprocess.run(["cargo", "build", "--package", "chronik", *release], cwd=ROOT, check=True)
-    return pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"]) / sized("debug", "release") / "chronik"
+    target = pathlib.Path(_cargo_metadata(ROOT, "--no-deps")["target_directory"])
+    return target / ("release" if release else "debug") / "chronik"
 
 
 @functools.cache

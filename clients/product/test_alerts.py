@@ -116,7 +116,8 @@ def test_every_rule_fires_for_the_cluster_that_has_its_cause(tmp_path):
     wrong = {"up": 0, "chronik_controller_active": 0, "chronik_log_dir_free_bytes": 5,
              "chronik_table_interval_seconds": 60}
     series = [{"series": 'up{job="chronik",namespace="lost",instance="a"}', "values": "0x70"}]
-    for labelled in 'chronik_mirror_problem{area="writes"', 'chronik_mirror_partitions_failed{state="paused"':
+    for labelled in ['chronik_task_problems{task="mirror",area="writes"', 'chronik_task_problems{task="mirror"',
+                     'chronik_task_problems{task="tier-store"', 'chronik_mirror_partitions_failed{state="paused"']:
         series.append({"series": labelled + ',job="chronik",namespace="prod",instance="a"}', "values": "1x70"})
     for name in named:
         both = "100x70" if name == "chronik_log_dir_total_bytes" else None

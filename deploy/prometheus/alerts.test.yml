@@ -244,7 +244,7 @@ tests:
   - name: a mirror loses its source, another is paused, and a third has a failed partition
     interval: 1m
     input_series:
-      - { series: 'chronik_mirror_problem{mirror="east",area="source",instance="a"}', values: "1x70" }
+      - { series: 'chronik_task_problems{task="mirror",mirror="east",area="source",instance="a"}', values: "1x70" }
       - { series: 'chronik_mirror_lag_seconds{mirror="east",topic="orders",state="mirroring"}', values: "0+60x70" }
       - { series: 'chronik_mirror_lag_seconds{mirror="west",topic="logs",state="paused"}', values: "0+60x70" }
       - { series: 'chronik_mirror_partitions_failed{mirror="west",topic="logs",state="paused"}', values: "0x70" }
@@ -285,7 +285,7 @@ tests:
   - name: a producer writes to the source after a cut-over
     interval: 1m
     input_series:
-      - { series: 'chronik_mirror_problem{mirror="old",area="writes",instance="a"}', values: "1x20" }
+      - { series: 'chronik_task_problems{task="mirror",mirror="old",area="writes",instance="a"}', values: "1x20" }
     alert_rule_test:
       - { eval_time: 20m, alertname: ChronikMirrorProblem }
       - eval_time: 1m

@@ -139,11 +139,9 @@ pub fn run(options: &Options) -> Result<()> {
 fn run_steps(repo: &Repo, target_dir: &Path, mut steps: Vec<Step>, table: &mut Table) -> Result<()> {
     // The simulations that follow the client suites use the time in which those wait. No clock affects a seed, and at
     // the lowest priority they hardly delay the suites.
-    let Some(at) = steps.iter().position(|step| step.name == "clients") else {
-        return steps.into_iter().try_for_each(|step| run_step(repo, target_dir, step, table));
-    };
-    let aside = steps.split_off(at + 1);
-    let clients = steps.remove(at);
+    let is_suite = |step: &Step| step.program == "clients/run";
+    let aside = steps.split_off(steps.iter().rposition(is_suite).map_or(steps.len(), |last| last + 1));
+    let suites = steps.split_off(steps.iter().position(is_suite).unwrap_or(steps.len()));
     steps.into_iter().try_for_each(|step| run_step(repo, target_dir, step, table))?;
     let has_failed = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -151,7 +149,9 @@ fn run_steps(repo: &Repo, target_dir: &Path, mut steps: Vec<Step>, table: &mut T
             let wanted = aside.iter().take_while(|_| !has_failed.load(Ordering::Relaxed));
             wanted.map(|step| Ok((step.name, step.run_aside(repo.root())?))).collect::<Result<Vec<_>>>()
         });
-        run_step(repo, target_dir, clients, table)
+        suites
+            .into_iter()
+            .try_for_each(|step| run_step(repo, target_dir, step, table))
             .inspect_err(|_| has_failed.store(true, Ordering::Relaxed))?;
         table.steps.extend(simulated.join().expect("running steps does not panic")?);
         Ok(())

@@ -14,8 +14,8 @@ thread_local! {
     static DEPTH: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Whether this thread holds a [`Critical`] lock. Called by the panic hook.
-pub fn is_inside() -> bool {
+/// Whether this thread holds a [`Critical`] lock.
+pub(crate) fn is_inside() -> bool {
     DEPTH.with(Cell::get) > 0
 }
 

@@ -247,6 +247,11 @@ pub trait Env: Send + Sync + 'static {
         None
     }
 
+    /// Whether the panics of supervised tasks and of connections are caught. In a test, they fail the test.
+    fn survives_panics(&self) -> bool {
+        false
+    }
+
     /// Ends the process: the state in memory can no longer be trusted, or the node cannot go on.
     fn halt(&self, reason: &str);
 }

@@ -13,6 +13,7 @@ pub mod line_limit;
 pub mod metrics;
 pub mod owner;
 mod page;
+pub mod panics;
 pub mod pending_reply;
 mod planted;
 pub mod requests;

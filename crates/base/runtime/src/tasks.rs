@@ -4,8 +4,10 @@
 //! form a tree with the node at its root, so ending the node's tasks ends those of all its parts.
 //!
 //! A cancelled task is dropped at the `await` where it is suspended. Blocking work that it has started runs to its end.
+//! A task's panic ends the node, unless an owner catches it or the task serves a connection.
 
 use std::collections::BTreeMap;
+use std::panic::Location;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -14,14 +16,18 @@ use chronik_types::ErrorCode;
 use parking_lot::Mutex;
 
 use crate::env::{Env, OwnedTask, Task};
+use crate::panics::{self, Panic};
 use crate::wait::{Changes, Wait};
 
 /// The tasks of one owner: a node, its coordinators, or a shard.
 pub struct Tasks {
     parent: Parent,
+    on_panic: Option<OnPanic>,
     state: Mutex<State>,
     ended: Changes,
 }
+
+type OnPanic = Arc<dyn Fn(Panic) + Send + Sync>;
 
 enum Parent {
     Env(Arc<dyn Env>),
@@ -39,25 +45,44 @@ struct State {
 impl Tasks {
     /// Creates the root of a tree of owners.
     pub fn new(env: Arc<dyn Env>) -> Arc<Tasks> {
-        Tasks::below(Parent::Env(env))
+        Tasks::below(Parent::Env(env), None)
     }
 
     /// Creates an owner that can be ended by itself. Its tasks also count as tasks of this one.
     pub fn child(self: &Arc<Self>) -> Arc<Tasks> {
-        Tasks::below(Parent::Tasks(Arc::clone(self)))
+        Tasks::below(Parent::Tasks(Arc::clone(self)), None)
     }
 
-    fn below(parent: Parent) -> Arc<Tasks> {
-        Arc::new(Tasks { parent, state: Mutex::default(), ended: Changes::default() })
+    /// Like [`Tasks::child`], but a panic of its tasks, or of its children's, is passed to `on_panic`.
+    pub fn catching_child(self: &Arc<Self>, on_panic: impl Fn(Panic) + Send + Sync + 'static) -> Arc<Tasks> {
+        Tasks::below(Parent::Tasks(Arc::clone(self)), self.survives_panics().then(|| Arc::new(on_panic) as _))
+    }
+
+    fn survives_panics(&self) -> bool {
+        match &self.parent {
+            Parent::Env(env) => env.survives_panics(),
+            Parent::Tasks(parent) => parent.survives_panics(),
+        }
+    }
+
+    fn below(parent: Parent, on_panic: Option<OnPanic>) -> Arc<Tasks> {
+        Arc::new(Tasks { parent, on_panic, state: Mutex::default(), ended: Changes::default() })
     }
 
     /// Runs a task until it completes or is cancelled. After [`Tasks::cancel`], the task is dropped without being
     /// polled.
+    #[track_caller]
     pub fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_boxed(Box::pin(task));
+        self.spawn_boxed(Box::pin(task), Some(Location::caller()), self.on_panic.is_some());
     }
 
-    fn spawn_boxed(self: &Arc<Self>, task: Task) {
+    /// Like [`Tasks::spawn`], for a task that serves one connection. Its panic only closes that connection.
+    #[track_caller]
+    pub fn spawn_connection(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task), Some(Location::caller()), self.survives_panics());
+    }
+
+    fn spawn_boxed(self: &Arc<Self>, task: Task, origin: Option<&'static Location<'static>>, catches: bool) {
         let cancelled = Wait::new();
         let id = {
             let mut state = self.state.lock();
@@ -69,10 +94,11 @@ impl Tasks {
             state.running.insert(id, Arc::clone(&cancelled));
             id
         };
-        let running = Box::pin(Running { task, cancelled, _entry: Entry { owner: Arc::clone(self), id } });
+        let entry = Entry { owner: Arc::clone(self), id };
+        let running = Box::pin(Running { task, origin, catches, cancelled, entry });
         match &self.parent {
             Parent::Env(env) => env.spawn(OwnedTask(running)),
-            Parent::Tasks(parent) => parent.spawn_boxed(running),
+            Parent::Tasks(parent) => parent.spawn_boxed(running, None, parent.on_panic.is_some()),
         }
     }
 
@@ -102,19 +128,37 @@ impl Tasks {
 
 struct Running {
     task: Task,
+    /// Where it was spawned, until it is first polled.
+    origin: Option<&'static Location<'static>>,
+    catches: bool,
     cancelled: Arc<Wait>,
     /// The last field: the task has released what it holds before its owner learns of its end.
-    _entry: Entry,
+    entry: Entry,
 }
 
 impl Future for Running {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        match self.cancelled.poll(cx) {
-            Poll::Ready(_) => Poll::Ready(()),
-            Poll::Pending => self.task.as_mut().poll(cx),
+        let Running { task, origin, catches, cancelled, entry } = &mut *self;
+        if cancelled.poll(cx).is_ready() {
+            return Poll::Ready(());
         }
+        let mut poll = || {
+            if let Some(origin) = origin.take() {
+                panics::task_starts(origin);
+            }
+            task.as_mut().poll(cx)
+        };
+        if !*catches {
+            return poll();
+        }
+        panics::catch(poll).unwrap_or_else(|panic| {
+            if let Some(on_panic) = &entry.owner.on_panic {
+                on_panic(panic);
+            }
+            Poll::Ready(())
+        })
     }
 }
 

@@ -31,6 +31,8 @@ use chronik_wire::messages::{
 };
 use uuid::Uuid;
 
+use crate::supervisor::Supervisor;
+
 /// The longest a response waits for all brokers to learn of a change, since one of them may have just died.
 const AWAIT_BROKERS_MAX: Duration = Duration::from_millis(500);
 /// How long the leader of a partition may take to answer a [`TopicClient`].
@@ -43,6 +45,7 @@ pub struct Cluster {
     pub env: Arc<dyn Env>,
     /// The owner of all tasks of the node. They end when it stops.
     pub tasks: Arc<Tasks>,
+    pub supervisor: Arc<Supervisor>,
     /// The static configuration that the node was started with.
     pub options: NodeConfig,
     /// The static configuration as raw keys and values.

@@ -17,7 +17,8 @@ pub mod replicas;
 mod service;
 pub mod start_error;
 pub mod storage;
+pub mod supervisor;
 
 pub use boot::options::{NodeOptions, in_force};
 pub use parts::BrokerCore;
-pub use service::{SchemaValidator, Service};
+pub use service::{ImageChange, SchemaValidator, Service};

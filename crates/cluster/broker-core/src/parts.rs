@@ -14,6 +14,7 @@ use crate::failure_detector;
 use crate::lifecycle::readiness::Stage;
 use crate::lifecycle::{Lifecycle, maintenance};
 use crate::replicas::{Replicas, damage, full_disk};
+use crate::service::{Service, supervise};
 use crate::start_error::StartError;
 
 /// A node without its requests and services.
@@ -39,6 +40,13 @@ impl BrokerCore {
             damage::watch(&self.replicas);
             Ok(())
         })
+    }
+
+    /// Starts replication, the coordinators and the tasks of `services`, on a broker that has joined its cluster.
+    pub fn start(&self, services: Vec<Arc<dyn Service>>) {
+        self.replicas.start();
+        self.coordinators.start();
+        self.cluster.tasks.spawn(supervise(Arc::clone(&self.cluster), services));
     }
 
     /// Hands over the leadership of partitions, and resigns as controller.

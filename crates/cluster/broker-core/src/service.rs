@@ -1,18 +1,25 @@
 //! What a node knows of each part that works in the background.
 
+use std::collections::BTreeSet;
 use std::future::ready;
 use std::sync::Arc;
 
+use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::{BatchError, Validated};
 use chronik_replica::partition::Partition;
 use chronik_runtime::metrics::Page;
+use chronik_runtime::wait::{unless, until};
+use chronik_types::{LeaderEpoch, Name, NodeId, PartitionIndex, TopicId};
 use futures_util::future::BoxFuture;
+
+use crate::cluster::Cluster;
+use crate::supervisor::Plan;
 
 /// A part of a node that is started, stopped and observed through the node's one list of services.
 pub trait Service: Send + Sync {
-    /// Spawns its tasks on [`crate::cluster::Cluster::tasks`], which ends them when the node stops. Called once, on a
-    /// broker that has joined its cluster.
-    fn start(self: Arc<Self>) {}
+    /// Says which tasks this broker should run after a change. Called for each new image once the broker has joined its
+    /// cluster, so it must be quick, and look only at what has changed.
+    fn plan(self: Arc<Self>, _change: &ImageChange, _plan: &mut Plan) {}
 
     /// Ends the work that must not just be dropped. Called on every node after it has handed over its partitions, and
     /// while its listeners are still served.
@@ -22,11 +29,6 @@ pub trait Service: Send + Sync {
 
     /// Updates its gauges for a scrape, and returns its own part of the metrics page.
     fn metrics(&self) -> Page;
-
-    /// Describes a problem that makes the node unhealthy, if there is one.
-    fn health_problem(&self) -> Option<&'static str> {
-        None
-    }
 }
 
 /// Checks records against their schemas, for a service that appends them with the broker's own rights.
@@ -38,4 +40,45 @@ pub trait SchemaValidator: Send + Sync {
         partition: &Partition,
         batch: &Validated,
     ) -> BoxFuture<'static, Result<(), BatchError>>;
+}
+
+/// What has changed since the services last planned. The first time, everything has.
+pub struct ImageChange {
+    /// This broker's partitions already have its roles and settings.
+    pub image: Arc<MetadataImage>,
+    /// The topics that were created or deleted, or whose partitions or own settings have changed.
+    pub topics: BTreeSet<Name>,
+    /// Whether any dynamic setting has changed.
+    pub has_new_configs: bool,
+    node_id: NodeId,
+}
+
+impl ImageChange {
+    /// Returns the partitions of a topic that this broker leads, each with the epoch of a task that needs that leadership.
+    pub fn led(&self, topic: &str) -> Vec<(PartitionIndex, (TopicId, LeaderEpoch))> {
+        let Some(topic) = self.image.state.topic_named(topic) else { return Vec::new() };
+        let led = topic.partitions.iter().filter(|(_, partition)| partition.leader == self.node_id);
+        led.map(|(index, partition)| (*index, (topic.id, partition.leader_epoch))).collect()
+    }
+}
+
+/// Keeps the tasks of all services in line with the image.
+pub(crate) async fn supervise(cluster: Arc<Cluster>, services: Vec<Arc<dyn Service>>) {
+    let mut before: Option<Arc<MetadataImage>> = None;
+    loop {
+        let changed = cluster.images.next();
+        let replan = cluster.supervisor.replans.next();
+        let (image, topics) = until(|| cluster.images.next(), || cluster.images.take_changes()).await;
+        let has_new_configs = before
+            .replace(Arc::clone(&image))
+            .is_none_or(|before| !image.state.has_configs_of(&before.state));
+        let change = ImageChange { image, topics, has_new_configs, node_id: cluster.node_id() };
+        let mut plan = Plan::new(&cluster.supervisor);
+        for service in &services {
+            Arc::clone(service).plan(&change, &mut plan);
+        }
+        drop(change);
+        plan.carry_out().await;
+        unless(changed.over(), replan.over()).await;
+    }
 }

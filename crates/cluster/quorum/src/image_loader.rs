@@ -3,12 +3,13 @@
 //! The quorum pushes each image and continues at once. The loader's callback opens partitions, changes their roles and
 //! removes them on a separate thread, so a change to many partitions never blocks the quorum.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_metadata::image::Published;
+use chronik_metadata::image::{MetadataImage, Published};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
-use chronik_types::Offset;
+use chronik_types::{Name, Offset};
 use parking_lot::Mutex;
 
 /// The callback that applies the difference between an image and the previous one. Called in order, one call at a time.
@@ -28,11 +29,15 @@ struct State {
     is_running: bool,
     /// The end offset of the last loaded image.
     end: Offset,
+    loaded: Option<Arc<MetadataImage>>,
+    /// `None` until they are first taken, which a node without the broker role never does.
+    changed_topics: Option<BTreeSet<Name>>,
 }
 
 impl ImageLoader {
     pub fn new(env: Arc<dyn Env>, follow: Follow) -> Arc<ImageLoader> {
-        let state = State { waiting: None, is_running: false, end: Offset::ZERO };
+        let state =
+            State { waiting: None, is_running: false, end: Offset::ZERO, loaded: None, changed_topics: None };
         Arc::new(ImageLoader { env, follow, state: Mutex::new(state), loads: Changes::default() })
     }
 
@@ -61,9 +66,28 @@ impl ImageLoader {
             };
             let Some(published) = next else { return };
             (self.follow)(&published);
-            self.state.lock().end = published.image.end;
+            let topics = published.changed_topics();
+            let mut state = self.state.lock();
+            state.end = published.image.end;
+            state.loaded = Some(published.image);
+            if let Some(changed) = &mut state.changed_topics {
+                changed.extend(topics);
+            }
+            drop(state);
             self.loads.notify();
         }
+    }
+
+    /// Returns the image that was loaded last, and the topics that have changed since the previous call. At the first
+    /// call, all have.
+    pub fn take_changes(&self) -> Option<(Arc<MetadataImage>, BTreeSet<Name>)> {
+        let mut state = self.state.lock();
+        let image = state.loaded.clone()?;
+        let changed = state.changed_topics.replace(BTreeSet::new());
+        drop(state);
+        let topics =
+            changed.unwrap_or_else(|| image.state.topics().map(|topic| topic.name.clone()).collect());
+        Some((image, topics))
     }
 
     /// Returns the first metadata offset that has not been loaded yet.

@@ -71,7 +71,7 @@ impl Launch {
 /// # Errors
 /// The configuration, the directories or the sockets cannot be used.
 pub fn run(launch: Launch, supervisor: &Supervisor) -> anyhow::Result<()> {
-    install_panic_hook();
+    process::panics::install_hook();
     let descriptors = Descriptors::claim(1);
     let runtime = runtime()?;
     let in_force = in_force(&launch.file);
@@ -141,21 +141,6 @@ fn runtime() -> anyhow::Result<Runtime> {
         .on_thread_park(memory::give_back_if_due)
         .enable_all();
     builder.build().context("start the runtime")
-}
-
-/// Installs the panic hook. A panic normally closes only its connection, but aborts the process if it may have left a
-/// log or the quorum inconsistent.
-fn install_panic_hook() {
-    std::panic::set_hook(Box::new(|info| {
-        let what = info.payload_as_str().unwrap_or("no message");
-        let at = info.location().map(ToString::to_string).unwrap_or_default();
-        if chronik_runtime::critical::is_inside() {
-            tracing::error!(what, at, "a bug in the node: its state cannot be trusted, aborting");
-            logging::flush();
-            std::process::abort();
-        }
-        tracing::error!(what, at, "a bug in the node: the connection that triggered it is closed");
-    }));
 }
 
 async fn start(

@@ -23,10 +23,7 @@ use tracing::Instrument;
 use super::env::audit::AuditLog;
 use super::env::lane::WeakLane;
 use super::listener::{bind_socket, listen_on};
-use super::{
-    Descriptors, Held, Interceptor, Launch, TokioEnv, install_panic_hook, on_worker, runtime, start,
-    stop_signal,
-};
+use super::{Descriptors, Held, Interceptor, Launch, TokioEnv, on_worker, runtime, start, stop_signal};
 
 /// How long the threads of a stopped node may take to finish their jobs.
 const END_MAX: Duration = Duration::from_secs(20);
@@ -73,7 +70,7 @@ pub fn run<T>(
     interceptor: Arc<dyn Interceptor>,
     meanwhile: impl AsyncFnOnce(&Arc<Nodes>, Stop<'_>) -> Result<T>,
 ) -> Result<Option<T>> {
-    install_panic_hook();
+    crate::process::panics::install_hook();
     let runtime = runtime()?;
     let take_listeners = |launch: &mut Launch| {
         let ports = kafka_ports(launch);

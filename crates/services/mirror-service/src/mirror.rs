@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::supervisor::{Context, Monitor, Problem};
 use chronik_client::peers::Purpose;
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_metadata::image::MetadataImage;
@@ -58,13 +59,12 @@ pub(crate) struct Mirror {
     pub(crate) forwarded_bytes: Counter,
     view: Mutex<View>,
     changes: Changes,
-    /// What fails at present, by area.
-    problems: Mutex<BTreeMap<&'static str, String>>,
+    monitor: Arc<Monitor>,
 }
 
 impl Mirror {
-    pub(crate) fn new(coordinators: &Arc<Coordinators>, view: View) -> Arc<Mirror> {
-        let tasks = coordinators.cluster.tasks.child();
+    pub(crate) fn new(coordinators: &Arc<Coordinators>, view: View, context: Context) -> Arc<Mirror> {
+        let Context { tasks, monitor } = context;
         Arc::new(Mirror {
             name: Arc::clone(&view.config.name),
             coordinators: Arc::clone(coordinators),
@@ -77,7 +77,7 @@ impl Mirror {
             forwarded_bytes: Counter::default(),
             view: Mutex::new(view),
             changes: Changes::default(),
-            problems: Mutex::default(),
+            monitor,
         })
     }
 
@@ -87,9 +87,8 @@ impl Mirror {
         self.changes.notify();
     }
 
-    /// Cancels its tasks, and releases whoever waits for one of its topics.
+    /// Releases whoever waits for one of its topics.
     pub(crate) fn end(&self) {
-        self.tasks.cancel();
         self.follow(View { topics: Arc::default(), ..self.view() });
     }
 
@@ -115,22 +114,15 @@ impl Mirror {
         until(|| self.changes.next(), || find(&self.view())).await
     }
 
-    /// Notes how the last attempt in an area has ended. A change is logged.
-    pub(crate) fn note(&self, area: &'static str, problem: Option<String>) {
-        let mut problems = self.problems.lock();
-        match problem {
-            None if problems.remove(area).is_some() => {
-                tracing::info!(mirror = %self.name, area, "a problem has ended");
-            }
-            Some(problem) if problems.insert(area, problem.clone()).is_none() => {
-                tracing::warn!(mirror = %self.name, area, "{problem}");
-            }
-            _ => {}
-        }
+    /// Reports how the last attempt in an area has ended.
+    pub(crate) fn note(&self, area: &'static str, reason: Option<String>) {
+        let problem = |reason| Problem::new(reason, format!("see `chronik mirror describe {}`", self.name));
+        self.monitor.report(area, reason.map(problem));
     }
 
     pub(crate) fn problems(&self) -> BTreeMap<String, String> {
-        self.problems.lock().iter().map(|(area, text)| ((*area).to_owned(), text.clone())).collect()
+        let problems = self.monitor.status().problems.into_iter();
+        problems.map(|reported| (reported.area.to_owned(), reported.problem.reason)).collect()
     }
 
     /// Asks the controller for a change. Returns the topics for which it is refused.

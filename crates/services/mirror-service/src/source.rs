@@ -28,8 +28,6 @@ pub(crate) struct Source {
     /// Reaches the leaders of the source's partitions.
     pub(crate) client: TopicClient,
     route: Arc<CheckedRoute>,
-    servers: Vec<String>,
-    login: String,
 }
 
 struct CheckedRoute {
@@ -64,12 +62,7 @@ impl Source {
             ids: Mutex::new(Ids { expected: config.cluster_id.clone(), found: None }),
         });
         let client = TopicClient { peers, route: route.clone(), user: "mirror", request_timeout: TIMEOUT };
-        Source { client, route, servers: config.servers.clone(), login: config.client.clone() }
-    }
-
-    /// Whether it was made for the address and the login that `config` has.
-    pub(crate) fn serves(&self, config: &MirrorConfig) -> bool {
-        self.servers == config.servers && self.login == config.client
+        Source { client, route }
     }
 
     /// The id of this cluster.

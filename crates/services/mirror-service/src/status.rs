@@ -160,12 +160,5 @@ pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> Page {
         "Producers that still write to the source of a forwarding topic",
         &|_, status| status.unmoved.len() as u64,
     );
-    let mut family =
-        Family::new(&mut page, "chronik_mirror_problem", "1 while this area of a mirror's work fails");
-    for (mirror, _, status) in &all {
-        for area in status.problems.keys() {
-            family.sample(&[("mirror", &mirror.name), ("area", area)], 1);
-        }
-    }
     page
 }

@@ -1,9 +1,11 @@
 //! Reads the committed records of `_schemas` from its leader, wherever that is, and publishes their fold.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_broker_core::supervisor::{Context, Monitor, Problem};
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::follow::{Event, Follower};
 use chronik_client::offsets::LATEST;
@@ -35,28 +37,8 @@ struct Chunk {
 }
 
 impl Registry {
-    /// Follows the topic, whenever it exists.
-    pub(super) async fn run(self: Arc<Self>) {
-        loop {
-            let log = self.log();
-            let topic = log.map(|(topic, _)| topic);
-            unless(self.cluster.image_where(|_| self.log() != log), self.follow(topic)).await;
-            if topic.is_some() && self.topic_id() != topic {
-                tracing::error!(topic = %self.config.topic, "the registry's topic was deleted: its schemas are gone");
-            }
-        }
-    }
-
     pub(super) fn topic_id(&self) -> Option<TopicId> {
         self.cluster.image().state.topic_id(&self.config.topic)
-    }
-
-    /// Returns the topic, and its leader epoch while it is mirrored. A new one may follow a truncation.
-    fn log(&self) -> Option<(TopicId, Option<chronik_types::LeaderEpoch>)> {
-        let image = self.cluster.image();
-        let topic = image.state.topic_named(&self.config.topic)?;
-        let epoch = topic.partition(PARTITION).map(|partition| partition.leader_epoch);
-        Some((topic.id, epoch.filter(|_| self.mirror().is_some())))
     }
 
     /// Returns the mirror that fills the topic, if there is one.
@@ -70,7 +52,15 @@ impl Registry {
         self.advanced.notify();
     }
 
-    async fn follow(self: &Arc<Self>, topic: Option<TopicId>) {
+    /// Folds the topic from its beginning. Without a topic, the registry is empty.
+    pub(super) async fn follow(
+        self: Arc<Self>,
+        topic: Option<TopicId>,
+        context: Context,
+    ) -> Result<Infallible, Problem> {
+        if self.snapshot().is_some_and(|known| known.topic.is_some() && known.topic != topic) {
+            tracing::error!(topic = %self.config.topic, "the registry's topic was deleted: its schemas are gone");
+        }
         let env = &self.cluster.env;
         let mut own = Snapshot { topic, ..Snapshot::default() };
         let Some(topic) = topic else {
@@ -80,8 +70,8 @@ impl Registry {
         let began = env.elapsed();
         let mut is_loaded = false;
         let from = BTreeMap::from([(PARTITION, own.next)]);
-        let mut follower = self.client.follow(&self.cluster.tasks, TopicRef::Id(topic), &from, READ);
-        let mut chunk = self.read(&mut follower, false).await;
+        let mut follower = self.client.follow(&context.tasks, TopicRef::Id(topic), &from, READ);
+        let mut chunk = self.read(&mut follower, false, &context.monitor).await;
         loop {
             if chunk.restarts {
                 (own, is_loaded) = (Snapshot { topic: Some(topic), ..Snapshot::default() }, false);
@@ -89,9 +79,9 @@ impl Registry {
             let was_loaded = is_loaded;
             is_loaded |= chunk.is_last;
             // The next records are fetched and parsed while these are applied.
-            let read = self.read(&mut follower, is_loaded);
+            let read = self.read(&mut follower, is_loaded, &context.monitor);
             let apply = async {
-                let this = Arc::clone(self);
+                let this = Arc::clone(&self);
                 let fold = move || this.fold(own, chunk);
                 let own = if was_loaded {
                     self.compute(fold).await
@@ -113,9 +103,16 @@ impl Registry {
     }
 
     /// Parses the next fetch. With `waits`, the next one that has records.
-    async fn read(self: &Arc<Self>, follower: &mut Follower, waits: bool) -> Chunk {
+    async fn read(self: &Arc<Self>, follower: &mut Follower, waits: bool, monitor: &Monitor) -> Chunk {
         loop {
-            match follower.next(Retry::within(READ.wait + TIMEOUT)).await {
+            let event = follower.next(Retry::within(READ.wait + TIMEOUT)).await;
+            let topic = &self.config.topic;
+            let problem = event.as_ref().err().map(|error| {
+                let reason = format!("{topic} cannot be read ({})", error.code());
+                Problem::new(reason, format!("see `chronik topic describe {topic}`"))
+            });
+            monitor.report("reading", problem);
+            match event {
                 Ok(Event::Fetched(fetched)) if waits && fetched.next == fetched.from => {}
                 Ok(Event::Fetched(fetched)) => {
                     let this = Arc::clone(self);
@@ -125,12 +122,7 @@ impl Registry {
                 Ok(Event::Reset { start, .. }) => {
                     return Chunk { records: Vec::new(), next: start, is_last: false, restarts: true };
                 }
-                Err(error) => {
-                    if let Some(left_out) = self.lines.take(self.cluster.env.elapsed()) {
-                        let code = error.code();
-                        tracing::warn!(topic = %self.config.topic, %code, left_out, "the registry cannot read its topic");
-                    }
-                }
+                Err(_) => {}
             }
         }
     }

@@ -17,9 +17,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
-use chronik_broker_core::Service;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::supervisor::{Kind, Plan};
+use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::RegistryConfig;
 use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Settings};
@@ -253,8 +254,18 @@ impl Registry {
 }
 
 impl Service for Registry {
-    fn start(self: Arc<Self>) {
-        self.cluster.tasks.spawn(Arc::clone(&self).run());
+    fn plan(self: Arc<Self>, change: &ImageChange, plan: &mut Plan) {
+        let state = &change.image.state;
+        let topic = state.topic_named(&self.config.topic);
+        // While the topic is mirrored, a new leader epoch may follow a truncation.
+        let is_copy =
+            state.mirrored(&self.config.topic).is_some_and(|mirrored| mirrored.state.is_read_only());
+        let epoch =
+            topic.filter(|_| is_copy).and_then(|topic| Some(topic.partition(PARTITION)?.leader_epoch));
+        let id = topic.map(|topic| topic.id);
+        plan.want_fn(Kind::single("registry").only(), (id, epoch), &self, move |registry, context| {
+            registry.follow(id, context)
+        });
     }
 
     fn metrics(&self) -> Page {

@@ -5,7 +5,7 @@
 //! - [`store`] keeps the pending records, in the partition's own log. It does no I/O but through [`source`].
 //! - [`task`] drives one store, and [`target`] sends its rounds. [`status`] has what they tell others.
 //!
-//! Without a schedule, the only work is to look at each change of the settings.
+//! Without a schedule, the only work is to look at the topics that change.
 
 mod check;
 mod source;
@@ -15,21 +15,21 @@ mod target;
 mod task;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use check::{check_origin, check_records};
-use chronik_broker_core::Service;
 use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::supervisor::{Kind, Part, Plan};
+use chronik_broker_core::{ImageChange, Service};
 use chronik_calls::Refusal;
 use chronik_calls::schedule::{Pending, Select, Status};
 use chronik_config::{Schedule, Writer};
-use chronik_metadata::cluster::ResourceKind;
-use chronik_metadata::image::MetadataImage;
+use chronik_metadata::cluster::ConfigResource;
 use chronik_replica::watch::Watch;
 use chronik_runtime::metrics::{Counter, Page};
 use chronik_runtime::wait::unless;
-use chronik_types::{ErrorCode, Name, PartitionIndex, TopicPartition};
+use chronik_types::{ErrorCode, Name, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::status::Handle;
@@ -39,35 +39,41 @@ use crate::target::Connections;
 const LIST_WAIT: Duration = Duration::from_secs(10);
 const STATUS_WAIT: Duration = Duration::from_millis(500);
 
-/// The connections to the target of each schedule.
-type Targets = BTreeMap<Name, Arc<Connections>>;
+/// Delivers the records of one partition.
+const DELIVERY: Kind = Kind::per_topic("schedule");
 
 /// The schedules whose partitions this broker leads.
 pub struct Schedules {
     coordinators: Arc<Coordinators>,
-    led: Mutex<BTreeMap<TopicPartition, Arc<Handle>>>,
+    /// The connections to each target.
+    targets: Mutex<BTreeMap<Name, Weak<Connections>>>,
 }
 
 impl Service for Schedules {
-    fn start(self: Arc<Self>) {
-        let cluster = Arc::clone(&self.coordinators.cluster);
-        Arc::clone(&cluster.tasks).spawn(async move {
-            let mut before: Option<Arc<MetadataImage>> = None;
-            let mut targets = BTreeMap::new();
-            loop {
-                let changed = cluster.quorum.image_changed();
-                let image = cluster.image();
-                // The partitions must have this image's roles and settings.
-                cluster.images.reached(image.end).await;
-                if !before.is_some_and(|before| image.state.has_configs_of(&before.state)) {
-                    targets = self.targets(&image, &targets);
-                    self.all().iter().for_each(|handle| handle.wake());
-                }
-                self.reconcile(&image, &targets).await;
-                before = Some(image);
-                changed.over().await;
+    fn plan(self: Arc<Self>, change: &ImageChange, plan: &mut Plan) {
+        for topic in &change.topics {
+            plan.review_subject(DELIVERY, topic);
+            let Some(connections) = self.connections(change, topic) else { continue };
+            for (partition, (topic_id, epoch)) in change.led(topic) {
+                let id = DELIVERY.of(topic, Part::Partition(partition));
+                let handle = plan.want(id, (topic_id, epoch), |monitor| Handle {
+                    schedules: Arc::clone(&self),
+                    name: TopicPartition { topic: Arc::clone(topic), partition },
+                    topic_id,
+                    epoch,
+                    connections: Mutex::new(Arc::clone(&connections)),
+                    monitor,
+                    watch: Watch::new(None),
+                    progress: Mutex::default(),
+                    delivered: Counter::default(),
+                    queries: Mutex::default(),
+                });
+                *handle.connections.lock() = Arc::clone(&connections);
             }
-        });
+        }
+        if change.has_new_configs {
+            self.all().iter().for_each(|handle| handle.wake());
+        }
     }
 
     fn metrics(&self) -> Page {
@@ -77,7 +83,7 @@ impl Service for Schedules {
 
 impl Schedules {
     pub fn new(coordinators: &Arc<Coordinators>) -> Arc<Schedules> {
-        Arc::new(Schedules { coordinators: Arc::clone(coordinators), led: Mutex::default() })
+        Arc::new(Schedules { coordinators: Arc::clone(coordinators), targets: Mutex::default() })
     }
 
     /// Returns the state of the partitions that this broker leads, of the schedules that `is_wanted` accepts.
@@ -105,7 +111,8 @@ impl Schedules {
         limit: usize,
     ) -> Result<Vec<Pending>, Refusal> {
         let cluster = &self.coordinators.cluster;
-        let Some(handle) = self.led.lock().get(partition).cloned() else {
+        let id = DELIVERY.of(&partition.topic, Part::Partition(partition.partition));
+        let Some(handle) = cluster.supervisor.task::<Handle>(&id) else {
             let TopicPartition { topic, .. } = partition;
             let config = cluster.topic_config(&cluster.image(), topic);
             let refuse = |why| Refusal::new(ErrorCode::InvalidRequest, format!("{topic} {why}"));
@@ -123,69 +130,22 @@ impl Schedules {
     }
 
     fn all(&self) -> Vec<Arc<Handle>> {
-        self.led.lock().values().cloned().collect()
+        self.coordinators.cluster.supervisor.tasks(DELIVERY)
     }
 
-    /// Returns the target of each schedule. One that a mirror or a restore fills is left to its source.
-    fn targets(&self, image: &MetadataImage, before: &Targets) -> Targets {
+    /// Returns the connections to a topic's target, if the topic is a schedule. One that a mirror or a restore fills is
+    /// delivered at its source.
+    fn connections(&self, change: &ImageChange, topic: &Name) -> Option<Arc<Connections>> {
         let cluster = &self.coordinators.cluster;
-        let mut known: Targets = before.values().map(|to| (Arc::clone(&to.target), Arc::clone(to))).collect();
-        let named = image.state.configs_of(ResourceKind::Topic);
-        let named = named.filter(|(_, overrides)| overrides.contains_key(Schedule::TARGET));
-        let with_target = named.filter_map(|(topic, _)| {
-            let config = cluster.topic_config(image, topic);
-            let target = config.schedule.filter(|_| config.writer == Writer::Clients)?.target;
-            let to = known.entry(target).or_insert_with_key(|target| Connections::new(cluster, target));
-            Some((Arc::clone(topic), Arc::clone(to)))
-        });
-        with_target.collect()
-    }
-
-    /// Ends the tasks of partitions whose leader epoch has changed, then starts those that are missing.
-    async fn reconcile(self: &Arc<Self>, image: &MetadataImage, targets: &Targets) {
-        let cluster = &self.coordinators.cluster;
-        let mut wanted = BTreeMap::new();
-        for (topic, target) in
-            targets.iter().filter_map(|(name, to)| Some((image.state.topic_named(name)?, to)))
-        {
-            for index in (0..topic.partitions.len() as i32).map(PartitionIndex) {
-                if let Some(led) = topic.partition(index).filter(|one| one.leader == cluster.node_id()) {
-                    let name = TopicPartition { topic: Arc::clone(&topic.name), partition: index };
-                    wanted.insert(name, (topic.id, led.leader_epoch, target));
-                }
-            }
-        }
-        for handle in self.all() {
-            let same = wanted
-                .get(&handle.name)
-                .filter(|(id, epoch, _)| (*id, *epoch) == (handle.topic_id, handle.epoch));
-            if let Some((.., target)) = same {
-                *handle.connections.lock() = Arc::clone(target);
-                wanted.remove(&handle.name);
-            } else {
-                self.led.lock().remove(&handle.name);
-                handle.tasks.end().await;
-            }
-        }
-        let mut started = Vec::new();
-        for (name, (topic_id, epoch, target)) in wanted {
-            let handle = Arc::new(Handle {
-                name: name.clone(),
-                topic_id,
-                epoch,
-                connections: Mutex::new(Arc::clone(target)),
-                tasks: cluster.tasks.child(),
-                watch: Watch::new(None),
-                progress: Mutex::default(),
-                delivered: Counter::default(),
-                queries: Mutex::default(),
-            });
-            handle.progress.lock().is_loading = true;
-            self.led.lock().insert(name, Arc::clone(&handle));
-            started.push(handle);
-        }
-        for handle in started {
-            Arc::clone(&handle.tasks).spawn(task::run(Arc::clone(self), handle));
-        }
+        change.image.state.config(&ConfigResource::topic(Arc::clone(topic)))?.get(Schedule::TARGET)?;
+        let config = cluster.topic_config(&change.image, topic);
+        let target = config.schedule.filter(|_| config.writer == Writer::Clients)?.target;
+        let mut targets = self.targets.lock();
+        targets.get(&target).and_then(Weak::upgrade).or_else(|| {
+            let connections = Connections::new(cluster, &target);
+            targets.retain(|_, known| known.strong_count() > 0);
+            targets.insert(target, Arc::downgrade(&connections));
+            Some(connections)
+        })
     }
 }

@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::supervisor::{Monitor, Problem};
 use chronik_calls::Refusal;
 use chronik_calls::schedule::{Pending, Select, Status};
 use chronik_replica::watch::{PartitionEvent, Watch};
 use chronik_runtime::metrics::{Counter, Family, Page};
-use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Wait;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, TopicId, TopicPartition};
 use parking_lot::Mutex;
 
+use crate::Schedules;
 use crate::store::Fault;
 use crate::target::Connections;
 
@@ -20,17 +21,20 @@ use crate::target::Connections;
 const QUERIES_MAX: usize = 16;
 /// The least time between two warnings of records that are set aside.
 const WARNING_PAUSE: Duration = Duration::from_mins(1);
+/// The area of the problems that keep records from being delivered.
+const AREA: &str = "delivery";
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 const STALLED: &str =
     "the schedule's leader waits for its in-sync replicas, or is still reading its log; see `chronik doctor`";
 
 /// A partition of a schedule that this broker leads.
 pub(crate) struct Handle {
+    pub(crate) schedules: Arc<Schedules>,
     pub(crate) name: TopicPartition,
     pub(crate) topic_id: TopicId,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) connections: Mutex<Arc<Connections>>,
-    pub(crate) tasks: Arc<Tasks>,
+    pub(crate) monitor: Arc<Monitor>,
     /// Wakes the task: when records are committed, and through [`Handle::wake`].
     pub(crate) watch: Arc<Watch>,
     pub(crate) progress: Mutex<Progress>,
@@ -48,7 +52,6 @@ pub(crate) struct Progress {
     pub(crate) idle_at: Millis,
     /// The elapsed time at which the task began to load, or began its current pass.
     pub(crate) busy_since: Option<Duration>,
-    problem: Option<String>,
     warned_at: Option<Duration>,
 }
 
@@ -93,15 +96,17 @@ impl Handle {
         std::mem::take(&mut self.queries.lock())
     }
 
-    /// Notes why records wait, or that they no longer do, and logs a change.
-    pub(crate) fn report(&self, problem: Option<String>) {
-        let mut progress = self.progress.lock();
-        match &problem {
-            _ if problem == progress.problem => return,
-            Some(problem) => tracing::warn!(partition = %self.name, "scheduled records wait: {problem}"),
-            None => tracing::info!(partition = %self.name, "scheduled records are delivered again"),
-        }
-        progress.problem = problem;
+    /// Reports why records wait, or that they no longer do.
+    pub(crate) fn report(&self, reason: Option<String>) {
+        self.monitor.report(AREA, reason.map(|reason| self.problem(reason)));
+    }
+
+    pub(crate) fn problem(&self, reason: impl ToString) -> Problem {
+        let topic = &self.name.topic;
+        Problem::new(
+            reason,
+            format!("due records wait until this is mended; see `chronik schedule describe {topic}`"),
+        )
     }
 
     pub(crate) fn note_aside(&self, reason: &str, now: Duration) {
@@ -124,6 +129,7 @@ impl Handle {
         let is_stalled = busy.is_some_and(|busy| busy > STALLED_AFTER);
         // A leader that is loading does not know what is due.
         let loading_ms = busy.filter(|_| progress.is_loading).map_or(0, |busy| busy.as_millis() as i64);
+        let problem = self.monitor.reason(Monitor::RUN).or_else(|| self.monitor.reason(AREA));
         Status {
             topic: self.name.topic.to_string(),
             partition: self.name.partition.0,
@@ -133,7 +139,7 @@ impl Handle {
             aside: progress.aside,
             next_due_ms: progress.next_due.map(|due| due.0),
             late_ms: late_ms.max(loading_ms),
-            problem: progress.problem.clone().or_else(|| is_stalled.then(|| STALLED.to_owned())),
+            problem: problem.or_else(|| is_stalled.then(|| STALLED.to_owned())),
         }
     }
 }

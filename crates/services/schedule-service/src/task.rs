@@ -9,10 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::supervisor::{self, Context, Run};
 use chronik_calls::schedule::LISTED_MAX;
 use chronik_config::TopicConfig;
-use chronik_replica::schedule::Work;
-use chronik_runtime::backoff::Backoff;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId};
@@ -74,48 +73,33 @@ struct Release {
 struct Attached<'a> {
     handle: &'a Handle,
     source: &'a Source,
-    children: Arc<Tasks>,
 }
 
 impl Drop for Attached<'_> {
     fn drop(&mut self) {
-        self.children.cancel();
         self.source.partition.unwatch(&self.handle.watch);
-        self.source.partition.with_log(|log, _| log.set_needed_from(None));
+        self.source.partition.hold_retention(None);
     }
 }
 
-/// Runs until it is cancelled. After a failure, the state is loaded again.
-pub(crate) async fn run(schedules: Arc<Schedules>, handle: Arc<Handle>) {
+impl supervisor::Task for Handle {
+    fn run(self: Arc<Self>, context: Context) -> Run {
+        let mut progress = self.progress.lock();
+        progress.is_loading = true;
+        progress.busy_since.get_or_insert(self.schedules.coordinators.cluster.env.elapsed());
+        drop(progress);
+        Box::pin(async move { lead(&self, context).await.map_err(|fault| self.problem(fault)) })
+    }
+}
+
+/// Loads the partition's state, and makes passes until one fails.
+async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Fault> {
+    let schedules = &*handle.schedules;
     let replicas = &schedules.coordinators.replicas;
-    let mut backoff = Backoff::from_millis(20, 2000);
-    loop {
-        let began = replicas.cluster.env.elapsed();
-        handle.progress.lock().is_loading = true;
-        handle.progress.lock().busy_since.get_or_insert(began);
-        let fault =
-            match replicas.led_by_id(&replicas.cluster.image(), handle.topic_id, handle.name.partition) {
-                Ok(partition) => {
-                    let source = Source::new(replicas, partition, handle.epoch);
-                    let Err(fault) = Box::pin(lead(&schedules, &handle, &source)).await;
-                    fault
-                }
-                Err(code) => Fault::Write(code),
-            };
-        if replicas.cluster.env.elapsed().saturating_sub(began) > Duration::from_secs(10) {
-            backoff.reset();
-        }
-        // The first failures are changes of leader that this broker is about to learn of.
-        if backoff.pause() >= Duration::from_millis(300) {
-            handle.report(Some(fault.to_string()));
-        }
-        backoff.sleep(&*replicas.cluster.env).await;
-    }
-}
-
-async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> Result<Infallible, Fault> {
-    let cluster = &schedules.coordinators.cluster;
-    let attached = Attached { handle, source, children: handle.tasks.child() };
+    let cluster = &replicas.cluster;
+    let partition = replicas.led_by_id(&cluster.image(), handle.topic_id, handle.name.partition);
+    let source = &Source::new(replicas, partition.map_err(Fault::Write)?, handle.epoch);
+    let _attached = Attached { handle, source };
     source.partition.watch(&handle.watch, 0);
     // The former leader's last checkpoint may not be committed yet.
     let offsets = source.offsets()?;
@@ -128,7 +112,7 @@ async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> R
         handle,
         source,
         ahead: Arc::new(Source::new(&source.replicas, Arc::clone(&source.partition), handle.epoch)),
-        children: Arc::clone(&attached.children),
+        children: context.tasks,
         store,
         sending: None,
         producer: None,
@@ -160,6 +144,7 @@ async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> R
             }
             passed => passed?,
         };
+        context.monitor.note_progress();
         if !task.has_backlog {
             cluster.env.sleep((began + PACE).saturating_sub(cluster.env.elapsed())).await;
         }
@@ -175,7 +160,7 @@ async fn lead(schedules: &Schedules, handle: &Arc<Handle>, source: &Source) -> R
 /// Returns one partition's share of the broker's memory.
 fn limits(schedules: &Schedules) -> Limits {
     let cluster = &schedules.coordinators.cluster;
-    let bytes = cluster.config.load().schedule_buffer_bytes / schedules.led.lock().len().max(1) as u64;
+    let bytes = cluster.config.load().schedule_buffer_bytes / schedules.all().len().max(1) as u64;
     let limits = Limits::of(bytes as usize);
     #[cfg(debug_assertions)]
     let limits = limits.with_fault(cluster.env.planted_fault());
@@ -386,11 +371,7 @@ impl Task<'_> {
         if is_copied && since >= release.since.saturating_add(interval) {
             self.released = release.needed_from;
             self.release = None;
-            partition.with_log(|log, _| log.set_needed_from(Some(release.needed_from)));
-            partition.mark(Work::Retention);
-            if topic.remote_storage {
-                partition.mark(Work::Tiering);
-            }
+            partition.hold_retention(Some(release.needed_from));
         }
         Some(interval.min(SLEEP_MAX))
     }

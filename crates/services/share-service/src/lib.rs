@@ -155,7 +155,7 @@ impl Shares {
     }
 }
 
-/// Each share partition has its own task, so there is nothing to start.
+/// A fetch starts the task of a share partition, so there is nothing to plan.
 impl Service for Shares {
     fn metrics(&self) -> Page {
         let metrics = &self.coordinators.replicas.metrics.shares;

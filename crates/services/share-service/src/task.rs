@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use chronik_broker_core::supervisor::{Kind, Part};
 use chronik_replica::watch::Watch;
 use chronik_runtime::env::Task;
 use chronik_runtime::wait::Wait;
@@ -18,6 +19,7 @@ use super::load::RETRY_PAUSE;
 use super::queue::{Closure, Queue};
 use super::{Shares, rules};
 
+const KIND: Kind = Kind::per_topic("share-partition");
 /// How long a share partition without sessions is kept, so that its metrics show what piles up.
 const UNUSED_KEPT: Duration = Duration::from_mins(15);
 /// How often the stored state of such a share partition is checked.
@@ -38,7 +40,10 @@ pub(super) async fn run(shares: Arc<Shares>, queue: Arc<Queue>) {
         ])
         .await
     };
-    let closure = first([pin!(follow_log(&queue, &watch)), pin!(serve)]).await;
+    let work = async { first([pin!(follow_log(&queue, &watch)), pin!(serve)]).await };
+    let id = KIND.of(&queue.source.name.topic, Part::Partition(queue.key.partition));
+    // After a panic, the next fetch loads the share partition again.
+    let closure = shares.cluster().supervisor.catch(id, work).await.unwrap_or(Closure::Dropped);
     tracing::debug!(share_partition = %queue.key, ?closure, "closed");
     queue.close(closure);
     queue.source.unwatch(&watch);

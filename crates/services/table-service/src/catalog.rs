@@ -5,9 +5,12 @@
 //! commit, so the store needs no conditional write.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_calls::table::Totals;
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::follow::Event;
@@ -72,9 +75,10 @@ pub(crate) struct Seat {
 #[derive(Default)]
 pub(crate) struct Catalog {
     state: Mutex<State>,
-    /// Notified when a partition is read further, and when a table appears or disappears.
+    /// Notified when a partition is read further.
     pub(crate) advanced: Changes,
-    pub(crate) listed: Changes,
+    /// Whether a table has appeared or disappeared since the committers were last planned.
+    pub(crate) has_new_entries: AtomicBool,
 }
 
 #[derive(Default)]
@@ -127,7 +131,7 @@ impl Catalog {
 
     fn reset(&self, topic: Option<TopicId>, partitions: usize) {
         *self.state.lock() = State { topic, partitions: vec![Followed::default(); partitions] };
-        self.listed.notify();
+        self.has_new_entries.store(true, Ordering::Release);
         self.advanced.notify();
     }
 
@@ -158,7 +162,7 @@ impl Catalog {
         let has_advanced = (followed.next, followed.is_loaded) != before;
         drop(state);
         if has_listed {
-            self.listed.notify();
+            self.has_new_entries.store(true, Ordering::Release);
         }
         if has_advanced {
             self.advanced.notify();
@@ -166,36 +170,41 @@ impl Catalog {
     }
 }
 
-/// Follows whichever topic has the catalog's name.
-pub(crate) async fn run(tables: Arc<Tables>) {
-    let cluster = &tables.cluster;
+/// Empties the catalog when it is no longer followed.
+struct Following<'a>(&'a Tables);
+
+impl Drop for Following<'_> {
+    fn drop(&mut self) {
+        self.0.catalog.reset(None, 0);
+        self.0.cluster.supervisor.replan();
+    }
+}
+
+/// Reads the catalog's topic, which has `count` partitions, from its beginning.
+pub(crate) async fn follow(
+    tables: Arc<Tables>,
+    topic: TopicId,
+    count: usize,
+    context: Context,
+) -> Result<Infallible, Problem> {
+    let _following = Following(&tables);
+    tables.catalog.reset(Some(topic), count);
+    let from = (0..count as i32).map(|index| (PartitionIndex(index), Offset::ZERO)).collect();
+    // Its fetches wait at the leaders, so those of a round must not queue behind them on one connection.
+    let client = tables.cluster.topic_client("tables-catalog");
+    let mut follower = client.follow(&context.tasks, TopicRef::Id(topic), &from, READ);
     loop {
-        let image = cluster.image_where(|image| image.state.topic_named(TABLES_TOPIC).is_some()).await;
-        let Some((id, count)) =
-            image.state.topic_named(TABLES_TOPIC).map(|topic| (topic.id, topic.partitions.len()))
-        else {
-            continue;
-        };
-        drop(image);
-        tables.catalog.reset(Some(id), count);
-        let from = (0..count as i32).map(|index| (PartitionIndex(index), Offset::ZERO)).collect();
-        // Its fetches wait at the leaders, so those of a round must not queue behind them on one connection.
-        let client = cluster.topic_client("tables-catalog");
-        let mut follower = client.follow(&cluster.tasks, TopicRef::Id(id), &from, READ);
-        let follow = async {
-            loop {
-                match follower.next(Retry::NEVER).await {
-                    Ok(Event::Fetched(fetched)) => tables.catalog.apply(&fetched),
-                    Ok(Event::Reset { index, start }) => {
-                        let followed = Followed { next: start, ..Followed::default() };
-                        tables.catalog.state.lock().partitions[index.0 as usize] = followed;
-                    }
-                    Err(_) => {}
-                }
+        match follower.next(Retry::NEVER).await {
+            Ok(Event::Fetched(fetched)) => tables.catalog.apply(&fetched),
+            Ok(Event::Reset { index, start }) => {
+                let followed = Followed { next: start, ..Followed::default() };
+                tables.catalog.state.lock().partitions[index.0 as usize] = followed;
             }
-        };
-        unless::<()>(follow, cluster.image_where(|image| image.state.topic(id).is_none())).await;
-        tables.catalog.reset(None, 0);
+            Err(_) => {}
+        }
+        if tables.catalog.has_new_entries.load(Ordering::Acquire) {
+            tables.cluster.supervisor.replan();
+        }
     }
 }
 

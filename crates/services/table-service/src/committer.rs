@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_broker_core::supervisor::{Context, Run, Task};
 use chronik_calls::table::Totals;
 use chronik_config::{TableConfig, TableMode, Writer};
 use chronik_runtime::backoff::Backoff;
@@ -99,48 +100,26 @@ impl Drop for Jobs {
     }
 }
 
-/// Reports a panic of the committer, which ends its task and nothing else.
-struct PanicReport<'a>(&'a Handle);
-
-impl Drop for PanicReport<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            let problem =
-                "a bug has ended its committer; report the error in this broker's log, and restart it";
-            self.0.report(Some(problem.to_owned()));
-        }
-    }
-}
-
-/// Runs until it is cancelled.
-pub(crate) async fn run(tables: Arc<Tables>, handle: Arc<Handle>) {
-    let _panic = PanicReport(&handle);
-    let mut backoff = Backoff::from_millis(50, 5000);
-    loop {
-        let before = handle.state.lock().passes;
-        let failure = match Box::pin(lead(&tables, &handle)).await {
-            Ok(()) => continue,
-            Err(failure) => failure,
-        };
-        if handle.state.lock().passes != before {
-            backoff.reset();
-        }
-        // The first failures are changes of leader, or commits of other engines.
-        if backoff.pause() >= Duration::from_millis(400) {
-            if handle.state.lock().wants_verdict {
-                handle.note_verdict(Err(failure.clone()), tables.env().elapsed());
+impl Task for Handle {
+    fn run(self: Arc<Self>, context: Context) -> Run {
+        Box::pin(async move {
+            let tables = &self.tables;
+            loop {
+                let Err(failure) = Box::pin(lead(tables, &self, &context.tasks)).await else { continue };
+                if self.monitor.keeps_failing() {
+                    if self.state.lock().wants_verdict {
+                        self.note_verdict(Err(failure.clone()), tables.env().elapsed());
+                    }
+                    tables.measure_lag(&self).await;
+                }
+                return Err(self.problem(failure));
             }
-            handle.report(Some(failure.0));
-            tables.measure_lag(&handle).await;
-        } else {
-            tracing::debug!(topic = %handle.topic, %failure, "a table is loaded again");
-        }
-        backoff.sleep(tables.env()).await;
+        })
     }
 }
 
 /// Returns once the table is dropped or is to be.
-async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>) -> Result<(), Failure> {
+async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) -> Result<(), Failure> {
     tables.settle(handle.seat).await?;
     let entry = match tables.catalog.entry(handle.topic_id) {
         Some(entry) if entry.is_dropping || handle.is_to_drop(&entry) => {
@@ -149,12 +128,15 @@ async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>) -> Result<(), Failure>
         Some(entry) => Entry::clone(&entry),
         None => {
             handle.report(None);
+            if tables.active_config(handle).is_none() {
+                handle.monitor.note_progress();
+            }
             let wanted = || tables.active_config(handle)?.mode;
             tables.create_entry(handle, until(|| handle.woken.next(), wanted).await).await?
         }
     };
     let named = entry.clone();
-    let work = async { Committer::load(tables, handle, entry).await?.run().await };
+    let work = async { Committer::load(tables, handle, tasks, entry).await?.run().await };
     match unless(work, until(|| handle.woken.next(), || handle.is_to_drop(&named).then_some(()))).await {
         Some(Err(failure)) => Err(failure),
         None => Ok(()),
@@ -182,6 +164,7 @@ impl<'a> Committer<'a> {
     async fn load(
         tables: &'a Arc<Tables>,
         handle: &'a Arc<Handle>,
+        tasks: &Arc<Tasks>,
         mut entry: Entry,
     ) -> Result<Committer<'a>, Failure> {
         let table = tables.open(&mut entry).await?;
@@ -194,13 +177,8 @@ impl<'a> Committer<'a> {
         let progress = Progress::of(&table.metadata.properties).ok_or_else(malformed)?;
         // What an earlier committer has left is garbage now, or once the next commit is decided.
         let sweeps = VecDeque::from([table.version(), table.version() + 1]);
-        let jobs = Jobs {
-            tasks: handle.tasks.child(),
-            running: None,
-            last: Job::Sweep,
-            sweeps,
-            failing: BTreeMap::new(),
-        };
+        let jobs =
+            Jobs { tasks: tasks.child(), running: None, last: Job::Sweep, sweeps, failing: BTreeMap::new() };
         let mut committer = Committer {
             tables,
             handle,
@@ -248,7 +226,9 @@ impl<'a> Committer<'a> {
             }
             self.maintain(&config).await?;
             // Only now, so that a commit of the maintenance that keeps failing counts as one failure after another.
-            self.handle.state.lock().passes += u64::from(!self.jobs.is_merging());
+            if !self.jobs.is_merging() {
+                self.handle.monitor.note_progress();
+            }
             if let Some(round) = round {
                 self.handle.note_round(round);
             }

@@ -4,15 +4,14 @@
 //! what it has missed; but not for a compacted topic, where it could not tell.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_broker_core::supervisor::Problem;
 use chronik_config::Writer;
-use chronik_replica::partition::Partition;
-use chronik_replica::schedule::Work;
-use chronik_runtime::wait::{Changes, unless};
+use chronik_runtime::wait::unless;
 use chronik_types::{Offset, PartitionIndex, TopicId};
-use parking_lot::Mutex;
 
 use crate::{Tables, planted};
 
@@ -21,48 +20,25 @@ const PACE: Duration = Duration::from_millis(500);
 /// The most, for disks that fill up and for logs that are opened again.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-#[derive(Default)]
-pub(crate) struct Holds {
-    /// The topics with a table.
-    topics: Mutex<BTreeSet<TopicId>>,
-    changed: Changes,
-}
-
-impl Holds {
-    pub(crate) fn start(tables: &Arc<Tables>) -> Arc<Holds> {
-        let holds = Arc::new(Holds::default());
-        tables.cluster.tasks.spawn(Arc::clone(&holds).run(Arc::clone(tables)));
-        holds
-    }
-
-    pub(crate) fn set_topics(&self, topics: BTreeSet<TopicId>) {
-        let mut known = self.topics.lock();
-        if !(known.is_empty() && topics.is_empty()) {
-            *known = topics;
-            self.changed.notify();
+pub(crate) async fn run(tables: Arc<Tables>) -> Result<Infallible, Problem> {
+    let mut before = BTreeSet::new();
+    loop {
+        let changed = tables.topics_changed.next();
+        let advanced = tables.catalog.advanced.next();
+        let topics: BTreeSet<_> = tables.topics.lock().values().copied().collect();
+        if topics.is_empty() && before.is_empty() {
+            changed.over().await;
+            continue;
         }
-    }
-
-    async fn run(self: Arc<Self>, tables: Arc<Tables>) {
-        let mut before = BTreeSet::new();
-        loop {
-            let changed = self.changed.next();
-            let advanced = tables.catalog.advanced.next();
-            let topics = self.topics.lock().clone();
-            if topics.is_empty() && before.is_empty() {
-                changed.over().await;
-                continue;
-            }
-            let all: Vec<_> = topics.union(&before).copied().collect();
-            let here = Arc::clone(&tables);
-            tables
-                .cluster
-                .run_maintenance(move || all.into_iter().for_each(|topic| hold_topic(&here, topic)))
-                .await;
-            before = topics;
-            tables.env().sleep(PACE).await;
-            unless(unless(changed.over(), advanced.over()), tables.env().sleep(PAUSE_MAX)).await;
-        }
+        let all: Vec<_> = topics.union(&before).copied().collect();
+        let here = Arc::clone(&tables);
+        tables
+            .cluster
+            .run_maintenance(move || all.into_iter().for_each(|topic| hold_topic(&here, topic)))
+            .await;
+        before = topics;
+        tables.env().sleep(PACE).await;
+        unless(unless(changed.over(), advanced.over()), tables.env().sleep(PAUSE_MAX)).await;
     }
 }
 
@@ -82,24 +58,6 @@ fn hold_topic(tables: &Tables, topic_id: TopicId) {
             _ if is_lifted => Some(Offset(i64::MAX)),
             entry => entry.as_ref().and_then(|entry| entry.next_offsets.get(at)).copied().map(Offset),
         };
-        hold(&partition, needed_from);
-    }
-}
-
-fn hold(partition: &Partition, needed_from: Option<Offset>) {
-    let has_moved = partition.with_log(|log, _| {
-        let before = log.needed_from();
-        log.set_needed_from(needed_from);
-        log.needed_from() != before
-    });
-    if has_moved == Some(true) {
-        let topic = &partition.settings().topic;
-        partition.mark(Work::Retention);
-        if topic.cleanup_compact {
-            partition.mark(Work::Compaction);
-        }
-        if topic.remote_storage {
-            partition.mark(Work::Tiering);
-        }
+        partition.hold_retention(needed_from);
     }
 }

@@ -7,8 +7,8 @@
 //! - [`files`] reads the object store, and [`output`] writes to it.
 //! - [`holds`] makes retention and compaction wait. [`status`] has what a committer tells others.
 //!
-//! A broker without an object store has none of this. Without a table, the only work is to look at each change of the
-//! settings.
+//! A broker without an object store has none of this. Without a table, the only work is to look at the topics that
+//! change.
 
 mod catalog;
 mod committer;
@@ -23,23 +23,23 @@ mod status;
 mod upsert;
 mod verify;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use chronik_broker_core::Service;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_broker_core::supervisor::{self, Kind, Plan, TaskId};
+use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::{NoOverrides, TableConfig, TableMode};
-use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind, TABLES_TOPIC};
+use chronik_metadata::cluster::{ClusterState, ConfigResource, TABLES_TOPIC};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Page;
 use chronik_runtime::store::StoreError;
-use chronik_runtime::wait::unless;
+use chronik_runtime::wait::Changes;
 use chronik_table::convert::Lookup;
 use chronik_types::{ErrorCode, Name, TopicId};
 use futures_util::future::BoxFuture;
@@ -52,8 +52,13 @@ use status::Handle;
 
 /// How many tables of a broker read their topics at a time. One more merges, and the rest of the memory is for keys.
 const ROUNDS_MAX: usize = 2;
-/// How long to wait before `__tables` is asked for again.
-const CREATION_PAUSE: Duration = Duration::from_secs(1);
+
+/// Commits to one table.
+const COMMITTER: Kind = Kind::per_topic("table");
+/// Follows `__tables`.
+const CATALOG: Kind = Kind::single("table-catalog");
+/// Holds back retention.
+const HOLDS: Kind = Kind::single("table-retention");
 
 /// Whether the simulation has planted this fault in the node of `$owner`. Never in a release build.
 macro_rules! planted {
@@ -116,10 +121,9 @@ pub struct Tables {
     registry: Option<Arc<dyn SchemaSource>>,
     catalog: catalog::Catalog,
     session: Mutex<Option<outside::Session>>,
-    /// The tables that this broker commits to, by the id of their topic.
-    committers: Mutex<BTreeMap<TopicId, Arc<Handle>>>,
-    /// The topics that wait for their table because `__tables` cannot be created.
-    waiting: Mutex<Vec<Name>>,
+    /// The topics whose `chronik.table` is on.
+    topics: Mutex<BTreeMap<Name, TopicId>>,
+    topics_changed: Changes,
     rounds: Semaphore,
     jobs: Semaphore,
     /// What the keys of upsert tables take.
@@ -127,14 +131,34 @@ pub struct Tables {
 }
 
 impl Service for Tables {
-    fn start(self: Arc<Self>) {
-        let tasks = &self.cluster.tasks;
-        tasks.spawn(catalog::run(Arc::clone(&self)));
-        tasks.spawn(Arc::clone(&self).run());
+    fn plan(self: Arc<Self>, change: &ImageChange, plan: &mut Plan) {
+        let state = &change.image.state;
+        if change.has_new_configs {
+            self.committers().iter().for_each(|handle| handle.woken.notify());
+        }
+        let has_new_topics = self.follow_topics(change);
+        let has_new_entries = self.catalog.has_new_entries.swap(false, Ordering::AcqRel);
+        if !(has_new_topics || has_new_entries || change.topics.contains(TABLES_TOPIC)) {
+            return;
+        }
+        let catalog = state.topic_named(TABLES_TOPIC).map(|topic| (topic.id, topic.partitions.len()));
+        let is_used = !self.topics.lock().is_empty();
+        self.coordinators.plan_creation(plan, CoordinatorTopic::TABLES, is_used && catalog.is_none());
+        plan.review(CATALOG);
+        if let Some((id, count)) = catalog {
+            plan.want_fn(CATALOG.only(), id, &self, move |tables, context| {
+                catalog::follow(tables, id, count, context)
+            });
+        }
+        // It is never reviewed: after the last table, it still has to release that table's logs.
+        if is_used {
+            plan.want_fn(HOLDS.only(), (), &self, |tables, _| holds::run(tables));
+        }
+        self.plan_committers(state, plan);
     }
 
     fn metrics(&self) -> Page {
-        status::page(&self.status(|_| true), &self.waiting.lock())
+        status::page(&self.status(|_| true))
     }
 }
 
@@ -153,8 +177,8 @@ impl Tables {
             registry,
             catalog: catalog::Catalog::default(),
             session: Mutex::default(),
-            committers: Mutex::default(),
-            waiting: Mutex::default(),
+            topics: Mutex::default(),
+            topics_changed: Changes::default(),
             rounds: Semaphore::new(ROUNDS_MAX),
             jobs: Semaphore::new(1),
             cached_bytes: Arc::default(),
@@ -170,44 +194,33 @@ impl Tables {
         self.cluster.config.load().tables.buffer_bytes as usize / (ROUNDS_MAX + 2)
     }
 
-    /// Keeps the committers and the holds in line with the image and the catalog.
-    async fn run(self: Arc<Self>) {
-        let cluster = &self.cluster;
-        let holds = holds::Holds::start(&self);
-        let mut before = None;
-        let mut names = Vec::new();
-        loop {
-            let image_changed = cluster.quorum.image_changed();
-            let listed = self.catalog.listed.next();
-            let image = cluster.image();
-            // The partitions must have this image's roles and settings.
-            cluster.images.reached(image.end).await;
-            let state = &image.state;
-            if !before.replace(Arc::clone(&image)).is_some_and(|before| state.has_configs_of(&before.state)) {
-                let named = state.configs_of(ResourceKind::Topic);
-                names = named
-                    .filter(|(_, own)| TableMode::of(*own).is_some())
-                    .map(|(name, _)| Arc::clone(name))
-                    .collect();
-                self.committers.lock().values().for_each(|handle| handle.woken.notify());
-            }
-            let topics: BTreeMap<_, _> =
-                names.iter().filter_map(|name| Some((state.topic_id(name)?, Arc::clone(name)))).collect();
-            holds.set_topics(topics.keys().copied().collect::<BTreeSet<_>>());
-            let is_missing = !topics.is_empty() && state.topic_named(TABLES_TOPIC).is_none();
-            self.reconcile(state, topics).await;
-            if !is_missing {
-                self.waiting.lock().clear();
-                unless(image_changed.over(), listed.over()).await;
-            } else if self.coordinators.topics.ensure(CoordinatorTopic::TABLES).await.is_err() {
-                self.waiting.lock().clone_from(&names);
-                self.env().sleep(CREATION_PAUSE).await;
-            }
-        }
+    /// Returns the tables that this broker commits to.
+    fn committers(&self) -> Vec<Arc<Handle>> {
+        self.cluster.supervisor.tasks(COMMITTER)
     }
 
-    /// Ends the committers whose leader epoch has changed, then starts those that are missing.
-    async fn reconcile(self: &Arc<Self>, state: &ClusterState, mut topics: BTreeMap<TopicId, Name>) {
+    /// Updates the topics that have a table. Returns whether one of them has changed.
+    fn follow_topics(&self, change: &ImageChange) -> bool {
+        let state = &change.image.state;
+        let mut topics = self.topics.lock();
+        let mut has_changed = false;
+        for name in &change.topics {
+            let mode =
+                state.config(&ConfigResource::topic(Arc::clone(name))).and_then(|own| TableMode::of(own));
+            let id = mode.and_then(|_| state.topic_id(name));
+            has_changed |= topics.remove(name).is_some() || id.is_some();
+            topics.extend(id.map(|id| (Arc::clone(name), id)));
+        }
+        if has_changed {
+            self.topics_changed.notify();
+        }
+        has_changed
+    }
+
+    /// Wants a committer for each table whose partition of `__tables` this broker leads.
+    fn plan_committers(self: &Arc<Self>, state: &ClusterState, plan: &mut Plan) {
+        let mut topics: BTreeMap<_, _> =
+            self.topics.lock().iter().map(|(name, id)| (*id, Arc::clone(name))).collect();
         topics.extend(
             self.catalog.entries().iter().map(|entry| (entry.topic_id(), entry.topic.as_str().into())),
         );
@@ -217,24 +230,18 @@ impl Tables {
             let led = topic.partition(index).filter(|one| one.leader == self.cluster.node_id())?;
             Some(catalog::Seat { topic: topic.id, index, epoch: led.leader_epoch })
         };
-        let mut wanted: BTreeMap<_, _> =
-            topics.into_iter().filter_map(|(id, name)| Some((id, (seat(&name)?, name)))).collect();
-        let running: Vec<_> = self.committers.lock().values().cloned().collect();
-        for handle in running {
-            if wanted.get(&handle.topic_id).is_some_and(|(seat, _)| *seat == handle.seat) {
-                wanted.remove(&handle.topic_id);
-            } else {
-                self.committers.lock().remove(&handle.topic_id);
-                handle.tasks.end().await;
-                handle.changed.notify();
-            }
-        }
-        for (topic_id, (seat, topic)) in wanted {
-            let handle = Arc::new(Handle::new(&self.cluster, topic_id, topic, seat));
-            self.committers.lock().insert(topic_id, Arc::clone(&handle));
-            Arc::clone(&handle.tasks).spawn(committer::run(Arc::clone(self), handle));
+        plan.review(COMMITTER);
+        for (topic_id, topic) in topics {
+            let Some(seat) = seat(&topic) else { continue };
+            plan.want(committer_id(&topic, topic_id), seat, |monitor| {
+                Handle::new(self, monitor, topic_id, topic, seat)
+            });
         }
     }
+}
+
+fn committer_id(topic: &Name, topic_id: TopicId) -> TaskId {
+    COMMITTER.of(topic, supervisor::Part::Topic(topic_id))
 }
 
 /// Returns the settings of a topic's table. That of a deleted topic stays as it is.

@@ -4,29 +4,33 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::supervisor::{Monitor, Problem};
 use chronik_calls::Refusal;
 use chronik_calls::table::{State, Status, Verdict};
 use chronik_runtime::metrics::{Family, Page};
-use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, unless, until};
 use chronik_types::{ErrorCode, Name, Offset, TopicId};
 use parking_lot::Mutex;
 
 use crate::catalog::Seat;
-use crate::{Entry, Failure, Tables, config_of, table_name};
+use crate::{Entry, Failure, Tables, committer_id, config_of, table_name};
 
 /// How long a query waits for the committer.
 const QUERY_WAIT: Duration = Duration::from_secs(10);
 /// For how long a verdict waits to be fetched.
 const VERDICT_KEPT: Duration = Duration::from_secs(10);
 
+/// The areas of a committer's problems.
+const RECORDS: &str = "records";
+const MAINTENANCE: &str = "maintenance";
+
 /// A table whose committer this broker is.
 pub(crate) struct Handle {
+    pub(crate) tables: Arc<Tables>,
     pub(crate) topic_id: TopicId,
     pub(crate) topic: Name,
     pub(crate) seat: Seat,
-    pub(crate) tasks: Arc<Tasks>,
+    pub(crate) monitor: Arc<Monitor>,
     /// Wakes the committer.
     pub(crate) woken: Changes,
     /// Wakes the queries that wait for it.
@@ -36,14 +40,10 @@ pub(crate) struct Handle {
 
 #[derive(Default)]
 pub(crate) struct Shared {
-    /// How often the committer has done all that was due.
-    pub(crate) passes: u64,
     /// The last stable offsets, when they were last asked for.
     pub(crate) ends: Vec<Offset>,
     /// The table has all that was stable at this elapsed time, or the committer has started then.
     current_at: Duration,
-    problem: Option<String>,
-    maintenance_problem: Option<String>,
     /// The id of a table that is to be dropped.
     to_drop: Option<String>,
     pub(crate) wants_verdict: bool,
@@ -61,13 +61,20 @@ pub(crate) struct Round {
 }
 
 impl Handle {
-    pub(crate) fn new(cluster: &Cluster, topic_id: TopicId, topic: Name, seat: Seat) -> Handle {
-        let state = Mutex::new(Shared { current_at: cluster.env.elapsed(), ..Shared::default() });
+    pub(crate) fn new(
+        tables: &Arc<Tables>,
+        monitor: Arc<Monitor>,
+        topic_id: TopicId,
+        topic: Name,
+        seat: Seat,
+    ) -> Handle {
+        let state = Mutex::new(Shared { current_at: tables.env().elapsed(), ..Shared::default() });
         Handle {
             topic_id,
             topic,
             seat,
-            tasks: cluster.tasks.child(),
+            tables: Arc::clone(tables),
+            monitor,
             woken: Changes::default(),
             changed: Changes::default(),
             state,
@@ -78,23 +85,21 @@ impl Handle {
         self.state.lock().to_drop.as_ref() == Some(&entry.id)
     }
 
-    /// Notes why records do not reach the table, or that they do again, and logs a change.
-    pub(crate) fn report(&self, problem: Option<String>) {
-        match (std::mem::replace(&mut self.state.lock().problem, problem.clone()), problem) {
-            (None, Some(problem)) => {
-                tracing::warn!(topic = %self.topic, "records wait for their table: {problem}");
-            }
-            (Some(_), None) => tracing::info!(topic = %self.topic, "records reach their table again"),
-            _ => {}
-        }
+    /// Reports why records do not reach the table, or that they do again.
+    pub(crate) fn report(&self, reason: Option<String>) {
+        self.monitor.report(RECORDS, reason.map(|reason| self.problem(reason)));
     }
 
-    pub(crate) fn report_maintenance(&self, problem: Option<String>) {
-        if let (None, Some(problem)) =
-            (std::mem::replace(&mut self.state.lock().maintenance_problem, problem.clone()), problem)
-        {
-            tracing::warn!(topic = %self.topic, "the maintenance of a table failed and will be tried again: {problem}");
-        }
+    pub(crate) fn report_maintenance(&self, reason: Option<String>) {
+        self.monitor.report(MAINTENANCE, reason.map(|reason| self.problem(reason)));
+    }
+
+    pub(crate) fn problem(&self, reason: impl ToString) -> Problem {
+        let topic = &self.topic;
+        Problem::new(
+            reason,
+            format!("it is tried again until this is mended; see `chronik table describe {topic}`"),
+        )
     }
 
     pub(crate) fn note_round(&self, round: Round) {
@@ -116,7 +121,7 @@ impl Handle {
 impl Tables {
     /// Returns the state of the tables that this broker commits to, of the topics that `is_wanted` accepts.
     pub fn status(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Status> {
-        let mut handles: Vec<_> = self.committers.lock().values().cloned().collect();
+        let mut handles = self.committers();
         handles.retain(|handle| is_wanted(&handle.topic));
         let named = if handles.is_empty() { Vec::new() } else { self.catalog.named() };
         let named: BTreeMap<_, _> = named.into_iter().map(|one| (one.1.topic_id(), one)).collect();
@@ -142,7 +147,7 @@ impl Tables {
         let behind = self.env().elapsed().saturating_sub(shared.current_at);
         let (lag, behind_ms) = if state == State::Active { (lag, behind.as_millis() as u64) } else { (0, 0) };
         let maintenance =
-            shared.maintenance_problem.as_ref().map(|problem| format!("its maintenance fails: {problem}"));
+            handle.monitor.reason(MAINTENANCE).map(|problem| format!("its maintenance fails: {problem}"));
         Status {
             id: entry.id.clone(),
             name,
@@ -157,7 +162,7 @@ impl Tables {
             lag,
             behind_ms,
             totals: entry.totals,
-            problem: shared.problem.clone().or(maintenance),
+            problem: handle.monitor.reason(Monitor::RUN).or(handle.monitor.reason(RECORDS)).or(maintenance),
         }
     }
 
@@ -171,7 +176,8 @@ impl Tables {
             .find(id)
             .ok_or_else(|| Refusal::new(ErrorCode::ResourceNotFound, "there is no such table"))?;
         authorize(&entry.topic)?;
-        Ok(self.committers.lock().get(&entry.topic_id()).cloned().ok_or(ErrorCode::NotCoordinator)?)
+        let id = committer_id(&entry.topic.as_str().into(), entry.topic_id());
+        Ok(self.cluster.supervisor.task(&id).ok_or(ErrorCode::NotCoordinator)?)
     }
 
     /// Compares a table with its topic. Returns `None` while that is still running.
@@ -216,24 +222,21 @@ impl Tables {
         handle.state.lock().to_drop = Some(id.to_owned());
         handle.woken.notify();
         let is_decided = || self.find(id).is_none_or(|entry| entry.is_dropping).then_some(());
-        let decided = unless(until(|| handle.changed.next(), is_decided), self.env().sleep(QUERY_WAIT)).await;
+        let decided =
+            unless(until(|| self.catalog.advanced.next(), is_decided), self.env().sleep(QUERY_WAIT)).await;
         Ok(decided.ok_or(ErrorCode::RequestTimedOut)?)
     }
 }
 
 /// Returns the tables' part of the metrics page. Those of deleted topics have none: a name may be in use again.
-/// The topics in `waiting` have a problem, and no table.
-pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> Page {
+pub(crate) fn page(tables: &[Status]) -> Page {
     type Read = fn(&Status) -> f64;
-    const METRICS: [(&str, &str, Read); 10] = [
+    const METRICS: [(&str, &str, Read); 9] = [
         ("lag_offsets", "Stable offsets of the topic that its table lacks", |one| one.lag as f64),
         ("behind_seconds", "For how long the table has not had all stable records", |one| {
             one.behind_ms as f64 / 1000.0
         }),
         ("interval_seconds", "The topic's chronik.table.interval.ms", |one| one.interval_ms as f64 / 1000.0),
-        ("has_problem", "Whether records do not reach the table, or its maintenance fails", |one| {
-            one.problem.is_some().into()
-        }),
         ("rows", "Rows in the table", |one| one.totals.rows as f64),
         ("files", "Data files and delete files of the table's current snapshot", |one| {
             (one.totals.data_files + one.totals.delete_files) as f64
@@ -249,18 +252,11 @@ pub(crate) fn page(tables: &[Status], waiting: &[Name]) -> Page {
     ];
     let shown: Vec<_> = tables.iter().filter(|one| matches!(one.state, State::Active | State::Off)).collect();
     let mut page = Page::default();
-    for (name, help, read) in METRICS {
-        let waiting = if name == "has_problem" { waiting } else { &[] };
-        if shown.is_empty() && waiting.is_empty() {
-            continue;
-        }
+    for (name, help, read) in METRICS.into_iter().filter(|_| !shown.is_empty()) {
         let name = format!("chronik_table_{name}");
         let mut family = Family::new(&mut page, &name, help);
         for table in &shown {
             family.sample(&[("topic", &table.topic)], read(table));
-        }
-        for topic in waiting {
-            family.sample(&[("topic", topic)], 1.0);
         }
     }
     page

@@ -5,29 +5,28 @@
 //! snapshot in the first log directory, so that a start replays only what follows it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::follow::Event;
 use chronik_client::offsets::LATEST;
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::Retry;
 use chronik_log::disk::{Disk, read_file, replace_file};
-use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
 use chronik_tier::{Catalog, Followed, METADATA_TOPIC, PartitionId, Position, Record, Snapshot};
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 
-use super::{Failure, Tiering, has_tiered_topic};
+use super::{Failure, Tiering};
 
 /// The most records of one write.
 pub(super) const RECORDS_MAX: usize = 256;
@@ -65,47 +64,41 @@ struct Progress {
     caught_up_at: Option<Duration>,
 }
 
-/// Creates the metadata topic when it is needed, and follows whichever topic has that name.
-pub(super) async fn run(tiering: Arc<Tiering>) {
-    let mut checked: Option<Arc<MetadataImage>> = None;
-    loop {
-        let changed = tiering.cluster.quorum.image_changed();
-        let image = tiering.cluster.image();
-        if let Some(topic) = image.state.topic_named(METADATA_TOPIC) {
-            let id = topic.id;
-            let count = topic.partitions.len();
-            drop(image);
-            follow(&tiering, id, count).await;
-            *tiering.catalogs.lock() = Shared::default();
-            tiering.remote.reset(Vec::new());
-            checked = None;
-        } else if checked.take().is_none_or(|checked| !image.state.has_configs_of(&checked.state))
-            && has_tiered_topic(&image.state)
-        {
-            if tiering.coordinators.topics.ensure(CoordinatorTopic::REMOTE_LOG_METADATA).await.is_err() {
-                tiering.env().sleep(tiering.tick()).await;
-            }
-        } else {
-            checked = Some(image);
-            changed.over().await;
-        }
+/// Empties the catalogs when they are no longer followed.
+struct Following<'a>(&'a Tiering);
+
+impl Drop for Following<'_> {
+    fn drop(&mut self) {
+        *self.0.catalogs.lock() = Shared::default();
+        self.0.remote.reset(Vec::new());
     }
 }
 
-/// Follows a metadata topic until it is deleted.
-async fn follow(tiering: &Arc<Tiering>, topic: TopicId, count: usize) {
-    let here = Arc::clone(tiering);
+/// Follows the metadata topic, which has `count` partitions.
+pub(super) async fn follow(
+    tiering: Arc<Tiering>,
+    topic: TopicId,
+    count: usize,
+    context: Context,
+) -> Result<Infallible, Problem> {
+    let _following = Following(&tiering);
+    let here = Arc::clone(&tiering);
     let load = move || (0..count).map(|at| here.load_snapshot(topic, PartitionIndex(at as i32))).unzip();
     let (followed, progress) = blocking::run_as(tiering.env(), Urgency::Maintenance, load).await;
     *tiering.catalogs.lock() = Shared { topic: Some(topic), progress, ..Shared::default() };
     tiering.remote.reset(followed);
     let began = tiering.env().elapsed();
-    let mut reader = tiering.start_reader(topic);
-    while tiering.cluster.image().state.topic(topic).is_some() {
+    loop {
+        unless(tiering.read(topic, &context), watch(&tiering, topic, count, began)).await;
+    }
+}
+
+/// Writes snapshots and counts the catalogs that are behind, until the reader has to be restarted.
+async fn watch(tiering: &Arc<Tiering>, topic: TopicId, count: usize, began: Duration) {
+    loop {
         tiering.env().sleep(tiering.tick()).await;
         if tiering.catalogs.lock().must_restart {
-            reader.end().await;
-            reader = tiering.start_reader(topic);
+            return;
         }
         let mut behind = 0;
         for at in (0..count).map(|at| PartitionIndex(at as i32)) {
@@ -119,7 +112,6 @@ async fn follow(tiering: &Arc<Tiering>, topic: TopicId, count: usize) {
         }
         tiering.remote.metrics.catalogs_behind.set(behind);
     }
-    reader.end().await;
 }
 
 impl Tiering {
@@ -181,38 +173,32 @@ impl Tiering {
     }
 
     /// Reads on from each catalog's position, and finds out where those that are not loaded have to get.
-    fn start_reader(self: &Arc<Self>, topic: TopicId) -> Arc<Tasks> {
-        let mut shared = self.catalogs.lock();
-        shared.must_restart = false;
-        let indexes = (0..shared.progress.len()).map(|at| PartitionIndex(at as i32));
+    async fn read(&self, topic: TopicId, context: &Context) {
+        self.catalogs.lock().must_restart = false;
+        let indexes = (0..self.catalogs.lock().progress.len()).map(|at| PartitionIndex(at as i32));
         let next = |at| Some((at, self.remote.followed(at, |followed| followed.next)?));
         let from: BTreeMap<_, _> = indexes.filter_map(next).collect();
-        drop(shared);
         // A catalog that is read again may lack segments, and no record says so.
         for partition in self.replicas.partitions.all() {
             self.remote.touch(partition.topic_id, partition.name.partition);
         }
-        let tasks = self.cluster.tasks.child();
-        let here = Arc::clone(self);
-        let indexes = from.keys().copied().collect::<Vec<_>>();
-        tasks.spawn(async move {
-            join_all(indexes.into_iter().map(|at| here.find_goal(topic, at))).await;
-        });
-        let here = Arc::clone(self);
-        let mut follower = self.client.follow(&tasks, TopicRef::Id(topic), &from, READ);
-        tasks.spawn(async move {
+        let mut follower = self.client.follow(&context.tasks, TopicRef::Id(topic), &from, READ);
+        let apply = async {
             loop {
                 match follower.next(Retry::NEVER).await.map_err(|error| error.code()) {
-                    Ok(Event::Fetched(fetched)) => here.apply(fetched.index, &fetched),
-                    Ok(Event::Reset { index, start }) => here.reset(index, start),
+                    Ok(Event::Fetched(fetched)) => {
+                        crate::report(&context.monitor, "reading", None);
+                        self.apply(fetched.index, &fetched);
+                    }
+                    Ok(Event::Reset { index, start }) => self.reset(index, start),
                     Err(code @ ErrorCode::TopicAuthorizationFailed) => {
-                        here.warn(format_args!("reading the catalog"), &Failure::Catalog(code));
+                        crate::report(&context.monitor, "reading", Some(&Failure::Catalog(code)));
                     }
                     Err(_) => {}
                 }
             }
-        });
-        tasks
+        };
+        let (_, ()) = join(join_all(from.keys().map(|at| self.find_goal(topic, *at))), apply).await;
     }
 
     /// Asks for the high watermark. That in a fetch response will not do, since a new leader's may be too low.

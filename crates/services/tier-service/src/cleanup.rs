@@ -5,10 +5,12 @@
 //! name. If two brokers take it on for a moment, they only repeat each other.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::replicas::replication::Key;
+use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_metadata::cluster::{ClusterState, ConfigResource};
 use chronik_metadata::image::MetadataImage;
 use chronik_tier::{METADATA_TOPIC, PartitionId, RemoteSegment, SegmentId, SegmentState, TopicMetrics};
@@ -43,18 +45,19 @@ struct Cleanup {
     lagging: BTreeMap<Arc<str>, Arc<TopicMetrics>>,
 }
 
-pub(super) async fn run(tiering: Arc<Tiering>) {
+pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
     let mut cleanup = Cleanup::default();
     let mut failures = 0;
     loop {
         cleanup.find_pending(&tiering);
-        let pause = match cleanup.round(&tiering).await {
+        let round = cleanup.round(&tiering).await;
+        crate::report(&context.monitor, "deleting", round.as_ref().err());
+        let pause = match round {
             Ok(is_full) => {
                 failures = 0;
                 if is_full { Duration::ZERO } else { tiering.tick() }
             }
-            Err(failure) => {
-                tiering.warn(format_args!("deleting remote segments"), &failure);
+            Err(_) => {
                 failures += 1;
                 tiering.backoff(failures)
             }

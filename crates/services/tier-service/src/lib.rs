@@ -28,11 +28,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
-use chronik_broker_core::Service;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_broker_core::limits::rate::Rate;
 use chronik_broker_core::replicas::Replicas;
+use chronik_broker_core::supervisor::{Kind, Monitor, Plan, Problem};
+use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::TieringConfig;
 use chronik_log::LogError;
@@ -48,6 +50,8 @@ use parking_lot::Mutex;
 
 /// The longest time between two looks at what has changed.
 const TICK_MAX: Duration = Duration::from_millis(500);
+
+const CATALOG: Kind = Kind::single("tier-catalog");
 
 /// The tiered storage of a broker that has an object store.
 pub struct Tiering {
@@ -93,19 +97,38 @@ enum Failure {
     Stale,
 }
 
+/// Reports how the last attempt in an area has ended.
+fn report(monitor: &Monitor, area: &'static str, failure: Option<&Failure>) {
+    let failure = failure.filter(|failure| !matches!(failure, Failure::Stale));
+    monitor.report(
+        area,
+        failure.map(|failure| Problem::new(failure, "it is tried again; see `chronik tier status`")),
+    );
+}
+
 impl Service for Tiering {
-    fn start(self: Arc<Self>) {
-        let tasks = &self.cluster.tasks;
-        tasks.spawn(catalogs::run(Arc::clone(&self)));
-        tasks.spawn(store::run(Arc::clone(&self)));
-        tasks.spawn(schedule::run(Arc::clone(&self)));
-        tasks.spawn(cleanup::run(Arc::clone(&self)));
-        tasks.spawn(save::run(Arc::clone(&self)));
-        tasks.spawn(save::schemas::run(Arc::clone(&self)));
+    fn plan(self: Arc<Self>, change: &ImageChange, plan: &mut Plan) {
+        let state = &change.image.state;
+        let metadata = CoordinatorTopic::REMOTE_LOG_METADATA;
+        if !change.has_new_configs && !change.topics.contains(metadata.name) {
+            return;
+        }
+        let catalog = state.topic_named(metadata.name).map(|topic| (topic.id, topic.partitions.len()));
+        self.coordinators.plan_creation(plan, metadata, catalog.is_none() && has_tiered_topic(state));
+        plan.review(CATALOG);
+        if let Some((id, count)) = catalog {
+            plan.want_fn(CATALOG.only(), id, &self, move |tiering, context| {
+                catalogs::follow(tiering, id, count, context)
+            });
+        }
+        plan.want_fn(Kind::single("tier-store").only(), (), &self, store::run);
+        plan.want_fn(Kind::single("tier-scheduler").only(), (), &self, schedule::run);
+        plan.want_fn(Kind::single("tier-cleanup").only(), (), &self, cleanup::run);
+        plan.want_fn(Kind::single("tier-saved-state").only(), (), &self, save::run);
+        plan.want_fn(Kind::single("tier-saved-schemas").only(), (), &self, save::schemas::run);
     }
 
     fn metrics(&self) -> Page {
-        self.remote.metrics.is_store_unusable.set(self.store_failure().is_some().into());
         self.remote.metrics.page()
     }
 }

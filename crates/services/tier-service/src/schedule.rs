@@ -1,15 +1,17 @@
-//! Tells the host's scheduler when each tiered replica needs a [`Job`], runs the jobs, and keeps the gauges of the
+//! Tells the scheduler when each tiered replica needs a [`Job`], runs the jobs, and keeps the gauges of the
 //! partitions that are led here.
 //!
 //! A replica needs a job when its role, its settings, its closed segments or its remote segments have changed; appends
 //! alone give it one every `remote.log.manager.task.interval.ms`. Rewrites are the long jobs. Jobs go on while the
 //! store is down, since retention does not need it.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::jobs::{Assignment, Cause, Failed, Lane, Policy, Role, Scheduler, Visit};
 use chronik_broker_core::replicas::replication::Key;
+use chronik_broker_core::supervisor::{Context, Kind, Part, Problem};
 use chronik_config::TieringConfig;
 use chronik_replica::partition::{Partition, persist_starts};
 use chronik_replica::schedule::{Next, Work};
@@ -22,6 +24,7 @@ use super::job::{Job, Memory};
 use super::status::Amounts;
 use super::{Failure, Tiering};
 
+const JOB: Kind = Kind::per_topic("tier-job");
 /// The most jobs at a time that merge, compact or recall.
 const REWRITES_MAX: u32 = 4;
 /// The most jobs at a time of topics whose uploads fail. Each may keep its place until a time-out.
@@ -74,7 +77,7 @@ impl Policy for Tiering {
 }
 
 /// Looks at the replicas that have changed, and starts their jobs.
-pub(super) async fn run(tiering: Arc<Tiering>) {
+pub(super) async fn run(tiering: Arc<Tiering>, _: Context) -> Result<Infallible, Problem> {
     let mut known = tiering.setting(TieringConfig::clone);
     loop {
         let has_changed = tiering.setting(|tier| *tier != known);
@@ -189,7 +192,13 @@ impl Tiering {
     async fn run_job(self: Arc<Self>, assignment: Assignment<Box<Memory>>) {
         let Assignment { role, lane, memory } = assignment;
         let mut job = Job::new(&self, &role, lane, memory);
-        let outcome = job.run().await.map_err(|failure| {
+        let name = &role.partition.name;
+        let id = JOB.of(&name.topic, Part::Partition(name.partition));
+        let outcome = self.cluster.supervisor.catch(id, job.run()).await.unwrap_or_else(|panic| {
+            *job.memory = Memory::new(self.env().elapsed(), self.remote.metrics.topic(&name.topic));
+            Err(Failure::Other(panic.to_string()))
+        });
+        let outcome = outcome.map_err(|failure| {
             self.warn(format_args!("tiering {}", role.partition.name), &failure);
             let cause = match failure {
                 Failure::Store(_) if self.is_store_usable() => Cause::Partition,

@@ -7,10 +7,12 @@
 //! During an outage no upload is announced, so the metadata topic does not grow, and only [`run`] asks the store.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::replicas::replication::Key;
+use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_runtime::wait::unless;
 use chronik_tier::Record;
 use chronik_tier::bucket::{self, OWN_FOLDER, StoreId, identity_object};
@@ -39,7 +41,7 @@ pub(super) struct Health {
 }
 
 /// Examines the store until it is usable, and again after each failure, or if the catalog names another identity.
-pub(super) async fn run(tiering: Arc<Tiering>) {
+pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
     let proposal = StoreId(Uuid::from_u128(tiering.env().random()));
     let mut failures = 0;
     loop {
@@ -56,13 +58,15 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
                 Err(failure) => {
                     failures += 1;
                     if failures > QUIET_ATTEMPTS || !matches!(failure, Failure::Unshared { .. }) {
-                        tiering.warn(format_args!("using the object store"), &failure);
                         tiering.suspend(&failure);
                         pause = tiering.backoff(failures);
                     }
                 }
             }
         }
+        let problem =
+            |reason| Problem::new(reason, "nothing is uploaded meanwhile; `chronik doctor` tries the store");
+        context.monitor.report("store", tiering.store_failure().map(problem));
         tiering.env().sleep(pause).await;
     }
 }
@@ -131,12 +135,9 @@ impl Tiering {
     fn resume(&self) {
         let mut health = self.store.lock();
         health.is_usable = true;
-        let has_failed = health.failure.take().is_some();
+        health.failure = None;
         let waiting = std::mem::take(&mut health.waiting);
         drop(health);
-        if has_failed {
-            tracing::info!("the object store can be used again");
-        }
         for (topic_id, index) in waiting {
             self.remote.touch(topic_id, index);
         }

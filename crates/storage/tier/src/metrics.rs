@@ -18,8 +18,6 @@ chronik_runtime::metrics! {
         pub reads: ReadMetrics;
         pub catalogs_behind: Gauge = "chronik_tier_catalogs_behind",
             "Partitions of __remote_log_metadata that cannot be read";
-        pub is_store_unusable: Gauge = "chronik_tier_store_unusable",
-            "1 while this broker cannot use its object store";
         pub records_skipped: Counter = "chronik_tier_skipped_records_total",
             "Unreadable records of __remote_log_metadata";
     }

@@ -177,13 +177,20 @@ groups:
         annotations:
           summary: "{{ $value }} records of the schedule {{ $labels.topic }} are set aside: its target refuses them"
           todo: "chronik schedule describe {{ $labels.topic }} --aside"
-      - alert: ChronikTableFailing
-        expr: max by (cluster, namespace, job, topic) (chronik_table_has_problem) > 0
+      - alert: ChronikTaskFailing
+        # The tasks that are left out have rules of their own.
+        expr: chronik_task_problems{task!~"mirror|schedule|tier-store"} > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "The table of {{ $labels.topic }} is not written or not maintained, and retention waits for it"
-          todo: "chronik table describe {{ $labels.topic }}"
+          summary: "The task {{ $labels.task }} {{ $labels.topic }} on {{ $labels.instance }} keeps failing"
+          todo: "chronik cluster tasks"
+      - alert: ChronikPanicked
+        expr: increase(chronik_panics_total[10m]) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "A bug has closed a connection or restarted a task on {{ $labels.instance }}"
+          todo: "chronik cluster tasks; report it with chronik debug bundle"
       - alert: ChronikTableBehind
         expr: max by (cluster, namespace, job, topic) (chronik_table_behind_seconds - chronik_table_interval_seconds) > 900
         for: 2m
@@ -243,7 +250,7 @@ groups:
           summary: "Requests of {{ $labels.instance }} to the object store keep failing: its disks will fill"
           todo: "chronik tier status"
       - alert: ChronikObjectStoreUnusable
-        expr: chronik_tier_store_unusable > 0
+        expr: chronik_task_problems{task="tier-store"} > 0
         for: 15m
         labels: { severity: page }
         annotations:
@@ -310,8 +317,8 @@ groups:
       - alert: ChronikMirrorProblem
         # A cut-over that has failed counts only while it cannot open the source again.
         expr: >-
-          max by (cluster, namespace, job, mirror, area) (chronik_mirror_problem{area!~"writes|cutover"}
-          or (chronik_mirror_problem{area="cutover"}
+          max by (cluster, namespace, job, mirror, area) (chronik_task_problems{task="mirror",area!~"writes|cutover"}
+          or (chronik_task_problems{task="mirror",area="cutover"}
           and on (cluster, namespace, job, mirror) chronik_mirror_partitions_failed{state="unfencing"})) > 0
         for: 10m
         labels: { severity: ticket }
@@ -319,7 +326,7 @@ groups:
           summary: "Mirror {{ $labels.mirror }} keeps failing in the area {{ $labels.area }}"
           todo: "chronik mirror describe {{ $labels.mirror }}"
       - alert: ChronikMirrorSourceWritten
-        expr: max by (cluster, namespace, job, mirror) (chronik_mirror_problem{area="writes"}) > 0
+        expr: max by (cluster, namespace, job, mirror) (chronik_task_problems{task="mirror",area="writes"}) > 0
         for: 1m
         labels: { severity: page }
         annotations:

@@ -45,6 +45,7 @@ use crate::replicas::replication::Replication;
 use crate::replicas::{QuorumLog, Replicas, remote_reads};
 use crate::start_error::StartError;
 use crate::storage;
+use crate::supervisor::Supervisor;
 use options::NodeOptions;
 use scan::Scanned;
 
@@ -159,6 +160,7 @@ impl BrokerCore {
         let limits = config.load_full();
         let cluster = Arc::new(Cluster {
             incarnation: chronik_metadata::cluster::chronik_incarnation(env.random()),
+            supervisor: Supervisor::new(&env, &tasks),
             env,
             tasks,
             options: options.config,

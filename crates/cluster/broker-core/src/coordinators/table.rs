@@ -37,13 +37,15 @@ pub(crate) fn engine(owner: &Arc<Tasks>) -> Engine {
     engine
 }
 
-impl Service for Coordinators {
-    fn start(self: Arc<Self>) {
+impl Coordinators {
+    pub(crate) fn start(self: &Arc<Self>) {
         for row in COORDINATORS {
-            (row.start)(&self);
+            (row.start)(self);
         }
     }
+}
 
+impl Service for Coordinators {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.engine.stop())
     }

@@ -16,7 +16,11 @@ use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use parking_lot::Mutex;
 
+use super::Coordinators;
 use crate::cluster::Cluster;
+use crate::supervisor::{Kind, Part, Plan, Problem};
+
+const CREATION: Kind = Kind::per_topic("topic-creation");
 
 /// A topic that a coordinator writes to.
 #[derive(Clone, Copy)]
@@ -135,6 +139,27 @@ impl CoordinatorTopic {
         let topic = state.topic_named(self.name)?;
         let leader = topic.partition(partition_of(key, topic.partitions.len()))?.leader;
         (leader.0 >= 0).then_some(leader)
+    }
+}
+
+impl Coordinators {
+    /// Wants a task that creates an internal topic, for as long as `is_missing`.
+    pub fn plan_creation(self: &Arc<Self>, plan: &mut Plan, topic: CoordinatorTopic, is_missing: bool) {
+        let name = topic.name.into();
+        plan.review_subject(CREATION, &name);
+        if is_missing {
+            plan.want_fn(CREATION.of(&name, Part::Whole), (), self, move |coordinators, _| async move {
+                loop {
+                    coordinators.topics.ensure(topic).await.map_err(|code| {
+                        let remedy =
+                            format!("start more brokers, or lower {}", topic.replication_factor_key());
+                        Problem::new(format!("the topic cannot be created ({code})"), remedy)
+                    })?;
+                    // The image that has the topic ends this task.
+                    coordinators.cluster.env.sleep(CREATION_TIMEOUT).await;
+                }
+            });
+        }
     }
 }
 

@@ -17,14 +17,6 @@ use crate::service::Service;
 const NAMED_UNSERVED_MAX: usize = 1000;
 
 impl Service for Replicas {
-    fn start(self: Arc<Self>) {
-        if self.cluster.options.feeds_changes {
-            change_feed::start(&self);
-        }
-        replication::start(&self);
-        moves::start(&self);
-    }
-
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(closing::close_logs(&self.cluster.env, &self.checkpoints))
     }
@@ -48,14 +40,23 @@ impl Service for Replicas {
         self.measure_usage();
         Page::default()
     }
-
-    fn health_problem(&self) -> Option<&'static str> {
-        let has_offline_dir = self.dirs.iter().any(|dir| dir.data.is_offline());
-        has_offline_dir.then_some("a log directory is offline").or_else(|| self.detected_fault())
-    }
 }
 
 impl Replicas {
+    pub(crate) fn start(self: &Arc<Self>) {
+        if self.cluster.options.feeds_changes {
+            change_feed::start(self);
+        }
+        replication::start(self);
+        moves::start(self);
+    }
+
+    /// Describes any problem with the node's disks or network.
+    pub fn health_problem(&self) -> Option<&'static str> {
+        let has_offline_dir = self.dirs.iter().any(|dir| dir.data.is_offline());
+        has_offline_dir.then_some("a log directory is offline").or_else(|| self.detected_fault())
+    }
+
     /// Updates the gauges that sum over this node's partitions.
     fn measure_partitions(&self) {
         let now = self.cluster.env.now();

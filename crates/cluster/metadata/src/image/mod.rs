@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use chronik_types::{LeaderEpoch, Offset};
 
-use crate::cluster::ClusterState;
-use crate::records::{Change, Record};
+use crate::cluster::{ClusterState, ResourceKind};
+use crate::records::{Change, Name, Record};
 
 pub use delta::ImageDelta;
 pub use recent::RecentChanges;
@@ -61,6 +61,20 @@ pub struct Published {
 }
 
 impl Published {
+    /// Returns the topics that were created or deleted, or whose partitions or own settings have changed. A name may
+    /// occur more than once.
+    pub fn changed_topics(&self) -> Vec<Name> {
+        let mut ids: Vec<_> = self.delta.partitions.iter().map(|(id, _)| id).collect();
+        ids.dedup();
+        let named = ids.into_iter().filter_map(|id| Some(&self.image.state.topic(id)?.name));
+        let configured = self.delta.configs.iter().filter(|resource| resource.kind == ResourceKind::Topic);
+        named
+            .chain(configured.map(|topic| &topic.name))
+            .chain(self.delta.topics_removed.values())
+            .cloned()
+            .collect()
+    }
+
     /// Merges in the next published image, so that the result spans from the older `before` to the newer `image`.
     ///
     /// # Panics

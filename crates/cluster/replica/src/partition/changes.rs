@@ -177,6 +177,26 @@ impl Partition {
         self.state.mark(work.bit());
     }
 
+    /// Lets retention and compaction remove only the offsets below `needed_from`, in a log that a service reads. With
+    /// `None`, as after a start, they remove nothing.
+    pub fn hold_retention(&self, needed_from: Option<chronik_types::Offset>) {
+        let has_moved = self.with_log(|log, _| {
+            let before = log.needed_from();
+            log.set_needed_from(needed_from);
+            log.needed_from() != before
+        });
+        if has_moved == Some(true) {
+            let topic = &self.settings().topic;
+            self.mark(Work::Retention);
+            if topic.cleanup_compact {
+                self.mark(Work::Compaction);
+            }
+            if topic.remote_storage {
+                self.mark(Work::Tiering);
+            }
+        }
+    }
+
     /// Marks the partition after a change that its lock cannot see, as when compaction has replaced a segment.
     pub(crate) fn mark_rewritten(&self) {
         self.state.mark(UPKEEP);

@@ -69,7 +69,9 @@ async fn connect(
     // The lock lets a folder that hangs occupy one thread, however many connections wait.
     let mut source = source.lock_owned().await;
     let target = host.clone();
-    let prepared = tokio::task::spawn_blocking(move || source.prepare(&target)).await;
+    let prepared =
+        tokio::task::spawn_blocking(move || chronik_runtime::panics::catch(|| source.prepare(&target))?)
+            .await;
     let prepared = prepared.unwrap_or_else(|error| Err(error.into()));
     let (identity, signed) =
         prepared.map_err(|error| failed(&format!("the mirror's client settings: {error:#}")))?;

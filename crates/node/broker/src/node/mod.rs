@@ -20,6 +20,7 @@ use chronik_broker_core::limits::unsent::Unsent;
 use chronik_broker_core::replicas::replication::stalls::{self, Stall};
 use chronik_broker_core::replicas::unserved::Unserved;
 use chronik_broker_core::start_error::StartError;
+use chronik_broker_core::supervisor::Supervisor;
 use chronik_broker_core::{BrokerCore, NodeOptions, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::{BrokerConfig, NodeConfig};
@@ -114,7 +115,7 @@ impl Node {
         login::await_provider_keys(&self.core.cluster, &self.shared.logins.provider_keys).await;
         self.core.join().await?;
         if self.options().is_broker {
-            self.services.iter().cloned().for_each(Service::start);
+            self.core.start(self.services.clone());
         }
         Ok(())
     }
@@ -250,7 +251,12 @@ impl Node {
 
     /// Describes any problem with the node's disks or network; `None` if it is healthy.
     pub fn health_problem(&self) -> Option<&'static str> {
-        self.services.iter().find_map(|service| service.health_problem())
+        self.core.replicas.health_problem()
+    }
+
+    /// The tasks of the node's services.
+    pub fn supervisor(&self) -> &Supervisor {
+        &self.core.cluster.supervisor
     }
 
     /// The node's own metrics.
@@ -259,6 +265,7 @@ impl Node {
         for service in &self.services {
             page.append(service.metrics());
         }
+        page.append(self.supervisor().metrics());
         page.append(self.metrics.page());
         page
     }

@@ -11,7 +11,6 @@
 //! counts as stuck.
 
 use std::hash::{BuildHasher, RandomState};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{io, thread};
@@ -23,7 +22,6 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing::Span;
 
 use super::fair_queue::{FairQueue, Key};
-use crate::logging;
 use crate::process::memory;
 
 /// How many jobs a lane runs at once.
@@ -209,11 +207,7 @@ impl Shared {
 }
 
 fn run(job: Blocking) {
-    // Jobs modify logs, so after a panic the state on disk is unknown and the process must abort.
-    if catch_unwind(AssertUnwindSafe(job)).is_err() {
-        logging::flush();
-        std::process::abort();
-    }
+    job();
     memory::give_back_if_due();
 }
 

@@ -30,6 +30,7 @@ use chronik_runtime::env::{
     Task, Urgency,
 };
 use chronik_runtime::owner::Owner;
+use chronik_runtime::panics;
 use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
 use chronik_types::Millis;
@@ -179,9 +180,9 @@ impl TokioEnv {
 }
 
 /// Wraps a CPU-heavy job so that a panic does not abort the process. Such jobs work on client input and touch no log,
-/// so a panic only fails the connection that waits for the job.
+/// so a panic only fails the connection or the task that waits for the job.
 fn catching_panics(work: Blocking) -> Blocking {
-    Box::new(|| drop(std::panic::catch_unwind(std::panic::AssertUnwindSafe(work))))
+    Box::new(|| drop(panics::catch(work)))
 }
 
 impl Env for TokioEnv {
@@ -277,6 +278,10 @@ impl Env for TokioEnv {
         if let Some(log) = &self.audit {
             log.write(event);
         }
+    }
+
+    fn survives_panics(&self) -> bool {
+        true
     }
 
     fn halt(&self, reason: &str) {

@@ -59,7 +59,7 @@ impl Page {
             };
             let page = Arc::clone(&page);
             let here = Arc::clone(&node);
-            node.tasks().spawn(async move {
+            node.tasks().spawn_connection(async move {
                 if let Ok(Err(error)) =
                     tokio::time::timeout(CONNECTION_TIME_MAX, page.answer(stream, here)).await
                 {

@@ -66,7 +66,7 @@ pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Arc<C
     loop {
         let (visitor, from) = listener.accept().await;
         let routes = routes.clone();
-        node.tasks().spawn(async move {
+        node.tasks().spawn_connection(async move {
             if let Err(error) = serve_connection(Box::new(visitor), from, true, routes).await {
                 tracing::trace!(%error, "a connection to the HTTP port ended");
             }
@@ -168,13 +168,16 @@ async fn healthz(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, req
             "replicas that have stopped fetching from broker {leader}: {replicas}; see the log"
         );
     }
+    for (task, _) in node.supervisor().recent_panics() {
+        let _ = writeln!(problems, "a task of the kind {} has panicked; see the log", task.kind.name);
+    }
     match problems + &unserved(&node, &request, from).await {
         problems if problems.is_empty() => text(StatusCode::OK, "ok\n"),
         problems => text(StatusCode::SERVICE_UNAVAILABLE, problems),
     }
 }
 
-/// Like `/healthz`, but a replica that is not served or does not fetch is no failure: a restart would not help it.
+/// Like `/healthz`, but a replica that is not served or does not fetch, or a panic, is no failure: a restart would not help it.
 async fn livez(node: State<Arc<Node>>) -> Response {
     match node.health_problem() {
         None => text(StatusCode::OK, "ok\n"),

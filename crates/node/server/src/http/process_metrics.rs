@@ -12,6 +12,7 @@ pub(crate) fn page() -> Page {
     let counts =
         [usage.resident_bytes, usage.descriptors, getrlimit(Resource::Nofile).current, usage.threads];
     let [resident, open, limit, threads] = counts.map(|count| count.map(|count| count as f64));
+    let panics = crate::process::panics::SURVIVED.load(std::sync::atomic::Ordering::Relaxed);
     let mut page = Page::default();
     for (name, help, value) in [
         ("process_cpu_seconds_total", "Processor time used", cpu),
@@ -20,6 +21,7 @@ pub(crate) fn page() -> Page {
         ("process_open_fds", "Open files and connections", open),
         ("process_max_fds", "Limit of open files and connections", limit),
         ("process_threads", "Threads", threads),
+        ("chronik_panics_total", "Panics that closed a connection or restarted a task", Some(panics as f64)),
     ] {
         let Some(value) = value else { continue };
         Family::new(&mut page, name, help).sample(&[], value);

@@ -59,7 +59,7 @@ impl InProcessListener {
         };
         let node = Arc::clone(&self.node);
         let spares = Arc::clone(&self.spares);
-        self.node.tasks().spawn(self.silent_connections.start(|eviction_entry| {
+        self.node.tasks().spawn_connection(self.silent_connections.start(|eviction_entry| {
             let limits = ConnectionLimits { idle_max: Some(IDLE_MAX), spares, eviction_entry };
             async move { drop(serve(theirs, node, peer, limits).await) }
         }));

@@ -442,7 +442,9 @@ impl Acceptor {
             });
             return;
         }
-        tasks.spawn(self.silent_connections.start(|eviction_entry| counted.serve(stream, eviction_entry)));
+        tasks.spawn_connection(
+            self.silent_connections.start(|eviction_entry| counted.serve(stream, eviction_entry)),
+        );
     }
 
     /// Returns `Some` if a rejected connection should be logged, with the number of lines suppressed since the last

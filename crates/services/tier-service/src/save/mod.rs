@@ -6,9 +6,11 @@ mod metadata;
 pub(super) mod schemas;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::share_state::ShareStates;
 use chronik_metadata::image::MetadataImage;
@@ -40,11 +42,12 @@ struct Saver {
     offsets_due: Duration,
 }
 
-pub(super) async fn run(tiering: Arc<Tiering>) {
+pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
     let mut saver = Saver::default();
     loop {
         let interval = Duration::from_millis(tiering.setting(|tier| tier.save_interval_ms));
         let Some(cluster) = tiering.saving_name() else {
+            context.monitor.report("saving", None);
             tiering.env().sleep(tiering.tick()).await;
             continue;
         };
@@ -60,9 +63,8 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
         };
         let encoded;
         (encoded, saver) = tiering.cluster.run_maintenance(collect).await;
-        if let Err(failure) = saver.write(&tiering, encoded).await.and(adopted.map_err(Failure::Store)) {
-            tiering.warn(format_args!("saving the state for a restore"), &failure);
-        }
+        let saved = saver.write(&tiering, encoded).await.and(adopted.map_err(Failure::Store));
+        crate::report(&context.monitor, "saving", saved.as_ref().err());
         tiering.env().sleep(interval.min(INTERVAL_MAX)).await;
     }
 }

@@ -3,9 +3,11 @@
 //!
 //! A change is saved at once, so that a schema usually reaches the bucket before the records that use it.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_broker_core::supervisor::{Context, Problem};
 use chronik_client::fetch::Read;
 use chronik_tier::restore::{SavedSchemas, SchemasVersion};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
@@ -28,13 +30,14 @@ struct Extent {
     end: Offset,
 }
 
-pub(crate) async fn run(tiering: Arc<Tiering>) {
+pub(crate) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infallible, Problem> {
     let mut saved = None;
     let mut failures = 0;
     loop {
         let began = tiering.env().elapsed();
         let image_end = tiering.cluster.image().end;
         let mut pause = tiering.tick();
+        let mut failed = None;
         if let Some(extent) = led_extent(&tiering).filter(|extent| saved.as_ref() != Some(extent)) {
             match save(&tiering, &extent, image_end).await {
                 Ok(()) => {
@@ -43,12 +46,13 @@ pub(crate) async fn run(tiering: Arc<Tiering>) {
                     pause = pause.max(PAUSE_FACTOR * tiering.env().elapsed().saturating_sub(began));
                 }
                 Err(failure) => {
-                    tiering.warn(format_args!("saving the schemas for a restore"), &failure);
+                    failed = Some(failure);
                     failures += 1;
                     pause = tiering.backoff(failures);
                 }
             }
         }
+        crate::report(&context.monitor, "saving", failed.as_ref());
         tiering.env().sleep(pause).await;
     }
 }

@@ -65,6 +65,12 @@ fn fires(rule: &str, earlier: &[String], pages: &[String]) -> bool {
         rule[start..].split(|c: char| !c.is_ascii_lowercase() && c != '_').next().unwrap_or_default();
     let (rest, threshold) = rule.rsplit_once(' ').expect("a rule ends with its threshold");
     let threshold: f64 = threshold.parse().expect("a rule ends with its threshold");
+    if let Some((matcher, tasks)) = rule.split_once("{task").and_then(|(_, rest)| rest.split_once('"')) {
+        let tasks = tasks.split('"').next().unwrap_or_default();
+        let is_named = |line: &str| tasks.split('|').any(|task| line.contains(&format!("task=\"{task}\"")));
+        let mut lines = pages.iter().flat_map(|page| page.lines()).filter(|line| line.starts_with(metric));
+        return lines.any(|line| is_named(line) == (matcher == "="));
+    }
     let sum = |pages| samples(pages, metric).sum::<f64>();
     if rule.starts_with("increase") {
         !earlier.is_empty() && sum(pages) - sum(earlier) > threshold

@@ -1,0 +1,233 @@
+//! Runs the tasks of all services, and keeps the one list of their problems (docs/design/services.md).
+//!
+//! - A service says in a [`Plan`] which tasks this broker should run.
+//! - A task runs only after its predecessor, and all that the predecessor has spawned, has ended.
+//! - A task that fails or panics runs again after a backoff. Its [`Monitor`] keeps the reason and the remedy.
+
+mod monitor;
+mod plan;
+mod restart;
+#[cfg(test)]
+mod tests;
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chronik_runtime::env::Env;
+use chronik_runtime::metrics::{Family, Page};
+use chronik_runtime::panics::{self, Panic};
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::Changes;
+use chronik_types::{Name, PartitionIndex, TopicId};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+
+pub use monitor::{Monitor, Problem, Reported};
+pub use plan::Plan;
+
+/// For how long a panic is reported, even if its task has recovered.
+const PANIC_REPORTED: Duration = Duration::from_mins(10);
+
+/// A kind of task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Kind {
+    /// Its name in logs, metrics and commands, such as `schedule`.
+    pub name: &'static str,
+    /// What each of its tasks is for, such as `topic`. This is also the label in metrics.
+    pub subject: &'static str,
+}
+
+/// Identifies a task on one broker.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TaskId {
+    pub kind: Kind,
+    /// The name of the topic or the mirror. Empty for the only task of its kind.
+    pub subject: Name,
+    pub part: Part,
+}
+
+/// Tells apart the tasks of one subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    Whole,
+    Partition(PartitionIndex),
+    /// One of the topics that have had the subject's name.
+    Topic(TopicId),
+}
+
+/// One run of a task, which goes on until it fails or is cancelled.
+pub type Run = BoxFuture<'static, Result<Infallible, Problem>>;
+
+/// Work that goes on for as long as it is wanted. The value outlasts restarts, and requests can look it up.
+pub trait Task: Any + Send + Sync {
+    /// Returns the next run. The first is made during [`Plan::want`], so only the future may rely on the end of the
+    /// task's predecessor.
+    fn run(self: Arc<Self>, context: Context) -> Run;
+}
+
+/// What a task has for one run.
+pub struct Context {
+    /// What is spawned here ends with the run, and its panic ends the run.
+    pub tasks: Arc<Tasks>,
+    pub monitor: Arc<Monitor>,
+}
+
+/// The state of a task, for operators.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskStatus {
+    pub id: TaskId,
+    pub restarts: u64,
+    pub problems: Vec<Reported>,
+}
+
+/// The tasks of a broker's services.
+pub struct Supervisor {
+    env: Arc<dyn Env>,
+    owner: Arc<Tasks>,
+    entries: Mutex<BTreeMap<TaskId, Entry>>,
+    /// The latest panic of each kind of task, with the elapsed time at which it happened.
+    panics: Mutex<BTreeMap<Kind, (TaskId, Panic, Duration)>>,
+    pub(crate) replans: Changes,
+}
+
+struct Entry {
+    epoch: Box<dyn Any + Send>,
+    /// Weak, because tasks refer to the node.
+    task: Weak<dyn Task>,
+    owner: Arc<Tasks>,
+    monitor: Arc<Monitor>,
+}
+
+impl Kind {
+    /// A kind with a task for each topic, or for each partition.
+    pub const fn per_topic(name: &'static str) -> Kind {
+        Kind { name, subject: "topic" }
+    }
+
+    /// A kind of which a broker runs at most one task.
+    pub const fn single(name: &'static str) -> Kind {
+        Kind { name, subject: "" }
+    }
+
+    /// Returns the id of one of its tasks.
+    pub fn of(self, subject: &Name, part: Part) -> TaskId {
+        TaskId { kind: self, subject: Arc::clone(subject), part }
+    }
+
+    /// Returns the id of its only task, which is the lowest id of the kind.
+    pub fn only(self) -> TaskId {
+        TaskId { kind: self, subject: Name::default(), part: Part::Whole }
+    }
+}
+
+impl fmt::Display for TaskId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TaskId { kind: Kind { name, .. }, subject, part } = self;
+        match part {
+            _ if subject.is_empty() => f.write_str(name),
+            Part::Partition(index) => write!(f, "{name} {subject}-{index}"),
+            Part::Whole | Part::Topic(_) => write!(f, "{name} {subject}"),
+        }
+    }
+}
+
+impl Entry {
+    fn task<T: Task>(&self) -> Option<Arc<T>> {
+        let task: Arc<dyn Any + Send + Sync> = self.task.upgrade()?;
+        Some(task.downcast().expect("all tasks of a kind have one type"))
+    }
+}
+
+impl Supervisor {
+    pub(crate) fn new(env: &Arc<dyn Env>, owner: &Arc<Tasks>) -> Arc<Supervisor> {
+        Arc::new(Supervisor {
+            env: Arc::clone(env),
+            owner: Arc::clone(owner),
+            entries: Mutex::default(),
+            panics: Mutex::default(),
+            replans: Changes::default(),
+        })
+    }
+
+    /// Has the services plan again, after a change that is not in the image.
+    pub fn replan(&self) {
+        self.replans.notify();
+    }
+
+    /// Returns a task, if this broker runs it.
+    pub fn task<T: Task>(&self, id: &TaskId) -> Option<Arc<T>> {
+        self.entries.lock().get(id)?.task()
+    }
+
+    /// Returns the tasks of one kind, in the order of their ids.
+    pub fn tasks<T: Task>(&self, kind: Kind) -> Vec<Arc<T>> {
+        let entries = self.entries.lock();
+        let of_kind = entries.range(kind.only()..).take_while(|(id, _)| id.kind == kind);
+        of_kind.filter_map(|(_, entry)| entry.task()).collect()
+    }
+
+    /// Runs work that a request or a scheduler has started, and will start again. Its panic is reported under `id`.
+    ///
+    /// # Errors
+    /// The work has panicked.
+    pub async fn catch<T>(&self, id: TaskId, work: impl Future<Output = T>) -> Result<T, Panic> {
+        let work = Box::pin(work);
+        let work = async {
+            panics::task_starts(&id.kind.name);
+            work.await
+        };
+        panics::catch_async(&*self.env, work).await.inspect_err(|panic| self.note_panic(&id, panic))
+    }
+
+    fn note_panic(&self, id: &TaskId, panic: &Panic) {
+        self.panics.lock().insert(id.kind, (id.clone(), panic.clone(), self.env.elapsed()));
+    }
+
+    /// Returns the state of every task, and of those that have ended but panicked recently.
+    pub fn statuses(&self) -> Vec<TaskStatus> {
+        let mut all: BTreeMap<_, _> =
+            self.entries.lock().iter().map(|(id, entry)| (id.clone(), entry.monitor.status())).collect();
+        for (id, reported) in self.recent_panics() {
+            let ended = TaskStatus { id: id.clone(), restarts: 0, problems: Vec::new() };
+            all.entry(id).or_insert(ended).problems.push(reported);
+        }
+        all.into_values().collect()
+    }
+
+    /// Returns the latest panic of each kind of task, if it happened in the last ten minutes.
+    pub fn recent_panics(&self) -> Vec<(TaskId, Reported)> {
+        let report = |(id, panic, at): &(TaskId, Panic, Duration)| {
+            let age = Some(self.env.elapsed().saturating_sub(*at)).filter(|age| *age < PANIC_REPORTED)?;
+            Some((id.clone(), Reported { area: Monitor::PANIC, problem: Problem::from(panic), age }))
+        };
+        self.panics.lock().values().filter_map(report).collect()
+    }
+
+    /// Returns the tasks' part of the metrics page.
+    pub fn metrics(&self) -> Page {
+        let statuses = self.statuses();
+        let mut page = Page::default();
+        let mut family = Family::new(&mut page, "chronik_tasks", "Tasks of services that this broker runs");
+        for same in statuses.chunk_by(|one, next| one.id.kind == next.id.kind) {
+            family.sample(&[("task", &same[0].id.kind.name)], same.len());
+        }
+        let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+        for TaskStatus { id, problems, .. } in &statuses {
+            for reported in problems {
+                *counts.entry((id.kind, &id.subject, reported.area)).or_default() += 1;
+            }
+        }
+        let help = "Tasks of services that have a problem in this area of their work";
+        let mut family = Family::new(&mut page, "chronik_task_problems", help);
+        for ((kind, subject, area), count) in counts {
+            let labels: [(&str, &dyn fmt::Display); 3] =
+                [("task", &kind.name), ("area", &area), (kind.subject, subject)];
+            family.sample(if kind.subject.is_empty() { &labels[..2] } else { &labels }, count);
+        }
+        page
+    }
+}

@@ -1,0 +1,29 @@
+//! The panic hook, which ends the process unless somebody catches the panic and deals with it.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use chronik_runtime::panics;
+
+use crate::logging;
+
+/// The panics that the process has survived.
+pub(crate) static SURVIVED: AtomicU64 = AtomicU64::new(0);
+
+pub(crate) fn install_hook() {
+    if cfg!(debug_assertions)
+        && let Ok(kind) = std::env::var("PLANTED_PANIC")
+    {
+        panics::plant(kind);
+    }
+    std::panic::set_hook(Box::new(|info| {
+        let what = info.payload_as_str().unwrap_or("no message");
+        let at = info.location().map(ToString::to_string).unwrap_or_default();
+        if !panics::is_survivable() {
+            tracing::error!(what, at, "a bug in the node: its state cannot be trusted, aborting");
+            logging::flush();
+            std::process::abort();
+        }
+        SURVIVED.fetch_add(1, Ordering::Relaxed);
+        tracing::error!(what, at, "a bug in the node: its connection is closed, or its task is restarted");
+    }));
+}
