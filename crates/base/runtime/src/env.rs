@@ -236,12 +236,6 @@ pub trait Env: Send + Sync + 'static {
     /// Writes an event to the audit log, if there is one.
     fn audit(&self, _event: &AuditEvent<'_>) {}
 
-    /// Returns the deliberate bug that the simulation has planted in this node, if any.
-    #[cfg(debug_assertions)]
-    fn planted_fault(&self) -> Option<crate::PlantedFault> {
-        None
-    }
-
     /// Overrides how many partitions the controller changes in one step, so that a small simulated cluster takes many.
     fn step_partitions(&self) -> Option<usize> {
         None

@@ -15,7 +15,6 @@ pub mod owner;
 mod page;
 pub mod panics;
 pub mod pending_reply;
-mod planted;
 pub mod requests;
 pub mod share_state;
 pub mod shares;
@@ -26,5 +25,3 @@ mod test_env;
 pub mod usage;
 pub mod wait;
 pub mod writers;
-
-pub use planted::PlantedFault;

@@ -336,11 +336,7 @@ impl Cluster {
 
     /// `chronik.failure.timeout.ms`; `None` if only Kafka's timeouts apply.
     pub(crate) fn failure_timeout(&self) -> Option<Duration> {
-        #[cfg(debug_assertions)]
-        if self.env.planted_fault() == Some(chronik_runtime::PlantedFault::IgnoreGrayFailures) {
-            return None;
-        }
-        self.options.failure_timeout
+        self.options.failure_timeout.filter(|_| !chronik_types::planted!(IgnoreGrayFailures))
     }
 
     /// Returns the channel to another broker, or `None` if its address is unknown.

@@ -43,7 +43,7 @@ impl Quorum {
         // The running action keeps an empty slot at the front, so that the actions it causes queue behind the others.
         while let Some(action) = state.actions.front_mut().map(Option::take) {
             if let Some(action) = action {
-                if matches!(action, Action::Persist { .. }) && !self.skips_persist() {
+                if matches!(action, Action::Persist { .. }) && !chronik_types::planted!(SkipPersist) {
                     // `settle` writes `quorum-state` outside the lock, so that a hung disk does not freeze the node.
                     state.actions[0] = Some(action);
                     return;
@@ -62,17 +62,6 @@ impl Quorum {
             }
             state.actions.pop_front();
         }
-    }
-
-    #[cfg(debug_assertions)]
-    fn skips_persist(&self) -> bool {
-        self.env.planted_fault() == Some(chronik_runtime::PlantedFault::SkipPersist)
-    }
-
-    #[cfg(not(debug_assertions))]
-    #[expect(clippy::unused_self, reason = "the simulation's variant needs it")]
-    fn skips_persist(&self) -> bool {
-        false
     }
 
     /// Returns a job that writes `quorum-state` and then resumes the queued actions, if the first queued action is
@@ -192,8 +181,9 @@ impl Quorum {
                 if before.is_none() {
                     tracing::info!("Skipping metadata initialization - this node is a Raft follower");
                 }
-                #[cfg(debug_assertions)]
-                self.propose_as_follower(state, epoch, leader);
+                if chronik_types::planted!(FollowersPropose) {
+                    self.propose_as_follower(state, epoch, leader);
+                }
             }
             Action::BecameUnattached { epoch } => tracing::debug!(%epoch, "no leader is known"),
             Action::BecameProspective { epoch } => tracing::debug!(%epoch, "starts a pre-vote"),

@@ -56,8 +56,7 @@ pub(super) fn open_log(
     let known_durable = known.map_or(boot.recovery_point, |known| known.end).max(lost);
     let was_forgotten = store.exists(CATCHING_UP_MARKER)?;
     let mut open = open(boot, known_durable);
-    #[cfg(debug_assertions)]
-    if boot.trusts_damage {
+    if chronik_types::planted!(TrustDamagedLog) {
         open.on_damage = OnDamage::Truncate;
         return Ok((Log::open(&boot.files, open)?.0, false));
     }

@@ -26,9 +26,6 @@ pub struct Boot {
     /// The last recorded bounds of the logs in this log directory.
     pub bounds: Arc<LogBounds>,
     pub reserve: Arc<Reserve>,
-    /// Planted fault: truncate a damaged log and keep voting as if nothing was lost.
-    #[cfg(debug_assertions)]
-    pub trusts_damage: bool,
     pub controller_options: Arc<ControllerOptions>,
     pub now: Millis,
 }

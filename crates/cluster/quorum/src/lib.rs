@@ -24,7 +24,6 @@ mod liveness;
 mod messages;
 pub mod metadata_batch;
 mod net;
-#[cfg(debug_assertions)]
 mod planted;
 pub mod reserve;
 mod room;
@@ -167,12 +166,6 @@ impl Quorum {
         let booted = boot::load(boot)?;
         let persisted = booted.raft.quorum_state.unwrap_or(QuorumState::EMPTY);
         let (raft, actions) = Raft::start(env.elapsed(), booted.options, booted.raft);
-        #[cfg(debug_assertions)]
-        let raft = {
-            let mut raft = raft;
-            raft.plant(env.planted_fault().and_then(planted::of_raft));
-            raft
-        };
         let image = booted.builder.image().clone();
         let state = State {
             raft,

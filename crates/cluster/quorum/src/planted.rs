@@ -1,28 +1,16 @@
-//! Deliberate bugs (planted faults) in the quorum's I/O layer, for the simulation to detect. Left out of release
-//! builds.
+//! The planted fault `FollowersPropose`, which takes more than a line.
 
 use chronik_metadata::records::{Change, TopicRecord};
 use chronik_raft::Proposal;
-use chronik_runtime::PlantedFault;
 use chronik_types::{LeaderEpoch, NodeId, TopicId};
 use uuid::Uuid;
 
 use super::{Quorum, State};
 use crate::metadata_batch;
 
-/// Returns raft's planted fault of the same name, if there is one.
-pub(super) fn of_raft(fault: PlantedFault) -> Option<chronik_raft::PlantedFault> {
-    let name = format!("{fault:?}");
-    chronik_raft::PlantedFault::ALL.into_iter().find(|known| format!("{known:?}") == name)
-}
-
 impl Quorum {
-    /// [`PlantedFault::FollowersPropose`]: a follower proposes the topic `__local` and, when raft refuses, creates it
-    /// in its own image anyway.
+    /// Proposes the topic `__local` and, when raft refuses, creates it in this node's image anyway.
     pub(super) fn propose_as_follower(&self, state: &mut State, epoch: LeaderEpoch, leader: NodeId) {
-        if self.env.planted_fault() != Some(PlantedFault::FollowersPropose) {
-            return;
-        }
         let topic_id = TopicId(Uuid::from_u128(self.env.random()));
         let topic = TopicRecord { name: "__local".into(), topic_id, ..TopicRecord::default() };
         let change = Change::new(topic);

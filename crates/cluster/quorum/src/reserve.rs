@@ -18,30 +18,15 @@ pub struct Reserve {
     dir: PathBuf,
     /// The total size of all files.
     bytes: u64,
-    #[cfg(debug_assertions)]
-    planted: Option<chronik_runtime::PlantedFault>,
 }
 
 impl Reserve {
     pub fn new(disk: &Arc<dyn Disk>, dir: &Path, bytes: u64) -> Reserve {
-        Reserve {
-            disk: Arc::clone(disk),
-            dir: dir.to_owned(),
-            bytes,
-            #[cfg(debug_assertions)]
-            planted: None,
-        }
-    }
-
-    /// Returns this reserve with a planted fault.
-    #[cfg(debug_assertions)]
-    pub fn with_fault(self, planted: Option<chronik_runtime::PlantedFault>) -> Reserve {
-        Reserve { planted, ..self }
+        Reserve { disk: Arc::clone(disk), dir: dir.to_owned(), bytes }
     }
 
     fn path(&self, number: u64) -> PathBuf {
-        #[cfg(debug_assertions)]
-        if self.planted == Some(chronik_runtime::PlantedFault::NameReserveLikePartitions) {
+        if chronik_types::planted!(NameReserveLikePartitions) {
             return self.dir.join(format!("reserve-{number}"));
         }
         path_in(&self.dir, number)

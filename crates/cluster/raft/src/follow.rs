@@ -22,11 +22,8 @@ const LOST_LOG: &str =
 impl Raft {
     /// Whether a Fetch may be sent: the whole log is durable and no snapshot is being installed.
     fn may_fetch(&self) -> bool {
-        #[cfg(any(test, debug_assertions))]
-        if self.fault == Some(crate::PlantedFault::AckBeforeDurable) {
-            return self.installing.is_none();
-        }
-        self.installing.is_none() && self.log.durable() == self.log.end().offset
+        self.installing.is_none()
+            && (self.log.durable() == self.log.end().offset || chronik_types::planted!(AckBeforeDurable))
     }
 
     /// Sends the next Fetch, to the leader or else to a node that may know the leader.

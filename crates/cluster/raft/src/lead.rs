@@ -81,14 +81,8 @@ impl Raft {
             .collect();
         ends.sort_unstable_by(|a, b| b.cmp(a));
         let Some(mark) = ends.get(self.voters().majority() - 1).copied() else { return };
-        #[cfg(any(test, debug_assertions))]
-        let mark =
-            if self.fault == Some(crate::PlantedFault::CommitAlone) { self.log.durable() } else { mark };
-        #[cfg(any(test, debug_assertions))]
-        let counts_old_epochs = self.fault == Some(crate::PlantedFault::CommitOldEpoch);
-        #[cfg(not(any(test, debug_assertions)))]
-        let counts_old_epochs = false;
-        if mark <= leading.epoch_start && !counts_old_epochs {
+        let mark = if chronik_types::planted!(CommitAlone) { self.log.durable() } else { mark };
+        if mark <= leading.epoch_start && !chronik_types::planted!(CommitOldEpoch) {
             return;
         }
         if self.commit(mark.min(self.log.end().offset)) {

@@ -40,8 +40,6 @@ mod message;
 mod model;
 mod options;
 mod peers;
-#[cfg(any(test, debug_assertions))]
-mod planted;
 mod poll;
 mod quorum_state;
 mod raft;
@@ -63,8 +61,6 @@ pub use log_view::{EpochStart, LogState, OffsetAndEpoch, SnapshotId};
 pub use message::*;
 pub use options::RaftOptions;
 pub use peers::Address;
-#[cfg(any(test, debug_assertions))]
-pub use planted::PlantedFault;
 pub use quorum_state::{QuorumState, QuorumStateError};
 pub use raft::{NotLeader, Proposal, Proposed, Raft, SnapshotContext};
 pub use roles::Role;

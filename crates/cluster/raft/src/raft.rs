@@ -77,8 +77,6 @@ pub struct Raft {
     pub(crate) transitions: u64,
     pub(crate) refused_proposals: u64,
     timer: Option<Duration>,
-    #[cfg(any(test, debug_assertions))]
-    pub(crate) fault: Option<crate::PlantedFault>,
 }
 
 impl Raft {
@@ -108,8 +106,6 @@ impl Raft {
             refused_proposals: 0,
             timer: None,
             options,
-            #[cfg(any(test, debug_assertions))]
-            fault: None,
         };
         raft.begin(now);
         let actions = raft.finish(now);
@@ -195,12 +191,6 @@ impl Raft {
     /// Returns the node's current role.
     pub fn role(&self) -> Role {
         self.role.name()
-    }
-
-    /// Plants a fault.
-    #[cfg(any(test, debug_assertions))]
-    pub fn plant(&mut self, fault: Option<crate::PlantedFault>) {
-        self.fault = fault;
     }
 
     /// The highest epoch it has seen.

@@ -67,8 +67,7 @@ impl Raft {
     }
 
     fn would_grant(&self, request: &VoteRequest) -> bool {
-        #[cfg(any(test, debug_assertions))]
-        if self.fault == Some(crate::PlantedFault::VoteTwice) && !request.pre_vote && !self.is_leader() {
+        if chronik_types::planted!(VoteTwice) && !request.pre_vote && !self.is_leader() {
             return request.log_end.is_not_behind(self.log.end());
         }
         let up_to_date = if self.has_lost_log {

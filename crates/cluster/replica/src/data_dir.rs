@@ -79,8 +79,6 @@ pub struct DataDir {
     /// Bytes that have been synced since the last checkpoint began.
     synced_bytes: AtomicU64,
     on_failure: Mutex<Vec<Arc<Wait>>>,
-    #[cfg(debug_assertions)]
-    planted: Mutex<Option<chronik_runtime::PlantedFault>>,
 }
 
 impl DataDir {
@@ -115,15 +113,7 @@ impl DataDir {
             found_damage: Changes::default(),
             synced_bytes: AtomicU64::new(0),
             on_failure: Mutex::default(),
-            #[cfg(debug_assertions)]
-            planted: Mutex::default(),
         })
-    }
-
-    /// Plants a fault in the directory.
-    #[cfg(debug_assertions)]
-    pub fn plant(&self, fault: Option<chronik_runtime::PlantedFault>) {
-        *self.planted.lock() = fault;
     }
 
     /// Must be called before a log here uses `settings`. If they acknowledge records before a sync, this is recorded
@@ -277,8 +267,7 @@ impl DataDir {
 
     /// Notes the log that an error concerns and returns true, if that log is obstructed and the directory still works.
     fn confine(&self, error: &LogError) -> bool {
-        #[cfg(debug_assertions)]
-        if *self.planted.lock() == Some(chronik_runtime::PlantedFault::NameReserveLikePartitions) {
+        if chronik_types::planted!(NameReserveLikePartitions) {
             return false;
         }
         let Some(partition) = error.partition_in(&self.path) else { return false };

@@ -19,9 +19,6 @@ pub struct Settings {
     pub log: Arc<LogOptions>,
     /// The options for batch validation. `now` is filled in per batch.
     validate: ValidateOptions,
-    /// The deliberate bug planted in the topic's partitions, if any.
-    #[cfg(debug_assertions)]
-    pub planted: Option<chronik_runtime::PlantedFault>,
 }
 
 impl Settings {
@@ -29,20 +26,7 @@ impl Settings {
     pub fn new(topic: TopicConfig, producer_id_expiration_ms: u64) -> Arc<Settings> {
         let log = Arc::new(log_options(&topic, producer_id_expiration_ms));
         let validate = validate_options(&topic);
-        Arc::new(Settings {
-            topic,
-            log,
-            validate,
-            #[cfg(debug_assertions)]
-            planted: None,
-        })
-    }
-
-    /// Returns these settings with a planted fault.
-    #[cfg(debug_assertions)]
-    pub fn with_fault(self: Arc<Self>, planted: Option<chronik_runtime::PlantedFault>) -> Arc<Settings> {
-        let Settings { topic, log, validate, .. } = Arc::unwrap_or_clone(self);
-        Arc::new(Settings { topic, log, validate, planted })
+        Arc::new(Settings { topic, log, validate })
     }
 
     /// Returns the options for validating a client's batch at `now`.

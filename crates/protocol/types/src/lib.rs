@@ -9,6 +9,7 @@ mod ids;
 pub mod java;
 mod network;
 mod partition_map;
+pub mod planted;
 pub mod properties;
 pub mod share;
 mod sparse;

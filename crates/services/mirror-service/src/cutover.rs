@@ -300,9 +300,7 @@ impl Cutover<'_> {
 
     /// Closes the source, and copies the rest. Returns the source's ends.
     async fn fence(&self) -> Result<Ends, String> {
-        let fences = self.mirror.view().config.fences;
-        #[cfg(debug_assertions)]
-        let fences = fences && !self.mirror.has_fault(chronik_runtime::PlantedFault::CutOverUnfenced);
+        let fences = self.mirror.view().config.fences && !chronik_types::planted!(CutOverUnfenced);
         let open = "a transaction has stayed open at the source";
         let work = async {
             self.await_partitions(|_, status| status.is_drained).await?;

@@ -356,8 +356,7 @@ impl Sent {
         if base < Offset::ZERO {
             return Err(left());
         }
-        #[cfg(debug_assertions)]
-        if mirror.has_fault(chronik_runtime::PlantedFault::AcknowledgeForwardedEarly) {
+        if chronik_types::planted!(AcknowledgeForwardedEarly) {
             return Ok(answer);
         }
         let is_copied = || {

@@ -100,11 +100,6 @@ impl Mirror {
         &*self.cluster().env
     }
 
-    #[cfg(debug_assertions)]
-    pub(crate) fn has_fault(&self, fault: chronik_runtime::PlantedFault) -> bool {
-        self.env().planted_fault() == Some(fault)
-    }
-
     pub(crate) fn view(&self) -> View {
         self.view.lock().clone()
     }

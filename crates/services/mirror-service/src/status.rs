@@ -80,11 +80,7 @@ impl Mirror {
                     status.end = end.0;
                     status.is_compared = true;
                 }
-                #[cfg(debug_assertions)]
-                let status = match status
-                    .lag_ms
-                    .filter(|_| self.has_fault(chronik_runtime::PlantedFault::UnderstateLag))
-                {
+                let status = match status.lag_ms.filter(|_| chronik_types::planted!(UnderstateLag)) {
                     Some(_) if status.is_verified => PartitionStatus { lag_ms: Some(0), ..status },
                     _ => status,
                 };

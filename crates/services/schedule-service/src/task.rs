@@ -123,8 +123,13 @@ async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Faul
         released: Offset::ZERO,
         release: None,
     };
-    #[cfg(debug_assertions)]
-    task.plant();
+    if chronik_types::planted!(RepeatScheduledRound) {
+        drop(task.store.outbox.settle(&BTreeMap::new()));
+    }
+    if chronik_types::planted!(SkipScheduledRound) {
+        let all = 0..task.store.outbox.round().map_or(0, |round| round.partitions);
+        drop(task.store.outbox.settle(&all.map(|at| (PartitionIndex(at), Outcome::Delivered)).collect()));
+    }
     loop {
         let began = cluster.env.elapsed();
         handle.watch.take();
@@ -161,17 +166,13 @@ async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Faul
 fn limits(schedules: &Schedules) -> Limits {
     let cluster = &schedules.coordinators.cluster;
     let bytes = cluster.config.load().schedule_buffer_bytes / schedules.all().len().max(1) as u64;
-    let limits = Limits::of(bytes as usize);
-    #[cfg(debug_assertions)]
-    let limits = limits.with_fault(cluster.env.planted_fault());
-    limits
+    Limits::of(bytes as usize)
 }
 
 impl Task<'_> {
     fn now(&self) -> Millis {
         let now = self.cluster.clocks.now(&*self.cluster.env);
-        #[cfg(debug_assertions)]
-        if self.cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::DeliverScheduledEarly) {
+        if chronik_types::planted!(DeliverScheduledEarly) {
             return Millis(now.0 + 1000);
         }
         now
@@ -349,12 +350,10 @@ impl Task<'_> {
         let since = self.cluster.env.elapsed();
         let current =
             Release { checkpoint: self.store.checkpoint, needed_from: self.store.needed_from(), since };
-        #[cfg(debug_assertions)]
-        let current = match self.cluster.env.planted_fault() {
-            Some(chronik_runtime::PlantedFault::ExpirePendingRecords) => {
-                Release { needed_from: self.store.ingested, ..current }
-            }
-            _ => current,
+        let current = if chronik_types::planted!(ExpirePendingRecords) {
+            Release { needed_from: self.store.ingested, ..current }
+        } else {
+            current
         };
         if current.needed_from <= self.released {
             return None;
@@ -394,18 +393,5 @@ impl Task<'_> {
         progress.aside = counts.aside;
         progress.next_due = next_due;
         progress.idle_at = self.idle_at;
-    }
-
-    #[cfg(debug_assertions)]
-    fn plant(&mut self) {
-        use chronik_runtime::PlantedFault::{RepeatScheduledRound, SkipScheduledRound};
-        let outbox = &mut self.store.outbox;
-        let partitions = 0..outbox.round().map_or(0, |round| round.partitions);
-        let delivered = partitions.map(|index| (PartitionIndex(index), Outcome::Delivered));
-        match self.cluster.env.planted_fault() {
-            Some(RepeatScheduledRound) => drop(outbox.settle(&BTreeMap::new())),
-            Some(SkipScheduledRound) => drop(outbox.settle(&delivered.collect())),
-            _ => {}
-        }
     }
 }

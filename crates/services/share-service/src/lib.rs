@@ -74,8 +74,6 @@ pub fn rules(cluster: &Cluster, group: &str) -> Rules {
         backoff: config.backoff,
         is_ordered_by_key: config.is_ordered_by_key,
         deferred_max: config.deferred_records_max,
-        #[cfg(debug_assertions)]
-        planted: cluster.env.planted_fault(),
     }
 }
 

@@ -166,9 +166,7 @@ impl Queue {
 
     /// Removes from the stored state what it says about records that this log does not have.
     async fn undo_divergence(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
-        #[cfg(debug_assertions)]
-        if self.env().planted_fault() == Some(chronik_runtime::PlantedFault::KeepSharePositionAfterDivergence)
-        {
+        if chronik_types::planted!(KeepSharePositionAfterDivergence) {
             return Ok(stored);
         }
         self.source.check_leads(self.epoch())?;

@@ -29,7 +29,7 @@ use crate::output::Output;
 use crate::outside::Client;
 use crate::status::{Handle, Round};
 use crate::upsert::{KeyCache, Upsert};
-use crate::{Entry, Failure, Tables, config_of, planted};
+use crate::{Entry, Failure, Tables, config_of};
 
 /// After so many commits without an expiry there is a sweep even so, for the old files of metadata.
 const SWEEP_COMMITS: u64 = 200;
@@ -545,7 +545,7 @@ impl<'a> Committer<'a> {
         table.manifests = manifests;
         self.table = Arc::new(table);
         match self.record().await {
-            Err(_) if planted!(tables, AssumeTableCommit) => Ok(()),
+            Err(_) if chronik_types::planted!(AssumeTableCommit) => Ok(()),
             recorded => recorded,
         }
     }

@@ -118,18 +118,14 @@ impl Files {
     }
 
     /// Whether the checksums of a file are checked. Those of other engines have none.
-    fn is_checked(&self, url: &str) -> bool {
-        #[cfg(debug_assertions)]
-        if self.env.planted_fault() == Some(chronik_runtime::PlantedFault::TrustTableFiles) {
-            return false;
-        }
-        names::version(url).is_some()
+    fn is_checked(url: &str) -> bool {
+        names::version(url).is_some() && !chronik_types::planted!(TrustTableFiles)
     }
 
     /// Reads a whole file that is not Parquet.
     pub(crate) async fn get(&self, url: &str) -> Result<Bytes, Failure> {
         let bytes = self.store.get(self.key(url)?, None).await?;
-        if self.is_checked(url) {
+        if Self::is_checked(url) {
             names::check(url, &bytes).map_err(unreadable(url))?;
         }
         Ok(bytes)
@@ -217,7 +213,7 @@ impl Files {
         wanted: &Arc<Columns>,
         deleted: Vec<u64>,
     ) -> Result<Scan<'a>, Failure> {
-        let is_checked = self.is_checked(&file.path);
+        let is_checked = Self::is_checked(&file.path);
         let mut length = TAIL_BYTES.min(file.size_bytes);
         loop {
             let tail = self.get_range(&file.path, file.size_bytes - length..file.size_bytes).await?;

@@ -13,7 +13,7 @@ use chronik_config::Writer;
 use chronik_runtime::wait::unless;
 use chronik_types::{Offset, PartitionIndex, TopicId};
 
-use crate::{Tables, planted};
+use crate::Tables;
 
 /// The least time between two passes.
 const PACE: Duration = Duration::from_millis(500);
@@ -52,7 +52,7 @@ fn hold_topic(tables: &Tables, topic_id: TopicId) {
         let topic = &partition.settings().topic;
         let is_lifted = (partition.dir().is_full() && !topic.cleanup_compact)
             || topic.writer == Writer::Restore
-            || planted!(tables, ExpireAheadOfTable);
+            || chronik_types::planted!(ExpireAheadOfTable);
         let needed_from = match &entry {
             _ if !topic.has_table => None,
             _ if is_lifted => Some(Offset(i64::MAX)),

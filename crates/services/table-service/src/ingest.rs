@@ -28,7 +28,7 @@ use chronik_table::upsert::{Changes, Hasher, Key};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
 
 use crate::output::Output;
-use crate::{Failure, SchemaLookup, Tables, planted};
+use crate::{Failure, SchemaLookup, Tables};
 
 /// How long the leader of a partition is waited for.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -218,12 +218,12 @@ impl<'a> Ingest<'a> {
     async fn fetch(&mut self, group: &[(PartitionIndex, Offset)]) -> Results<Answer> {
         let client = &self.tables.client;
         let bytes_max = FETCH_BYTES.min(self.tables.rows_bytes_max());
-        let is_committed = !planted!(self.tables, TableAbortedRecords);
+        let is_committed = !chronik_types::planted!(TableAbortedRecords);
         let read = Read { bytes_max: bytes_max as i32, wait: Duration::ZERO, is_committed };
         let partitions: Vec<PartitionRef> =
             group.iter().map(|(index, _)| TopicRef::Id(self.topic_id).partition(*index)).collect();
         let positions: Vec<_> = group.iter().map(|(index, _)| self.position(*index)).collect();
-        let names_epochs = !planted!(self.tables, SkipTableDivergence);
+        let names_epochs = !chronik_types::planted!(SkipTableDivergence);
         let call = |led: &Led| -> Attempt<Answer> {
             let from: Vec<_> = led.positions.iter().map(|&at| positions[at].next.max(Offset::ZERO)).collect();
             let mut request = read.request(&led.partitions, &from);

@@ -15,7 +15,7 @@ use futures_util::future::try_join_all;
 
 use crate::files::PARALLEL;
 use crate::output::Output;
-use crate::{Failure, Tables, planted};
+use crate::{Failure, Tables};
 
 impl Tables {
     /// Writes the live rows of each group of `source`'s data files to a file for `target`, which may be the same table.
@@ -31,7 +31,11 @@ impl Tables {
             let partition = group[0].file.partition;
             let mut rows = Rows::default();
             for entry in group {
-                let own = if planted!(self, MergeWithoutDeletes) { Vec::new() } else { deletes.all(entry) };
+                let own = if chronik_types::planted!(MergeWithoutDeletes) {
+                    Vec::new()
+                } else {
+                    deletes.all(entry)
+                };
                 let deleted = self.files.deleted(&entry.file, &own).await?;
                 let mut scan = self.files.scan(&entry.file, &source.columns, deleted).await?;
                 while scan.fill(&mut rows, bytes_max).await? {
@@ -92,7 +96,7 @@ impl Tables {
 
     /// Deletes the files of expired snapshots, and those of commits that have failed.
     pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<(), Failure> {
-        let version = if planted!(self, SweepUndecidedFiles) { u64::MAX } else { table.version() };
+        let version = if chronik_types::planted!(SweepUndecidedFiles) { u64::MAX } else { table.version() };
         let mut objects = self.unnamed(table, entry).await?;
         objects.retain(|object| {
             maintenance::is_garbage(&object.key, object.modified, version, self.env().now())

@@ -60,18 +60,6 @@ const CATALOG: Kind = Kind::single("table-catalog");
 /// Holds back retention.
 const HOLDS: Kind = Kind::single("table-retention");
 
-/// Whether the simulation has planted this fault in the node of `$owner`. Never in a release build.
-macro_rules! planted {
-    ($owner:expr, $fault:ident) => {{
-        #[cfg(debug_assertions)]
-        let is_planted = $owner.env().planted_fault() == Some(chronik_runtime::PlantedFault::$fault);
-        #[cfg(not(debug_assertions))]
-        let is_planted = false;
-        is_planted
-    }};
-}
-pub(crate) use planted;
-
 /// Looks up the schema of a key or a value in one state of a registry.
 pub type SchemaLookup = Arc<dyn Fn(Part, Identifier) -> Lookup + Send + Sync>;
 

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::files::PARALLEL;
 use crate::output::Output;
-use crate::{Failure, Tables, planted};
+use crate::{Failure, Tables};
 
 /// The rows of a row group in a delete file.
 const GROUP_ROWS: usize = 32 << 10;
@@ -126,7 +126,7 @@ impl Upsert<'_> {
             .data_files()
             .filter_map(|entry| Some((entry, replacements.get(&entry.file.partition)?)));
         let old: Vec<_> =
-            old.filter(|(_, own)| own.has_keys() && !planted!(self.tables, KeepReplacedRows)).collect();
+            old.filter(|(_, own)| own.has_keys() && !chronik_types::planted!(KeepReplacedRows)).collect();
         for some in old.chunks(PARALLEL) {
             for outcome in
                 try_join_all(some.iter().map(|(entry, own)| self.replace(entry, own, &deletes))).await?

@@ -76,8 +76,7 @@ impl Cleanup {
         if checked != image.end {
             for (id, was_wanted) in &mut self.topics {
                 let is_wanted = tiering.is_wanted(&image, *id);
-                #[cfg(debug_assertions)]
-                if tiering.env().planted_fault() == Some(chronik_runtime::PlantedFault::KeepLeaderlessObjects)
+                if chronik_types::planted!(KeepLeaderlessObjects)
                     && image.state.brokers().any(|broker| broker.fenced || broker.epoch.0 >= checked.0)
                     && image.state.topic(*id).is_none()
                 {

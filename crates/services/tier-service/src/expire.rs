@@ -28,11 +28,8 @@ impl Job {
             let high_watermark = log.needed_from().min(high_watermark);
             Ok(tiering.remote.with(id.topic_id, id.index, |segments| {
                 let uploaded_end = segments.uploaded_end(&lineage).unwrap_or(lineage.start);
-                #[cfg(debug_assertions)]
-                let uploaded_end = match tiering.env().planted_fault() {
-                    Some(chronik_runtime::PlantedFault::CountUploadedTwice) => lineage.start,
-                    _ => uploaded_end,
-                };
+                let uploaded_end =
+                    if chronik_types::planted!(CountUploadedTwice) { lineage.start } else { uploaded_end };
                 let local = Local { start, high_watermark, bytes_not_uploaded: log.size_from(uploaded_end) };
                 let now = tiering.cluster.clocks.now(tiering.env());
                 (planner::expire(segments, &lineage, local, limits, now), lineage.clone())

@@ -45,8 +45,7 @@ pub fn check<'a>(replicas: &'a Replicas, name: &'a Name) -> BoxFuture<'a, Result
 
 async fn survey(replicas: &Replicas, name: &Name) -> Result<(), CommandError> {
     let cluster = &replicas.cluster;
-    #[cfg(debug_assertions)]
-    if cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::UntierFromOwnFiles) {
+    if chronik_types::planted!(UntierFromOwnFiles) {
         return Ok(());
     }
     let image = if cluster.options.is_broker { cluster.current_image().await.ok() } else { None };

@@ -39,12 +39,10 @@ impl Job {
         }
         let (lineage, local_start) = self.lineage().await?;
         let from = self.segments(|segments| segments.covered(&lineage, local_start))?;
-        #[cfg(debug_assertions)]
-        let from = match self.tiering.env().planted_fault() {
-            Some(chronik_runtime::PlantedFault::TrustUploadedOffset) => {
-                from.max(self.segments(Segments::removed_end)?)
-            }
-            _ => from,
+        let from = if chronik_types::planted!(TrustUploadedOffset) {
+            from.max(self.segments(Segments::removed_end)?)
+        } else {
+            from
         };
         match self.close_old_segment(from).await {
             // Uploads are what frees the disk.

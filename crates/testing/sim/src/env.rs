@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use chronik_client::Address;
 use chronik_client::peers::Connector;
-use chronik_runtime::PlantedFault;
 use chronik_runtime::env::{Blocking, Connecting, Destination, Dial, Env, OwnedTask, Task, Urgency};
 use chronik_runtime::store::Store;
 use chronik_types::Millis;
@@ -24,8 +23,6 @@ pub struct Machine {
     pub host: Host,
     /// The offset of the host's wall clock, in milliseconds.
     pub skew_ms: Arc<AtomicI64>,
-    /// The planted fault of the host's node, if any.
-    pub planted: Option<PlantedFault>,
     /// The maximum duration of a disk job, in microseconds.
     pub disk_us: Arc<AtomicU64>,
     /// A fixed delay added to every disk job, in microseconds.
@@ -41,13 +38,12 @@ pub const GOOD_DISK_US: u64 = 20_000;
 
 impl Machine {
     /// A machine with a good disk.
-    pub fn new(host: Host, skew_ms: i64, planted: Option<PlantedFault>) -> Machine {
+    pub fn new(host: Host, skew_ms: i64) -> Machine {
         let skew_ms = Arc::new(AtomicI64::new(skew_ms));
         let disk_us = Arc::new(AtomicU64::new(GOOD_DISK_US));
         Machine {
             host,
             skew_ms,
-            planted,
             disk_us,
             disk_delay_us: Arc::default(),
             disk_hangs_until_us: Arc::default(),
@@ -130,14 +126,9 @@ impl Env for SimEnv {
         self.world.work(self.life, delay + after, work);
     }
 
-    #[cfg(debug_assertions)]
-    fn planted_fault(&self) -> Option<PlantedFault> {
-        self.machine.planted
-    }
-
     fn step_partitions(&self) -> Option<usize> {
         // A quarter of the runs fence and unfence a partition at a time, and so meet faults between the steps.
-        (self.machine.planted.is_none() && self.world.seed() % 4 == 3).then_some(1)
+        (chronik_types::planted::current().is_none() && self.world.seed() % 4 == 3).then_some(1)
     }
 
     fn halt(&self, reason: &str) {

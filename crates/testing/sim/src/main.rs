@@ -21,13 +21,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use chronik_runtime::PlantedFault;
 use chronik_sim::cluster::Tally;
 use chronik_sim::controller_cost::{self, Cost, PER_TOPIC, Size};
 use chronik_sim::invariants::mirror::Case;
 use chronik_sim::scenarios::{self, Outcome, Scenario};
 use chronik_sim::world::quiet_halts;
 use chronik_sim::{journal, search};
+use chronik_types::planted::{self, PlantedFault};
 
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
@@ -130,7 +130,7 @@ impl Arguments {
                 "--scenario" => options.scenario = Some(value()?),
                 "--seeds" => options.seeds = number(value()?)?,
                 "--from" => options.from = number(value()?)?,
-                "--planted" => options.planted = Some(planted(&value()?)?),
+                "--planted" => options.planted = Some(fault_named(&value()?)?),
                 "--find-planted" => options.find_planted = true,
                 "--skip-slow" => options.skip_slow = true,
                 "--controller-cost" => options.controller_cost = Some(number(value()?)?),
@@ -151,7 +151,7 @@ impl Arguments {
     }
 }
 
-fn planted(name: &str) -> Result<PlantedFault> {
+fn fault_named(name: &str) -> Result<PlantedFault> {
     let named = |fault: &&PlantedFault| shown(**fault) == name;
     let found = PlantedFault::ALL.iter().find(named).copied();
     let all = || PlantedFault::ALL.iter().map(|fault| shown(*fault)).collect::<Vec<_>>().join(", ");
@@ -227,7 +227,8 @@ fn replay(path: &str, options: &Arguments) -> Result<bool> {
     let failed = AtomicU64::new(0);
     in_parallel(options.from..options.from + options.seeds, |seed| {
         if let Some(violation) =
-            scenarios::operator::replay(&text, seed, options.planted, options.echo).violation
+            planted::with(options.planted, || scenarios::operator::replay(&text, seed, options.echo))
+                .violation
         {
             eprintln!("{path} seed {seed}: {violation}");
             failed.fetch_add(1, Ordering::Relaxed);
@@ -325,7 +326,7 @@ fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool
     writeln!(out, "{name}: {} passed, {} failed", count - failed.len() as u64, failed.len())?;
     match failed.first().zip(scenarios::operator::focus_of(name)) {
         Some((seed, focus)) if count == 1 && !options.echo => {
-            let report = scenarios::operator::shrink(*seed, focus, options.planted);
+            let report = planted::with(options.planted, || scenarios::operator::shrink(*seed, focus));
             writeln!(out, "\n# seed {seed}: {}", report.violation.unwrap_or_default().replace('\n', " "))?;
             writeln!(out, "{}", report.script.join("\n"))?;
         }
@@ -339,7 +340,7 @@ fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool
 
 fn run_seed(name: &str, scenario: Scenario, seed: u64, options: &Arguments) -> (Tally, bool) {
     let once = || {
-        let run = || scenarios::run(scenario, seed, options.planted, options.echo);
+        let run = || planted::with(options.planted, || scenarios::run(scenario, seed, options.echo));
         std::panic::catch_unwind(run).unwrap_or_else(|panic| broken(&panic))
     };
     let mut outcome = once();

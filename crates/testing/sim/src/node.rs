@@ -97,7 +97,7 @@ impl SimNode {
         let skew_ms = world.below(60_000) as i64 - 30_000;
         let mut node = SimNode {
             id: of.id,
-            machine: Machine::new(plan::host(of.id), skew_ms, plan.planted),
+            machine: Machine::new(plan::host(of.id), skew_ms),
             disk: MemoryDisk::new(world.bits()),
             life: None,
             is_paused: false,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use chronik_broker::storage::InitialVoters;
 use chronik_raft::{DirectoryId, Endpoints, KRaftVersionRange, ReplicaKey, Voter, VoterSet};
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 use uuid::Uuid;
 
@@ -45,8 +44,6 @@ pub struct Plan {
     pub nodes: Vec<NodePlan>,
     /// The voters are in the log (KIP-853), not in the configuration.
     pub is_dynamic: bool,
-    /// A bug planted in all nodes, to check that the simulation detects it.
-    pub planted: Option<PlantedFault>,
     /// Configuration that all nodes have.
     pub common: BTreeMap<String, String>,
 }
@@ -61,7 +58,7 @@ impl Plan {
     pub fn single() -> Plan {
         let directory = Uuid::nil();
         let only = NodePlan { id: NodeId(1), is_broker: true, is_controller: true, votes: true, directory };
-        Plan { nodes: vec![only], is_dynamic: true, planted: None, common: common() }
+        Plan { nodes: vec![only], is_dynamic: true, common: common() }
     }
 
     /// Returns a random layout: 1 to 7 nodes, combined or separate roles, and a static or dynamic quorum.
@@ -98,7 +95,7 @@ impl Plan {
         ] {
             common.insert(key.to_owned(), value.to_string());
         }
-        Plan { nodes, is_dynamic, planted: None, common }
+        Plan { nodes, is_dynamic, common }
     }
 
     /// Like [`Plan::draw`], but with at least three voters and three brokers, so that any one node can fail.
@@ -113,7 +110,7 @@ impl Plan {
     }
 
     /// One controller, node 1, and three brokers: any broker can be down without stopping the quorum.
-    pub fn separate_controller(planted: Option<PlantedFault>) -> Plan {
+    pub fn separate_controller() -> Plan {
         let node = |id| NodePlan {
             id: NodeId(id),
             is_broker: id > 1,
@@ -121,7 +118,7 @@ impl Plan {
             votes: id == 1,
             directory: Uuid::nil(),
         };
-        Plan { nodes: (1..=4).map(node).collect(), is_dynamic: false, planted, common: common() }
+        Plan { nodes: (1..=4).map(node).collect(), is_dynamic: false, common: common() }
     }
 
     /// The ids of the brokers.

@@ -3,7 +3,7 @@
 //! Which seed detects it shifts with almost every code change, so the search may need many. It therefore runs as
 //! `chronik-sim --find-planted`, not in `cargo test`. It needs a build with debug assertions.
 
-use chronik_runtime::PlantedFault;
+use chronik_types::planted::{self, PlantedFault};
 
 use crate::scenarios::{self, Scenario};
 
@@ -139,7 +139,8 @@ pub const SLOW: &[PlantedFault] = &[
 pub fn first_seed(fault: PlantedFault, scenario: Scenario, words: &str) -> Option<u64> {
     (0..SEEDS_MAX).find(|&seed| {
         // A planted fault may also trip an assertion, which is not the violation that is looked for.
-        let outcome = std::panic::catch_unwind(|| scenarios::run(scenario, seed, Some(fault), false));
+        let run = || planted::with(Some(fault), || scenarios::run(scenario, seed, false));
+        let outcome = std::panic::catch_unwind(run);
         outcome.is_ok_and(|outcome| outcome.violations.iter().any(|text| text.contains(words)))
     })
 }

@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 impl Outside {
     /// Creates a connector without a login, whose connections and timers belong to `life`.
     pub fn of(cluster: &Cluster, life: Life) -> Outside {
-        let machine = Machine::new("c9".into(), 0, None);
+        let machine = Machine::new("c9".into(), 0);
         Outside {
             env: SimEnv::new(cluster.network.clone(), cluster.world.clone(), life, machine),
             jaas: None,

@@ -14,7 +14,7 @@ use chronik_sim::world::quiet_halts;
 fn run(scenario: Scenario, seed: u64) -> Outcome {
     quiet_halts();
     journal::collect_log_lines();
-    let outcome = scenarios::run(scenario, seed, None, false);
+    let outcome = scenarios::run(scenario, seed, false);
     assert!(
         outcome.violations.is_empty(),
         "seed {seed}: {:#?}\n{}",
@@ -50,7 +50,7 @@ fn a_cutover_copies_the_marker_of_a_transaction_that_meets_the_fence() {
         copy wait 1000
         source commit 2
         copy wait 3000";
-    let tally = run(|world, _, tally| replay(world, tally, [ONE_NODE; 2], SCRIPT), 0).tally;
+    let tally = run(|world, tally| replay(world, tally, [ONE_NODE; 2], SCRIPT), 0).tally;
     assert_eq!([Case::Cutover, Case::Unfencing].map(|case| tally.mirroring.0[case as usize]), [1, 0]);
 }
 
@@ -70,7 +70,7 @@ fn a_failback_keeps_nothing_that_the_source_is_too_short_to_confirm() {
         copy chronik topic trim orders --before 2 --partition 0 --execute
         source chronik mirror create m --source n11:9092 --no-check
         source mirror";
-    let tally = run(|world, _, tally| replay(world, tally, [ONE_NODE; 2], SCRIPT), 0).tally;
+    let tally = run(|world, tally| replay(world, tally, [ONE_NODE; 2], SCRIPT), 0).tally;
     assert_eq!([Case::Truncation, Case::Failure].map(|case| tally.mirroring.0[case as usize]), [1, 0]);
 }
 
@@ -93,7 +93,7 @@ fn a_recovery_gets_an_answer_from_a_source_that_has_lost_one_record() {
         copy wait 100
         copy chronik mirror recover m --yes
         source hold";
-    let tally = run(|world, _, tally| replay(world, tally, [TWO_BROKERS, ONE_NODE], SCRIPT), 0).tally;
+    let tally = run(|world, tally| replay(world, tally, [TWO_BROKERS, ONE_NODE], SCRIPT), 0).tally;
     assert_eq!(tally.mirroring.0[Case::Truncation as usize], 1);
 }
 
@@ -118,7 +118,7 @@ fn offsets_of_an_added_partition_follow_to_a_coordinator_that_copies_no_batches(
         source commit-offset 1 1
         copy wait 6000
         offsets-follow";
-    run(|world, _, tally| replay(world, tally, [ONE_NODE, TWO_BROKERS], SCRIPT), 0);
+    run(|world, tally| replay(world, tally, [ONE_NODE, TWO_BROKERS], SCRIPT), 0);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn the_faults_that_the_operator_has_found_stay_mended() {
     journal::collect_log_lines();
     for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts")).unwrap() {
         let path = entry.unwrap().path();
-        let report = scenarios::operator::replay(&std::fs::read_to_string(&path).unwrap(), 0, None, false);
+        let report = scenarios::operator::replay(&std::fs::read_to_string(&path).unwrap(), 0, false);
         assert_eq!(report.violation, None, "{}\n{}", path.display(), journal::lines().join("\n"));
     }
 }

@@ -59,8 +59,7 @@ impl BrokerCore {
         let files = Files::new(Arc::clone(&options.disk), options.open_files_max);
         let storage =
             storage::open(&files, &options.config, options.busy_appends, env.now(), &mut || env.random())?;
-        #[cfg(debug_assertions)]
-        if env.planted_fault() == Some(chronik_runtime::PlantedFault::SkipJournalReplay) {
+        if chronik_types::planted!(SkipJournalReplay) {
             for dir in &options.config.log_dirs {
                 let _ = options.disk.remove_dir_all(&dir.join("chronik-journal"));
             }
@@ -72,13 +71,10 @@ impl BrokerCore {
         let partitions = Arc::new(Partitions::default());
         let cluster_id = storage.cluster_id.clone();
         let metadata_dir = storage.metadata_dir;
-        let Scanned { dirs, unclaimed, futures, markers, metadata } =
+        let Scanned { dirs, unclaimed, futures, markers, mut metadata } =
             scan::scan(storage, options.config.log_dirs.len(), options.reserve_bytes)?;
-        #[cfg(debug_assertions)]
-        let metadata = metadata.with_planted_claim(env.planted_fault(), &dirs);
-        #[cfg(debug_assertions)]
-        for dir in &dirs {
-            dir.data.plant(env.planted_fault());
+        if chronik_types::planted!(ClaimNothingLost) {
+            metadata.broker_epoch = dirs[0].data.bounds.epoch().unwrap_or(metadata.broker_epoch);
         }
         let dirs = Arc::new(dirs);
         let expiration_ms = config.load().requests.producer_id_expiration_ms;
@@ -128,8 +124,6 @@ impl BrokerCore {
             outdated: OutdatedSettings::default(),
         };
         let reserve = Reserve::new(files.disk(), &dirs[metadata_dir].data.path, options.reserve_bytes);
-        #[cfg(debug_assertions)]
-        let reserve = reserve.with_fault(env.planted_fault());
         let reserve = Arc::new(reserve);
         reserve.fill();
         let of_quorum =

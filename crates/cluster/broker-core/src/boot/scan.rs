@@ -49,20 +49,6 @@ pub(super) struct FoundMetadata {
     pub(super) broker_epoch: BrokerEpoch,
 }
 
-#[cfg(debug_assertions)]
-impl FoundMetadata {
-    /// Planted fault: claims the previous broker epoch without proof that no data was lost.
-    pub(super) fn with_planted_claim(
-        self,
-        planted: Option<chronik_runtime::PlantedFault>,
-        dirs: &[Dir],
-    ) -> Self {
-        let is_planted = planted == Some(chronik_runtime::PlantedFault::ClaimNothingLost);
-        let claimed = dirs[0].data.bounds.epoch().filter(|_| is_planted);
-        FoundMetadata { broker_epoch: claimed.unwrap_or(self.broker_epoch), ..self }
-    }
-}
-
 /// Scans the directories for existing logs. The first `broker_dirs` directories are the
 /// broker's log directories.
 ///
@@ -206,8 +192,6 @@ pub(super) fn of_quorum(
         snapshots: config.quorum.log.clone(),
         bounds: Arc::clone(dir.log_dir.bounds()),
         reserve: Arc::clone(reserve),
-        #[cfg(debug_assertions)]
-        trusts_damage: crate::replicas::damage::trusts_damage(env.planted_fault()),
         raft: raft_options(env, config, dir.data.id, cluster_id),
         controller_options: Arc::new(ControllerOptions {
             cluster: ClusterOptions {
@@ -217,11 +201,6 @@ pub(super) fn of_quorum(
                 file: options.file.clone(),
                 step_partitions: env.step_partitions().unwrap_or(STEP_PARTITIONS),
                 ignores_case: ignores_case(options),
-                #[cfg(debug_assertions)]
-                unguarded_topic: (env.planted_fault() == Some(chronik_runtime::PlantedFault::ExposeCatalog))
-                    .then_some(chronik_tier::METADATA_TOPIC),
-                #[cfg(debug_assertions)]
-                mirror_fault: env.planted_fault().and_then(mirror_fault),
             },
             session_timeout_ms: config.session_timeout_ms,
             is_combined: config.is_broker,
@@ -271,18 +250,6 @@ fn raft_options(env: &dyn Env, config: &NodeConfig, directory_id: Uuid, cluster_
 /// Returns the listener that the quorum uses: the first of `controller.listener.names`.
 fn quorum_listener(config: &NodeConfig) -> Arc<str> {
     config.listeners.controller_names.first().cloned().unwrap_or_else(|| "CONTROLLER".into())
-}
-
-#[cfg(debug_assertions)]
-fn mirror_fault(planted: chronik_runtime::PlantedFault) -> Option<chronik_metadata::cluster::MirrorFault> {
-    use chronik_metadata::cluster::MirrorFault;
-    use chronik_runtime::PlantedFault;
-    match planted {
-        PlantedFault::KeepLowLeaderEpoch => Some(MirrorFault::KeepLowLeaderEpoch),
-        PlantedFault::KeepProducerIds => Some(MirrorFault::KeepProducerIds),
-        PlantedFault::ReuseDeletedTopicId => Some(MirrorFault::ReuseDeletedTopicId),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

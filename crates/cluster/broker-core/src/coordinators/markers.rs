@@ -47,11 +47,7 @@ pub(super) async fn send_markers(
     let refer = |at: &TopicPartition| TopicRef::Name(at.topic.clone()).partition(at.partition);
     let partitions: Vec<_> = markers.partitions.iter().map(refer).collect();
     let retry = Retry { backoff: BACKOFF, when: |error| !matches!(error, Error::Missing), ..Retry::NEVER };
-    #[cfg(debug_assertions)]
-    let retry = match cluster.env.planted_fault() {
-        Some(chronik_runtime::PlantedFault::SendMarkersOnce) => Retry::NEVER,
-        _ => retry,
-    };
+    let retry = if chronik_types::planted!(SendMarkersOnce) { Retry::NEVER } else { retry };
     let call = |led: &Led| attempt(coordinators, led, ending);
     cluster.topic_client("markers").scatter(&partitions, Purpose::Markers, retry, &call).await;
     let mut backoff = BACKOFF;
@@ -171,11 +167,7 @@ fn append(
         partition.with_log(|log, _| log.producers().any(of_producer)).unwrap_or(true)
     };
     let writer = partition.settings().topic.writer;
-    #[cfg(debug_assertions)]
-    let writer = match coordinators.cluster.env.planted_fault() {
-        Some(chronik_runtime::PlantedFault::WriteMarkersToMirror) => Writer::Clients,
-        _ => writer,
-    };
+    let writer = if chronik_types::planted!(WriteMarkersToMirror) { Writer::Clients } else { writer };
     if writer == Writer::Mirror {
         // The source ends the transactions that are open here.
         return if ending.marker.coordinator_epoch >= 0 { Ok(None) } else { Err(ErrorCode::PolicyViolation) };

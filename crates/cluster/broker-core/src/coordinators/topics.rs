@@ -234,10 +234,7 @@ impl CoordinatorTopics {
         for (key, value) in topic.row().missing_settings(&NoOverrides) {
             configs.entry(key).or_insert_with(|| value.to_owned());
         }
-        #[cfg(debug_assertions)]
-        if topic.name == chronik_tier::METADATA_TOPIC
-            && self.cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::ExposeCatalog)
-        {
+        if topic.name == chronik_tier::METADATA_TOPIC && chronik_types::planted!(ExposeCatalog) {
             configs.remove("retention.bytes");
         }
         let configs = configs

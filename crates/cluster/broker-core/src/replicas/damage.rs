@@ -28,12 +28,6 @@ pub(crate) fn on_damage(topic: &Topic, index: PartitionIndex) -> OnDamage {
     if is_alone { OnDamage::Bridge } else { OnDamage::Refuse }
 }
 
-/// Whether the planted fault is on that truncates damaged logs and carries on.
-#[cfg(debug_assertions)]
-pub(crate) fn trusts_damage(planted: Option<chronik_runtime::PlantedFault>) -> bool {
-    planted == Some(chronik_runtime::PlantedFault::TrustDamagedLog)
-}
-
 /// Logs a repair or a loss of records found during recovery.
 pub(crate) fn log_repair(partition: &TopicPartition, repairs: &Repairs) {
     let Repairs { path, position, offset, until, what, is_lost } = repairs;

@@ -26,8 +26,7 @@ pub(crate) fn watch(replicas: &Arc<Replicas>) {
 
 async fn watch_one(replicas: Arc<Replicas>, at: usize) {
     let env = &replicas.cluster.env;
-    #[cfg(debug_assertions)]
-    if env.planted_fault() == Some(chronik_runtime::PlantedFault::KeepFullReplicas) {
+    if chronik_types::planted!(KeepFullReplicas) {
         return;
     }
     loop {

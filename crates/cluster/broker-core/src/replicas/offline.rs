@@ -99,8 +99,7 @@ impl Reconcile {
     pub(super) fn may_create(&mut self, topic: &Topic, index: PartitionIndex, settings: &Settings) -> bool {
         let Some(registered) = topic.partition(index) else { return false };
         let Some(missing) = self.missing_directory((topic.id, index), registered) else { return true };
-        #[cfg(debug_assertions)]
-        if self.env.planted_fault() == Some(chronik_runtime::PlantedFault::RecreateMissingLogs) {
+        if chronik_types::planted!(RecreateMissingLogs) {
             return true;
         }
         if self.lost_dirs.contains(&missing) || settings.topic.unclean_leader_election {

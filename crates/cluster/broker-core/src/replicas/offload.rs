@@ -25,9 +25,14 @@ pub(crate) fn offload(
     let index = partition.name.partition;
     let covered = |log: &Log| {
         let covered = remote.covered(topic_id, index, &Lineage::of(log), log.first_segment());
-        #[cfg(debug_assertions)]
-        let covered = planted(replicas, partition).map_or(covered, |planted| planted.max(covered));
-        covered
+        let mistaken = if chronik_types::planted!(TrustUploadedOffset) {
+            replicas.remote_segments(partition, |all| Some(all.removed_end()))
+        } else if chronik_types::planted!(DeleteBeforeUploaded) {
+            replicas.remote_segments(partition, |all| all.unfinished().map(|segment| segment.end).max())
+        } else {
+            return covered;
+        };
+        mistaken.ok().flatten().map_or(covered, |end| end.max(covered))
     };
     loop {
         let plan = |log: &mut Log, high_watermark| {
@@ -44,17 +49,4 @@ pub(crate) fn offload(
         job.make_durable()?;
         remove_later(&replicas.cluster.env, &replicas.cluster.tasks, partition, job);
     }
-}
-
-/// Returns the offset up to which a planted fault takes a log for uploaded.
-#[cfg(debug_assertions)]
-fn planted(replicas: &Replicas, partition: &Partition) -> Option<chronik_types::Offset> {
-    use chronik_runtime::PlantedFault::{DeleteBeforeUploaded, TrustUploadedOffset};
-    let fault = replicas.cluster.env.planted_fault()?;
-    let end = replicas.remote_segments(partition, |segments| match fault {
-        TrustUploadedOffset => Some(segments.removed_end()),
-        DeleteBeforeUploaded => segments.unfinished().map(|segment| segment.end).max(),
-        _ => None,
-    });
-    end.ok()?
 }

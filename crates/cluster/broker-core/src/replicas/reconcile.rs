@@ -34,9 +34,6 @@ use indexmap::IndexMap;
 use uuid::Uuid;
 
 use super::damage::on_damage;
-
-#[cfg(debug_assertions)]
-use super::damage::trusts_damage;
 use super::found::{FoundLog, OpenFailure, Opened, ToOpen, Unclaimed, Unopened, open_log};
 use super::moves::Moves;
 use super::moves::found::FoundFutures;
@@ -415,17 +412,11 @@ impl Reconcile {
         let known = dir.data.bounds.get(topic_id, name.partition);
         let start = found.map_or(Offset::ZERO, |found| found.start_offset);
         let recovery_point = found.map_or(Offset::ZERO, |found| found.recovery_point);
-        #[cfg(debug_assertions)]
-        let on_damage = if trusts_damage(self.env.planted_fault()) { OnDamage::Truncate } else { on_damage };
-        let options = Arc::clone(&settings.log);
-        #[cfg(debug_assertions)]
-        let options = match self.env.planted_fault() {
-            Some(chronik_runtime::PlantedFault::StartAtLocalSegments) => Arc::new(chronik_log::LogOptions {
-                tiering: None,
-                ..chronik_log::LogOptions::clone(&options)
-            }),
-            _ => options,
-        };
+        let on_damage = if chronik_types::planted!(TrustDamagedLog) { OnDamage::Truncate } else { on_damage };
+        let mut options = Arc::clone(&settings.log);
+        if chronik_types::planted!(StartAtLocalSegments) {
+            Arc::make_mut(&mut options).tiering = None;
+        }
         Open {
             dir: dir.log_dir.log_path(name),
             topic_id,

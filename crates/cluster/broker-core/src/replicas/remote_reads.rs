@@ -98,9 +98,7 @@ impl Replicas {
         }
         let search = Search { readers, source: &source, client };
         let TimestampQuery::AtOrAfter(timestamp) = query else {
-            #[cfg(debug_assertions)]
-            if self.cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::ForgetRemoteTimestamps)
-            {
+            if chronik_types::planted!(ForgetRemoteTimestamps) {
                 return local.await;
             }
             return search.max_timestamp(spans, local.await?).await;

@@ -34,10 +34,7 @@ impl Reconcile {
     fn resolve(&self, image: &MetadataImage, overrides: &dyn Lookup) -> Arc<Settings> {
         let topic =
             with_layers(image, self.node, &self.file, |layers| TopicConfig::resolve(overrides, layers));
-        let settings = Settings::new(topic, self.config.load().requests.producer_id_expiration_ms);
-        #[cfg(debug_assertions)]
-        let settings = settings.with_fault(self.env.planted_fault());
-        settings
+        Settings::new(topic, self.config.load().requests.producer_id_expiration_ms)
     }
 
     pub(super) fn reconfigure_topic(&mut self, image: &MetadataImage, id: TopicId) {

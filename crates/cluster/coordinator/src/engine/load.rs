@@ -60,12 +60,8 @@ pub(super) async fn load<C: Coordinator, B: Broker>(
         epoch: shard.epoch(),
         machine: Machine::default(),
         next: offsets.log_start,
-        end: offsets.log_end,
+        end: if chronik_types::planted!(LoadCommitted) { offsets.high_watermark } else { offsets.log_end },
     };
-    #[cfg(debug_assertions)]
-    if env.planted_fault() == Some(chronik_runtime::PlantedFault::LoadCommitted) {
-        loader.end = offsets.high_watermark;
-    }
     let bytes = C::settings(&broker.config()).load_bytes;
     while loader.next < loader.end && !shard.is_closed() {
         let replay_chunk = move || loader.replay_chunk(bytes).map(|()| loader);
@@ -130,14 +126,12 @@ impl<C: Coordinator> Loader<C> {
             if header.is_control() {
                 match ControlType::of(&record)? {
                     Some(ControlType::Commit) => self.machine.end_transaction(header.producer_id(), true),
-                    #[cfg(debug_assertions)]
-                    Some(ControlType::Abort)
-                        if self.partition.settings().planted
-                            == Some(chronik_runtime::PlantedFault::ReplayAbortAsCommit) =>
-                    {
-                        self.machine.end_transaction(header.producer_id(), true);
+                    Some(ControlType::Abort) => {
+                        self.machine.end_transaction(
+                            header.producer_id(),
+                            chronik_types::planted!(ReplayAbortAsCommit),
+                        );
                     }
-                    Some(ControlType::Abort) => self.machine.end_transaction(header.producer_id(), false),
                     _ => {}
                 }
                 continue;

@@ -98,10 +98,6 @@ pub trait Coordinator: Send + Sized + 'static {
     fn actions(&mut self) -> Vec<Self::Action>;
     /// Leadership is lost. Returns all waiting callers.
     fn resign(self) -> Vec<Token<Self>>;
-
-    /// Injects a fault for the simulation to find.
-    #[cfg(debug_assertions)]
-    fn plant(&mut self, _fault: chronik_runtime::PlantedFault) {}
 }
 
 /// What the engine needs of the broker that it runs in.

@@ -139,12 +139,6 @@ impl<C: Coordinator> Shard<C> {
         let log = Log { epoch: self.epoch, end, committed };
         let batch_bytes_max = self.batch_bytes_max();
         let coordinator = C::lead(&config, batch_bytes_max, machine, log, &at(broker, &image));
-        #[cfg(debug_assertions)]
-        let coordinator = {
-            let mut coordinator = coordinator;
-            broker.env().planted_fault().into_iter().for_each(|fault| coordinator.plant(fault));
-            coordinator
-        };
         let serving = Serving {
             coordinator,
             pending: Vec::new(),
@@ -467,11 +461,7 @@ impl<C: Coordinator> Serving<C> {
             wants_sync = true;
             self.coordinator.ledger().written(until);
             self.in_flight = in_flight;
-            #[cfg(debug_assertions)]
-            if partition.settings().planted == Some(chronik_runtime::PlantedFault::AnswerUncommitted) {
-                self.coordinator.ledger().committed(until);
-            }
-            if self.in_flight.is_none() {
+            if self.in_flight.is_none() || chronik_types::planted!(AnswerUncommitted) {
                 self.coordinator.ledger().committed(until);
             }
         }

@@ -108,11 +108,6 @@ impl Coordinator for Groups {
     fn resign(self) -> Vec<Token<Self>> {
         self.resign()
     }
-
-    #[cfg(debug_assertions)]
-    fn plant(&mut self, fault: chronik_runtime::PlantedFault) {
-        self.planted = Some(fault);
-    }
 }
 
 fn options(config: &BrokerConfig, batch_bytes_max: usize) -> Arc<GroupConfig> {

@@ -30,8 +30,6 @@ pub struct ShareStates {
     next_prune: Millis,
     /// A prune that waits until the log is committed up to the given offset.
     prune: Option<(Offset, Prune)>,
-    #[cfg(debug_assertions)]
-    planted: Option<chronik_runtime::PlantedFault>,
 }
 
 impl ShareStates {
@@ -103,8 +101,6 @@ impl Coordinator for ShareStates {
             cold_below: log.end,
             next_prune: Millis(at.clock.0 + options.prune_interval_ms),
             prune: None,
-            #[cfg(debug_assertions)]
-            planted: None,
         }
     }
 
@@ -125,8 +121,7 @@ impl Coordinator for ShareStates {
             updates_per_snapshot: self.options.updates_per_snapshot,
             batch_bytes_max: self.batch_bytes_max,
         };
-        #[cfg(debug_assertions)]
-        if self.planted == Some(chronik_runtime::PlantedFault::DropShareBatches)
+        if chronik_types::planted!(DropShareBatches)
             && let Call::Write(write) = &request.call
             && !write.batches.is_empty()
         {
@@ -190,10 +185,5 @@ impl Coordinator for ShareStates {
 
     fn resign(self) -> Vec<Token<Self>> {
         self.ledger.resign()
-    }
-
-    #[cfg(debug_assertions)]
-    fn plant(&mut self, fault: chronik_runtime::PlantedFault) {
-        self.planted = Some(fault);
     }
 }

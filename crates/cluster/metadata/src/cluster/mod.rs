@@ -28,8 +28,6 @@ pub use internal_topics::{
 };
 pub use leadership::STEP_PARTITIONS;
 pub use options::ClusterOptions;
-#[cfg(debug_assertions)]
-pub use options::MirrorFault;
 pub use placement::{Placement, PlacementError, Slot, place};
 pub use random::{Random, Seed};
 pub use sessions::Sessions;

@@ -19,21 +19,6 @@ pub struct ClusterOptions {
     pub step_partitions: usize,
     /// Whether this node's file system takes names that differ only in case for the same.
     pub ignores_case: bool,
-    /// A planted fault: the internal topic that is neither guarded nor given its pinned settings.
-    #[cfg(debug_assertions)]
-    pub unguarded_topic: Option<&'static str>,
-    /// A planted fault in the start of a mirror.
-    #[cfg(debug_assertions)]
-    pub mirror_fault: Option<MirrorFault>,
-}
-
-/// The planted faults of `chronik_runtime` with these names.
-#[cfg(debug_assertions)]
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MirrorFault {
-    KeepLowLeaderEpoch,
-    KeepProducerIds,
-    ReuseDeletedTopicId,
 }
 
 impl Default for ClusterOptions {
@@ -45,10 +30,6 @@ impl Default for ClusterOptions {
             file: BTreeMap::new(),
             step_partitions: super::STEP_PARTITIONS,
             ignores_case: false,
-            #[cfg(debug_assertions)]
-            unguarded_topic: None,
-            #[cfg(debug_assertions)]
-            mirror_fault: None,
         }
     }
 }

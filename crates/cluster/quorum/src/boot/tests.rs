@@ -50,8 +50,6 @@ fn start(disk: &MemoryDisk, clean: bool, recovery_point: Offset) -> Result<Boote
         raft: RaftOptions::new(NodeId(1), DirectoryId(Uuid::from_u128(7)), "cluster", endpoints),
         bounds: LogBounds::open(&disk, Path::new("/d")),
         reserve: Arc::new(Reserve::new(&disk, Path::new("/d"), 0)),
-        #[cfg(debug_assertions)]
-        trusts_damage: false,
         controller_options: Arc::new(ControllerOptions {
             cluster: ClusterOptions::default(),
             session_timeout_ms: 0,

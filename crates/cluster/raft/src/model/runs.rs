@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use chronik_types::planted::{self, PlantedFault};
+
 use super::world::{Plan, Tally, World};
-use crate::{PlantedFault, rng::Rng};
+use crate::rng::Rng;
 
 const STEPS: u64 = 1200;
 /// How much of the transcript a failure shows.
@@ -16,7 +18,7 @@ fn plan(seed: u64) -> Plan {
     let voters = 1 + rng.below(nodes as usize) as i32;
     let dynamic = rng.below(4) > 0;
     let auto_join = rng.below(2) == 0;
-    Plan { seed, nodes, voters, dynamic, auto_join, fault: None, record: false }
+    Plan { seed, nodes, voters, dynamic, auto_join, record: false }
 }
 
 /// Runs one seed. Returns the final world and the violated invariant, if any.
@@ -133,7 +135,7 @@ fn the_same_seed_gives_the_same_transcript() {
 /// Returns the first seed that detects the planted fault, and the violation that it reports.
 fn find(fault: PlantedFault) -> (u64, String) {
     for seed in 0..2000 {
-        let plan = Plan { fault: Some(fault), nodes: 5, voters: 5, ..plan(seed) };
+        let plan = Plan { nodes: 5, voters: 5, ..plan(seed) };
         let outcome = std::panic::catch_unwind(|| run(plan).1);
         match outcome {
             Ok(None) => {}
@@ -145,6 +147,7 @@ fn find(fault: PlantedFault) -> (u64, String) {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), should_panic = "was not found")]
 fn planted_faults_are_found() {
     for fault in [
         PlantedFault::VoteTwice,
@@ -154,7 +157,7 @@ fn planted_faults_are_found() {
         PlantedFault::AckBeforeDurable,
         PlantedFault::TrustDamagedLog,
     ] {
-        let (seed, violation) = find(fault);
+        let (seed, violation) = planted::with(Some(fault), || find(fault));
         eprintln!("{fault:?} found after {} seeds: {violation}", seed + 1);
     }
 }

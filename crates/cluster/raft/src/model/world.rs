@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     Action, ApiVersionsResponse, AppendBatch, Boot, DirectoryId, Endpoints, Event, FetchedBatch,
-    KRaftVersionRange, PlantedFault, Proposal, Raft, RaftOptions, RaftRequest, RaftResponse, Records,
-    ReplicaKey, RequestId, SnapshotId, Token, Voter, VoterSet, rng::Rng,
+    KRaftVersionRange, Proposal, Raft, RaftOptions, RaftRequest, RaftResponse, Records, ReplicaKey,
+    RequestId, SnapshotId, Token, Voter, VoterSet, rng::Rng,
 };
 
 /// Returns the directory id of a node's n-th disk.
@@ -82,7 +82,6 @@ pub(crate) struct World {
     pub(crate) checks: Checks,
     pub(crate) rng: Rng,
     pub(crate) fault_rates: FaultRates,
-    pub(crate) fault: Option<PlantedFault>,
     pub(crate) snapshots: BTreeMap<(Offset, LeaderEpoch), Snapshot>,
     pub(crate) tally: Tally,
     pub(crate) transcript: Option<String>,
@@ -100,7 +99,6 @@ pub(crate) struct Plan {
     /// Voters in the log (`kraft.version` 1), else in the configuration.
     pub(crate) dynamic: bool,
     pub(crate) auto_join: bool,
-    pub(crate) fault: Option<PlantedFault>,
     pub(crate) record: bool,
 }
 
@@ -123,7 +121,6 @@ impl World {
             checks: Checks::default(),
             rng: Rng::new(plan.seed),
             fault_rates: FaultRates::FINE,
-            fault: plan.fault,
             snapshots: BTreeMap::new(),
             tally: Tally::default(),
             transcript: plan.record.then(String::new),
@@ -198,7 +195,6 @@ impl World {
 
     pub(crate) fn start(&mut self, id: NodeId) {
         let now = self.clock(id);
-        let fault = self.fault;
         let node = self.node(id);
         node.incarnation += 1;
         node.mark =
@@ -209,10 +205,9 @@ impl World {
         let boot = Boot {
             quorum_state: node.disk.quorum_state(),
             log: node.disk.log_state(),
-            has_lost_log: node.disk.has_lost_log && fault != Some(PlantedFault::TrustDamagedLog),
+            has_lost_log: node.disk.has_lost_log && !chronik_types::planted!(TrustDamagedLog),
         };
         let (mut raft, actions) = Raft::start(now, node.options.clone(), boot);
-        raft.fault = fault;
         node.raft = Some(raft);
         let snapshot = node.disk.snapshot.filter(|snapshot| snapshot.offset > Offset::ZERO);
         let state = snapshot.map_or(0, |snapshot| self.snapshots[&(snapshot.offset, snapshot.epoch)].state);
@@ -291,7 +286,7 @@ impl World {
             self.note(id, &action);
             match action {
                 Action::Persist { content, .. } => {
-                    if self.fault != Some(PlantedFault::SkipPersist) {
+                    if !chronik_types::planted!(SkipPersist) {
                         self.node(id).disk.quorum_state = Some(content);
                     }
                 }

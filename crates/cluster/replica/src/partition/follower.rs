@@ -89,8 +89,12 @@ impl Partition {
         state.raise_leader_epoch(epoch);
         state.role = Role::Follower(Following { leader, leader_high_watermark: state.high_watermark });
         state.fail(ErrorCode::NotLeaderOrFollower);
-        #[cfg(debug_assertions)]
-        state.truncate_if_planted();
+        if chronik_types::planted!(TruncateToHighWatermark)
+            && let State { log: Some(log), high_watermark, .. } = &mut *state
+            && *high_watermark < log.end_offset()
+        {
+            let _ = log.truncate_to(*high_watermark, Millis(0));
+        }
         true
     }
 
@@ -213,15 +217,9 @@ impl State {
         let has_missed = fetched.from < fetched.high_watermark
             && !self.rare.initial_copy.as_ref().is_some_and(|copy| copy.is_consistent(retention))
             && records.first_gap(fetched.from).is_some_and(|gap| gap < fetched.high_watermark);
-        #[cfg(debug_assertions)]
-        let starts_inside = starts_inside
-            && self.settings.planted != Some(chronik_runtime::PlantedFault::RefuseStraddlingBatch);
-        #[cfg(debug_assertions)]
-        let has_missed =
-            has_missed && self.settings.planted != Some(chronik_runtime::PlantedFault::KeepStaleRecords);
         match (starts_inside, has_missed) {
-            (true, _) => Err(CopyError::InsideBatch),
-            (_, true) => Err(CopyError::Compacted),
+            (true, _) if !chronik_types::planted!(RefuseStraddlingBatch) => Err(CopyError::InsideBatch),
+            (_, true) if !chronik_types::planted!(KeepStaleRecords) => Err(CopyError::Compacted),
             _ => Ok(()),
         }
     }

@@ -162,8 +162,7 @@ impl Partition {
         } else {
             log.assign_epoch(assignment.leader_epoch);
         }
-        #[cfg(debug_assertions)]
-        if state.settings.planted == Some(chronik_runtime::PlantedFault::StartEpochInMirror) {
+        if chronik_types::planted!(StartEpochInMirror) {
             log.assign_epoch(assignment.leader_epoch);
         }
         let in_sync = |id: &NodeId| assignment.isr.contains(id).then_some(now);
@@ -221,10 +220,7 @@ impl Partition {
         // The settings change before the role does.
         let is_mirror = leading.appender == Appender::Mirror
             || state.settings.topic.writer == chronik_config::Writer::Mirror;
-        #[cfg(debug_assertions)]
-        let is_mirror =
-            is_mirror && state.settings.planted != Some(chronik_runtime::PlantedFault::WriteMarkersToMirror);
-        if is_mirror {
+        if is_mirror && !chronik_types::planted!(WriteMarkersToMirror) {
             return Err(Refusal::Code(ErrorCode::NotLeaderOrFollower));
         }
         if !self.dir().takes_appends() {

@@ -97,8 +97,7 @@ impl Partition {
         let Some(mirrored) = mirrored.filter(|_| leading.appender == Appender::ClientsAfterMirror) else {
             return Ok(());
         };
-        #[cfg(debug_assertions)]
-        if state.settings.planted == Some(chronik_runtime::PlantedFault::KeepMirroredTransactions) {
+        if chronik_types::planted!(KeepMirroredTransactions) {
             return Ok(());
         }
         let is_foreign = |start: Offset| {

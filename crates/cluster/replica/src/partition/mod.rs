@@ -16,8 +16,6 @@ mod isr;
 mod leader;
 mod mirror;
 mod nearest;
-#[cfg(debug_assertions)]
-mod planted;
 mod read;
 mod rounds;
 mod sparse;
@@ -490,11 +488,15 @@ impl State {
         }
         let target = match &self.role {
             Role::None => return,
+            Role::Leader(_) if chronik_types::planted!(HighWatermarkAlone) => Some(own),
+            Role::Leader(leading) if chronik_types::planted!(TrustProposedIsr) => {
+                let isr = leading.proposed.as_ref().unwrap_or(&leading.isr);
+                let others = leading.others.iter().filter(|replica| isr.contains(&replica.id));
+                Some(others.fold(own, |least, replica| least.min(replica.end)))
+            }
             Role::Leader(leading) => leading.committed(own, self.settings.min_in_sync(leading.replicas())),
             Role::Follower(following) => Some(following.leader_high_watermark.min(own)),
         };
-        #[cfg(debug_assertions)]
-        let target = self.planted_high_watermark(own).or(target);
         let Some(target) = target.filter(|target| *target > self.high_watermark) else { return };
         assert!(target <= own, "the high watermark {target} never passes what this replica holds, {own}");
         self.high_watermark = target;

@@ -104,11 +104,8 @@ impl Partition {
             ..*wanted
         };
         let wanted = if is_ahead { &waiting } else { wanted };
-        readable.diverging = diverging(log, wanted, is_mirror)?;
-        #[cfg(debug_assertions)]
-        if state.settings.planted == Some(chronik_runtime::PlantedFault::IgnoreDivergence) {
-            readable.diverging = None;
-        }
+        readable.diverging =
+            diverging(log, wanted, is_mirror)?.filter(|_| !chronik_types::planted!(IgnoreDivergence));
         if readable.diverging.is_some() {
             return Ok(readable);
         }
@@ -333,11 +330,11 @@ impl State {
     pub(super) fn may_join(&self, id: NodeId) -> bool {
         let Role::Leader(leading) = &self.role else { return false };
         let least: Offset = self.high_watermark.max(leading.epoch_start);
-        let is_ready = |replica: &Replica| replica.joining && replica.end >= least;
-        #[cfg(debug_assertions)]
         let is_ready = |replica: &Replica| {
-            let joins_unseen = self.settings.planted == Some(chronik_runtime::PlantedFault::JoinIsrUnchecked);
-            is_ready(replica) || joins_unseen && replica.eligible && replica.end >= Offset::ZERO
+            replica.joining && replica.end >= least
+                || chronik_types::planted!(JoinIsrUnchecked)
+                    && replica.eligible
+                    && replica.end >= Offset::ZERO
         };
         let mut others = leading.others.iter().filter(|replica| replica.id == id);
         leading.proposed.is_none() && !leading.isr.contains(&id) && others.any(is_ready)

@@ -136,10 +136,9 @@ impl Partition {
     pub fn flush_deadline(&self) -> Option<Millis> {
         let state = self.state.lock();
         let log = state.log.as_ref()?;
-        let is_overdue = state.dirty_bytes > 0 && state.wants_sync(log.end_offset());
-        #[cfg(debug_assertions)]
-        let is_overdue = is_overdue
-            && state.settings.planted != Some(chronik_runtime::PlantedFault::WaitForUnscheduledSync);
+        let is_overdue = state.dirty_bytes > 0
+            && state.wants_sync(log.end_offset())
+            && !chronik_types::planted!(WaitForUnscheduledSync);
         if state.is_sync_owed || is_overdue || log.has_unsynced_roll() {
             Some(Millis(i64::MIN))
         } else if state.dirty_bytes > 0 {

@@ -129,11 +129,7 @@ impl SharePartition {
         if needs_write {
             self.locks_ended();
         }
-        #[cfg(debug_assertions)]
-        if self.rules.planted == Some(chronik_runtime::PlantedFault::AcknowledgeBeforeDurable) {
-            return Ok(false);
-        }
-        Ok(needs_write)
+        Ok(needs_write && !chronik_types::planted!(AcknowledgeBeforeDurable))
     }
 
     /// Releases all records that `member` holds.

@@ -123,7 +123,7 @@ impl SharePartition {
         for (gap, batch) in std::mem::take(&mut plan.gaps) {
             self.runs.update(gap, |_, run| {
                 assert!(
-                    run.is_acquirable() || self.rules.is_planted(),
+                    run.is_acquirable() || chronik_types::planted!(DeliverTwice),
                     "a held record ends only by its member's word, or with its lock"
                 );
                 run.decide(State::Archived);
@@ -201,8 +201,7 @@ impl SharePartition {
 
     fn next_stretch(&self, from: Offset, window_end: Offset) -> Option<Stretch> {
         let found = self.runs.first_acquirable(from..self.readable_end());
-        #[cfg(debug_assertions)]
-        let found = if self.rules.planted == Some(chronik_runtime::PlantedFault::DeliverTwice) {
+        let found = if chronik_types::planted!(DeliverTwice) {
             self.runs.within(from..self.readable_end()).find(|(_, run)| {
                 run.is_acquirable() || matches!(run.state, State::Acquired { .. }) && run.delivery_count == 1
             })
@@ -309,7 +308,10 @@ impl SharePartition {
             }
             let delivery_count = first.delivery_count.saturating_add(1);
             self.runs.update(offsets.clone(), |_, run| {
-                assert!(run.is_acquirable() || self.rules.is_planted(), "a record has at most one holder");
+                assert!(
+                    run.is_acquirable() || chronik_types::planted!(DeliverTwice),
+                    "a record has at most one holder"
+                );
                 run.state = State::Acquired { member: demand.member.clone(), until };
                 (run.delivery_count, run.timestamp) = (delivery_count, first.timestamp);
                 if run.cohort == 0 {
@@ -331,8 +333,7 @@ impl SharePartition {
     }
 
     fn has_undelivered(&self, batch: &LogBatch) -> bool {
-        #[cfg(debug_assertions)]
-        if self.rules.planted == Some(chronik_runtime::PlantedFault::DeliverTwice) {
+        if chronik_types::planted!(DeliverTwice) {
             return batch.offsets.end > self.runs.start();
         }
         let mut runs = self.runs.within(batch.gap_from..batch.offsets.end);
@@ -398,13 +399,5 @@ impl Rules {
         let is_last_attempt = stretch.delivery_count >= self.delivery_count_limit - 1;
         let portion = if is_last_attempt { 1 } else { stretch.cohort.checked_shr(halvings).unwrap_or(0) };
         Some(portion.max(1).into())
-    }
-
-    fn is_planted(&self) -> bool {
-        #[cfg(debug_assertions)]
-        if self.planted.is_some() {
-            return true;
-        }
-        false
     }
 }

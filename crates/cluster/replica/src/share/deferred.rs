@@ -149,18 +149,13 @@ impl Rules {
         (run.end, now).hash(&mut hasher);
         let pause =
             backoff.pause(run.delivery_count, f64::from(hasher.finish() as u32) / f64::from(u32::MAX));
-        #[cfg(debug_assertions)]
-        if self.planted == Some(chronik_runtime::PlantedFault::RetryEarly) {
-            return Some(pause / 2);
-        }
-        Some(pause)
+        Some(if chronik_types::planted!(RetryEarly) { pause / 2 } else { pause })
     }
 
     /// Returns when a stored pause ends. The former leader's clock may have been wrong, so it lasts no longer than the
     /// longest that the group can have now.
     pub(super) fn rest_of_pause(&self, retry_at: Millis, now: Clocks) -> Option<Duration> {
-        #[cfg(debug_assertions)]
-        if self.planted == Some(chronik_runtime::PlantedFault::ForgetPauses) {
+        if chronik_types::planted!(ForgetPauses) {
             return None;
         }
         let longest = self.backoff?.pause(i16::MAX, 1.0);

@@ -60,8 +60,6 @@ pub struct Rules {
     pub is_ordered_by_key: bool,
     /// `chronik.share.partition.max.deferred.records`: how many deferred records do not count against the window.
     pub deferred_max: u32,
-    #[cfg(debug_assertions)]
-    pub planted: Option<chronik_runtime::PlantedFault>,
 }
 
 impl Rules {

@@ -187,10 +187,10 @@ impl SharePartition {
     /// former leader. `is_first` is `None` for a record without a key.
     fn block_or_pause(&mut self, offset: Offset, is_first: Option<bool>, timestamp: Millis, now: Duration) {
         let is_new = offset >= self.runs.end();
-        let may_be_held = is_first == Some(true) && offset < self.handover.end && now < self.handover.until;
-        #[cfg(debug_assertions)]
-        let may_be_held =
-            may_be_held && self.rules.planted != Some(chronik_runtime::PlantedFault::ForgetHeldKeys);
+        let may_be_held = is_first == Some(true)
+            && offset < self.handover.end
+            && now < self.handover.until
+            && !chronik_types::planted!(ForgetHeldKeys);
         self.runs.update(offset..offset.plus(1), |_, run| {
             if is_new {
                 run.storage = Storage::Unwritten;

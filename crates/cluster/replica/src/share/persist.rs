@@ -69,10 +69,7 @@ impl SharePartition {
             self.runs.update(range.clone(), |_, run| {
                 run.storage = storage;
                 frees_keys = run.is_durably_finished();
-                #[cfg(debug_assertions)]
-                if self.rules.planted == Some(chronik_runtime::PlantedFault::OvertakePausedRecord) {
-                    frees_keys |= run.paused_until.is_some();
-                }
+                frees_keys |= chronik_types::planted!(OvertakePausedRecord) && run.paused_until.is_some();
             });
             if frees_keys {
                 self.free_keys(range);
@@ -116,8 +113,7 @@ impl SharePartition {
             _ => None,
         });
         let dead: Vec<DeadRange> = dead.collect();
-        #[cfg(debug_assertions)]
-        if self.rules.planted == Some(chronik_runtime::PlantedFault::FinishBeforeDeadLetter) {
+        if chronik_types::planted!(FinishBeforeDeadLetter) {
             for range in &dead {
                 self.archive(range, range.first, range.last);
             }

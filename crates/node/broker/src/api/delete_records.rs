@@ -123,10 +123,8 @@ fn delete(
     // Deleting records is allowed if `cleanup.policy` is empty (`Partition.deleteRecordsOnLeader`).
     let settings = partition.settings();
     let is_compacted = settings.topic.cleanup_compact && !settings.topic.cleanup_delete;
-    let is_mirrored = settings.topic.writer == chronik_config::Writer::Mirror;
-    #[cfg(debug_assertions)]
-    let is_mirrored =
-        is_mirrored && settings.planted != Some(chronik_runtime::PlantedFault::DeleteMirroredRecords);
+    let is_mirrored = settings.topic.writer == chronik_config::Writer::Mirror
+        && !chronik_types::planted!(DeleteMirroredRecords);
     // A restore follows the start of the original.
     let is_schedule =
         settings.topic.schedule.is_some() && settings.topic.writer == chronik_config::Writer::Clients;

@@ -184,11 +184,9 @@ fn join_transaction(context: &RequestContext, mut produce: Produce) -> Started {
     let Some(id) = produce.transactional_id.clone() else { return append_all(context, produce) };
     // From this version on, the broker adds partitions to the transaction itself (KIP-890).
     let adds = context.header.version >= 12;
-    let verifies = adds || context.cluster().config.load().transactions.verifies_partitions;
-    #[cfg(debug_assertions)]
     let verifies = adds
-        || verifies
-            && context.cluster().env.planted_fault() != Some(chronik_runtime::PlantedFault::SkipVerification);
+        || context.cluster().config.load().transactions.verifies_partitions
+            && !chronik_types::planted!(SkipVerification);
     let mut producer = None;
     let mut first_batches = Vec::new();
     for (topic, partition, stage) in produce.stages() {

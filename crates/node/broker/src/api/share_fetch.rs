@@ -165,8 +165,7 @@ impl Fetch {
             self.rules = rules(self.context.cluster(), &self.session.group);
             if let Some(debt) = self.context.byte_debt() {
                 self.context.throttle.throttle_for(debt);
-                #[cfg(debug_assertions)]
-                if env.planted_fault() == Some(chronik_runtime::PlantedFault::SpendAttemptWhenThrottled) {
+                if chronik_types::planted!(SpendAttemptWhenThrottled) {
                     let answers = self.answers.clone();
                     self.acquire().await;
                     self.answers = answers;

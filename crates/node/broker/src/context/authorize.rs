@@ -56,10 +56,7 @@ impl RequestContext {
         }
         let decide = |action| acl::authorize(rules, &self.image().state, self.requester(), action);
         let verdict = decide(action);
-        #[cfg(debug_assertions)]
-        if self.cluster().env.planted_fault()
-            == Some(chronik_runtime::PlantedFault::TrustWildcardOnInternalTopics)
-            && verdict.because == Reason::InternalTopic
+        if chronik_types::planted!(TrustWildcardOnInternalTopics) && verdict.because == Reason::InternalTopic
         {
             return Verdict { is_allowed: true, ..verdict };
         }

@@ -217,15 +217,11 @@ fn apply_one(
         code => return Err((Setback::Error(explain(&code.into())), None)),
     }
     let end = position.end;
-    #[cfg(debug_assertions)]
-    let gaps = match mirror.env().planted_fault() {
-        Some(chronik_runtime::PlantedFault::IgnoreCompactedGaps) if gaps == Gaps::Refused => Gaps::Kept,
-        Some(chronik_runtime::PlantedFault::LeaveGapUnfilled) => {
-            position.end = position.next;
-            gaps
-        }
-        _ => gaps,
-    };
+    let gaps =
+        if chronik_types::planted!(IgnoreCompactedGaps) && gaps == Gaps::Refused { Gaps::Kept } else { gaps };
+    if chronik_types::planted!(LeaveGapUnfilled) {
+        position.end = position.next;
+    }
     let records = data.records.unwrap_or_default();
     let mut runs = position.accept(records, data.high_watermark, gaps).map_err(|setback| (setback, None))?;
     if !of.state.copies() {
@@ -238,9 +234,7 @@ fn apply_one(
     if runs.is_empty() {
         return Ok(applied);
     }
-    let is_above = assigned.is_above(applied.position.epoch);
-    #[cfg(debug_assertions)]
-    let is_above = is_above || mirror.has_fault(chronik_runtime::PlantedFault::KeepLowLeaderEpoch);
+    let is_above = assigned.is_above(applied.position.epoch) || chronik_types::planted!(KeepLowLeaderEpoch);
     if !is_above {
         return Err((
             Setback::Error("its leader epoch has to be raised".to_owned()),

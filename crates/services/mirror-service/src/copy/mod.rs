@@ -308,10 +308,8 @@ impl Copies {
         let Some(copy) = self.holder(ticket) else { return };
         let mut pause = BACKOFF.after(copy.failures);
         copy.failures = copy.failures.saturating_add(1);
-        let may_truncate = copy.assigned.of.state == MirrorState::Recovering;
-        #[cfg(debug_assertions)]
-        let may_truncate =
-            may_truncate || mirror.has_fault(chronik_runtime::PlantedFault::TruncateMirrorUnasked);
+        let may_truncate = copy.assigned.of.state == MirrorState::Recovering
+            || chronik_types::planted!(TruncateMirrorUnasked);
         let was_truncating = std::mem::take(&mut copy.history.truncates);
         match setback {
             Setback::Error(error) => {

@@ -84,10 +84,7 @@ pub(super) async fn prepare(
         assigned.iter().zip(leaders).map(prepare).collect()
     };
     let mut prepared: Vec<_> = blocking::run(mirror.env(), read).await;
-    #[cfg(debug_assertions)]
-    for one in
-        prepared.iter_mut().flatten().filter(|_| mirror.has_fault(chronik_runtime::PlantedFault::SkipAnchor))
-    {
+    for one in prepared.iter_mut().flatten().filter(|_| chronik_types::planted!(SkipAnchor)) {
         one.position.anchor = None;
         one.position.sends_epoch = false;
     }
@@ -105,12 +102,7 @@ fn leader(mirror: &Mirror, one: &Assigned) -> Result<Leader, Setback> {
         other => Setback::Error(explain(&other)),
     })?;
     let ids = [one.of.source_id, leader.partition.topic_id];
-    #[cfg(debug_assertions)]
-    let ids = if mirror.has_fault(chronik_runtime::PlantedFault::FollowRecreatedTopic) {
-        [TopicId::ZERO; 2]
-    } else {
-        ids
-    };
+    let ids = if chronik_types::planted!(FollowRecreatedTopic) { [TopicId::ZERO; 2] } else { ids };
     if ids[0] != ids[1] && !ids.contains(&TopicId::ZERO) {
         let reason =
             format!("the source's topic was deleted and made again: its id is {}, not {}", ids[1], ids[0]);
@@ -128,8 +120,7 @@ async fn raise_epochs(mirror: &Mirror, all: &[(Assigned, History)], leaders: &mu
     for ((one, history), leader) in all.iter().zip(leaders) {
         let Ok(Leader { partition, .. }) = leader else { continue };
         let epoch = partition.leader_epoch.max(history.source_epoch);
-        #[cfg(debug_assertions)]
-        if mirror.has_fault(chronik_runtime::PlantedFault::KeepLowLeaderEpoch) {
+        if chronik_types::planted!(KeepLowLeaderEpoch) {
             continue;
         }
         if !one.is_above(epoch) {

@@ -93,8 +93,7 @@ pub(super) async fn pass(
             (ends, _) => break ends,
         }
     };
-    #[cfg(debug_assertions)]
-    if mirror.has_fault(chronik_runtime::PlantedFault::CopyOffsetsAhead) {
+    if chronik_types::planted!(CopyOffsetsAhead) {
         return Ok(pending);
     }
     if matches!(occasion, Occasion::Round) {

@@ -104,10 +104,7 @@ fn is_quick(fetched: &Fetched) -> bool {
 impl Store {
     /// Ingests the next piece of the log below `until`, which is at most the last stable offset.
     pub(crate) async fn ingest(&mut self, log: &impl Log, until: Offset) -> Result<(), Fault> {
-        let is_committed = true;
-        #[cfg(debug_assertions)]
-        let is_committed =
-            is_committed && !self.has_fault(chronik_runtime::PlantedFault::ScheduleAbortedRecords);
+        let is_committed = !chronik_types::planted!(ScheduleAbortedRecords);
         let fetched = log.read(self.ingested, READ_BYTES, is_committed).await?;
         if fetched.next <= self.ingested {
             return Err(Fault::Read {
@@ -208,8 +205,7 @@ impl Store {
             let entry = self.buffer.get(&position).and_then(|bytes| Entry::first(bytes));
             return Ok(Some(Named { position, is_tombstone: entry.is_none_or(Entry::is_tombstone) }));
         }
-        #[cfg(debug_assertions)]
-        if self.has_fault(chronik_runtime::PlantedFault::ReplaceOnlyInMemory) {
+        if chronik_types::planted!(ReplaceOnlyInMemory) {
             return Ok(None);
         }
         let mut best: Option<Named> = None;

@@ -51,27 +51,13 @@ pub(crate) struct Limits {
     /// For the tables' first blocks, and for their filters.
     heads: usize,
     filters: usize,
-    #[cfg(debug_assertions)]
-    planted: Option<chronik_runtime::PlantedFault>,
 }
 
 impl Limits {
     pub(crate) fn of(bytes: usize) -> Limits {
         // No round begins while the buffer is flushed, so that must not take long.
         let buffer = (bytes / 3).clamp(512, 8 << 20);
-        Limits {
-            buffer,
-            block: (buffer / 128).clamp(128, 16 << 10),
-            heads: bytes / 6,
-            filters: bytes / 2,
-            #[cfg(debug_assertions)]
-            planted: None,
-        }
-    }
-
-    #[cfg(debug_assertions)]
-    pub(crate) fn with_fault(self, planted: Option<chronik_runtime::PlantedFault>) -> Limits {
-        Limits { planted, ..self }
+        Limits { buffer, block: (buffer / 128).clamp(128, 16 << 10), heads: bytes / 6, filters: bytes / 2 }
     }
 }
 
@@ -155,11 +141,6 @@ impl Store {
             outbox: Outbox::default(),
             checkpoint: Offset::NONE,
         }
-    }
-
-    #[cfg(debug_assertions)]
-    fn has_fault(&self, fault: chronik_runtime::PlantedFault) -> bool {
-        self.limits.planted == Some(fault)
     }
 
     fn insert(&mut self, entry: Entry<'_>) {

@@ -156,8 +156,6 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
             batch_bytes_max: destination.batch_bytes_max,
             one_by_one: self.one_by_one,
             now: env.now(),
-            #[cfg(debug_assertions)]
-            planted: env.planted_fault(),
         };
         let make = move || letters::make(&form, &piece, &ranges);
         let Letters { batches, until, obstacle } = blocking::run_as(env, Urgency::Heavy, make).await;

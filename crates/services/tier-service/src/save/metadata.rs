@@ -24,9 +24,9 @@ pub(super) fn describe(cluster: &Cluster, image: &MetadataImage) -> Topics {
     });
     let next_producer_id = state.next_producer_id().max(producer_id_min).0;
     let topics = state.topics().filter(|topic| can_be_tiered(&topic.name));
-    #[cfg(debug_assertions)]
-    let topics =
-        topics.filter(|topic| !forgets_schemas(cluster) || &*topic.name != RegistryConfig::DEFAULT_TOPIC);
+    let topics = topics.filter(|topic| {
+        !chronik_types::planted!(RestoreWithoutSchemas) || &*topic.name != RegistryConfig::DEFAULT_TOPIC
+    });
     let groups = state.configs_of(ResourceKind::Group).map(|(group, own)| (group.to_string(), texts(own)));
     Topics {
         version: image.end.0,
@@ -41,8 +41,7 @@ pub(super) fn describe(cluster: &Cluster, image: &MetadataImage) -> Topics {
 
 /// Returns the topic of this cluster's registry, or that of a registry which runs beside it.
 pub(super) fn schemas_topic<'a>(cluster: &Cluster, image: &'a MetadataImage) -> Option<&'a Arc<Topic>> {
-    #[cfg(debug_assertions)]
-    if forgets_schemas(cluster) {
+    if chronik_types::planted!(RestoreWithoutSchemas) {
         return None;
     }
     if let Some(registry) = &cluster.options.registry {
@@ -51,12 +50,6 @@ pub(super) fn schemas_topic<'a>(cluster: &Cluster, image: &'a MetadataImage) -> 
     let topic = image.state.topic_named(RegistryConfig::DEFAULT_TOPIC)?;
     let policy = image.state.config(&ConfigResource::topic(topic.name.clone()))?.get("cleanup.policy")?;
     (policy.trim() == "compact" && topic.partitions.len() == 1).then_some(topic)
-}
-
-/// Whether the planted fault is on that leaves no trace of the registry in the bucket.
-#[cfg(debug_assertions)]
-fn forgets_schemas(cluster: &Cluster) -> bool {
-    cluster.env.planted_fault() == Some(chronik_runtime::PlantedFault::RestoreWithoutSchemas)
 }
 
 fn texts(overrides: &OrdMap<Name, Name>) -> BTreeMap<String, String> {

@@ -112,8 +112,7 @@ fn start_controllers(world: &World, network: &Network) -> Result<Vec<SimNode>> {
     let common =
         [("cluster.id", CLUSTER_ID), ("controller.listener.names", "CONTROLLER"), ("log.dirs", DATA)];
     let common = common.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let plan =
-        Plan { nodes: (1..=CONTROLLERS).map(node).collect(), is_dynamic: false, planted: None, common };
+    let plan = Plan { nodes: (1..=CONTROLLERS).map(node).collect(), is_dynamic: false, common };
     let start = |of: &NodePlan| {
         let mut node = SimNode::new(world, network, &plan, of)?;
         node.start().map(|()| node)

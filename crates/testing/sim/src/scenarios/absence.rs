@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chronik_broker::Node;
 use chronik_records::batch::{BatchIter, Records};
-use chronik_runtime::PlantedFault;
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
 use crate::clients::Clients;
@@ -29,8 +28,8 @@ const ROUNDS: u32 = 2;
 ///
 /// # Errors
 /// An invariant is violated, a replica has different keys, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut plan = Plan::separate_controller(planted);
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut plan = Plan::separate_controller();
     plan.common.insert("log.cleaner.backoff.ms".to_owned(), "100".to_owned());
     // This is how long the leader keeps tombstones for a follower that has stopped fetching.
     plan.common.insert("replica.lag.time.max.ms".to_owned(), "600".to_owned());

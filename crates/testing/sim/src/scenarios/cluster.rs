@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_raft::Role;
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
 use super::single_node::judge;
@@ -41,8 +40,8 @@ pub(super) const TRANSACTIONS_END_MAX: Duration = SETTLE_MAX.saturating_add(Dura
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let plan = Plan { planted, ..Plan::draw(world) };
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let plan = Plan::draw(world);
     let mut cluster = Cluster::new(world, plan)?;
     let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
     let think_time = THINK_TIME[world.below(2) as usize];

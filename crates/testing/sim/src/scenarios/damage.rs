@@ -10,7 +10,6 @@ use anyhow::Result;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::disk::{Disk, Mode};
 use chronik_records::batch::BatchIter;
-use chronik_runtime::PlantedFault;
 use chronik_types::{NodeId, Offset};
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
@@ -29,8 +28,8 @@ const IDENTITY: [&str; 2] = ["meta.properties", ".lock"];
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let cluster = Cluster::new(world, Plan { planted, ..Plan::draw_redundant(world) })?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let cluster = Cluster::new(world, Plan::draw_redundant(world))?;
     // With `min.insync.replicas=1`, the damaged replica could be the only one with all acknowledged records.
     workload::run(cluster, 3, &[("min.insync.replicas", "2")], tally, |cluster, _| rounds(cluster))
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::Result;
 use chronik_log::disk::Disk;
 use chronik_log::{DirKind, DirName};
-use chronik_runtime::PlantedFault;
 use chronik_types::PartitionIndex;
 use chronik_wire::messages::AlterReplicaLogDirsRequest;
 use chronik_wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
@@ -29,8 +28,8 @@ const FAULT_PHASE: Duration = Duration::from_secs(15);
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut plan = Plan { planted, ..Plan::draw_redundant(world) };
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut plan = Plan::draw_redundant(world);
     plan.common.insert("log.dirs".to_owned(), DIRS.join(","));
     if world.chance(50) {
         plan.common.insert("replica.alter.log.dirs.io.max.bytes.per.second".to_owned(), "20000".to_owned());

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use chronik_raft::Role;
-use chronik_runtime::PlantedFault;
 
 use super::cluster::{SETTLE_MAX, is_settled};
 use crate::cluster::{Cluster, Tally};
@@ -21,8 +20,8 @@ const FENCING_MAX: Duration = Duration::from_millis(400);
 ///
 /// # Errors
 /// An invariant is violated, a dead broker counts as alive for too long, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, Plan { planted, ..Plan::draw_redundant(world) })?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut cluster = Cluster::new(world, Plan::draw_redundant(world))?;
     let ids: Vec<_> = cluster.nodes.keys().copied().collect();
     ids.into_iter().try_for_each(|id| cluster.start(id))?;
     let found = (0..ROUNDS).try_for_each(|_| kill_controller(&mut cluster));

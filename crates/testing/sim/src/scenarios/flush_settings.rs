@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chronik_runtime::PlantedFault;
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
 use super::workload;
@@ -25,8 +24,8 @@ const TOPIC_RESOURCE: i8 = 2;
 ///
 /// # Errors
 /// An invariant is violated, a partition stops accepting records, or a follower stops fetching.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let cluster = Cluster::new(world, Plan { planted, ..Plan::draw_redundant(world) })?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let cluster = Cluster::new(world, Plan::draw_redundant(world))?;
     workload::run(cluster, 3, &[], tally, change_back_and_forth)
 }
 

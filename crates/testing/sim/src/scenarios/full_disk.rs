@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_raft::Role;
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
 use super::cluster::{META, SETTLE_MAX, is_settled};
@@ -25,8 +24,8 @@ const THINK_TIME: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// An invariant is violated, a node halts, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, Plan { planted, ..Plan::draw(world) })?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut cluster = Cluster::new(world, Plan::draw(world))?;
     let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
     let mut clients = clients.with_pauses(THINK_TIME);
     let brokers = cluster.plan.brokers().len() as i16;

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use chronik_metadata::cluster::Partition;
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
@@ -38,8 +37,8 @@ enum Fault {
 ///
 /// # Errors
 /// An invariant is violated, the handover takes too long, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut plan = Plan { planted, ..Plan::draw_redundant(world) };
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut plan = Plan::draw_redundant(world);
     plan.common.retain(|key, _| {
         !["broker.", "controller.quorum.", "replica."].iter().any(|prefix| key.starts_with(prefix))
     });

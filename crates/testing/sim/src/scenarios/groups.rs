@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
 use super::cluster::{SETTLE_MAX, is_settled};
@@ -33,8 +32,8 @@ const STABLE_MAX: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let plan = draw(world, planted);
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let plan = draw(world);
     let mut cluster = Cluster::new(world, plan)?;
     let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
     let modern = if world.chance(35) { Protocol::Streams } else { Protocol::Consumer };
@@ -65,8 +64,8 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     found
 }
 
-fn draw(world: &World, planted: Option<PlantedFault>) -> Plan {
-    let mut plan = Plan { planted, ..Plan::draw(world) };
+fn draw(world: &World) -> Plan {
+    let mut plan = Plan::draw(world);
     let copies = plan.brokers().len().min(3);
     let session_ms = SESSION_TIMEOUT_MS.to_string();
     let partitions = 1 + world.below(3);

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_replica::view::ReplicaView;
-use chronik_runtime::PlantedFault;
 use chronik_types::PartitionIndex;
 
 use super::workload;
@@ -25,8 +24,8 @@ const RESERVE_BYTES: u64 = 64 << 10;
 ///
 /// # Errors
 /// An invariant is violated, a partition stops accepting records, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut plan = Plan { planted, ..Plan::draw_redundant(world) };
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut plan = Plan::draw_redundant(world);
     // Make the lag timeout too long to be what removes the replica from the ISR.
     plan.common.insert("replica.lag.time.max.ms".to_owned(), "30000".to_owned());
     let mut cluster = Cluster::new(world, plan)?;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use anyhow::Result;
 use chronik_log::disk::memory::MemoryDisk;
 use chronik_log::disk::{Disk, Mode};
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
 use super::cluster::SETTLE_MAX;
@@ -34,8 +33,8 @@ const DEVICE: &str = "/device";
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, Plan::separate_controller(planted))?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut cluster = Cluster::new(world, Plan::separate_controller())?;
     let Some(victim) = world.pick(&cluster.plan.broker_ids()) else { return Ok(Vec::new()) };
     match world.below(4) {
         0 => workload::run(cluster, 3, RELAXED, tally, |cluster, _| {

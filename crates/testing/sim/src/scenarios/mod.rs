@@ -26,14 +26,12 @@ pub mod topic_client;
 pub mod transactions;
 mod workload;
 
-use chronik_runtime::PlantedFault;
-
 use crate::cluster::Tally;
 use crate::journal;
 use crate::world::World;
 
 /// A scenario's entry point. Returns the violations found by the final checks.
-pub type Scenario = fn(&World, Option<PlantedFault>, &mut Tally) -> anyhow::Result<Vec<String>>;
+pub type Scenario = fn(&World, &mut Tally) -> anyhow::Result<Vec<String>>;
 
 /// The result of a run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,11 +47,11 @@ pub struct Outcome {
 }
 
 /// Runs a scenario with a seed.
-pub fn run(scenario: Scenario, seed: u64, planted: Option<PlantedFault>, echo: bool) -> Outcome {
+pub fn run(scenario: Scenario, seed: u64, echo: bool) -> Outcome {
     journal::begin(echo);
     let world = World::new(seed);
     let mut tally = Tally::default();
-    let violations = match scenario(&world, planted, &mut tally) {
+    let violations = match scenario(&world, &mut tally) {
         Ok(violations) => violations,
         Err(error) => vec![format!("{error:#} (at {:?}, step {})", world.now(), world.steps())],
     };

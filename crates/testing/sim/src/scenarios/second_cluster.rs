@@ -19,7 +19,6 @@ use chronik_client::produce::{Acks, Producer, Transactional};
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_runtime::PlantedFault;
 use chronik_runtime::env::Stage;
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
 
@@ -79,11 +78,11 @@ struct Write {
 ///
 /// # Errors
 /// An invariant is violated, or the reader does not catch up after the faults have ended.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let mut plan = Plan::single();
     plan.nodes[0].id = HOME;
     let home = start(world, plan, 1)?;
-    let mut plan = Plan { planted, ..Plan::draw_redundant(world) };
+    let mut plan = Plan::draw_redundant(world);
     plan.common.extend(SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
     let mut source = start(world, plan, 3)?;
 

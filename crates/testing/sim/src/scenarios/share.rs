@@ -10,7 +10,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_runtime::PlantedFault;
 
 use super::cluster::{SETTLE_MAX, TRANSACTIONS_END_MAX, is_settled};
 use super::groups::OFFSETS_TOPIC;
@@ -37,9 +36,9 @@ const DRAIN_MAX: Duration = Duration::from_secs(40);
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let obstacle = Obstacle::ALL[world.below(Obstacle::ALL.len() as u64) as usize];
-    let mut cluster = Cluster::new(world, draw(world, planted, obstacle))?;
+    let mut cluster = Cluster::new(world, draw(world, obstacle))?;
     let clients =
         || Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
     let mut work = Work {
@@ -66,10 +65,9 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     if wrong.is_empty() { found } else { Ok(wrong) }
 }
 
-fn draw(world: &World, planted: Option<PlantedFault>, obstacle: Obstacle) -> Plan {
+fn draw(world: &World, obstacle: Obstacle) -> Plan {
     let mut plans = std::iter::repeat_with(|| Plan::draw(world));
-    let mut plan =
-        Plan { planted, ..plans.find(|plan| plan.nodes.len() <= 4).expect("the draws do not end") };
+    let mut plan = plans.find(|plan| plan.nodes.len() <= 4).expect("the draws do not end");
     let copies = plan.brokers().len().min(3);
     for (key, value) in [
         ("default.replication.factor", copies),

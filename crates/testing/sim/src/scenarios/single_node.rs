@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
 use crate::clients::Clients;
@@ -27,8 +26,8 @@ const SETTLE_MAX: Duration = Duration::from_mins(2);
 ///
 /// # Errors
 /// An invariant is violated, or the node does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, Plan { planted, ..Plan::single() })?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut cluster = Cluster::new(world, Plan::single())?;
     let oracle = Oracle::default();
     let mut clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), Vec::new());
     start_clients(&mut clients, &oracle);

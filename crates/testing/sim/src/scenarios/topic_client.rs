@@ -16,7 +16,6 @@ use chronik_client::offsets::LATEST;
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_runtime::PlantedFault;
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
@@ -53,8 +52,8 @@ struct Observed {
 ///
 /// # Errors
 /// An invariant is violated, or the readers do not catch up after the faults have ended.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, Plan { planted, ..Plan::draw_redundant(world) })?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut cluster = Cluster::new(world, Plan::draw_redundant(world))?;
     let oracle = Oracle::default();
     let result = exercise(&mut cluster, &oracle);
     let mut observed = oracle.lock();

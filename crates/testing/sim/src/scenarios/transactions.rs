@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_runtime::PlantedFault;
 use chronik_types::NodeId;
 
 use super::cluster::{SETTLE_MAX, TRANSACTIONS_END_MAX, is_settled};
@@ -28,8 +27,8 @@ const FAULT_PHASE: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, draw(world, planted))?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut cluster = Cluster::new(world, draw(world))?;
     let mut clients =
         Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
     let transactions = Transactions::default();
@@ -47,8 +46,8 @@ pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> R
     found
 }
 
-fn draw(world: &World, planted: Option<PlantedFault>) -> Plan {
-    let mut plan = Plan { planted, ..Plan::draw(world) };
+fn draw(world: &World) -> Plan {
+    let mut plan = Plan::draw(world);
     let copies = plan.brokers().len().min(3);
     for (key, value) in [
         ("transaction.state.log.num.partitions", (1 + world.below(3)).to_string()),

@@ -232,10 +232,7 @@ impl Fetcher {
                 self.session.want(key, SentState { epoch: one.epoch, position });
                 continue;
             }
-            #[cfg(debug_assertions)]
-            if self.replicas.cluster.env.planted_fault()
-                == Some(chronik_runtime::PlantedFault::WaitForUnscheduledSync)
-            {
+            if chronik_types::planted!(WaitForUnscheduledSync) {
                 self.pause_until(key, until);
                 continue;
             }

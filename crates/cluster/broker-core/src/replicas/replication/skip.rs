@@ -101,13 +101,8 @@ impl Fetcher {
 
     /// `follower.fetch.last.tiered.offset.enable`.
     fn prefers_to_skip(&self) -> bool {
-        #[cfg(debug_assertions)]
-        if self.replicas.cluster.env.planted_fault()
-            == Some(chronik_runtime::PlantedFault::CopyUploadedRecords)
-        {
-            return false;
-        }
         self.replicas.cluster.config.load().tier.follower_skips_uploaded
+            && !chronik_types::planted!(CopyUploadedRecords)
     }
 
     /// Pauses a partition, and queues its skip.

@@ -42,10 +42,10 @@ impl<T> GroupShard<T> {
                 None => base,
             };
             let retention_ms = self.options.offsets_retention_ms;
-            let is_pending = || pending.contains(&(topic.clone(), partition));
-            #[cfg(debug_assertions)]
-            let is_pending =
-                || is_pending() && self.planted != Some(chronik_runtime::PlantedFault::ExpirePendingOffsets);
+            let is_pending = || {
+                pending.contains(&(topic.clone(), partition))
+                    && !chronik_types::planted!(ExpirePendingOffsets)
+            };
             let expires = base.is_some_and(|base| is_expired(value, base, at.now, retention_ms))
                 && !is_subscribed(topic)
                 && !is_pending();

@@ -110,32 +110,21 @@ impl<T> GroupShard<T> {
     fn check_commit(&self, request: &OffsetCommit) -> Result<(), ErrorCode> {
         match self.existing(&request.group_id) {
             Existing::Modern(group) => group.check_commit(request),
-            Existing::Classic(group) => {
-                let checked = check_classic(group, request);
-                #[cfg(debug_assertions)]
-                let checked = self.apply_planted_faults(checked);
-                checked
-            }
+            Existing::Classic(group) => match check_classic(group, request) {
+                Err(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration)
+                    if chronik_types::planted!(TakeStaleCommits) =>
+                {
+                    Ok(())
+                }
+                Err(ErrorCode::FencedInstanceId) if chronik_types::planted!(TakeFencedCommits) => Ok(()),
+                checked => checked,
+            },
             _ if request.generation_id_or_member_epoch < 0 => Ok(()),
             _ if request.producer.is_some() && !knows_epochs(request) => Err(ErrorCode::IllegalGeneration),
             Existing::Simple => Err(ErrorCode::UnknownMemberId),
             Existing::Missing if knows_epochs(request) => Err(ErrorCode::GroupIdNotFound),
             Existing::Missing => Err(ErrorCode::IllegalGeneration),
         }
-    }
-}
-
-#[cfg(debug_assertions)]
-impl<T> GroupShard<T> {
-    /// Accepts a commit that should be refused, if the matching fault is planted.
-    fn apply_planted_faults(&self, checked: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
-        use chronik_runtime::PlantedFault;
-        let overlooked = match checked {
-            Err(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration) => PlantedFault::TakeStaleCommits,
-            Err(ErrorCode::FencedInstanceId) => PlantedFault::TakeFencedCommits,
-            other => return other,
-        };
-        if self.planted == Some(overlooked) { Ok(()) } else { checked }
     }
 }
 

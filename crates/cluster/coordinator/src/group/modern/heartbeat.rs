@@ -139,11 +139,8 @@ impl<T> GroupShard<T> {
                 "A newer broker has stored this member's state. Give up everything, and join again.";
             return Err(GroupError::with_message(ErrorCode::FencedMemberEpoch, message));
         }
-        let has_owner = |key: &P::Key, partition| group.owner_epoch(key, partition).is_some();
-        #[cfg(debug_assertions)]
         let has_owner = |key: &P::Key, partition| {
-            has_owner(key, partition)
-                && self.planted != Some(chronik_runtime::PlantedFault::GiveBeforeRevoked)
+            group.owner_epoch(key, partition).is_some() && !chronik_types::planted!(GiveBeforeRevoked)
         };
         let after = reconcile(group, id, input, &has_owner);
         assert!(

@@ -58,8 +58,6 @@ pub struct GroupShard<T> {
     pub(super) streams: BTreeMap<Name, Live>,
     /// The epoch bumps of streams groups that the metrics have not counted yet.
     pub(super) streams_rebalances: Cell<u64>,
-    #[cfg(debug_assertions)]
-    pub(super) planted: Option<chronik_runtime::PlantedFault>,
 }
 
 impl<T> GroupShard<T> {
@@ -80,8 +78,6 @@ impl<T> GroupShard<T> {
             hashed: BTreeMap::new(),
             streams: BTreeMap::new(),
             streams_rebalances: Cell::new(0),
-            #[cfg(debug_assertions)]
-            planted: None,
         };
         shard.load(at);
         shard

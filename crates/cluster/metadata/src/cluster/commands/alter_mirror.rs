@@ -214,8 +214,7 @@ impl<'a> Planner<'a> {
         let next = state
             .next_producer_id()
             .max(TransactionConfig::producer_id_min(&configuration::layers(self.context)));
-        #[cfg(debug_assertions)]
-        if self.context.options.mirror_fault == Some(crate::cluster::MirrorFault::KeepProducerIds) {
+        if chronik_types::planted!(KeepProducerIds) {
             return Ok(changes);
         }
         if let Some(broker) = state.brokers().next().filter(|_| next.0 < PRODUCER_ID_STEP) {
@@ -358,20 +357,14 @@ impl<'a> Planner<'a> {
         let created =
             TopicChange::Create { partitions: assigned.len(), replicas: factor as usize, overrides: &plain };
         self.policy.check(&name, created)?;
-        let mut id = if is_used { TopicId::ZERO } else { source.id };
-        #[cfg(debug_assertions)]
-        if self.context.options.mirror_fault == Some(crate::cluster::MirrorFault::ReuseDeletedTopicId) {
-            id = source.id;
-        }
+        let mut id =
+            if is_used && !chronik_types::planted!(ReuseDeletedTopicId) { TopicId::ZERO } else { source.id };
         while id == TopicId::ZERO || id == TopicId::METADATA || state.topic(id).is_some() {
             id = TopicId(self.random.id());
         }
         let leader_epoch = epoch_above(source)?;
-        #[cfg(debug_assertions)]
-        let leader_epoch = match self.context.options.mirror_fault {
-            Some(crate::cluster::MirrorFault::KeepLowLeaderEpoch) => LeaderEpoch(0),
-            _ => leader_epoch,
-        };
+        let leader_epoch =
+            if chronik_types::planted!(KeepLowLeaderEpoch) { LeaderEpoch(0) } else { leader_epoch };
         let partitions = assigned
             .into_iter()
             .map(|replicas| Partition { leader_epoch, ..self.assigner.partition(replicas) });

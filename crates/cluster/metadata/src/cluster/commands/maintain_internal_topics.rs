@@ -59,8 +59,9 @@ impl MaintainInternalTopics {
                 steps.push((topic, Step::Delete));
                 continue;
             }
-            #[cfg(debug_assertions)]
-            let missing = missing.filter(|_| options.unguarded_topic != Some(name));
+            let missing = missing.filter(|_| {
+                !(chronik_types::planted!(ExposeCatalog) && name == crate::cluster::REMOTE_LOG_METADATA_TOPIC)
+            });
             steps.extend(missing.map(|(key, value)| (topic, Step::Set { key, value })));
             if row.replication_factor_key.is_some_and(|key| !self.is_broker || options.file.contains_key(key))
             {

@@ -26,8 +26,6 @@ const RULES: Rules = Rules {
     backoff: None,
     is_ordered_by_key: false,
     deferred_max: 1000,
-    #[cfg(debug_assertions)]
-    planted: None,
 };
 
 /// Pauses of 10, 20, 40 and 40 seconds.

@@ -285,11 +285,7 @@ impl Pass {
             Taken::Pending => (self.awaits_remote, visit.read_again) = (true, false),
             Taken::Nothing => visit.read_again = false,
             Taken::Local(offset) => return Ok(Some(offset)),
-            #[cfg(debug_assertions)]
-            Taken::Failed(_)
-                if scan.replicas.cluster.env.planted_fault()
-                    == Some(chronik_runtime::PlantedFault::HideMissingObjects) =>
-            {
+            Taken::Failed(_) if chronik_types::planted!(HideMissingObjects) => {
                 return Err(ErrorCode::UnknownServerError);
             }
             Taken::Failed(code) => visit.answer = FetchedPartition::refused(visit.answer.index, code),

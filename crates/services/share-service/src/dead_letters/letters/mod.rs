@@ -42,8 +42,6 @@ pub(super) struct Form {
     /// Whether each letter gets a batch of its own.
     pub(super) one_by_one: bool,
     pub(super) now: Millis,
-    #[cfg(debug_assertions)]
-    pub(super) planted: Option<chronik_runtime::PlantedFault>,
 }
 
 /// The result of a round.
@@ -209,10 +207,7 @@ impl Maker<'_> {
         if bytes > form.batch_bytes_max {
             assert_eq!(self.open.len(), 1, "a letter that may not fit begins a batch");
             self.open = BatchBuilder::new(Compression::None);
-            let can_shrink = content.is_copy();
-            #[cfg(debug_assertions)]
-            let can_shrink =
-                can_shrink && form.planted != Some(chronik_runtime::PlantedFault::RetryOversizedDeadLetter);
+            let can_shrink = content.is_copy() && !chronik_types::planted!(RetryOversizedDeadLetter);
             if !can_shrink {
                 return Err(Stop(offset, Some(Obstacle::TooLarge { bytes })));
             }

@@ -17,8 +17,6 @@ fn form() -> Form {
         batch_bytes_max: 1000,
         one_by_one: false,
         now: Millis(5),
-        #[cfg(debug_assertions)]
-        planted: None,
     }
 }
 

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use chronik_config::MirrorState;
-use chronik_runtime::PlantedFault;
 use chronik_sim_operator::Shell;
 
 pub use self::script::replay;
@@ -55,8 +54,8 @@ struct Operator {
 ///
 /// # Errors
 /// An invariant is violated, or the clusters do not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let sites = Sites::new(world, planted, [None; 2])?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let sites = Sites::new(world, [None; 2])?;
     operate(&sites, tally, actions::features(world), Operator::work)
 }
 

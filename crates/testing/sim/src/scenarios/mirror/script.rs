@@ -28,7 +28,7 @@ use crate::world::World;
 /// # Errors
 /// A step fails, an invariant is violated, or the clusters do not settle.
 pub fn replay(world: &World, tally: &mut Tally, layouts: [&str; 2], script: &str) -> Result<Vec<String>> {
-    let sites = Sites::new(world, None, layouts.map(Some))?;
+    let sites = Sites::new(world, layouts.map(Some))?;
     super::operate(&sites, tally, "-p 1".to_owned(), |operator| {
         let mut producers = BTreeMap::new();
         for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {

@@ -13,7 +13,6 @@ use chronik_client::peers::Connector;
 use chronik_config::Lookup;
 use chronik_config_loader::validate::validate;
 use chronik_net::url::Body;
-use chronik_runtime::PlantedFault;
 use chronik_runtime::env::Env;
 use chronik_runtime::store::Store;
 use chronik_sim_operator::{Layout, Shell};
@@ -60,7 +59,6 @@ fn build(
     world: &World,
     network: &Network,
     (side, roles): (Side, Option<&str>),
-    planted: Option<PlantedFault>,
     store: &SimStore,
 ) -> Result<Cluster> {
     let roles = roles.or_else(|| world.pick(&LAYOUTS)).context("there are layouts")?;
@@ -75,7 +73,7 @@ fn build(
         votes: roles.votes,
         directory: Uuid::nil(),
     });
-    let plan = Plan { nodes: nodes.collect(), is_dynamic: false, planted, common };
+    let plan = Plan { nodes: nodes.collect(), is_dynamic: false, common };
     let mut cluster = Cluster::on(world, network.clone(), plan)?;
     for node in cluster.nodes.values_mut() {
         node.machine.store = node.plan.is_broker.then(|| store.clone());
@@ -90,16 +88,12 @@ fn build(
 
 impl Sites {
     /// A layout that is not given is drawn.
-    pub(super) fn new(
-        world: &World,
-        planted: Option<PlantedFault>,
-        layouts: [Option<&str>; 2],
-    ) -> Result<Arc<Sites>> {
+    pub(super) fn new(world: &World, layouts: [Option<&str>; 2]) -> Result<Arc<Sites>> {
         let network = Network::new(world);
         let stores = [SimStore::new(world), SimStore::new(world)];
         let clusters = [
-            build(world, &network, (0, layouts[0]), planted, &stores[0])?,
-            build(world, &network, (1, layouts[1]), planted, &stores[1])?,
+            build(world, &network, (0, layouts[0]), &stores[0])?,
+            build(world, &network, (1, layouts[1]), &stores[1])?,
         ];
         let outside = Outside::of(&clusters[0], CLIENTS);
         let history = Shared::default();

@@ -5,7 +5,6 @@ mod platform;
 mod site;
 
 use anyhow::Result;
-use chronik_runtime::PlantedFault;
 use chronik_sim_operator::{Focus, Length, Report, Script};
 
 use self::site::SimSite;
@@ -17,24 +16,24 @@ use crate::world::World;
 ///
 /// # Errors
 /// None: a violation is returned as such.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    Ok(run_drawn(world, planted, tally, Focus::All))
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, tally, Focus::All))
 }
 
 /// Runs a script that is only about pauses, order by key and schedules, and so costs less.
 ///
 /// # Errors
 /// None: a violation is returned as such.
-pub fn run_queues(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    Ok(run_drawn(world, planted, tally, Focus::Queues))
+pub fn run_queues(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, tally, Focus::Queues))
 }
 
 /// Runs a script that is only about the table of one topic, and so costs less.
 ///
 /// # Errors
 /// None: a violation is returned as such.
-pub fn run_tables(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    Ok(run_drawn(world, planted, tally, Focus::Tables))
+pub fn run_tables(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    Ok(run_drawn(world, tally, Focus::Tables))
 }
 
 /// Returns the focus of the scenario with this name, if it is one of these.
@@ -48,21 +47,21 @@ pub fn focus_of(name: &str) -> Option<Focus> {
 }
 
 /// Runs a script: a step on each line, and comments that begin with `#`. The seed decides the timing.
-pub fn replay(text: &str, seed: u64, planted: Option<PlantedFault>, echo: bool) -> Report {
+pub fn replay(text: &str, seed: u64, echo: bool) -> Report {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     journal::begin(echo);
-    run_in(&World::new(seed), planted, Script::Given(lines.map(String::from).collect()))
+    run_in(&World::new(seed), Script::Given(lines.map(String::from).collect()))
 }
 
 /// Returns the shortest script that was found to fail as the seed does.
-pub fn shrink(seed: u64, focus: Focus, planted: Option<PlantedFault>) -> Report {
+pub fn shrink(seed: u64, focus: Focus) -> Report {
     journal::begin(false);
-    let failed = run_in(&World::new(seed), planted, drawn(seed, focus));
-    chronik_sim_operator::shrink(failed, |lines| replay(&lines.join("\n"), seed, planted, false))
+    let failed = run_in(&World::new(seed), drawn(seed, focus));
+    chronik_sim_operator::shrink(failed, |lines| replay(&lines.join("\n"), seed, false))
 }
 
-fn run_drawn(world: &World, planted: Option<PlantedFault>, tally: &mut Tally, focus: Focus) -> Vec<String> {
-    let report = run_in(world, planted, drawn(world.seed(), focus));
+fn run_drawn(world: &World, tally: &mut Tally, focus: Focus) -> Vec<String> {
+    let report = run_in(world, drawn(world.seed(), focus));
     tally.operator = report.coverage;
     report.violation.into_iter().collect()
 }
@@ -73,6 +72,6 @@ fn drawn(seed: u64, focus: Focus) -> Script {
     Script::Drawn { seed, length: Length::Rounds(rounds), focus }
 }
 
-fn run_in(world: &World, planted: Option<PlantedFault>, script: Script) -> Report {
-    chronik_sim_operator::run(script, |layout| Ok(Box::new(SimSite::new(world, layout, planted)?)))
+fn run_in(world: &World, script: Script) -> Report {
+    chronik_sim_operator::run(script, |layout| Ok(Box::new(SimSite::new(world, layout)?)))
 }

@@ -12,7 +12,6 @@ use chronik_client::Address;
 use chronik_config::{Finding, Layers};
 use chronik_config_loader::validate::validate;
 use chronik_log::disk::Disk;
-use chronik_runtime::PlantedFault;
 use chronik_runtime::store::Store;
 use chronik_sim_operator::{LOG_DIRS, Layout, PASSWORD, Site, User};
 use chronik_types::NodeId;
@@ -65,7 +64,7 @@ pub(super) struct SimSite {
 }
 
 impl SimSite {
-    pub(super) fn new(world: &World, layout: &Layout, planted: Option<PlantedFault>) -> Result<SimSite> {
+    pub(super) fn new(world: &World, layout: &Layout) -> Result<SimSite> {
         let users = [User::App, User::Alice].map(|user| format!("user_{}={PASSWORD}", user.name())).join(" ");
         let mut common = layout.file.clone();
         for (key, value) in [
@@ -87,7 +86,7 @@ impl SimSite {
             votes: roles.votes,
             directory: Uuid::from_u128(u128::from(world.bits()) << 64 | u128::from(world.bits() | 1 << 63)),
         });
-        let plan = Plan { nodes: nodes.collect(), is_dynamic: layout.is_dynamic, planted, common };
+        let plan = Plan { nodes: nodes.collect(), is_dynamic: layout.is_dynamic, common };
         let store = SimStore::new(world);
         let tools = Tools::new(build(world, Network::new(world), plan, &store)?);
         let mut site = SimSite { tools, store, skews_ms: BTreeSet::from([0]) };
@@ -126,7 +125,7 @@ impl Site for SimSite {
     fn platform(&self, user: User) -> Arc<dyn Platform> {
         let cluster = self.tools.cluster();
         // Partitions of the network affect the host c1.
-        let machine = Machine::new(if user == User::App { "c1" } else { "c9" }.into(), 0, None);
+        let machine = Machine::new(if user == User::App { "c1" } else { "c9" }.into(), 0);
         let env = SimEnv::new(cluster.network.clone(), cluster.world.clone(), CLIENTS, machine);
         let jaas = format!("x required username={} password={PASSWORD};", user.name());
         let outside = Outside { env, jaas: (user != User::Admin).then(|| jaas.into()) };

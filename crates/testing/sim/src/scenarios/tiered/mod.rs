@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_runtime::PlantedFault;
 
 use self::setup::{DOOMED, LOCAL_BYTES, PREFIX, SWITCHED, Topic};
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
@@ -55,8 +54,8 @@ struct Run {
 ///
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, setup::plan(world, planted))?;
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut cluster = Cluster::new(world, setup::plan(world))?;
     let store = SimStore::new(world);
     let topics = setup::topics(world.seed());
     let mut skews_ms = BTreeMap::new();

@@ -14,7 +14,6 @@ use chronik_admin::restore::{Options, Restore, Target};
 use chronik_admin::{Client, NewTopic, group};
 use chronik_config::TierConfig;
 use chronik_records::batch::{Compression, NewRecord};
-use chronik_runtime::PlantedFault;
 use chronik_tier::bucket::{self, Bucket, Workers};
 
 use super::setup;
@@ -44,8 +43,8 @@ type Records = BTreeMap<Vec<u8>, i64>;
 ///
 /// # Errors
 /// An invariant is violated, the restore keeps failing, or its result is wrong.
-pub fn run(world: &World, planted: Option<PlantedFault>, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut plan = setup::plan(world, planted);
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut plan = setup::plan(world);
     for (key, value) in [("chronik.tier.upload.interval.ms", "1000"), ("offsets.topic.num.partitions", "1")] {
         plan.common.insert(key.to_owned(), value.to_owned());
     }

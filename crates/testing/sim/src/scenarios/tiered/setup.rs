@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use chronik_runtime::PlantedFault;
-
 use crate::clients::produce::{Style, TOPIC};
 use crate::invariants::tiered::Cleanup;
 use crate::plan::Plan;
@@ -89,8 +87,8 @@ pub(super) fn topics(seed: u64) -> [Topic; 3] {
     [ORDERS, OTHERS[first as usize], OTHERS[((first + distance) % count) as usize]]
 }
 
-pub(super) fn plan(world: &World, planted: Option<PlantedFault>) -> Plan {
-    let mut plan = Plan::separate_controller(planted);
+pub(super) fn plan(world: &World) -> Plan {
+    let mut plan = Plan::separate_controller();
     let one_of = |values: &[&'static str]| world.pick(values).unwrap_or_default();
     let settle_ms = (LANDS_MAX + Duration::from_secs(1)).as_millis().to_string();
     let layout: &[(&str, &str)] = match world.below(4) {

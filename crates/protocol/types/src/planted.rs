@@ -1,5 +1,41 @@
-//! Faults that the simulation plants in a node, to check that it detects them. The code that acts on them is
-//! compiled only with debug assertions, so release builds contain none of it.
+//! Deliberate bugs that the simulation switches on, to check that it detects them.
+//!
+//! The code asks with [`planted!`](crate::planted!) at the place of the bug. A simulation runs all of its nodes in one
+//! thread, so the switch belongs to the thread. Without debug assertions the answer is the constant `false`, and the
+//! compiler removes the bug.
+
+use std::cell::Cell;
+
+thread_local! {
+    static PLANTED: Cell<Option<PlantedFault>> = const { Cell::new(None) };
+}
+
+/// Whether the [`PlantedFault`] of this name is switched on.
+#[macro_export]
+macro_rules! planted {
+    ($fault:ident) => {
+        cfg!(debug_assertions) && $crate::planted::current() == Some($crate::planted::PlantedFault::$fault)
+    };
+}
+
+/// Returns the fault that is switched on in this thread.
+pub fn current() -> Option<PlantedFault> {
+    PLANTED.get()
+}
+
+/// Calls `run` with `fault` switched on in this thread.
+pub fn with<T>(fault: Option<PlantedFault>, run: impl FnOnce() -> T) -> T {
+    struct Restore(Option<PlantedFault>);
+
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            PLANTED.set(self.0);
+        }
+    }
+
+    let _restore = Restore(PLANTED.replace(fault));
+    run()
+}
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident,)*) => {
