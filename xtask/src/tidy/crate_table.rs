@@ -1,7 +1,7 @@
 //! Checks the dependencies between crates against the map in docs/design/crates.md.
 //!
 //! A crate may depend only on the crates that its row lists, all of which come earlier in the map, and on
-//! `workspace-hack` and `chronik-codegen`. Tests may also use any crate of an earlier row.
+//! `workspace-hack` and `chronik-codegen`. Tests may also use `fakes`, and any crate of an earlier row.
 
 use anyhow::Result;
 
@@ -78,7 +78,8 @@ fn forbidden(package: &Package, row: &Row<'_>, above: &[Row<'_>]) -> Vec<String>
     let ours = package.dependencies.iter().filter(|dependency| dependency.path.is_some());
     let forbidden = ours.filter(|dependency| {
         let name = short(&dependency.name);
-        let is_for_tests = dependency.kind.is_some() && above.iter().any(|row| row.name == name);
+        let is_for_tests =
+            dependency.kind.is_some() && (name == "fakes" || above.iter().any(|row| row.name == name));
         !(row.allowed.contains(&name) || EVERYWHERE.contains(&name) || is_for_tests)
     });
     forbidden.map(|dependency| format!("{} must not import {}", package.name, dependency.name)).collect()

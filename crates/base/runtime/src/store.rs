@@ -4,16 +4,12 @@
 //! Nothing depends on conditional writes or on the order of a listing. A write that returned an error, or whose future
 //! was dropped, may still take effect later.
 
-mod memory;
-
 use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
 
 use bytes::Bytes;
 use chronik_types::Millis;
-
-pub use self::memory::{Counts, MemoryStore, Operation};
 
 /// The outcome of a request to a store. Dropping the future abandons the request.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, StoreError>> + Send + 'a>>;

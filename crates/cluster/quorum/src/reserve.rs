@@ -83,7 +83,7 @@ pub fn rename_former_files(disk: &dyn Disk, dir: &Path) {
 
 #[cfg(test)]
 mod tests {
-    use chronik_log::disk::memory::MemoryDisk;
+    use chronik_fakes::disk::MemoryDisk;
 
     use super::*;
 

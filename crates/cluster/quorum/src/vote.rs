@@ -46,8 +46,8 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
+    use chronik_fakes::disk::MemoryDisk;
     use chronik_log::disk::Disk;
-    use chronik_log::disk::memory::MemoryDisk;
 
     use super::*;
 

@@ -9,6 +9,9 @@
 //! logs of one disk, with its checkpoints, its [`Journal`] and its lock. A [`FutureLog`] is the copy of a log that
 //! moves to another disk.
 
+#[cfg(test)]
+extern crate self as chronik_log;
+
 mod bounds;
 mod checkpoint;
 mod clean;

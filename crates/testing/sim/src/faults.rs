@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::Result;
-use chronik_log::disk::memory::{Failure, Fault, Operation};
+use chronik_fakes::disk::{Failure, Fault, Operation};
 use chronik_raft::Role;
 use chronik_types::NodeId;
 

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_runtime::store::{MemoryStore, Object, Pending, Store, StoreError, Upload};
+use chronik_fakes::store::MemoryStore;
+use chronik_runtime::store::{Object, Pending, Store, StoreError, Upload};
 use chronik_types::Millis;
 use futures_util::FutureExt;
 

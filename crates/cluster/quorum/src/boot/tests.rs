@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chronik_config::MetadataLogConfig;
-use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
+use chronik_fakes::disk::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::disk::{Disk, Mode};
 use chronik_log::{LogBounds, LogOptions};
 use chronik_metadata::cluster::ClusterOptions;

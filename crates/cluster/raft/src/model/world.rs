@@ -207,7 +207,7 @@ impl World {
             log: node.disk.log_state(),
             has_lost_log: node.disk.has_lost_log && !chronik_types::planted!(TrustDamagedLog),
         };
-        let (mut raft, actions) = Raft::start(now, node.options.clone(), boot);
+        let (raft, actions) = Raft::start(now, node.options.clone(), boot);
         node.raft = Some(raft);
         let snapshot = node.disk.snapshot.filter(|snapshot| snapshot.offset > Offset::ZERO);
         let state = snapshot.map_or(0, |snapshot| self.snapshots[&(snapshot.offset, snapshot.epoch)].state);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::{Layers, NoOverrides, TopicConfig};
-use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
+use chronik_fakes::disk::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::{EpochEnd, Files, Log, LogOptions, Open};
 use chronik_metadata::cluster::Nodes;
 use chronik_records::batch::{

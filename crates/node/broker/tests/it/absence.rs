@@ -8,7 +8,7 @@ use crate::support::records::{batch, fetch_request, produce_request};
 use crate::support::{Client, TestEnv, encode, node_and_tasks};
 use bytes::{Buf, Bytes};
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_metadata::cluster::SUPPORTED_FEATURES;
 use chronik_types::{ErrorCode, NodeId, Offset, TopicId};
 use chronik_wire::Listener;

@@ -2,7 +2,7 @@
 
 use crate::support::records::{create, produce_request};
 use crate::support::{Client, node, requests};
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use chronik_wire::Listener;

@@ -8,7 +8,7 @@ use std::task::{Context, Waker};
 use crate::absence::register_as;
 use crate::support::{Client, TestEnv, encode, node, node_and_tasks, options};
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_metadata::cluster::STEP_PARTITIONS;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::Listener;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{BatchIter, Codec, Compression, Records};
 use chronik_types::{ErrorCode, LeaderEpoch, TopicId};
 use chronik_wire::Listener;

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::support::records::{batch, create, delete_records, fetch, produce, produce_request};
 use crate::support::{Client, node_and_tasks};
+use chronik_fakes::disk::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::disk::Disk;
-use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;
 use chronik_wire::messages::{DeleteTopicsRequest, delete_topics_request};

@@ -8,7 +8,7 @@ use crate::support::{
     transactions,
 };
 use bytes::Bytes;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, TopicId};
 use chronik_wire::Listener;

@@ -10,8 +10,8 @@ use crate::support::records::{
 };
 use crate::support::{Client, TestEnv, encode, node, node_and_tasks, options, start};
 use chronik_broker::{Node, NodeOptions, Unserved};
+use chronik_fakes::disk::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::DirName;
-use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::disk::{Disk, Mode};
 use chronik_raft::Role;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};

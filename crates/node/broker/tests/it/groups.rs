@@ -6,7 +6,7 @@ use std::task::{Context, Waker};
 use crate::support::groups::{self, GROUP};
 use crate::support::{Client, TestEnv, node, node_and_tasks};
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_types::{ErrorCode, NodeId, Offset, TopicId};
 use chronik_wire::client::decode_response;
 use chronik_wire::messages::*;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::administration::api_versions;
 use crate::support::{Client, NOW, TestEnv, node, node_and_tasks, options};
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_log::disk::{Disk, replace_file};
 use chronik_metadata::cluster::{InitialLevels, MetadataVersion};
 use chronik_metadata::records::{Change, UserScramCredentialRecord};

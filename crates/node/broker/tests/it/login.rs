@@ -6,7 +6,7 @@ use crate::support::{Client, TestEnv, encode};
 use bytes::Bytes;
 use chronik_broker::{Identification, Node, NodeOptions, Peer};
 use chronik_config::{Finding, Layers, Occasion, Severity};
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_types::{ErrorCode, Name};
 use chronik_wire::Listener;
 use chronik_wire::messages::*;

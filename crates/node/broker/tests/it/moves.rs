@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use chronik_broker::Node;
-use chronik_log::disk::memory::{Failure, Fault, MemoryDisk, Operation};
+use chronik_fakes::disk::{Failure, Fault, MemoryDisk, Operation};
 use chronik_log::disk::{Disk, Mode};
 use chronik_records::batch::BatchIter;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};

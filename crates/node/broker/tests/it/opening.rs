@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use crate::support::records::{batch, create, fetch, produce};
 use crate::support::{Client, NOW, TestEnv, node, options};
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_log::disk::{Disk, Mode};
 use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::records::{Change, ConfigRecord, FeatureLevelRecord};

@@ -7,7 +7,7 @@ use crate::support::records::{
 };
 use crate::support::{Client, NOW, encode, node, node_and_tasks};
 use bytes::Bytes;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::env::Urgency;
 use chronik_types::{ErrorCode, Offset};

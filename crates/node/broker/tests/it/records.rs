@@ -6,7 +6,7 @@ use crate::support::records::{
     batch, compressed, create, delete_records, fetch, fetch_request, idempotent, produce, produce_request,
 };
 use crate::support::{Client, encode, node, node_and_tasks};
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{Codec, Compression};
 use chronik_runtime::env::Urgency;
 use chronik_types::ErrorCode;

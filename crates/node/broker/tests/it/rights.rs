@@ -7,7 +7,7 @@ use crate::support::records::{
 };
 use crate::support::{Client, TestEnv, node, options, share_state, shares};
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_types::{ErrorCode, NodeId, TopicId};
 use chronik_wire::Listener;
 use chronik_wire::messages::*;

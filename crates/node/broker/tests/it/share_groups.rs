@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;
 use chronik_wire::client::decode_response;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_types::{ErrorCode, TopicId};
 use chronik_wire::Listener;
 

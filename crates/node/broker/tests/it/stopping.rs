@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::support::records::{batch, create, delete_records, fetch, produce};
 use crate::support::{Client, TestEnv, node_and_tasks, options};
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_wire::Listener;
 
 const TOPICS: [&str; 3] = ["one", "three", "two"];

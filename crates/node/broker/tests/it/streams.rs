@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_types::{ErrorCode, Name};
 use chronik_wire::Listener;
 use chronik_wire::messages::streams_group_heartbeat_request::{KeyValue, Subtopology, TopicInfo, Topology};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_runtime::env::PostError;
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;

@@ -7,7 +7,7 @@ use crate::support::transactions::{self, Writer};
 use crate::support::{Client, TestEnv, groups, node_and_tasks, records};
 use bytes::Bytes;
 use chronik_broker::Node;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 use chronik_wire::Listener;
 use chronik_wire::messages::*;

@@ -1,9 +1,12 @@
 //! The disk, as the log sees it: everything that touches files goes through [`Disk`] and [`File`].
 //!
-//! Two implementations: [`real`] on the operating system, [`memory`] in RAM with crashes, torn writes and injected
-//! faults, for tests and the simulation. Nothing is durable until it has been synced: data by [`File::sync_data`],
-//! a directory's entries (creations, renames, removals) by [`Disk::sync_dir`].
+//! [`real`] implements them on the operating system, and `chronik-fakes` in memory. Nothing is durable until it has
+//! been synced: data by [`File::sync_data`], a directory's entries (creations, renames, removals) by
+//! [`Disk::sync_dir`].
 
+// Unit tests compile the traits anew, so the fake must be compiled with them.
+#[cfg(test)]
+#[path = "../../../../testing/fakes/src/disk/mod.rs"]
 pub mod memory;
 pub mod real;
 

@@ -6,7 +6,7 @@
 
 mod world;
 
-use chronik_log::disk::memory::{Failure, Fault};
+use chronik_fakes::disk::{Failure, Fault};
 use proptest::prelude::*;
 use proptest::test_runner::Config;
 use world::{Op, World};

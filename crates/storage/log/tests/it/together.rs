@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_log::disk::{Disk, Mode};
 use chronik_log::{
     CheckpointFile, CheckpointJob, Files, Flush, Folder, Log, LogDir, LogError, LogOptions, OnDamage, Open,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_runtime::store::MemoryStore;
+use chronik_fakes::store::MemoryStore;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, ProducerId, TopicId};
 use futures_util::FutureExt;
 use uuid::Uuid;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use chronik_broker::{CloseReason, Connection, Identification, Node, NodeOptions, Peer, in_force};
 use chronik_config::NodeConfig;
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Post, PostError, Posting, Reading,
     Stage, Task, Urgency,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_log::{
     AbortedTxn, CheckpointFile, Cleaning, Files, Log, LogDir, LogOptions, OffsetMap, Open, Step,
 };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use chronik_log::disk::memory::MemoryDisk;
+use chronik_fakes::disk::MemoryDisk;
 use chronik_log::{
     AbortedTxn, CheckpointFile, Files, Log, LogDir, LogOptions, Open, SyncJob, TimestampQuery,
 };

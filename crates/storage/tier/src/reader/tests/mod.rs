@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_fakes::store::Operation;
 use chronik_log::{AbortedTxn, Located, SegmentIndexes};
 use chronik_records::batch::{BatchBuilder, Compression, Header};
 use chronik_runtime::env::Env;
-use chronik_runtime::store::Operation;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId, TopicId};
 use futures_util::future::{join, join_all, select};

@@ -10,10 +10,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_fakes::store::MemoryStore;
 use chronik_log::{AbortedTxn, SegmentIndexes};
 use chronik_records::batch::{BatchBuilder, Compression, Entries, NewRecord};
 use chronik_runtime::env::{Blocking, Connecting, Destination, Env, OwnedTask, Task, Urgency};
-use chronik_runtime::store::{MemoryStore, Object, Pending, Store, Upload};
+use chronik_runtime::store::{Object, Pending, Store, Upload};
 use chronik_runtime::tasks::Tasks;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
 use futures_util::future::BoxFuture;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use chronik_broker::Node;
-use chronik_log::disk::memory::Counts;
+use chronik_fakes::disk::Counts;
 use chronik_metadata::cluster::{ClusterState, Partition};
 use chronik_types::NodeId;
 use uuid::Uuid;

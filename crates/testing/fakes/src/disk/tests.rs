@@ -67,7 +67,7 @@ fn a_full_disk_takes_what_fits() {
     disk.set_capacity(5);
     let file = disk.open(Path::new("/f"), Mode::Create).unwrap();
     let error = file.write_all_at(&mut [IoSlice::new(b"12"), IoSlice::new(b"345678")], 0).unwrap_err();
-    assert!(super::super::is_full(&error));
+    assert!(chronik_log::disk::is_full(&error));
     assert_eq!(disk.content(Path::new("/f")).unwrap(), b"12345");
     file.set_len(2).unwrap();
     assert_eq!(disk.space(Path::new("/")).unwrap().available_bytes, 3);

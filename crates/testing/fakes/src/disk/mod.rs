@@ -13,10 +13,10 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_log::disk::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp};
 use foldhash::quality::FixedState;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp};
 use dice::Rng;
 use fault::Faults;
 pub use fault::{Failure, Fault, Operation};

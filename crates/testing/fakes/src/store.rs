@@ -8,11 +8,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use chronik_runtime::store::{Object, Pending, Store, StoreError, Upload};
+use chronik_runtime::wait::Wait;
 use chronik_types::Millis;
 use parking_lot::Mutex;
-
-use super::{Object, Pending, Store, StoreError, Upload};
-use crate::wait::Wait;
 
 /// How many reads [`MemoryStore::take_gets`] remembers.
 const GETS_MAX: usize = 1024;

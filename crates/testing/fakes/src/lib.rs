@@ -1,0 +1,4 @@
+//! A disk and an object store in memory, with injected faults. Only tests and the simulation depend on this crate.
+
+pub mod disk;
+pub mod store;
