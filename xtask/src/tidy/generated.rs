@@ -9,6 +9,7 @@ use crate::repo::Repo;
 /// Each generated page, and the source file whose test keeps it up to date.
 const PAGES: &[(&str, &str)] = &[
     ("docs/reference/apis.md", "crates/node/chronik/src/pages.rs"),
+    ("docs/reference/calls.md", "crates/protocol/calls/src/reference.rs"),
     ("docs/reference/levels.md", "crates/node/chronik/src/pages.rs"),
     ("docs/reference/commands.md", "crates/node/chronik/src/pages.rs"),
     ("docs/reference/configuration.md", "crates/base/config/tests/it/reference.rs"),

@@ -1,7 +1,10 @@
 //! Events for the audit log: changes to the cluster, logins, and refusals.
 
-use std::fmt::Display;
+use std::fmt::{self, Display, Write};
 use std::net::IpAddr;
+
+/// The most bytes of a text in an entry. Clients choose many of them.
+const TEXT_BYTES_MAX: usize = 1024;
 
 /// One entry of the audit log.
 pub struct AuditEvent<'a> {
@@ -9,7 +12,7 @@ pub struct AuditEvent<'a> {
     pub principal: Option<&'a dyn Display>,
     /// The client's IP address.
     pub address: IpAddr,
-    /// The name of the requested API.
+    /// The name of the requested API or call.
     pub api: &'static str,
     /// The result of the attempt.
     pub outcome: Outcome<'a>,
@@ -47,4 +50,23 @@ pub struct AuditedAction<'a> {
     pub resource: &'a dyn Display,
     /// The resource's name.
     pub name: &'a str,
+    /// What a call is to change.
+    pub detail: Option<&'a dyn Display>,
+}
+
+/// Returns a text for the log or the audit log. A long one is cut, and ends in three dots.
+pub fn bounded(text: &dyn Display) -> String {
+    struct Bounded(String);
+    impl Write for Bounded {
+        fn write_str(&mut self, part: &str) -> fmt::Result {
+            let fitting = part.floor_char_boundary(TEXT_BYTES_MAX - self.0.len());
+            self.0.push_str(&part[..fitting]);
+            if fitting < part.len() { Err(fmt::Error) } else { Ok(()) }
+        }
+    }
+    let mut out = Bounded(String::new());
+    if write!(out, "{text}").is_err() {
+        out.0.push_str("...");
+    }
+    out.0
 }

@@ -34,6 +34,8 @@ pub struct Requests {
     /// The number of `NONE` error codes in responses, indexed like the API table.
     successes: Vec<AtomicU64>,
     errors: Mutex<BTreeMap<(ApiKey, i16), u64>>,
+    /// The number of Chronik's own calls, by name and error code.
+    calls: Mutex<BTreeMap<(&'static str, i16), u64>>,
 }
 
 /// The latency histogram of one kind of request. Its buckets are allocated on first use.
@@ -58,6 +60,7 @@ impl Default for Requests {
             of_replicas: Times::default(),
             successes: APIS.iter().map(|_| AtomicU64::default()).collect(),
             errors: Mutex::default(),
+            calls: Mutex::default(),
         }
     }
 }
@@ -93,6 +96,11 @@ impl Requests {
         }
     }
 
+    /// Counts one of Chronik's own calls, which was answered with `code`.
+    pub fn count_call(&self, name: &'static str, code: ErrorCode) {
+        *self.calls.lock().entry((name, code.known().code())).or_default() += 1;
+    }
+
     /// Returns the latency histogram of each API, by name.
     pub fn times(&self) -> impl Iterator<Item = (&'static str, Counts)> {
         APIS.iter().zip(&self.times).map(|(api, times)| (api.name, times.counts()))
@@ -126,6 +134,11 @@ impl Requests {
         let mut family = Family::new(page, "chronik_request_errors_total", "Error codes in answers, by API");
         for (api, error, count) in self.errors().into_iter().filter(|(_, error, _)| !error.is_none()) {
             family.sample(&[("api", &api), ("error", &error.name())], count);
+        }
+        let mut family =
+            Family::new(page, "chronik_calls_total", "Chronik's own calls, by name and error code");
+        for ((call, code), count) in &*self.calls.lock() {
+            family.sample(&[("call", call), ("error", &ErrorCode::from_code(*code).name())], *count);
         }
     }
 }

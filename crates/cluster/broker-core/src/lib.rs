@@ -5,6 +5,7 @@
 //! nothing here reads a clock, spawns a thread or depends on tokio.
 
 mod boot;
+pub mod calls;
 pub mod cluster;
 pub mod controller;
 pub mod coordinators;

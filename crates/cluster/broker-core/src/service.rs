@@ -12,6 +12,7 @@ use chronik_runtime::wait::{unless, until};
 use chronik_types::{LeaderEpoch, Name, NodeId, PartitionIndex, TopicId};
 use futures_util::future::BoxFuture;
 
+use crate::calls::Handlers;
 use crate::cluster::Cluster;
 use crate::supervisor::Plan;
 
@@ -26,6 +27,9 @@ pub trait Service: Send + Sync {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(ready(()))
     }
+
+    /// Adds a handler for each of its rows in the table of calls.
+    fn calls(self: Arc<Self>, _handlers: &mut Handlers) {}
 
     /// Updates its gauges for a scrape, and returns its own part of the metrics page.
     fn metrics(&self) -> Page;

@@ -264,7 +264,8 @@ fn covers(acl: &Acl, wanted: Operation) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use chronik_metadata::cluster::chronik_incarnation;
+    use chronik_metadata::cluster::CHRONIK_FEATURE;
+    use chronik_metadata::records::FeatureRangeRecord;
     use chronik_metadata::records::{AccessControlEntryRecord, Change, RegisterBrokerRecord};
     use uuid::Uuid;
 
@@ -408,13 +409,13 @@ mod tests {
         // During a takeover, writes follow Kafka's rule.
         let taking_over = AuthorizerConfig { has_other_registry: true, ..rules.clone() };
         assert!(verdict(&taking_over, &state, "all", Write, "_schemas").is_allowed);
-        for (incarnation_id, may_write) in [(Uuid::from_u128(4 << 76), true), (chronik_incarnation(7), false)]
-        {
-            state.apply(&Change::new(RegisterBrokerRecord {
-                incarnation_id,
-                fenced: false,
-                ..Default::default()
-            }));
+        let chronik = FeatureRangeRecord {
+            name: CHRONIK_FEATURE.name.into(),
+            max_supported_version: 1,
+            ..Default::default()
+        };
+        for (features, may_write) in [(Vec::new(), true), (vec![chronik], false)] {
+            state.apply(&Change::new(RegisterBrokerRecord { features, fenced: false, ..Default::default() }));
             assert_eq!(is_allowed(&state, "all", Write, CATALOG), may_write);
             assert!(!is_allowed(&state, "all", Delete, CATALOG));
         }

@@ -273,8 +273,7 @@ impl Connection {
         if let Some(login) = login {
             login.check(header.api, self.shared.cluster.env.elapsed()).map_err(CloseReason::Closed)?;
         }
-        let is_for_registry = header.api == ApiKey::Envelope && self.shared.registry.is_some();
-        if !header.api.info().listeners.contains(&self.client.peer.listener) && !is_for_registry {
+        if !header.api.info().listeners.contains(&self.client.peer.listener) {
             return Err(DecodeError::UnknownApi { key: header.api.key() }.into());
         }
         if self.shared.cluster.health.is_suspended() && self.client.peer.listener == Listener::Broker {
@@ -311,7 +310,9 @@ impl Connection {
             context.charge_bytes(arrived.bytes);
             self.throttle_for(throttle.duration(), cx);
         }
-        let mut started = match arrived.whole.filter(|_| !loggers::alters_only_log_levels(&arrived.request)) {
+        let is_local =
+            |request| loggers::alters_only_log_levels(request) || forward::is_call_to_broker(request);
+        let mut started = match arrived.whole.filter(|_| !is_local(&arrived.request)) {
             _ if node_configs::are_altered(&arrived.request) => node_configs::start(context, arrived.request),
             Some(whole) => forward::start(context, whole),
             None => context.start(arrived.request),

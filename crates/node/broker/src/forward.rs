@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_calls::{AnsweredBy, Refusal, Row};
 use chronik_client::peers::Purpose;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::ErrorCode;
 use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use chronik_wire::{ApiKey, Listener, RequestHeader, Response, decode_request, throttle_time};
+use chronik_wire::{ApiKey, Listener, Request, RequestHeader, Response, decode_request, throttle_time};
 use futures_util::future::{Either, select};
 
 use crate::client::Client;
@@ -30,8 +31,17 @@ const BACKOFF: Duration = Duration::from_millis(20);
 /// Whether the request in `frame` came to a broker listener, for an API that is forwarded to the controller.
 pub(crate) fn may_forward(client: &Client, frame: &[u8]) -> bool {
     let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
-    client.peer.listener == Listener::Broker
-        && key.and_then(ApiKey::from_key).is_some_and(|api| api.info().is_forwarded)
+    client.peer.listener == Listener::Broker && key.and_then(ApiKey::from_key).is_some_and(can_be_forwarded)
+}
+
+pub(crate) fn can_be_forwarded(api: ApiKey) -> bool {
+    api.info().is_forwarded || api == ApiKey::ChronikCall
+}
+
+/// Whether a request is one of Chronik's own calls, and not one that the controller answers.
+pub(crate) fn is_call_to_broker(request: &Request) -> bool {
+    let Request::ChronikCall(request) = request else { return false };
+    Row::named(&request.call).is_none_or(|row| row.answered_by != AnsweredBy::Controller)
 }
 
 /// Starts handling a request on the active controller, local or remote. `frame` is the whole request without its size
@@ -82,6 +92,14 @@ async fn forward(context: &RequestContext, frame: Bytes) -> Reply {
                 return reply;
             }
         } else if let Some(to) = leadership.address {
+            let runs_kafka = || cluster.image().state.nodes_below(1).any(|id| id == to.id);
+            if context.header.api == ApiKey::ChronikCall && runs_kafka() {
+                let message =
+                    format!("node {}, the active controller, runs Kafka; first move it to Chronik", to.id);
+                return Reply::Response(Response::ChronikCall(
+                    Refusal::new(ErrorCode::UnsupportedVersion, message).into(),
+                ));
+            }
             let envelope = context.envelope(frame.clone());
             let channel = cluster.peers.channel(&to.host, to.port, Purpose::Forwarding);
             let answer = channel.ask(FORWARD_MAX, move |_| envelope);

@@ -8,7 +8,7 @@ use chronik_metadata::cluster::{METADATA_VERSION, MetadataVersion, SUPPORTED_FEA
 use chronik_metadata::records::RECORD_TYPES;
 use chronik_records::internal::{group, share_state, transaction};
 use chronik_types::ErrorCode;
-use chronik_wire::api::{APIS, Listener};
+use chronik_wire::api::{APIS, ApiKey, Listener};
 use clap::Command;
 use expect_test::expect_file;
 
@@ -56,9 +56,9 @@ fn the_page_of_apis_is_fresh() {
         format!("# APIs\n\nGenerated from the table in `crates/protocol/wire/src/api.rs` {GENERATED}\n");
     page +=
         "\nApiVersions advertises these, and all of them are implemented. The newest version of each is\n";
-    page += "Apache Kafka 4.4.0's.\n\n";
+    page += "Apache Kafka 4.4.0's. [Chronik's own calls](calls.md) have one more key.\n\n";
     page += "| Key | API | Versions | Flexible from | Listeners |\n| --- | --- | --- | --- | --- |\n";
-    for api in APIS {
+    for api in APIS.iter().filter(|api| api.key != ApiKey::ChronikCall) {
         let listeners = api.listeners.iter().map(|listener| match listener {
             Listener::Broker => "broker",
             Listener::Controller => "controller",

@@ -402,6 +402,9 @@ apis! {
         => messages::StreamsGroupTopologyDescriptionUpdateResponse;
     UnregisterController = 94, 0..=0, [Broker, Controller] forwarded (Alter),
         messages::UnregisterControllerRequest => messages::UnregisterControllerResponse;
+    // Not Kafka's. Each call has its own rights, and says whether it is forwarded.
+    ChronikCall = 24000, 0..=0, [Broker, Controller],
+        messages::ChronikCallRequest => messages::ChronikCallResponse;
 }
 
 impl ApiKey {
@@ -514,7 +517,7 @@ mod tests {
     fn versions_and_listeners_are_kafkas() {
         // Written by clients/programs/java/Inventory.java.
         let table = include_str!("../tests/fixtures/table.txt").replace('\t', " ");
-        for api in APIS {
+        for api in APIS.iter().filter(|api| api.key != ApiKey::ChronikCall) {
             let listeners: String = [(Listener::Broker, " broker"), (Listener::Controller, " controller")]
                 .iter()
                 .filter_map(|(listener, name)| api.listeners.contains(listener).then_some(*name))

@@ -14,6 +14,9 @@ use crate::out::Outgoing;
 /// The version of the ApiVersions request that opens a connection. Every Kafka since 2.4 has it.
 pub const NEGOTIATION_VERSION: i16 = 3;
 
+/// The software name in that request. A node announces ChronikCall only to a client that gives this name.
+pub const SOFTWARE_NAME: &str = "chronik";
+
 /// The oldest and newest version that a peer offers of each API, by key.
 #[derive(Clone, Debug, Default)]
 pub struct PeerVersions(BTreeMap<i16, (i16, i16)>);
@@ -57,7 +60,7 @@ impl FromIterator<ApiVersion> for PeerVersions {
 /// ApiVersions with this program's name and version. Every live node answers it, whatever its state.
 pub fn api_versions_request() -> ApiVersionsRequest {
     ApiVersionsRequest {
-        client_software_name: "chronik".into(),
+        client_software_name: SOFTWARE_NAME.into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..Default::default()
     }

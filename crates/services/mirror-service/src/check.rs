@@ -11,7 +11,7 @@ use chronik_client::peers::Channel;
 use chronik_config::{MirrorConfig, Scope, Source as ConfigSource, find};
 use chronik_metadata::acl::WILDCARD_PRINCIPAL;
 use chronik_metadata::cluster::{ClusterState, ConfigResource};
-use chronik_metadata::mirror::{Finding, Report, SourceTopic};
+use chronik_metadata::mirror::{Finding, Report, SourceTopic, was_deleted};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::unless;
 use chronik_types::acl::Operation;
@@ -244,7 +244,7 @@ impl Check<'_> {
             unread.map(|topic| &topic.name),
             "Allow the mirror's login DescribeConfigs on them, or give cleanup.policy and the others with --topic-config.",
         );
-        let deleted = topics.iter().filter(|topic| topic.id != TopicId::ZERO && topic.was_deleted(state));
+        let deleted = topics.iter().filter(|topic| topic.id != TopicId::ZERO && was_deleted(topic, state));
         let remedy = "Restart their clients when those move here.";
         self.name(
             false,

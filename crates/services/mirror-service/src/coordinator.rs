@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_calls::{
+    AdvanceMirrorState, DescribeMirrors, FollowSourceTopics, RewindMirrorOffsets, StartMatchingTopics,
+};
 use chronik_config::MirrorState;
-use chronik_metadata::mirror::{self, Action, PartitionStatus, Query, Refusal, SourceTopic, Status, Survey};
+use chronik_metadata::mirror::{self, PartitionStatus, Refusal, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
 use chronik_types::{Name, NodeId};
 use futures_util::future::{join_all, join4};
@@ -79,10 +82,12 @@ async fn follow_once(
         topics.into_iter().partition(|topic| is_known(&topic.name));
     followed.retain(|name, _| is_known(name));
     changed.retain(|topic| followed.get(&topic.name) != Some(topic));
-    new.retain(|topic| !topic.was_deleted(state));
+    new.retain(|topic| !mirror::was_deleted(topic, state));
     let mut refusals = Vec::new();
     for part in in_parts(&changed) {
-        let refused = mirror.change(Action::Follow(part.to_vec())).await?;
+        let refused = mirror
+            .change(FollowSourceTopics { mirror: mirror.name.to_string(), topics: part.to_vec() })
+            .await?;
         let accepted = part
             .iter()
             .filter(|topic| refused.iter().all(|one| !one.topic.is_empty() && one.topic != topic.name));
@@ -91,7 +96,8 @@ async fn follow_once(
     }
     for part in in_parts(&new) {
         let survey = Survey { cluster_id: cluster_id.clone(), topics: part.to_vec() };
-        refusals.extend(mirror.change(Action::StartMatching(survey)).await?);
+        refusals
+            .extend(mirror.change(StartMatchingTopics { mirror: mirror.name.to_string(), survey }).await?);
     }
     describe(&refusals)
 }
@@ -133,7 +139,7 @@ async fn end_recoveries(mirror: &Mirror) {
             let done = partitions.into_iter().filter(|(_, all)| all.iter().all(is_done));
             let done: Vec<Name> = done.map(|(topic, _)| topic).collect();
             let topics = done.iter().map(ToString::to_string).collect();
-            let rewind = Query::Rewind { mirror: mirror.name.to_string(), topics };
+            let rewind = RewindMirrorOffsets { mirror: mirror.name.to_string(), topics };
             if !done.is_empty() && mirror.ask_all(&rewind).await.is_ok() {
                 for topic in done {
                     let _ = mirror.step(&[topic], MirrorState::Mirroring).await;
@@ -153,8 +159,10 @@ impl Mirror {
     /// Has the controller change the state of topics, if this broker is their steward.
     pub(crate) async fn set(&self, topics: &[Name], state: MirrorState) -> Result<(), String> {
         let topics = topics.iter().map(ToString::to_string).collect();
-        let steward = Some(self.cluster().node_id().0);
-        describe(&self.change(Action::Set { topics, state, steward }).await?)
+        let broker = self.cluster().node_id();
+        let call =
+            AdvanceMirrorState { mirror: self.name.to_string(), topics, state: state.to_string(), broker };
+        describe(&self.change(call).await?)
     }
 
     /// Like [`Mirror::set`], but also waits until this broker has seen the change.
@@ -181,11 +189,11 @@ impl Mirror {
         leaders.sort_unstable();
         leaders.dedup();
         leaders.retain(|leader| *leader != NodeId::NONE);
-        let query = Query::Status {
+        let query = DescribeMirrors {
             mirror: Some(self.name.to_string()),
             topics: Some(topics.iter().map(ToString::to_string).collect()),
         };
-        for answer in join_all(leaders.iter().map(|leader| self.ask::<Vec<Status>>(*leader, &query))).await {
+        for answer in join_all(leaders.iter().map(|leader| self.ask(*leader, &query))).await {
             for one in answer?.into_iter().flat_map(|status| status.partitions) {
                 if let Some(place) =
                     all.get_mut(&*one.topic).and_then(|all| all.get_mut(one.partition as usize))

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_calls::FinishMirrorCutover;
 use chronik_client::Error;
 use chronik_client::fetch::Read;
 use chronik_client::offsets::{DEBUGGING_REPLICA, LATEST, Lookup};
@@ -17,7 +18,6 @@ use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
 use chronik_config::{AlterOp, MirrorState, Source as ConfigSource};
 use chronik_metadata::cluster::{ConfigResource, ResourceKind};
-use chronik_metadata::mirror::Query;
 use chronik_runtime::wait::unless;
 use chronik_types::{ErrorCode, Name, Offset, PartitionIndex};
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResult;
@@ -376,7 +376,7 @@ impl Cutover<'_> {
     /// Has every broker copy the offsets and the transactional ids that it coordinates.
     async fn finish(&self) -> Result<(), String> {
         let topics = self.topics.iter().map(ToString::to_string).collect();
-        self.mirror.ask_all(&Query::Finish { mirror: self.mirror.name.to_string(), topics }).await
+        self.mirror.ask_all(&FinishMirrorCutover { mirror: self.mirror.name.to_string(), topics }).await
     }
 
     /// Sets the source's settings, and waits until every leader there reports the limit. The controller first confirms that the
@@ -471,11 +471,7 @@ impl Cutover<'_> {
                 resource_name: topic.clone(),
                 configs: settings(topic).into_iter().map(set).collect(),
             });
-        let request = IncrementalAlterConfigsRequest {
-            resources: resources.collect(),
-            validate_only,
-            ..Default::default()
-        };
+        let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only };
         match channel.request(i16::MAX, TIMEOUT, request).await {
             Err(error) if error.code() == ErrorCode::UnsupportedVersion => {}
             response => {

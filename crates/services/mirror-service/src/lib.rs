@@ -10,6 +10,7 @@
 //!
 //! Without a mirror, the only work is to look at each change of the settings.
 
+mod calls;
 mod check;
 mod coordinator;
 mod copy;
@@ -27,6 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::supervisor::{Kind, Part, Plan};
 use chronik_broker_core::{ImageChange, Service};
@@ -60,6 +62,10 @@ impl Service for Mirrors {
         for task in self.tasks() {
             task.follow(View { image: Arc::clone(&change.image), ..task.mirror().view() });
         }
+    }
+
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        calls::add_handlers(&self, handlers);
     }
 
     fn metrics(&self) -> Page {

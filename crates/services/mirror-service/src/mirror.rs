@@ -4,22 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::cluster::{Cluster, ControllerRequest};
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::supervisor::{Context, Monitor, Problem};
+use chronik_calls::Call;
+use chronik_calls::mirror::Refusal;
 use chronik_client::peers::Purpose;
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_metadata::image::MetadataImage;
-use chronik_metadata::mirror::{self, Action, Change, Query, Refusal};
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Counter;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, until};
 use chronik_types::{Name, NodeId};
-use chronik_wire::messages::{DescribeLogDirsRequest, IncrementalAlterConfigsRequest};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
 
 use crate::followed::Followed;
 use crate::source::Source;
@@ -121,36 +120,30 @@ impl Mirror {
     }
 
     /// Asks the controller for a change. Returns the topics for which it is refused.
-    pub(crate) async fn change(&self, action: Action) -> Result<Vec<Refusal>, String> {
-        let mirror_change = mirror::encode(&Change { mirror: self.name.to_string(), action });
-        let request = IncrementalAlterConfigsRequest { mirror_change, ..Default::default() };
-        let response = self.cluster().ask_controller(Purpose::Forwarding, TIMEOUT, request).await;
-        match response.map(|response| (response.mirror_error_code, response.mirror_refusals)) {
-            Ok((code, refusals)) if code.is_none() => mirror::decode(&refusals),
-            Ok((code, _)) | Err(code) => Err(format!("the controller answers {code}")),
-        }
+    pub(crate) async fn change<C>(&self, call: C) -> Result<Vec<Refusal>, String>
+    where
+        C: Call<Answer = Vec<Refusal>> + ControllerRequest,
+    {
+        let reply = self.cluster().ask_controller(Purpose::Forwarding, TIMEOUT, call).await;
+        let answer = reply.map_or_else(|code| Err(code.into()), |reply| reply.result);
+        answer.map_err(|refusal| format!("the controller answers {refusal}"))
     }
 
     /// Has every broker that is not fenced carry out a step.
-    pub(crate) async fn ask_all(&self, query: &Query) -> Result<(), String> {
+    pub(crate) async fn ask_all(&self, call: &impl Call<Answer = ()>) -> Result<(), String> {
         let image = self.view().image;
         let brokers = image.state.brokers().filter(|broker| !broker.fenced);
-        join_all(brokers.map(|broker| self.ask::<()>(broker.id, query))).await.into_iter().collect()
+        join_all(brokers.map(|broker| self.ask(broker.id, call))).await.into_iter().collect()
     }
 
     /// Asks a broker of this cluster.
-    pub(crate) async fn ask<T: DeserializeOwned>(&self, broker: NodeId, query: &Query) -> Result<T, String> {
-        // A connection's answers keep their order, and the other queries wait for statuses.
-        let user = if matches!(query, Query::Status { .. }) { "mirror-status" } else { "mirror-steward" };
+    pub(crate) async fn ask<C: Call>(&self, broker: NodeId, call: &C) -> Result<C::Answer, String> {
+        // A connection's answers keep their order, and the changes wait for statuses.
+        let user = if C::ROW.is_change { "mirror-steward" } else { "mirror-status" };
         let channel = self.cluster().channel_to(broker, Purpose::TopicRequests(user));
         let channel = channel.ok_or_else(|| format!("broker {broker} has no address"))?;
-        let request = DescribeLogDirsRequest { mirror_query: mirror::encode(query), ..Default::default() };
-        let response =
-            channel.request(i16::MAX, TIMEOUT, request).await.map_err(|error| error.to_string())?;
-        if !response.error_code.is_none() {
-            return Err(format!("broker {broker} answers {}", response.error_code));
-        }
-        mirror::decode::<Result<T, String>>(&response.mirror_reply)?
-            .map_err(|error| format!("broker {broker}: {error}"))
+        let reply =
+            channel.request(i16::MAX, TIMEOUT, call.clone()).await.map_err(|error| error.to_string())?;
+        reply.result.map_err(|refusal| format!("broker {broker}: {refusal}"))
     }
 }

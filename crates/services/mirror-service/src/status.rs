@@ -1,64 +1,17 @@
-//! What a broker tells about its mirrors: the answers to [`Query`], and the metrics.
+//! What a broker tells about its mirrors: their status, and the metrics.
 
 use std::fmt::Display;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use chronik_metadata::mirror::{self, PartitionStatus, Query, Status, Survey};
+use chronik_calls::mirror::{PartitionStatus, Status};
 use chronik_runtime::metrics::{Family, Page};
 use chronik_types::Name;
 
-use crate::check::check;
 use crate::mirror::Mirror;
-use crate::source::explain;
-use crate::survey::{is_named, note_empty, survey};
-use crate::{Mirrors, follow};
-
-impl Mirrors {
-    /// Answers an encoded [`Query`]. `may_dial` says whether the client may have this broker use a mirror's login.
-    pub async fn answer(&self, query: &[u8], may_dial: bool) -> Bytes {
-        let refusal = |message: String| mirror::encode(&Err::<(), _>(message));
-        match mirror::decode(query) {
-            Err(message) => refusal(message),
-            Ok(Query::Status { mirror, topics }) => {
-                let wanted = self
-                    .all()
-                    .into_iter()
-                    .filter(|one| mirror.as_deref().is_none_or(|name| *one.name == *name));
-                mirror::encode(&Ok::<Vec<_>, ()>(wanted.map(|one| one.status(topics.as_deref())).collect()))
-            }
-            Ok(_) if !may_dial => {
-                refusal("Reaching a mirror's source needs Alter on the cluster.".to_owned())
-            }
-            Ok(Query::Survey { mirror, topics }) => {
-                mirror::encode(&Box::pin(self.survey(&mirror, &topics)).await)
-            }
-            Ok(Query::Check { mirror, settings, topics }) => {
-                mirror::encode(&Box::pin(check(&self.coordinators.cluster, &mirror, settings, &topics)).await)
-            }
-            Ok(Query::Finish { mirror, topics }) => {
-                let finish = async { follow::finish(&*self.named(&mirror)?, &names(&topics)).await };
-                mirror::encode(&Box::pin(finish).await)
-            }
-            Ok(Query::Rewind { mirror, topics }) => {
-                let rewind = async { follow::rewind(&*self.named(&mirror)?, &names(&topics)).await };
-                mirror::encode(&Box::pin(rewind).await)
-            }
-        }
-    }
-
-    async fn survey(&self, mirror: &str, patterns: &[String]) -> Result<Survey, String> {
-        let mirror = self.named(mirror)?;
-        let found = survey(&mirror.source, None, |name| is_named(patterns, name)).await;
-        let mut found = found.map_err(|error| explain(&error))?;
-        note_empty(mirror.cluster(), &mut found).await;
-        Ok(found)
-    }
-}
 
 impl Mirror {
     /// Describes the mirror's work on this broker, for these topics or for all.
-    fn status(&self, topics: Option<&[String]>) -> Status {
+    pub(crate) fn status(&self, topics: Option<&[String]>) -> Status {
         let view = self.view();
         let now = self.env().now();
         let names = topics.map_or_else(|| view.topics.keys().cloned().collect(), names);
@@ -104,7 +57,7 @@ impl Mirror {
     }
 }
 
-fn names(topics: &[String]) -> Vec<Name> {
+pub(crate) fn names(topics: &[String]) -> Vec<Name> {
     topics.iter().map(|name| Name::from(&**name)).collect()
 }
 

@@ -35,7 +35,6 @@ use chronik_runtime::wait::Changes;
 use chronik_runtime::writers::Writers;
 use chronik_schema::Schema;
 use chronik_types::{Offset, PartitionIndex, TopicId};
-use chronik_wire::messages::EnvelopeRequest;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
@@ -46,8 +45,8 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The client on whose behalf a request is decided.
 pub trait Requester: Access + Compute + Send + Sync {
-    /// Wraps a forwarded request, together with the client's principal and address.
-    fn envelope(&self, data: Bytes) -> EnvelopeRequest;
+    /// Returns the client's principal and address, encoded for a forwarded request.
+    fn identity(&self) -> (Bytes, Bytes);
 
     /// Returns whose turn the request takes.
     fn party(&self) -> Party;

@@ -3,29 +3,25 @@
 //! The append is fenced by the leader epoch and by the log's end offset at the decision. So the records
 //! follow exactly the state that they were decided on, or are not appended at all, and no id is given twice.
 //!
-//! Another broker forwards the request in an Envelope (KIP-590) over the inter-broker listener, which carries
-//! the client's principal. That use is not announced in ApiVersions, since Kafka's brokers lack it.
+//! Another broker forwards the request in the call WriteRegistry, which carries the client's principal.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
-use chronik_client::peers::{Encoded, Purpose};
+use chronik_calls::{Refusal, RegistryOutcome, WriteRegistry};
+use chronik_client::peers::Purpose;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_registry::api::{Request, Response};
 use chronik_registry::{Code, Error, Record};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_types::{ErrorCode, Millis, NodeId, Offset, TopicId};
-use chronik_wire::client::{decode_response, encode_request};
-use chronik_wire::messages::EnvelopeRequest;
 use futures_util::future::BoxFuture;
 
 use super::{PARTITION, Registry, RegistryAnswer, Requester, TIMEOUT};
 
 const BACKOFF: Duration = Duration::from_millis(20);
-/// In a forwarded answer, the status that stands for [`RegistryAnswer::Forward`].
-const FORWARD: u16 = 0;
 
 /// Why an attempt has no answer.
 enum Failure {
@@ -175,12 +171,15 @@ impl Registry {
     ) -> Result<Decided, Failure> {
         let channel = self.cluster.channel_to(leader, Purpose::TopicRequests("registry-writes"));
         let channel = channel.ok_or_else(|| self.refused(ErrorCode::LeaderNotAvailable))?;
-        let head = format!("{} {}\n", request.method(), request.target());
-        let envelope = requester.envelope([head.as_bytes(), request.body()].concat().into());
-        let client_id = Arc::clone(channel.client_id());
-        let call = channel.call(2 * TIMEOUT, move |_, correlation_id| {
-            Ok(Encoded { version: 0, frame: encode_request(0, correlation_id, &client_id, &envelope)? })
-        });
+        let (principal, address) = requester.identity();
+        let call = WriteRegistry {
+            principal,
+            address,
+            method: request.method().to_owned(),
+            target: request.target().to_owned(),
+            body: Bytes::copy_from_slice(request.body()),
+        };
+        let call = channel.ask(2 * TIMEOUT, |_| call);
         let in_doubt = |why: &dyn std::fmt::Display| {
             Failure::InDoubt(Code::Forwarding.with(format!(
                 "Broker {leader}, which leads {}, did not answer, so the write may have taken effect or not: {why}. \
@@ -190,49 +189,39 @@ impl Registry {
         };
         let answer = self.client.unless_leader_changes(topic, PARTITION, call).await;
         let answer = answer.ok_or_else(|| in_doubt(&"it was replaced"))?.map_err(|error| in_doubt(&error))?;
-        let (_, response) =
-            decode_response::<EnvelopeRequest>(0, answer.frame).map_err(|error| in_doubt(&error))?;
-        match response.error_code {
-            ErrorCode::None => {
-                read_answer(response.response_data.unwrap_or_default()).ok_or_else(|| in_doubt(&"no answer"))
+        match answer.result {
+            Ok((RegistryOutcome::Response { status, body }, end)) => {
+                Ok((RegistryAnswer::Response(Response { status, body }), end))
             }
-            ErrorCode::RequestTimedOut => Err(in_doubt(&ErrorCode::RequestTimedOut)),
-            code => Err(self.refused(code)),
+            Ok((RegistryOutcome::Forward(url), end)) => Ok((RegistryAnswer::Forward(url), end)),
+            Err(refusal) if matches!(refusal.code, ErrorCode::RequestTimedOut | Refusal::NO_SERVICE) => {
+                Err(in_doubt(&refusal))
+            }
+            Err(refusal) => Err(self.refused(refusal.code)),
         }
     }
 
-    /// Serves a request that another broker has forwarded. The answer is the HTTP status (16 bits), the offset
-    /// after its records (64 bits), and the body.
+    /// Serves a request that another broker has forwarded.
     ///
-    /// Errors: `REQUEST_TIMED_OUT` if the outcome is unknown; with any other, nothing was written.
-    pub fn serve_forwarded<'a>(
-        &'a self,
-        requester: Arc<dyn Requester>,
-        data: &'a [u8],
-    ) -> BoxFuture<'a, Result<Bytes, ErrorCode>> {
-        Box::pin(async move { self.answer_forwarded(&requester, data).await })
-    }
-
-    async fn answer_forwarded(
+    /// # Errors
+    /// `REQUEST_TIMED_OUT` if the outcome is unknown; with any other, nothing was written.
+    pub fn serve_forwarded(
         &self,
-        requester: &Arc<dyn Requester>,
-        data: &[u8],
-    ) -> Result<Bytes, ErrorCode> {
-        let request = read_request(data).ok_or(ErrorCode::InvalidRequest)?;
-        let (answer, end) =
-            self.lead(requester, &Arc::new(request)).await.map_err(|failure| match failure {
-                Failure::Refused(_) => ErrorCode::NotLeaderOrFollower,
-                Failure::InDoubt(_) => ErrorCode::RequestTimedOut,
-            })?;
-        let (status, text) = match answer {
-            RegistryAnswer::Response(Response { status, body }) => (status, body),
-            RegistryAnswer::Forward(url) => (FORWARD, url),
-        };
-        let mut bytes = Vec::with_capacity(10 + text.len());
-        bytes.put_u16(status);
-        bytes.put_i64(end.0);
-        bytes.put_slice(text.as_bytes());
-        Ok(bytes.into())
+        requester: Arc<dyn Requester>,
+        call: WriteRegistry,
+    ) -> BoxFuture<'_, Result<(RegistryOutcome, Offset), ErrorCode>> {
+        Box::pin(async move {
+            let request = Request::new(&call.method, &call.target, call.body.to_vec());
+            let request = Arc::new(request.map_err(|_| ErrorCode::InvalidRequest)?);
+            match self.lead(&requester, &request).await {
+                Ok((RegistryAnswer::Response(Response { status, body }), end)) => {
+                    Ok((RegistryOutcome::Response { status, body }, end))
+                }
+                Ok((RegistryAnswer::Forward(url), end)) => Ok((RegistryOutcome::Forward(url), end)),
+                Err(Failure::Refused(_)) => Err(ErrorCode::NotLeaderOrFollower),
+                Err(Failure::InDoubt(_)) => Err(ErrorCode::RequestTimedOut),
+            }
+        })
     }
 }
 
@@ -244,22 +233,4 @@ pub(super) fn batch_of(records: &[Record], timestamp: Millis) -> BatchBuilder {
         builder.push(NewRecord { timestamp, key, value, headers: &[] });
     }
     builder
-}
-
-fn read_request(data: &[u8]) -> Option<Request> {
-    let (head, body) = data.split_at(data.iter().position(|byte| *byte == b'\n')?);
-    let (method, target) = str::from_utf8(head).ok()?.split_once(' ')?;
-    Request::new(method, target, body[1..].to_vec()).ok()
-}
-
-fn read_answer(mut data: Bytes) -> Option<Decided> {
-    let status = data.try_get_u16().ok()?;
-    let end = Offset(data.try_get_i64().ok()?);
-    let body = String::from_utf8(data.into()).ok()?;
-    let answer = if status == FORWARD {
-        RegistryAnswer::Forward(body)
-    } else {
-        RegistryAnswer::Response(Response { status, body })
-    };
-    Some((answer, end))
 }

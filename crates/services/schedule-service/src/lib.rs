@@ -7,6 +7,7 @@
 //!
 //! Without a schedule, the only work is to look at the topics that change.
 
+mod calls;
 mod check;
 mod source;
 mod status;
@@ -19,6 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use check::{check_origin, check_records};
+use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::supervisor::{Kind, Part, Plan};
 use chronik_broker_core::{ImageChange, Service};
@@ -74,6 +76,10 @@ impl Service for Schedules {
         if change.has_new_configs {
             self.all().iter().for_each(|handle| handle.wake());
         }
+    }
+
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        calls::add_handlers(&self, handlers);
     }
 
     fn metrics(&self) -> Page {

@@ -6,6 +6,7 @@
 //!
 //! Locks are taken in the order session, registry of queues, queue, inbox. No partition's lock is taken under a queue's.
 
+mod calls;
 mod dead_letters;
 mod deferred;
 mod inbox;
@@ -21,6 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::limits::unsent::{Unread, Unsent};
@@ -155,6 +157,10 @@ impl Shares {
 
 /// A fetch starts the task of a share partition, so there is nothing to plan.
 impl Service for Shares {
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        calls::add_handlers(&self, handlers);
+    }
+
     fn metrics(&self) -> Page {
         let metrics = &self.coordinators.replicas.metrics.shares;
         let (count, named): (usize, Vec<Arc<Queue>>) = {

@@ -10,6 +10,7 @@
 //! A broker without an object store has none of this. Without a table, the only work is to look at the topics that
 //! change.
 
+mod calls;
 mod catalog;
 mod committer;
 mod create;
@@ -27,6 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
@@ -143,6 +145,10 @@ impl Service for Tables {
             plan.want_fn(HOLDS.only(), (), &self, |tables, _| holds::run(tables));
         }
         self.plan_committers(state, plan);
+    }
+
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        calls::add_handlers(&self, handlers);
     }
 
     fn metrics(&self) -> Page {

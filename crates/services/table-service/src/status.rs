@@ -166,16 +166,12 @@ impl Tables {
         }
     }
 
-    /// Returns the committer of a table, if the client may use its topic.
-    fn committer_of(
-        &self,
-        id: &str,
-        authorize: impl Fn(&str) -> Result<(), ErrorCode>,
-    ) -> Result<Arc<Handle>, Refusal> {
+    /// Returns the committer of a table, if it belongs to `topic`, for which the client was authorized.
+    fn committer_of(&self, id: &str, topic: &str) -> Result<Arc<Handle>, Refusal> {
         let entry = self
             .find(id)
+            .filter(|entry| *entry.topic == *topic)
             .ok_or_else(|| Refusal::new(ErrorCode::ResourceNotFound, "there is no such table"))?;
-        authorize(&entry.topic)?;
         let id = committer_id(&entry.topic.as_str().into(), entry.topic_id());
         Ok(self.cluster.supervisor.task(&id).ok_or(ErrorCode::NotCoordinator)?)
     }
@@ -183,13 +179,9 @@ impl Tables {
     /// Compares a table with its topic. Returns `None` while that is still running.
     ///
     /// # Errors
-    /// The client is refused, this broker is not the table's committer, or the table or the topic cannot be read.
-    pub async fn verdict(
-        &self,
-        id: &str,
-        authorize: impl Fn(&str) -> Result<(), ErrorCode>,
-    ) -> Result<Option<Verdict>, Refusal> {
-        let handle = self.committer_of(id, authorize)?;
+    /// There is no such table, this broker is not the table's committer, or the table or the topic cannot be read.
+    pub async fn verdict(&self, id: &str, topic: &str) -> Result<Option<Verdict>, Refusal> {
+        let handle = self.committer_of(id, topic)?;
         let take = || {
             let mut state = handle.state.lock();
             let fresh = state.verdict.take().filter(|(_, at)| self.env().elapsed() < *at + VERDICT_KEPT);
@@ -205,13 +197,9 @@ impl Tables {
     /// Has a table deleted, and waits until that is decided.
     ///
     /// # Errors
-    /// The client is refused, this broker is not the table's committer, or the table is not switched off.
-    pub async fn drop_table(
-        &self,
-        id: &str,
-        authorize: impl Fn(&str) -> Result<(), ErrorCode>,
-    ) -> Result<(), Refusal> {
-        let handle = self.committer_of(id, authorize)?;
+    /// There is no such table, this broker is not the table's committer, or the table is not switched off.
+    pub async fn drop_table(&self, id: &str, topic: &str) -> Result<(), Refusal> {
+        let handle = self.committer_of(id, topic)?;
         // The client may just have switched it off through another broker.
         let image = self.cluster.current_image().await?;
         if config_of(&image.state, handle.topic_id).mode.is_some() {

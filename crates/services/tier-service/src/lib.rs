@@ -11,6 +11,7 @@
 //!
 //! A broker without an object store has none of this.
 
+mod calls;
 mod catalogs;
 mod cleanup;
 mod expire;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
+use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
@@ -126,6 +128,10 @@ impl Service for Tiering {
         plan.want_fn(Kind::single("tier-cleanup").only(), (), &self, cleanup::run);
         plan.want_fn(Kind::single("tier-saved-state").only(), (), &self, save::run);
         plan.want_fn(Kind::single("tier-saved-schemas").only(), (), &self, save::schemas::run);
+    }
+
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        calls::add_handlers(&self, handlers);
     }
 
     fn metrics(&self) -> Page {

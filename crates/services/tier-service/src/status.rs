@@ -1,13 +1,13 @@
-//! What a broker reports of tiered storage: the gauges by topic, and the field of DescribeLogDirs that `chronik tier
+//! What a broker reports of tiered storage: the gauges by topic, and the answer to DescribeTiering that `chronik tier
 //! status`, `recall`, `doctor` and the console read.
 
 use std::sync::Arc;
 
+use chronik_calls::storage::{TierState, TieredPartition, TieredReplica};
 use chronik_log::Log;
 use chronik_replica::partition::Partition;
 use chronik_tier::{Lineage, Segments, TopicMetrics};
 use chronik_types::{LeaderEpoch, Millis, Offset};
-use chronik_wire::messages::describe_log_dirs_response::{TierState, TieredPartition, TieredReplica};
 
 use super::Tiering;
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::replicas::Replicas;
+use chronik_calls::DescribeTiering;
 use chronik_client::offsets::{DEBUGGING_REPLICA, EARLIEST_LOCAL, Lookup};
 use chronik_client::peers::Purpose;
 use chronik_client::route::Routed;
@@ -20,7 +21,7 @@ use chronik_metadata::cluster::{CommandError, Topic, has_tier_feature};
 use chronik_metadata::image::MetadataImage;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset, PartitionIndex, TopicId};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use chronik_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use chronik_wire::messages::{DescribeLogDirsRequest, RequestMessage};
 use futures_util::future::BoxFuture;
 
 const PURPOSE: Purpose = Purpose::TopicRequests("tiering-off");
@@ -126,8 +127,11 @@ impl Survey<'_> {
             }
         }
         for (broker, partitions) in replicas {
-            let response = self.describe(broker, partitions.clone()).await?;
-            let described = response.tier.iter().flat_map(|tier| &tier.replicas);
+            let indexes = partitions.iter().map(|index| index.0).collect();
+            let call = DescribeTiering { partitions: [(self.name.to_string(), indexes)].into() };
+            let tier =
+                if has_store(image, broker) { self.ask(broker, call).await?.result.ok() } else { None };
+            let described = tier.iter().flat_map(|tier| &tier.replicas);
             let recalled: BTreeSet<_> =
                 described.filter(|one| one.is_recalled).map(|one| one.partition_index).collect();
             if let Some(index) = partitions.iter().find(|index| !recalled.contains(index)) {
@@ -178,21 +182,16 @@ impl Survey<'_> {
     /// Whether a replica has all that `local.retention.bytes` lets it keep.
     async fn is_full(&self, broker: NodeId, index: PartitionIndex) -> Result<bool, String> {
         let Some(retention_bytes) = self.config.local_retention_bytes else { return Ok(false) };
-        let response = self.describe(broker, vec![index]).await?;
+        let topics = Some(vec![DescribableLogDirTopic { topic: self.name.clone(), partitions: vec![index] }]);
+        let response = self.ask(broker, DescribeLogDirsRequest { topics }).await?;
         let mut found =
             response.results.iter().flat_map(|dir| &dir.topics).flat_map(|topic| &topic.partitions);
         Ok(found.any(|log| !log.is_future_key && log.partition_size >= retention_bytes.cast_signed()))
     }
 
-    async fn describe(
-        &self,
-        broker: NodeId,
-        partitions: Vec<PartitionIndex>,
-    ) -> Result<DescribeLogDirsResponse, String> {
-        let topics = Some(vec![DescribableLogDirTopic { topic: self.name.clone(), partitions }]);
+    async fn ask<R: RequestMessage>(&self, broker: NodeId, request: R) -> Result<R::Response, String> {
         let channel = self.cluster.channel_to(broker, PURPOSE).ok_or_else(|| silent(broker))?;
-        let response = channel.ask(TIMEOUT, move |_| DescribeLogDirsRequest { topics, ..Default::default() });
-        response.await.map_err(|_| silent(broker))
+        channel.ask(TIMEOUT, move |_| request).await.map_err(|_| silent(broker))
     }
 
     /// Asks a broker's own replicas, whether or not they lead.

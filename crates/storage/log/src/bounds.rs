@@ -24,6 +24,8 @@ use crate::error::{Context, LogError};
 
 const NAME: &str = "log-bounds";
 const SLOT: usize = 64;
+/// The version of a slot's format, which is its last byte.
+const VERSION: u8 = 0;
 /// The number of slots that are written together when one of them has changed in memory.
 const PAGE: usize = 64;
 const PAGES_PER_WRITE: usize = 16;
@@ -82,6 +84,8 @@ pub struct LogBounds {
     /// Whether every record acknowledged in this run is known to be durable. The lock is held while the directory's
     /// slot is written.
     is_lossless: Mutex<bool>,
+    /// The highest version of the slots that were loaded.
+    version: u8,
 }
 
 #[derive(Debug, Default)]
@@ -107,19 +111,30 @@ impl LogBounds {
         let bytes = read_file(&**disk, &path).unwrap_or_default();
         let all = Vec::with_capacity(bytes.len() / SLOT);
         let mut slots = Slots { exists: !bytes.is_empty(), all, ..Slots::default() };
+        let mut version = VERSION;
         for (at, slot) in bytes.as_chunks::<SLOT>().0.iter().enumerate() {
             let Some((key, bounds)) = decode(slot) else {
                 slots.all.push((None, Bounds::default()));
                 slots.free.push(at);
                 continue;
             };
+            version = version.max(slot[SLOT - 1]);
             let earlier = slots.release(key);
             slots.unwritten.extend(earlier.map(|at| at / PAGE));
             slots.all.push((Some(key), bounds));
             slots.by_key.insert(&key, at as u32);
         }
         let slots = Mutex::new(slots);
-        Arc::new(LogBounds { disk: Arc::clone(disk), path, slots, is_lossless: Mutex::new(true) })
+        Arc::new(LogBounds { disk: Arc::clone(disk), path, slots, is_lossless: Mutex::new(true), version })
+    }
+
+    /// Errors: `Unsupported` if a newer release has written the file.
+    pub(crate) fn check_version(&self) -> Result<(), LogError> {
+        if self.version == VERSION {
+            return Ok(());
+        }
+        let reason = format!("it has format version {}; run the newer Chronik that wrote it", self.version);
+        Err(LogError::Unsupported { path: self.path.clone(), reason })
     }
 
     /// Returns the recorded bounds of a log, if any.
@@ -387,6 +402,7 @@ fn encode((topic, partition): Key, bounds: Bounds) -> [u8; SLOT] {
     slot[8..24].copy_from_slice(topic.0.as_bytes());
     slot[24..32].copy_from_slice(&bounds.start.0.to_be_bytes());
     slot[32..40].copy_from_slice(&bounds.end.0.to_be_bytes());
+    slot[SLOT - 1] = VERSION;
     let crc = crc_fast::crc32_iscsi(&slot[4..]);
     slot[..4].copy_from_slice(&crc.to_be_bytes());
     slot
@@ -423,6 +439,22 @@ mod tests {
 
     fn bounds(start: i64, end: i64) -> Bounds {
         Bounds { start: Offset(start), end: Offset(end) }
+    }
+
+    #[test]
+    fn a_newer_version_is_refused_but_not_a_damaged_slot() {
+        let disk = MemoryDisk::new(5);
+        open(&disk);
+        let check = |slot: &[u8]| {
+            crate::disk::replace_file(&disk, Path::new("/d/log-bounds"), slot).unwrap();
+            open(&disk).check_version()
+        };
+        let mut slot = encode(ONE, bounds(0, 1));
+        slot[SLOT - 1] = VERSION + 1;
+        check(&slot).unwrap();
+        let crc = crc_fast::crc32_iscsi(&slot[4..]);
+        slot[..4].copy_from_slice(&crc.to_be_bytes());
+        assert!(matches!(check(&slot), Err(LogError::Unsupported { .. })));
     }
 
     #[test]

@@ -131,6 +131,7 @@ impl LogDir {
         let lock_path = path.join(LOCK);
         let lock = disk.lock(&lock_path).context("lock", &lock_path)?;
         let bounds = LogBounds::open(disk, path);
+        bounds.check_version()?;
         let summaries = Summaries::new(disk, path, &bounds);
         Ok(LogDir {
             files: files.clone(),

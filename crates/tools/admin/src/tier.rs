@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_calls::{DescribeTiering, Refusal};
 use chronik_config::Writer;
 use chronik_types::NodeId;
-use chronik_wire::messages::describe_log_dirs_response::TierState;
 
-pub use chronik_wire::messages::describe_log_dirs_response::{TieredPartition, TieredReplica};
+pub use chronik_calls::storage::{TierState, TieredPartition, TieredReplica};
 
 use crate::mirror::{self, MirroredTopic};
 use crate::{Client, Error, Owner, Setting, Topic, Wanted, in_requests, led_partitions};
@@ -52,6 +52,19 @@ pub fn tiered(client: &mut Client, topics: &[Topic]) -> Result<Vec<TieredTopic>,
     Ok(found.collect())
 }
 
+/// Asks a broker about its store, and its replicas of `partitions`. Returns `None` for a Kafka broker, and for a user
+/// who may not describe the cluster.
+///
+/// # Errors
+/// The broker does not answer.
+pub fn describe(client: &mut Client, broker: NodeId, partitions: Wanted) -> Result<Option<TierState>, Error> {
+    match client.ask(Some(broker), "tiered storage", &DescribeTiering { partitions }) {
+        Err(Error::Refused { code: Refusal::NO_SERVICE, .. }) => Ok(Some(TierState::default())),
+        Err(error) if error.is_denied() || matches!(error, Error::Kafka { .. }) => Ok(None),
+        state => state.map(Some),
+    }
+}
+
 /// What the brokers report of tiered storage.
 #[derive(Default)]
 pub struct Status {
@@ -73,7 +86,7 @@ impl Status {
             let mut parts: Vec<Wanted> = led.get(&broker).into_iter().flat_map(in_requests).collect();
             parts.extend(parts.is_empty().then(Wanted::new));
             let answer = parts.iter().try_fold(None, |_, part| {
-                let mut state = client.describe_log_dirs(broker, part)?.tier.pop();
+                let mut state = describe(client, broker, part.clone())?;
                 for one in state.iter_mut().flat_map(|state| std::mem::take(&mut state.partitions)) {
                     status
                         .partitions

@@ -153,8 +153,8 @@ impl BrokerCore {
         );
         let limits = config.load_full();
         let cluster = Arc::new(Cluster {
-            incarnation: chronik_metadata::cluster::chronik_incarnation(env.random()),
             supervisor: Supervisor::new(&env, &tasks),
+            incarnation: uuid::Builder::from_random_bytes(env.random().to_be_bytes()).into_uuid(),
             env,
             tasks,
             options: options.config,

@@ -1,39 +1,74 @@
-//! The controller's side of the tagged field `mirror_change` of IncrementalAlterConfigs (44).
+//! The controller's side of the calls that change mirrors.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use chronik_calls::{
+    AcceptMirrorGaps, AdvanceMirrorState, Arguments, Call, CopyMirrorAcls, FollowSourceTopics, Refusal,
+    Reply, Right, Row, SetMirrorState, StartMatchingTopics, StartMirrorTopics,
+};
+use chronik_config::MirrorState;
+use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{AlterMirror, Seed};
-use chronik_metadata::mirror::{self, Refusal};
-use chronik_types::Name;
-use chronik_wire::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
+use chronik_metadata::mirror::{self, Action, Change};
+use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
+use chronik_types::{ErrorCode, Name};
 
+use crate::calls::Handlers;
 use crate::cluster::{Cluster, ControllerRequest};
 
-/// Has the local controller decide a change, for a client's `principal` or else for this node.
-pub async fn alter(
-    cluster: Arc<Cluster>,
-    principal: Option<Name>,
-    change: &[u8],
-) -> IncrementalAlterConfigsResponse {
-    let refusals = match mirror::decode(change) {
-        Err(message) => Ok(vec![Refusal { topic: String::new(), message }]),
-        Ok(change) => {
-            let command = AlterMirror { principal, change, seed: Seed(cluster.env.random()) };
-            cluster.ask_and_await_brokers(command).await
+/// Has each call decided as the given [`Action`], whether it comes over the network or from this node.
+macro_rules! actions {
+    ($($call:ident { $($field:ident),* } => $action:expr;)*) => {
+        /// Adds the handlers of these calls.
+        pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
+            $(handlers.add(cluster, |cluster, caller, $call { mirror, $($field),* }| async move {
+                alter(&cluster, Some(caller.principal().into()), Change { mirror, action: $action }).await
+            });)*
         }
+
+        $(impl ControllerRequest for $call {
+            async fn decide(self, cluster: Arc<Cluster>) -> Self::Response {
+                audit_own(&cluster, Self::ROW, &self);
+                let $call { mirror, $($field),* } = self;
+                let result = async { alter(&cluster, None, Change { mirror, action: $action }).await };
+                Reply { result: result.await }
+            }
+        })*
     };
-    match refusals {
-        Ok(refusals) => IncrementalAlterConfigsResponse {
-            mirror_refusals: mirror::encode(&refusals),
-            ..Default::default()
-        },
-        Err(mirror_error_code) => IncrementalAlterConfigsResponse { mirror_error_code, ..Default::default() },
-    }
 }
 
-/// Brokers send this request only for its tagged field.
-impl ControllerRequest for IncrementalAlterConfigsRequest {
-    async fn decide(self, cluster: Arc<Cluster>) -> IncrementalAlterConfigsResponse {
-        alter(cluster, None, &self.mirror_change).await
-    }
+actions! {
+    StartMirrorTopics { survey, from_ms, is_failback } => Action::Start { survey, from_ms, is_failback };
+    SetMirrorState { topics, state } => Action::Set { topics, state: parse(&state)?, steward: None };
+    AcceptMirrorGaps { topics } => Action::AcceptGaps(topics);
+    StartMatchingTopics { survey } => Action::StartMatching(survey);
+    FollowSourceTopics { topics } => Action::Follow(topics);
+    AdvanceMirrorState { topics, state, broker } =>
+        Action::Set { topics, state: parse(&state)?, steward: Some(broker.0) };
+    CopyMirrorAcls { created, removed } => Action::Acls { created, removed };
+}
+
+fn parse(state: &str) -> Result<MirrorState, Refusal> {
+    state.parse().map_err(|why| Refusal::new(ErrorCode::InvalidRequest, format!("{state}: {why}")))
+}
+
+/// Has the local controller decide a change, for a client's `principal` or else for this node.
+async fn alter(
+    cluster: &Cluster,
+    principal: Option<Name>,
+    change: Change,
+) -> Result<Vec<mirror::Refusal>, Refusal> {
+    let command = AlterMirror { principal, change, seed: Seed(cluster.env.random()) };
+    Ok(cluster.ask_and_await_brokers(command).await?)
+}
+
+/// Audits a call that passes no dispatcher, because this node's broker makes it to its own controller.
+fn audit_own(cluster: &Cluster, row: &Row, call: &dyn Arguments) {
+    let Right { operation, resource } = &row.rights[0];
+    let outcome =
+        Outcome::Allowed(AuditedAction { operation, resource, name: CLUSTER_NAME, detail: Some(&call) });
+    let principal = format!("Node:{}", cluster.node_id());
+    let address = Ipv4Addr::LOCALHOST.into();
+    cluster.env.audit(&AuditEvent { principal: Some(&principal), address, api: row.name, outcome });
 }

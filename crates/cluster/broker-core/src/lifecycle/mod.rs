@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use chronik_client::peers::Purpose;
 use chronik_config::Endpoint;
-use chronik_metadata::cluster::{Broker, SUPPORTED_FEATURES, TIER_FEATURE};
+use chronik_metadata::cluster::{Broker, CHRONIK_FEATURE, SUPPORTED_FEATURES, TIER_FEATURE};
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::blocking;
 use chronik_runtime::health::{Assessment, tick_interval};
@@ -206,11 +206,12 @@ impl Lifecycle {
             security_protocol: endpoint.protocol.code(),
         };
         let tier = self.cluster.options.tier.is_some().then_some(&TIER_FEATURE);
-        let features = SUPPORTED_FEATURES.iter().chain(tier).map(|feature| Feature {
-            name: feature.name.into(),
-            min_supported_version: feature.min,
-            max_supported_version: feature.max,
-        });
+        let features =
+            SUPPORTED_FEATURES.iter().chain([&CHRONIK_FEATURE]).chain(tier).map(|feature| Feature {
+                name: feature.name.into(),
+                min_supported_version: feature.min,
+                max_supported_version: feature.max,
+            });
         BrokerRegistrationRequest {
             broker_id: self.cluster.node_id(),
             cluster_id: self.cluster.cluster_id.clone(),
@@ -427,12 +428,13 @@ impl Lifecycle {
             port: endpoint.port,
             security_protocol: endpoint.protocol.code(),
         };
-        let features =
-            SUPPORTED_FEATURES.iter().chain([&TIER_FEATURE]).map(|feature| of_controller::Feature {
+        let features = SUPPORTED_FEATURES.iter().chain([&CHRONIK_FEATURE, &TIER_FEATURE]).map(|feature| {
+            of_controller::Feature {
                 name: feature.name.into(),
                 min_supported_version: feature.min,
                 max_supported_version: feature.max,
-            });
+            }
+        });
         ControllerRegistrationRequest {
             controller_id: self.cluster.node_id(),
             incarnation_id: self.cluster.incarnation,

@@ -1,7 +1,9 @@
 //! What only this broker knows to be wrong with it, beside its unserved replicas and the state of its directories. The
-//! commands and the console get it with DescribeLogDirs. Each problem also has a gauge and an alert rule.
+//! commands and the console get it with DescribeStorage. Each problem also has a gauge and an alert rule.
 
 use std::collections::BTreeSet;
+
+use chronik_calls::storage::{BrokerProblem, Problems, UnservedReplica};
 
 use super::Replicas;
 use super::replication::stalls;
@@ -36,6 +38,20 @@ impl Replicas {
             add(text.to_owned(), "see its log, and `chronik topic describe __remote_log_metadata`");
         }
         problems
+    }
+
+    /// Answers DescribeStorage.
+    pub(super) fn describe_problems(&self) -> Problems {
+        let unserved = self.unserved().into_iter().map(|(name, why)| UnservedReplica {
+            topic: name.topic,
+            partition_index: name.partition,
+            reason: why.explanation().into(),
+        });
+        let others = self.problems().into_iter();
+        let others = others.map(|one| BrokerProblem { text: one.text.into(), remedy: one.remedy.into() });
+        let unstable =
+            self.unstable.lock().iter().map(|name| (name.topic.to_string(), name.partition.0)).collect();
+        Problems { unserved: unserved.collect(), unstable, others: others.collect() }
     }
 
     /// Describes what the failure detector has found in this broker's disks or network.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use chronik_calls::DescribeStorage;
 use chronik_replica::closing;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::metrics::Page;
@@ -11,6 +12,7 @@ use futures_util::future::BoxFuture;
 
 use super::replication::{self, stalls};
 use super::{Replicas, change_feed, moves};
+use crate::calls::Handlers;
 use crate::service::Service;
 
 /// The most unserved replicas that get a sample of their own.
@@ -19,6 +21,11 @@ const NAMED_UNSERVED_MAX: usize = 1000;
 impl Service for Replicas {
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(closing::close_logs(&self.cluster.env, &self.checkpoints))
+    }
+
+    fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        handlers
+            .add(&self, |replicas, _, DescribeStorage {}| async move { Ok(replicas.describe_problems()) });
     }
 
     fn metrics(&self) -> Page {

@@ -3,6 +3,7 @@
 use chronik_config::{AlterOp, MirrorState};
 use chronik_metadata::cluster::*;
 use chronik_metadata::mirror::{Action, Change, EPOCH_GAP, SourceTopic, Survey};
+use chronik_metadata::records::FeatureRangeRecord;
 use chronik_types::TopicId;
 use uuid::Uuid;
 
@@ -10,8 +11,16 @@ use crate::support::*;
 
 const ID: TopicId = TopicId(Uuid::from_u128(1 << 100));
 
-fn register(cluster: &mut Cluster, incarnation: Uuid) -> Result<(), CommandError> {
-    let epoch = cluster.ask(RegisterBroker { incarnation, session_is_valid: false, ..registration(1) })?;
+fn register(cluster: &mut Cluster, is_chronik: bool) -> Result<(), CommandError> {
+    let incarnation = Uuid::from_u128(9 + u128::from(is_chronik));
+    let mut command = RegisterBroker { incarnation, session_is_valid: false, ..registration(1) };
+    let chronik = FeatureRangeRecord {
+        name: name(CHRONIK_FEATURE.name),
+        max_supported_version: 1,
+        ..Default::default()
+    };
+    command.features.extend(is_chronik.then_some(chronik));
+    let epoch = cluster.ask(command)?;
     cluster.ask(heartbeat(1, epoch)).map(drop)
 }
 
@@ -67,7 +76,7 @@ fn mirroring() -> Cluster {
     alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.bootstrap.servers", "a:1")
         .unwrap();
     assert!(start(&mut cluster, false).contains("Node 1 runs Kafka"));
-    register(&mut cluster, chronik_incarnation(1)).unwrap();
+    register(&mut cluster, true).unwrap();
     assert_eq!(start(&mut cluster, false), "");
     cluster
 }
@@ -97,7 +106,7 @@ fn a_copy_is_read_only_until_it_stops_in_a_new_epoch() {
     }
     alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.bootstrap.servers", "")
         .unwrap_err();
-    register(&mut cluster, Uuid::from_u128(9)).unwrap_err();
+    register(&mut cluster, false).unwrap_err();
 
     assert_eq!(set(&mut cluster, MirrorState::Stopped, None), "");
     assert_eq!(limit(&cluster), "5000");

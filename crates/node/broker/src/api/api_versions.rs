@@ -11,16 +11,19 @@
 //!
 //! A broker passes forwarded requests on unchanged, so it announces only the versions of them that the active
 //! controller has too.
+//!
+//! ChronikCall is announced only to Chronik's own client, so that no other has to cope with a key that it does not know.
 
 use chronik_metadata::cluster::{KRAFT_VERSION, SUPPORTED_FEATURES};
 use chronik_types::{ErrorCode, NodeId};
 use chronik_wire::Listener;
 use chronik_wire::api::{ApiKey, announced};
-use chronik_wire::client::PeerVersions;
+use chronik_wire::client::{PeerVersions, SOFTWARE_NAME};
 use chronik_wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 
 use crate::auth::login::Login;
 use crate::context::RequestContext;
+use crate::forward::can_be_forwarded;
 use crate::reply::{Reply, Started};
 
 /// The most bytes of the name and version of its software that a connection keeps.
@@ -66,6 +69,9 @@ fn handle(context: &RequestContext, request: Request) -> Response {
     {
         limit_forwarded(&mut announced, controller);
     }
+    if &*request.client_software_name != SOFTWARE_NAME {
+        announced.retain(|api| api.api_key != ApiKey::ChronikCall.key());
+    }
     let response = Response { api_keys: announced, ..Default::default() };
     if header.version < 3 {
         return response;
@@ -98,11 +104,12 @@ fn handle(context: &RequestContext, request: Request) -> Response {
 /// Narrows each forwarded API to the versions that the controller offers, and removes it if there are none.
 fn limit_forwarded(announced: &mut Vec<ApiVersion>, controller: &PeerVersions) {
     announced.retain_mut(|api| {
-        if !ApiKey::from_key(api.api_key).is_some_and(|key| key.info().is_forwarded) {
+        if !ApiKey::from_key(api.api_key).is_some_and(can_be_forwarded) {
             return true;
         }
         let Some(shared) = controller.shared(api.api_key, (api.min_version, api.max_version)) else {
-            return false;
+            // Most calls need no controller.
+            return api.api_key == ApiKey::ChronikCall.key();
         };
         (api.min_version, api.max_version) = shared;
         true
@@ -149,7 +156,7 @@ mod tests {
         for gone in [ApiKey::DeleteTopics, ApiKey::AddRaftVoter] {
             assert_eq!(range(&limited, gone), None);
         }
-        for same in [ApiKey::Fetch, ApiKey::Produce, ApiKey::CreateTopics] {
+        for same in [ApiKey::Fetch, ApiKey::Produce, ApiKey::CreateTopics, ApiKey::ChronikCall] {
             assert_eq!(range(&limited, same), range(&own, same));
         }
     }

@@ -5,9 +5,6 @@
 //!
 //! Without topics, all of the group's partitions that the client may describe are returned. A partition without state,
 //! also of an unknown topic or group, has start offset -1 and no error.
-//!
-//! The tagged field `from_leader` is Chronik's own. With it, this broker answers from its memory for the named
-//! partitions that it leads, and adds how many records are in which state. The rights are the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,14 +31,8 @@ async fn handle(context: RequestContext, mut request: Request) -> Response {
     let mut seen = BTreeSet::new();
     request.groups.retain(|group| seen.insert(group.group_id.clone()));
     let context = &context;
-    let from_leader = request.from_leader;
     let groups = request.groups.into_iter().map(|asked| async move {
-        let described = if from_leader {
-            describe_as_leader(context, &asked.group_id, asked.topics.unwrap_or_default()).await
-        } else {
-            describe(context, &asked.group_id, asked.topics).await
-        };
-        match described {
+        match describe(context, &asked.group_id, asked.topics).await {
             Ok(topics) => Group { group_id: asked.group_id, topics, ..Default::default() },
             Err(error_code) => Group { group_id: asked.group_id, error_code, ..Default::default() },
         }
@@ -80,60 +71,6 @@ async fn describe(
         }
     }
     Ok(topics)
-}
-
-async fn describe_as_leader(
-    context: &RequestContext,
-    group: &Name,
-    asked: Vec<AskedTopic>,
-) -> Result<Vec<Topic>, ErrorCode> {
-    check_share_groups_enabled(context.cluster())?;
-    context.authorize_group(Operation::Describe, group)?;
-    let mut topics: Vec<Topic> = asked.into_iter().map(|topic| named_topic(context, topic)).collect();
-    let image = context.image();
-    let mut led = BTreeMap::new();
-    for topic in &mut topics {
-        for one in topic.partitions.iter_mut().filter(|one| one.error_code == ErrorCode::None) {
-            let source = context.replicas().led_by_id(&image, topic.topic_id, one.partition_index);
-            match source.and_then(|source| source.check_leads(source.leader_epoch())) {
-                // No member holds records of a share partition that is not in memory.
-                Ok(()) => one.in_flight = 0,
-                Err(code) => one.error_code = code,
-            }
-            let key = SharePartitionKey {
-                group: group.clone(),
-                topic: topic.topic_id,
-                partition: one.partition_index,
-            };
-            if one.error_code == ErrorCode::None && context.shared.shares.queue(&key).is_some() {
-                // A partition that is named twice is counted once.
-                led.entry(key).or_insert(one);
-            }
-        }
-    }
-    let counted = led.into_iter().map(|(key, one)| async move {
-        if let Some(counts) = context.shared.shares.counts(&key).await {
-            one.start_offset = counts.start;
-            one.lag = (counts.waiting + counts.acquired + counts.archiving) as i64;
-            one.in_flight = counts.acquired as i64;
-            one.redelivered = counts.redelivered as i64;
-            one.archiving = counts.archiving as i64;
-            one.given_up = counts.dead as i64;
-            one.oldest_timestamp = counts.oldest.map_or(-1, |oldest| oldest.0);
-            if counts.archiving > 0 {
-                one.blocked_reason = blocked_reason(context, group).into();
-            }
-        }
-    });
-    join_all(counted.collect::<Vec<_>>()).await;
-    Ok(topics)
-}
-
-/// Returns why this broker cannot write dead letters of the group; empty if it can.
-fn blocked_reason(context: &RequestContext, group: &Name) -> &'static str {
-    let blocked = context.replicas().metrics.share_state.blocked.lock();
-    let first = blocked.range((group.clone(), Name::default(), "")..).next();
-    first.filter(|((name, ..), _)| name == group).map_or("", |((.., reason), _)| reason)
 }
 
 fn named_topic(context: &RequestContext, asked: AskedTopic) -> Topic {

@@ -3,8 +3,6 @@
 //! v1 is flexible. Each resource is changed atomically and independently of the others; one that is named twice gets
 //! `INVALID_REQUEST`. The response is sent once the controller has committed the change and this node has applied it.
 //! Log levels are changed locally.
-//!
-//! A request with the tagged field `mirror_change` changes mirrored topics instead, and needs Alter on the cluster.
 
 use chronik_broker_core::controller::outcome;
 use chronik_config::AlterOp;
@@ -21,20 +19,6 @@ use crate::context::RequestContext;
 super::serve!(IncrementalAlterConfigsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    if !request.mirror_change.is_empty() {
-        let is_broker = context.may_act_as_broker();
-        let permitted = if is_broker { Ok(()) } else { context.authorize_cluster(Operation::Alter) };
-        if let Err(mirror_error_code) = permitted {
-            return Response { mirror_error_code, ..Default::default() };
-        }
-        let cluster = std::sync::Arc::clone(context.cluster());
-        return chronik_broker_core::controller::alter_mirror::alter(
-            cluster,
-            context.asker(),
-            &request.mirror_change,
-        )
-        .await;
-    }
     let resources = &request.resources;
     let names: Vec<(i8, &str)> =
         resources.iter().map(|wanted| (wanted.resource_type, &*wanted.resource_name)).collect();

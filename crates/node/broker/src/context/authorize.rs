@@ -4,10 +4,12 @@
 //! authorizes everything else: each topic, group or other resource that it touches. Without `authorizer.class.name`
 //! everything is allowed. Denials are logged, with a rate limit.
 
+use chronik_broker_core::calls::Caller;
+use chronik_calls::{Arguments, Refusal, Right, Row};
 use chronik_config::AuthorizerConfig;
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{ClusterState, META_TOPIC, Topic, is_internal_topic};
-use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
+use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome, bounded};
 use chronik_security::acl::{self, Action, Reason, Requester, Verdict};
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -42,6 +44,16 @@ fn operations(resource: ResourceType) -> &'static [Operation] {
         ResourceType::TransactionalId => &[Write, Describe, TwoPhaseCommit],
         ResourceType::DelegationToken => &[Describe],
         ResourceType::User => &[CreateTokens, DescribeTokens],
+    }
+}
+
+impl Caller for RequestContext {
+    fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool {
+        RequestContext::may(self, operation, resource, name)
+    }
+
+    fn principal(&self) -> String {
+        self.principal.to_string()
     }
 }
 
@@ -92,33 +104,63 @@ impl RequestContext {
         resource: ResourceType,
         name: &str,
     ) -> Result<(), ErrorCode> {
-        let wanted = || AuditedAction { operation: &operation, resource: &resource, name };
-        let Some(rules) = &self.cluster().options.authorizer else {
-            self.audit_change(operation, wanted);
-            return Ok(());
-        };
+        self.check(operation, resource, name)?;
+        self.audit_change(operation, resource, name);
+        Ok(())
+    }
+
+    /// Authorizes a call as its row says, and audits it if it changes anything, whichever rights it needs.
+    ///
+    /// Errors: as [`RequestContext::authorize`], with a message that names the missing right.
+    pub(crate) fn authorize_call(&self, row: &Row, request: &dyn Arguments) -> Result<(), Refusal> {
+        let mut first = None;
+        for (Right { operation, resource }, name) in row.rights.iter().zip(request.resources()) {
+            let Some(name) = name.or((*resource == ResourceType::Cluster).then_some(CLUSTER_NAME)) else {
+                continue;
+            };
+            self.check(*operation, *resource, name).map_err(|code| {
+                let resource = resource.to_string().to_lowercase();
+                Refusal::new(code, format!("{} needs {operation:?} on the {resource}", row.name))
+            })?;
+            first.get_or_insert(AuditedAction { operation, resource, name, detail: Some(&request) });
+        }
+        if row.is_change {
+            self.audit(Outcome::Allowed(first.expect("a call that changes a resource names it")));
+        }
+        Ok(())
+    }
+
+    /// Like [`RequestContext::authorize`], but audits only a denial.
+    fn check(&self, operation: Operation, resource: ResourceType, name: &str) -> Result<(), ErrorCode> {
+        let Some(rules) = &self.cluster().options.authorizer else { return Ok(()) };
         let verdict = self.decide(rules, Action { operation, resource, name });
         if verdict.is_allowed {
-            self.audit_change(operation, wanted);
             return Ok(());
         }
         if let Some(left_out) = self.shared.refusals.take(self.cluster().env.elapsed()) {
             tracing::info!(
-                principal = %self.principal, address = %self.address, %operation, %resource, name,
-                api = self.api_name(), because = %verdict.because, left_out,
+                principal = %bounded(&self.principal), address = %self.address, %operation, %resource,
+                name = bounded(&name), api = self.api_name(), because = %verdict.because, left_out,
                 "refused"
             );
-            self.audit(Outcome::Refused { wanted: wanted(), because: &verdict.because, left_out });
+            let wanted = AuditedAction { operation: &operation, resource: &resource, name, detail: None };
+            self.audit(Outcome::Refused { wanted, because: &verdict.because, left_out });
         }
         Err(refusal(resource))
     }
 
     /// The audit log records permitted changes, not reads and writes of records.
-    fn audit_change<'a>(&self, operation: Operation, wanted: impl FnOnce() -> AuditedAction<'a>) {
+    fn audit_change(&self, operation: Operation, resource: ResourceType, name: &str) {
         use Operation::{Alter, AlterConfigs, Create, CreateTokens, Delete};
         if matches!(operation, Alter | AlterConfigs | Create | CreateTokens | Delete) {
-            self.audit(Outcome::Allowed(wanted()));
+            self.audit_allowed(operation, resource, name);
         }
+    }
+
+    /// Audits a permitted change. Handlers call this where the right that it needs does not mark it as one.
+    pub(crate) fn audit_allowed(&self, operation: Operation, resource: ResourceType, name: &str) {
+        let allowed = AuditedAction { operation: &operation, resource: &resource, name, detail: None };
+        self.audit(Outcome::Allowed(allowed));
     }
 
     fn audit(&self, outcome: Outcome<'_>) {
@@ -191,7 +233,7 @@ impl RequestContext {
         if needs_own_acl || !self.may(operation, ResourceType::Cluster, CLUSTER_NAME) {
             return self.authorize(operation, resource, name);
         }
-        self.audit_change(operation, || AuditedAction { operation: &operation, resource: &resource, name });
+        self.audit_change(operation, resource, name);
         Ok(())
     }
 

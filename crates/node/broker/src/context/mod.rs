@@ -7,7 +7,7 @@ pub(crate) mod authorize;
 pub(crate) mod heavy;
 pub(crate) mod quota_usage;
 mod quotas;
-mod registry;
+pub(crate) mod registry;
 pub(crate) mod shared;
 pub(crate) mod throttle;
 
@@ -18,10 +18,11 @@ use bytes::Bytes;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::replicas::Replicas;
+use chronik_calls::Row;
 use chronik_metadata::image::MetadataImage;
 use chronik_security::Principal;
 use chronik_telemetry::Origin;
-use chronik_types::Name;
+use chronik_types::{ErrorCode, Name};
 use chronik_wire::messages::EnvelopeRequest;
 use chronik_wire::{ApiKey, Request, RequestHeader, Response};
 use uuid::Uuid;
@@ -49,6 +50,8 @@ pub(crate) struct RequestContext {
     pub(crate) throttle: Arc<Throttle>,
     /// Whether the client uses the HTTP API. The header then only selects its quota.
     pub(crate) is_http: bool,
+    /// The call that the request carries, if it is a ChronikCall.
+    pub(crate) call: Option<&'static Row>,
 }
 
 impl RequestContext {
@@ -67,6 +70,7 @@ impl RequestContext {
             address: client.peer.address,
             throttle: Arc::clone(throttle),
             is_http: false,
+            call: None,
         }
     }
 
@@ -75,9 +79,9 @@ impl RequestContext {
         RequestContext { header: RequestHeader { api, ..self.header.clone() }, ..self.clone() }
     }
 
-    /// Returns the name of the API, for the log and the audit log.
+    /// Returns the name of the API or the call, for the log and the audit log.
     pub(crate) fn api_name(&self) -> &'static str {
-        if self.is_http { HTTP } else { self.header.api.name() }
+        if self.is_http { HTTP } else { self.call.map_or(self.header.api.name(), |row| row.name) }
     }
 
     /// Returns the client's principal, as a command to the controller names it.
@@ -107,10 +111,7 @@ impl RequestContext {
 
     /// Checks the API's cluster permission, if it has one, then dispatches the request to its handler.
     pub(crate) fn start(self, request: Request) -> Started {
-        // A query about records that wait needs rights on their topic or group instead.
-        let is_query =
-            matches!(&request, Request::DescribeLogDirs(request) if !request.queue_query.is_empty());
-        if let Some(right) = self.header.api.info().right.filter(|_| !is_query)
+        if let Some(right) = self.header.api.info().right
             && let Err(code) = self.authorize_cluster(right)
         {
             return Response::refused(&self.header, code).into();
@@ -128,6 +129,21 @@ impl RequestContext {
             port: self.client.peer.port,
             principal: self.principal.to_string(),
         }
+    }
+
+    /// Returns the context of the client whose principal and address another node has forwarded.
+    ///
+    /// Errors: one of them is malformed.
+    pub(crate) fn on_behalf_of(
+        &self,
+        principal: &Bytes,
+        address: &[u8],
+    ) -> Result<RequestContext, ErrorCode> {
+        let principal = Principal::read(principal).map_err(|_| ErrorCode::PrincipalDeserializationFailure)?;
+        let short = <[u8; 4]>::try_from(address).map(IpAddr::from);
+        let address = short.or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from));
+        let address = address.map_err(|_| ErrorCode::InvalidRequest)?;
+        Ok(RequestContext { principal: Arc::new(principal), address, ..self.clone() })
     }
 
     /// Wraps a request that is forwarded, together with its client's principal and address.

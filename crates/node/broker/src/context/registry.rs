@@ -1,19 +1,31 @@
 //! What the schema registry needs to know of a request's client: its ACLs, its identity and its quota.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_broker_core::calls::Handlers;
+use chronik_calls::WriteRegistry;
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_registry::api::{Access, Right};
-use chronik_registry_service::{Compute, HeavyWork, Requester};
+use chronik_registry_service::{Compute, HeavyWork, Registry, Requester};
 use chronik_runtime::owner::Party;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::ApiKey;
-use chronik_wire::messages::EnvelopeRequest;
 use futures_util::future::BoxFuture;
 
 use super::RequestContext;
+
+/// Adds the handler of forwarded writes. The registry cannot add it itself: it runs in the context of the HTTP client.
+pub(crate) fn add_handler(registry: &Arc<Registry>, handlers: &mut Handlers) {
+    handlers.add(registry, |registry, broker, call: WriteRegistry| async move {
+        let broker: Arc<dyn Any + Send + Sync> = broker;
+        let broker: &RequestContext = broker.downcast_ref().expect("the dispatcher passes its context");
+        let client = RequestContext { is_http: true, ..broker.on_behalf_of(&call.principal, &call.address)? };
+        Ok(registry.serve_forwarded(Arc::new(client), call).await?)
+    });
+}
 
 fn action(right: Right, topic: Option<&str>) -> (Operation, ResourceType, &str) {
     let operation = match right {
@@ -40,8 +52,8 @@ impl Access for RequestContext {
 }
 
 impl Requester for RequestContext {
-    fn envelope(&self, data: Bytes) -> EnvelopeRequest {
-        RequestContext::envelope(self, data)
+    fn identity(&self) -> (Bytes, Bytes) {
+        (self.principal.write(), self.envelope(Bytes::new()).client_host_address)
     }
 
     fn party(&self) -> Party {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::failure_detector::liveness_probe::LivenessProbes;
@@ -11,7 +12,6 @@ use chronik_registry_service::Registry;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::Metrics;
 use chronik_share_service::Shares;
-use chronik_tier_service::Tiering;
 
 use super::quota_usage::QuotaUsage;
 use crate::auth::login::Logins;
@@ -34,8 +34,7 @@ pub(crate) struct Shared {
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) mirrors: Arc<chronik_mirror_service::Mirrors>,
-    pub(crate) schedules: Arc<chronik_schedule_service::Schedules>,
     pub(crate) tables: Option<Arc<chronik_table_service::Tables>>,
     pub(crate) registry: Option<Arc<Registry>>,
-    pub(crate) tiering: Option<Arc<Tiering>>,
+    pub(crate) handlers: Handlers,
 }

@@ -82,7 +82,7 @@ impl Node {
     pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let open_files_max = options.open_files_max;
         let core = BrokerCore::boot(env, options)?;
-        let Services { all, shares, registry, tiering, mirrors, schedules, tables } = Services::new(&core);
+        let Services { all, shares, registry, handlers, mirrors, tables } = Services::new(&core);
         let metrics = Arc::clone(&core.replicas.metrics);
         let bytes_max = core.cluster.config().network.queued_request_bytes_max;
         let shared = Arc::new(Shared {
@@ -91,9 +91,8 @@ impl Node {
             coordinators: Arc::clone(&core.coordinators),
             shares,
             registry,
-            tiering,
+            handlers,
             mirrors,
-            schedules,
             tables,
             liveness_probes: LivenessProbes::new(&core.cluster),
             telemetry: Telemetry::new(&core.cluster, &metrics),

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use chronik_broker_core::calls::Handlers;
+use chronik_broker_core::controller::alter_mirror;
 use chronik_broker_core::{BrokerCore, Service};
 use chronik_mirror_service::Mirrors;
 use chronik_registry_service::Registry;
@@ -19,9 +21,8 @@ pub(super) struct Services {
     pub(super) all: Vec<Arc<dyn Service>>,
     pub(super) shares: Arc<Shares>,
     pub(super) registry: Option<Arc<Registry>>,
-    pub(super) tiering: Option<Arc<Tiering>>,
+    pub(super) handlers: Handlers,
     pub(super) mirrors: Arc<Mirrors>,
-    pub(super) schedules: Arc<Schedules>,
     pub(super) tables: Option<Arc<Tables>>,
 }
 
@@ -46,15 +47,16 @@ impl Services {
             row(Some(&schedules)),
             row(tables.as_ref()),
         ];
-        Services {
-            all: rows.into_iter().flatten().collect(),
-            shares,
-            registry,
-            tiering,
-            mirrors,
-            schedules,
-            tables,
+        let all: Vec<_> = rows.into_iter().flatten().collect();
+        let mut handlers = Handlers::default();
+        alter_mirror::add_handlers(&core.cluster, &mut handlers);
+        if let Some(registry) = &registry {
+            crate::context::registry::add_handler(registry, &mut handlers);
         }
+        for service in &all {
+            Arc::clone(service).calls(&mut handlers);
+        }
+        Services { all, shares, registry, handlers, mirrors, tables }
     }
 }
 

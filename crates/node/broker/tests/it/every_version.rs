@@ -109,7 +109,7 @@ impl World {
                 self.ask(api, |_| chronik_wire::messages::AlterReplicaLogDirsRequest::default());
             }
             ApiKey::DescribeLogDirs => {
-                self.ask(api, |_| DescribeLogDirsRequest { topics: None, ..Default::default() });
+                self.ask(api, |_| DescribeLogDirsRequest { topics: None });
             }
             other => self.ask_groups(other),
         }
@@ -238,6 +238,7 @@ impl World {
             ApiKey::AddRaftVoter => self.ask(api, requests::add_raft_voter),
             ApiKey::RemoveRaftVoter => self.ask(api, requests::remove_raft_voter),
             ApiKey::UpdateRaftVoter => self.ask(api, requests::update_raft_voter),
+            ApiKey::ChronikCall => self.ask(api, |_| chronik_calls::DescribeStorage {}),
             ApiKey::Envelope => self.ask(api, requests::envelope),
             ApiKey::BrokerRegistration => self.ask(api, requests::broker_registration),
             ApiKey::BrokerHeartbeat => self.ask(api, requests::broker_heartbeat),

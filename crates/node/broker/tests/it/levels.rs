@@ -124,9 +124,6 @@ fn what_needs_a_later_version_is_refused_with_kafkas_codes() {
     let mut client = Client::with_tasks(&node, Listener::Broker, &env);
     let cordon = crate::support::requests::set_config((4, "1"), "cordoned.log.dirs", "/other");
     assert_eq!(client.call(1, &cordon).responses[0].error_code, ErrorCode::InvalidConfig);
-    assert!(
-        !client.call(5, &DescribeLogDirsRequest { topics: None, ..Default::default() }).results[0]
-            .is_cordoned
-    );
+    assert!(!client.call(5, &DescribeLogDirsRequest { topics: None }).results[0].is_cordoned);
     env.end_spawned();
 }

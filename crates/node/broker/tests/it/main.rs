@@ -5,6 +5,7 @@
 
 mod absence;
 mod administration;
+mod calls;
 mod controller_steps;
 mod dead_letters;
 mod deletion;

@@ -94,8 +94,7 @@ impl Rig {
     /// Returns the directories in which DescribeLogDirs lists the topic, a future replica with its lag.
     fn places(&mut self, topic: &str) -> Vec<String> {
         let mut found = Vec::new();
-        for dir in self.client.call(5, &DescribeLogDirsRequest { topics: None, ..Default::default() }).results
-        {
+        for dir in self.client.call(5, &DescribeLogDirsRequest { topics: None }).results {
             for one in dir.topics.iter().filter(|one| *one.name == *topic).flat_map(|one| &one.partitions) {
                 let future =
                     if one.is_future_key { format!(" lag {}", one.offset_lag) } else { String::new() };
@@ -391,8 +390,7 @@ fn an_offline_directory_has_no_size() {
     let failure = Failure::Error(ErrorKind::Other);
     rig.disk.inject(Fault { operation: None, path: "/a/".into(), after: 0, times: 1, failure });
     assert!(rig.produce().is_err());
-    let offline =
-        rig.client.call(5, &DescribeLogDirsRequest { topics: None, ..Default::default() }).results.remove(0);
+    let offline = rig.client.call(5, &DescribeLogDirsRequest { topics: None }).results.remove(0);
     assert_eq!(
         (offline.error_code, offline.total_bytes, offline.usable_bytes),
         (ErrorCode::KafkaStorageError, -1, -1)
@@ -426,7 +424,7 @@ fn new_replicas_go_where_they_are_wanted_and_not_where_it_is_cordoned() {
     create(&mut rig.client, "other", &[]);
     assert_eq!([rig.places("wanted"), rig.places("other")], [["/a"], ["/a"]]);
     assert_eq!(rig.alter("t", "/b"), ErrorCode::InvalidReplicaAssignment);
-    let dirs = rig.client.call(5, &DescribeLogDirsRequest { topics: None, ..Default::default() }).results;
+    let dirs = rig.client.call(5, &DescribeLogDirsRequest { topics: None }).results;
     assert_eq!(dirs.iter().map(|dir| dir.is_cordoned).collect::<Vec<_>>(), [false, true]);
 
     // A cordon acts as soon as it is answered, and so does lifting it.

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result};
-use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
+use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome, bounded};
 use serde_json::{Map, Value};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime as Now};
@@ -67,25 +67,28 @@ fn line(time: &str, event: &AuditEvent<'_>) -> Value {
     };
     put("event", what.into());
     if let Some(principal) = event.principal {
-        put("principal", principal.to_string().into());
+        put("principal", bounded(principal).into());
     }
     put("address", event.address.to_string().into());
     put("api", event.api.into());
     if let Outcome::Allowed(wanted) | Outcome::Refused { wanted, .. } = &event.outcome {
-        let AuditedAction { operation, resource, name } = wanted;
+        let AuditedAction { operation, resource, name, detail } = wanted;
         put("operation", operation.to_string().into());
         put("resource", resource.to_string().into());
-        put("name", (*name).into());
+        put("name", bounded(name).into());
+        if let Some(detail) = detail {
+            put("detail", bounded(detail).into());
+        }
     }
     match &event.outcome {
         Outcome::NotLoggedIn { because, left_out } => {
-            put("because", (*because).into());
+            put("because", bounded(because).into());
             if *left_out > 0 {
                 put("logins_left_out", (*left_out).into());
             }
         }
         Outcome::Refused { because, left_out, .. } => {
-            put("because", because.to_string().into());
+            put("because", bounded(because).into());
             if *left_out > 0 {
                 put("refusals_left_out", (*left_out).into());
             }
@@ -102,11 +105,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_line_is_short_whatever_the_client_has_sent() {
+        let long = "\u{20ac}".repeat(10_000);
+        let wanted =
+            AuditedAction { operation: &"READ", resource: &"TOPIC", name: &long, detail: Some(&long) };
+        let outcomes = [
+            Outcome::Refused { wanted, because: &long, left_out: 0 },
+            Outcome::NotLoggedIn { because: &long, left_out: 0 },
+        ];
+        for outcome in outcomes {
+            let event = AuditEvent {
+                principal: Some(&long),
+                address: Ipv4Addr::LOCALHOST.into(),
+                api: "Fetch",
+                outcome,
+            };
+            assert!(line("", &event).to_string().len() < 4500);
+        }
+    }
+
+    #[test]
     fn each_event_is_a_line_of_json() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("audit.log");
-        let wanted =
-            || AuditedAction { operation: &"DELETE", resource: &"TOPIC", name: "a \"quoted\"\nname" };
+        let wanted = || AuditedAction {
+            operation: &"DELETE",
+            resource: &"TOPIC",
+            name: "a \"quoted\"\nname",
+            detail: None,
+        };
         let outcomes = [
             Outcome::NotLoggedIn { because: "a wrong password", left_out: 0 },
             Outcome::Allowed(wanted()),

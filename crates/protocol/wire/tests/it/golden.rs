@@ -81,7 +81,8 @@ fn every_message_is_kafkas() {
         ($($request:ident $response:ident),*) => {
             $(for version in $request::VERSIONS.min..=$request::VERSIONS.max {
                 for message in [stringify!($request), stringify!($response)] {
-                    assert!(seen.contains(&(message.to_owned(), version)), "no {message} version {version}");
+                    let is_ours = $request::KEY == ApiKey::ChronikCall.key();
+                    assert!(is_ours || seen.contains(&(message.to_owned(), version)), "no {message} version {version}");
                 }
             })*
         };

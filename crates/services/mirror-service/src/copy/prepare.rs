@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_calls::FollowSourceTopics;
 use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
 use chronik_client::route::{Leader, PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
 use chronik_config::MirroredTopic;
-use chronik_metadata::mirror::{Action, EPOCH_GAP, Remedy, SourceTopic};
+use chronik_metadata::mirror::{EPOCH_GAP, Remedy, SourceTopic};
 use chronik_records::batch::{Entries, OwnedHeader};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
@@ -139,7 +140,7 @@ async fn raise_epochs(mirror: &Mirror, all: &[(Assigned, History)], leaders: &mu
     if !topics.is_empty() {
         // Of a topic that is named twice, the controller takes the last.
         topics.sort_by_key(|topic| topic.leader_epoch);
-        let _ = mirror.change(Action::Follow(topics)).await;
+        let _ = mirror.change(FollowSourceTopics { mirror: mirror.name.to_string(), topics }).await;
     }
 }
 

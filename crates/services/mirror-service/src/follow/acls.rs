@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_calls::CopyMirrorAcls;
 use chronik_config::{MirrorConfig, MirrorState};
 use chronik_metadata::acl::{Acl, WILDCARD};
-use chronik_metadata::mirror::{Action, SourceAcl};
+use chronik_metadata::mirror::SourceAcl;
 use chronik_runtime::wait::unless;
 use chronik_types::Name;
 use chronik_types::acl::{PatternType, Permission, ResourceType};
@@ -92,9 +93,11 @@ async fn copy(mirror: &Mirror) -> Result<(), String> {
     loop {
         let action = match (created.next(), removed.next()) {
             (None, None) => return Ok(()),
-            (created, removed) => {
-                Action::Acls { created: created.unwrap_or_default(), removed: removed.unwrap_or_default() }
-            }
+            (created, removed) => CopyMirrorAcls {
+                mirror: mirror.name.to_string(),
+                created: created.unwrap_or_default(),
+                removed: removed.unwrap_or_default(),
+            },
         };
         if let Some(refusal) = mirror.change(action).await?.pop() {
             return Err(refusal.message);

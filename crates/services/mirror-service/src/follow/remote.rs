@@ -12,7 +12,7 @@ use chronik_coordinator::Producer;
 use chronik_coordinator::group::CopiedOffset;
 use chronik_coordinator::transaction::{Import, Status};
 use chronik_metadata::acl::Acl;
-use chronik_metadata::mirror::SourceAcl;
+use chronik_metadata::mirror::{SourceAcl, parse_acl};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicPartition};
 use chronik_wire::api::ApiKey;
 use chronik_wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
@@ -183,10 +183,7 @@ pub(super) async fn share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec
     let mut all = Vec::new();
     for part in groups.chunks(KEYS_MAX) {
         let group = |id: &Name| DescribeShareGroupOffsetsRequestGroup { group_id: id.clone(), topics: None };
-        let request = DescribeShareGroupOffsetsRequest {
-            groups: part.iter().map(group).collect(),
-            ..Default::default()
-        };
+        let request = DescribeShareGroupOffsetsRequest { groups: part.iter().map(group).collect() };
         let response = broker.request(i16::MAX, TIMEOUT, request).await.map(|response| {
             let answers = response.groups.into_iter().map(|group| {
                 let mut position = Position::default();
@@ -337,5 +334,5 @@ pub(crate) async fn acls(source: &Source) -> Result<Vec<Acl>, Error> {
             permission: one.permission_type,
         })
     });
-    Ok(all.filter_map(|acl| acl.parse()).collect())
+    Ok(all.filter_map(|acl| parse_acl(&acl)).collect())
 }

@@ -44,7 +44,7 @@ impl SavedObject {
     pub async fn read(&self, bucket: &Bucket) -> Result<Saved, Error> {
         let key = self.name();
         let bytes = bucket.get_object(&self.name()).await?;
-        let decode = move || Saved::decode(&bytes).map_err(|reason| Error::Damaged { key, reason });
+        let decode = move || Saved::decode(&key, &bytes);
         bucket.workers().run(chronik_runtime::env::Urgency::Maintenance, decode).await
     }
 }

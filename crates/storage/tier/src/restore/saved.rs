@@ -5,6 +5,7 @@
 //! ignore members that they do not know.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::io::{Read, Write};
 
 use bytes::Bytes;
@@ -13,7 +14,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::RemoteSegment;
+use crate::bucket::Error;
 
+/// The version of the format. It rises when older readers must not ignore a change.
+const FORMAT: u32 = 0;
 /// The most bytes of JSON that are read from one object.
 const DECODED_BYTES_MAX: u64 = 1 << 30;
 
@@ -222,14 +226,21 @@ impl Saved {
     }
 
     /// # Errors
-    /// Why the bytes are not a saved state.
-    pub fn decode(bytes: &[u8]) -> Result<Saved, String> {
-        decode(bytes)
+    /// The object `key` is `Damaged`, and may be replaced. It is `Refused` if it has a newer format.
+    pub fn decode(key: &str, bytes: &[u8]) -> Result<Saved, Error> {
+        decode(key, bytes)
     }
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {
-    let json = serde_json::to_vec(value).expect("all keys are strings or numbers");
+    #[derive(Serialize)]
+    struct Versioned<T> {
+        format: u32,
+        #[serde(flatten)]
+        value: T,
+    }
+    let json =
+        serde_json::to_vec(&Versioned { format: FORMAT, value }).expect("all keys are strings or numbers");
     let compress = || {
         let mut encoder = zstd::Encoder::new(Vec::new(), 1)?;
         encoder.include_checksum(true)?;
@@ -239,9 +250,31 @@ pub(super) fn encode(value: &impl Serialize) -> Bytes {
     compress().expect("compressing into memory does not fail").into()
 }
 
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(super) fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Result<T, Error> {
+    #[derive(Deserialize)]
+    struct Head {
+        format: u32,
+    }
+    let damaged = |error: &dyn Display| Error::Damaged { key: key.to_owned(), reason: error.to_string() };
     let mut json = Vec::new();
     let read = zstd::Decoder::new(bytes).and_then(|all| all.take(DECODED_BYTES_MAX).read_to_end(&mut json));
-    read.map_err(|error| error.to_string())?;
-    serde_json::from_slice(&json).map_err(|error| error.to_string())
+    read.map_err(|error| damaged(&error))?;
+    match serde_json::from_slice::<Head>(&json).map_err(|error| damaged(&error))?.format {
+        FORMAT => serde_json::from_slice(&json).map_err(|error| damaged(&error)),
+        other => Err(Error::Refused(format!(
+            "the object {key} has format version {other}; run the newer Chronik that wrote it"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_newer_format_is_not_taken_for_damage() {
+        assert_eq!(Saved::decode("k", &Saved::default().encode()).unwrap(), Saved::default());
+        let newer = zstd::encode_all(&br#"{"format":1,"topics":7}"#[..], 1).unwrap();
+        assert!(matches!(Saved::decode("k", &newer), Err(Error::Refused(_))));
+    }
 }

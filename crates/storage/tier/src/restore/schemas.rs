@@ -84,11 +84,7 @@ impl SavedSchemas {
             match bucket.get_object(&latest.key).await {
                 // A broker has replaced it since the listing.
                 Err(Error::Missing(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
-                bytes => {
-                    return decode(&bytes?)
-                        .map(Some)
-                        .map_err(|reason| Error::Damaged { key: latest.key, reason });
-                }
+                bytes => return decode(&latest.key, &bytes?).map(Some),
             }
         }
     }

@@ -8,10 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use chronik_calls::schedule::{LISTED_MAX, NEVER, Pending, Query, Select};
-use chronik_calls::{Refusal, decode, encode};
+use chronik_calls::ListScheduledRecords;
+use chronik_calls::schedule::{LISTED_MAX, NEVER, Pending, Select};
 use chronik_types::{TopicId, java};
-use chronik_wire::messages::DescribeLogDirsRequest;
 
 use super::GRACE;
 use super::records::Log;
@@ -140,11 +139,9 @@ impl Operator {
             let mut pending = BTreeMap::new();
             for (partition, leader) in route.leaders() {
                 let topic = schedule.to_owned();
-                let query = Query::Pending { topic, partition, select: Select::From(0), limit: LISTED_MAX };
-                let queue_query = encode(&chronik_calls::Query::Schedule(query));
-                let request = DescribeLogDirsRequest { queue_query, ..Default::default() };
-                let reply = decode(&wire.call(leader, 4, request).await?.queue_reply);
-                let reply: Result<Vec<Pending>, Refusal> = reply.flatten();
+                let call =
+                    ListScheduledRecords { topic, partition, select: Select::From(0), limit: LISTED_MAX };
+                let reply = wire.call(leader, 0, call).await?.result;
                 let records = reply.map_err(|refusal| Failure::Lost(refusal.message))?;
                 pending.extend(records.into_iter().map(|record| ((partition, record.offset), record)));
             }

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_calls::CountShareRecords;
+use chronik_calls::share::Counts;
 use chronik_types::{ErrorCode, Millis, NodeId, Offset, PartitionIndex};
 use chronik_wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -78,10 +80,7 @@ pub(super) fn describe(client: &mut Client, node: NodeId, group: &str) -> Result
 pub fn starts(client: &mut Client, group: &str, wanted: Option<&Wanted>) -> Result<Starts, Error> {
     client.retry(|client| {
         let node = coordinator::find(client, group)?;
-        let request = DescribeShareGroupOffsetsRequest {
-            groups: vec![request_for(group, wanted)],
-            ..Default::default()
-        };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![request_for(group, wanted)] };
         let answer = client.call_node(node, OFFSETS_VERSION_MAX, |_| request)?;
         let found = answer.groups.into_iter().next().unwrap_or_default();
         if found.error_code == ErrorCode::GroupIdNotFound {
@@ -99,16 +98,38 @@ pub fn starts(client: &mut Client, group: &str, wanted: Option<&Wanted>) -> Resu
 }
 
 /// Asks the leaders of the `wanted` partitions for the state in their memory. Omits the partitions of leaders that do
-/// not answer, and of Kafka brokers, which ignore the question.
+/// not answer, and of Kafka brokers.
 pub fn starts_at_leaders(client: &mut Client, group: &str, wanted: &Wanted) -> Result<Starts, Error> {
     let mut all = Starts::new();
     for (leader, wanted) in client.leaders_of(wanted)? {
-        let groups = vec![request_for(group, Some(&wanted))];
-        let request = DescribeShareGroupOffsetsRequest { groups, from_leader: true };
-        let Ok(answer) = client.call_node(leader, OFFSETS_VERSION_MAX, |_| request) else { continue };
-        all.extend(answer.groups.iter().flat_map(starts_in).filter(|(_, start)| start.in_flight.is_some()));
+        for (topic, partitions) in wanted {
+            let call = CountShareRecords { group: group.to_owned(), topic, partitions };
+            let counted = match client.ask(Some(leader), group, &call) {
+                Ok(counted) => counted,
+                Err(Error::Refused { .. }) => continue,
+                Err(_) => break,
+            };
+            for (partition, counts) in counted {
+                all.insert((call.topic.clone(), partition), start_of(counts));
+            }
+        }
     }
     Ok(all)
+}
+
+fn start_of(counts: Option<Counts>) -> Start {
+    // No member holds records of a share partition that is not in memory.
+    let Some(counts) = counts else { return Start { in_flight: Some(0), ..Start::default() } };
+    Start {
+        offset: Some(counts.start.0).filter(|offset| *offset >= 0),
+        lag: Some(counts.lag),
+        in_flight: Some(counts.in_flight),
+        redelivered: Some(counts.redelivered),
+        archiving: Some(counts.archiving),
+        given_up: Some(counts.given_up),
+        oldest: counts.oldest.filter(|oldest| oldest.0 >= 0),
+        blocked: counts.blocked,
+    }
 }
 
 /// Returns the stored state of several groups that share a coordinator. Groups with an error are omitted.
@@ -118,7 +139,7 @@ pub(super) fn starts_by(
     groups: &[&str],
 ) -> Result<BTreeMap<String, Starts>, Error> {
     let groups = groups.iter().map(|group| request_for(group, None)).collect();
-    let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
+    let request = DescribeShareGroupOffsetsRequest { groups };
     let answer = client.call_node(coordinator, OFFSETS_VERSION_MAX, |_| request)?;
     let known = answer.groups.iter().filter(|group| group.error_code.is_none());
     Ok(known.map(|group| (group.group_id.to_string(), starts_in(group))).collect())
@@ -184,16 +205,8 @@ fn starts_in(group: &DescribeShareGroupOffsetsResponseGroup) -> Starts {
     for topic in &group.topics {
         for each in &topic.partitions {
             let known = |number: i64| (number >= 0 && each.error_code == ErrorCode::None).then_some(number);
-            let start = Start {
-                offset: known(each.start_offset.0),
-                lag: known(each.lag),
-                in_flight: known(each.in_flight),
-                redelivered: known(each.redelivered),
-                archiving: known(each.archiving),
-                given_up: known(each.given_up),
-                oldest: known(each.oldest_timestamp).map(Millis),
-                blocked: Some(each.blocked_reason.to_string()).filter(|reason| !reason.is_empty()),
-            };
+            let start =
+                Start { offset: known(each.start_offset.0), lag: known(each.lag), ..Start::default() };
             starts.insert((topic.topic_name.to_string(), each.partition_index.0), start);
         }
     }

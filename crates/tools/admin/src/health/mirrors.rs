@@ -1,7 +1,8 @@
 //! Mirrors: whether they copy, and how much a failover would lose.
 
 use anyhow::Result;
-use chronik_metadata::mirror::{Query, Report};
+use chronik_calls::CheckMirror;
+use chronik_metadata::mirror::Report;
 
 use super::Finding;
 use crate::Client;
@@ -114,7 +115,7 @@ pub fn try_source(
 ) -> Result<Vec<Finding>> {
     let settings = definition.changes(name).into_iter().map(|(key, value)| (key, value.unwrap_or_default()));
     let query =
-        Query::Check { mirror: name.to_owned(), settings: settings.collect(), topics: topics.to_vec() };
+        CheckMirror { mirror: name.to_owned(), settings: settings.collect(), topics: topics.to_vec() };
     let Report { brokers, survey, findings } = client.retry(|client| client.ask_mirror(None, &query))?;
     let mut all = Vec::new();
     if brokers > 0 {

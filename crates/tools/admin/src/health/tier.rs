@@ -36,9 +36,10 @@ pub fn try_stores(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     // A broker that does not answer is another check's finding.
     let answering: BTreeSet<_> = facts.known_dirs().map(|(id, _)| id).collect();
     let brokers = client.brokers().into_iter().flatten().filter(|id| answering.contains(id));
-    let tried: Vec<_> = brokers.filter_map(|id| Some((id, client.try_store(id).ok()??))).collect();
+    let check = |id| Some((id, client.ask(Some(id), ABOUT, &chronik_calls::CheckObjectStore {}).ok()?));
+    let tried: Vec<_> = brokers.filter_map(check).collect();
     let mut findings = Vec::new();
-    for (id, failure) in tried.iter().filter_map(|(id, outcome)| Some((id, outcome.as_ref().err()?))) {
+    for (id, failure) in tried.iter().filter_map(|(id, outcome)| Some((id, outcome.as_ref()?))) {
         findings.push(Finding::wrong(
             ABOUT,
             format!("broker {id}: the object store fails: {failure}"),
@@ -139,8 +140,8 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use chronik_calls::storage::TierState;
     use chronik_types::{ErrorCode, NodeId, TopicId};
-    use chronik_wire::messages::describe_log_dirs_response::TierState;
 
     use super::*;
     use crate::Topic;

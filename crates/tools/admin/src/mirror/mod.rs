@@ -15,9 +15,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use chronik_calls::SetMirrorState;
 use chronik_config::matches_pattern;
 pub use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
-use chronik_metadata::mirror::{Action, Refusal};
+use chronik_metadata::mirror::Refusal;
 pub use chronik_metadata::mirror::{GroupStatus, PartitionStatus, Remedy, UnmovedProducer};
 use chronik_types::ErrorCode;
 
@@ -263,7 +264,8 @@ impl Mirror {
     }
 
     fn set_at_once(&self, client: &mut Client, topics: Vec<String>, state: MirrorState) -> Result<()> {
-        ensure_accepted(&client.change_mirror(self.name(), Action::Set { topics, state, steward: None })?)
+        let call = SetMirrorState { mirror: self.name().to_owned(), topics, state: state.to_string() };
+        ensure_accepted(&client.change_mirror(&call)?)
     }
 
     /// Reads the present states of `topics`. A deleted one is left out.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use chronik_metadata::mirror::{Action, Survey};
+use chronik_calls::AcceptMirrorGaps;
+use chronik_metadata::mirror::Survey;
 
 use super::{
     Mirror, MirrorState, Mirrored, PartitionStatus, Progress, Remedy, Start, ensure_accepted, names,
@@ -53,7 +54,8 @@ impl Mirror {
             self.copy_anew(client, topics)?;
         } else {
             if recovery == Recovery::AcceptGaps {
-                ensure_accepted(&client.change_mirror(self.name(), Action::AcceptGaps(names(topics)))?)?;
+                let call = AcceptMirrorGaps { mirror: self.name().to_owned(), topics: names(topics) };
+                ensure_accepted(&client.change_mirror(&call)?)?;
             }
             self.set(client, &forwarding, MirrorState::Paused)?;
             self.set(client, topics, MirrorState::Recovering)?;

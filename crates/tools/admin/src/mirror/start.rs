@@ -1,8 +1,9 @@
 //! Begins to mirror topics: a broker finds them at the source, and the controller creates them.
 
 use anyhow::{Result, bail};
+use chronik_calls::{ListSourceTopics, StartMirrorTopics};
 use chronik_config::{RegistryConfig, matches_pattern};
-use chronik_metadata::mirror::{Action, Query, Refusal, SourceTopic, Survey};
+use chronik_metadata::mirror::{Refusal, SourceTopic, Survey};
 use chronik_types::Millis;
 
 use super::{Mirror, MirrorConfig, NOTICE_PAUSE, NOTICED_WITHIN, fitting, is_pattern};
@@ -89,7 +90,7 @@ impl Mirror {
     }
 
     pub(super) fn survey(&self, client: &mut Client, topics: Vec<String>) -> Result<Survey, Error> {
-        let query = Query::Survey { mirror: self.name().to_owned(), topics };
+        let query = ListSourceTopics { mirror: self.name().to_owned(), topics };
         let deadline = platform::elapsed() + NOTICED_WITHIN;
         loop {
             match client.retry(|client| client.ask_mirror(None, &query)) {
@@ -131,8 +132,13 @@ impl Mirror {
                 topics.split_at(fitting(&mut topics.iter().map(|one| one.partitions.max(0) as usize)));
             let survey = Survey { cluster_id: survey.cluster_id.clone(), topics: part.to_vec() };
             let from_ms = start.from.map(|from| from.0);
-            let action = Action::Start { survey, from_ms, is_failback: start.is_failback };
-            refusals.extend(client.change_mirror(self.name(), action)?);
+            let call = StartMirrorTopics {
+                mirror: self.name().to_owned(),
+                survey,
+                from_ms,
+                is_failback: start.is_failback,
+            };
+            refusals.extend(client.change_mirror(&call)?);
             topics = rest;
         }
         Ok(refusals)

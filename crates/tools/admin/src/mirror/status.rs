@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_calls::DescribeMirrors;
 use chronik_config::TransactionConfig;
-use chronik_metadata::mirror::{Query, Status};
+use chronik_metadata::mirror::Status;
 use chronik_types::NodeId;
 
 use super::{GroupStatus, Mirror, MirrorState, Mirrored, PartitionStatus, UnmovedProducer};
@@ -111,9 +112,9 @@ impl Mirror {
         };
         let mut progress =
             Progress { topics: self.topics.iter().map(unknown).collect(), ..Progress::default() };
-        let query = Query::Status { mirror: Some(self.name().to_owned()), topics: None };
+        let query = DescribeMirrors { mirror: Some(self.name().to_owned()), topics: None };
         for broker in client.retry(Client::brokers)? {
-            match client.ask_mirror::<Vec<Status>>(Some(broker), &query) {
+            match client.ask_mirror(Some(broker), &query) {
                 Ok(all) => all.into_iter().for_each(|status| progress.add(broker, status)),
                 Err(error) => progress.silent.push((broker, error.to_string())),
             }

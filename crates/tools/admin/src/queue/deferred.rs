@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
-use chronik_calls::share::{self, Key, Paused, Query, Status};
-use chronik_types::{ErrorCode, NodeId};
+use chronik_calls::share::{self, Key, Paused, Status};
+use chronik_calls::{AlterDeferredRecords, Call, CountDeferredRecords, ListDeferredRecords};
+use chronik_types::NodeId;
 
 use crate::group::{self, Kind};
 use crate::schedule::Action;
@@ -93,7 +94,7 @@ impl Deferred {
         for of in self.partitions.iter().filter(|one| one.paused + one.blocked + one.stuck_keys > 0) {
             let Status { group, topic, partition, .. } = of.clone();
             let found: share::Waiting =
-                ask_leader(client, of, Query::Waiting { group, topic, partition, limit })?;
+                ask_leader(client, of, &ListDeferredRecords { group, topic, partition, limit })?;
             all.paused.extend(found.paused.into_iter().map(|item| InPartition { of, item }));
             all.keys.extend(found.keys.into_iter().map(|item| InPartition { of, item }));
         }
@@ -115,13 +116,18 @@ impl Deferred {
         };
         let mut changed = 0;
         for of in &self.partitions {
-            // A query cancels a limited number. Counting down keeps records that fail meanwhile from prolonging this.
+            // A call cancels a limited number. Counting down keeps records that fail meanwhile from prolonging this.
             let mut left = offsets.map_or(of.paused, |offsets| offsets.len() as u64);
             while left > 0 {
                 let Status { group, topic, partition, .. } = of.clone();
-                let query =
-                    Query::Act { group, topic, partition, action, offsets: offsets.map(<[i64]>::to_vec) };
-                let count: u64 = ask_leader(client, of, query)?;
+                let call = AlterDeferredRecords {
+                    group,
+                    topic,
+                    partition,
+                    action,
+                    offsets: offsets.map(<[i64]>::to_vec),
+                };
+                let count: u64 = ask_leader(client, of, &call)?;
                 changed += count;
                 left = if count == 0 || action == share::Action::DeliverNow {
                     0
@@ -135,18 +141,14 @@ impl Deferred {
 }
 
 fn ask(client: &mut Client, broker: NodeId, group: Option<&str>) -> Result<Vec<Status>, Error> {
-    let query = chronik_calls::Query::Share(Query::Status { group: group.map(str::to_owned) });
-    match client.ask_queue(broker, "the records that wait", &query) {
-        Err(Error::Refused { code: ErrorCode::UnsupportedVersion, .. }) => Ok(Vec::new()),
+    let call = CountDeferredRecords { group: group.map(str::to_owned) };
+    match client.ask(Some(broker), "the records that wait", &call) {
+        Err(Error::Kafka { .. }) => Ok(Vec::new()),
         found => found,
     }
 }
 
-fn ask_leader<T: serde::de::DeserializeOwned>(
-    client: &mut Client,
-    of: &Status,
-    query: Query,
-) -> Result<T, Error> {
+fn ask_leader<C: Call>(client: &mut Client, of: &Status, call: &C) -> Result<C::Answer, Error> {
     let topic: Topic = client.retry(|client| client.topic_now(&of.topic, false))?;
-    client.ask_queue_leader(&topic, of.partition, &chronik_calls::Query::Share(query))
+    client.ask_leader(&topic, of.partition, call)
 }

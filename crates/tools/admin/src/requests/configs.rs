@@ -258,11 +258,7 @@ impl Client {
                 resource_name: owner.name(),
                 configs: changes.iter().map(change).collect(),
             });
-            let request = IncrementalAlterConfigsRequest {
-                resources: resources.collect(),
-                validate_only,
-                ..Default::default()
-            };
+            let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only };
             // Any broker forwards the request to the controller, but a broker's own configs can only be validated by
             // that broker.
             let own = match owners {

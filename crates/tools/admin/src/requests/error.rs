@@ -47,6 +47,8 @@ pub enum Error {
         "{address} is the listener of a controller, which does not serve {api}; name a broker with --bootstrap-server"
     )]
     Controller { address: Address, api: String },
+    #[error("{address} runs Kafka, or is behind a proxy that passes only Kafka's APIs; {call} needs Chronik")]
+    Kafka { address: Address, call: String },
     #[error("node {node} is not known to the cluster")]
     UnknownNode { node: NodeId },
     #[error(
@@ -146,17 +148,19 @@ impl Client {
             CallError::Encode(error) => Error::Unsendable { reason: error.to_string() },
             CallError::Decode(error) => Error::Malformed { address, reason: error.to_string() },
             CallError::Unsupported { api: key } => {
-                let api = ApiKey::from_key(key).map_or(subject, |api| api.name().to_owned());
+                let is_call = key == ApiKey::ChronikCall.key();
+                let api =
+                    ApiKey::from_key(key).filter(|_| !is_call).map_or(subject, |api| api.name().to_owned());
                 let purpose = Purpose::TopicRequests(CLIENT_ID);
                 let offered = self
                     .topics
                     .peers
                     .channel(&address.host.as_str().into(), address.port, purpose)
                     .versions();
-                if offered.is_some_and(|offered| !offered.offers(key) && offered.offers(ApiKey::Vote.key())) {
-                    Error::Controller { address, api }
-                } else {
-                    Error::Unsupported { address, api }
+                match offered.filter(|offered| !offered.offers(key)) {
+                    Some(offered) if offered.offers(ApiKey::Vote.key()) => Error::Controller { address, api },
+                    Some(_) if is_call => Error::Kafka { address, call: api },
+                    _ => Error::Unsupported { address, api },
                 }
             }
         }

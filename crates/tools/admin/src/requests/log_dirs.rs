@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_calls::DescribeStorage;
+pub use chronik_calls::storage::BrokerProblem;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 use chronik_wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use chronik_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-pub use chronik_wire::messages::describe_log_dirs_response::BrokerProblem;
 use chronik_wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use super::{Client, Error, Wanted};
@@ -80,37 +81,18 @@ impl LogDir {
 impl Client {
     /// Returns a broker's log directories. The list is empty if the user is not authorized to describe the cluster.
     pub fn log_dirs(&mut self, node: NodeId) -> Result<Vec<LogDir>, Error> {
-        let answer = self.call_node(node, VERSION_MAX, |_| DescribeLogDirsRequest {
-            topics: None,
-            ..Default::default()
-        })?;
+        let answer = self.call_node(node, VERSION_MAX, |_| DescribeLogDirsRequest { topics: None })?;
         log_dirs(answer)
     }
 
     /// Like `log_dirs`, but lists only the replicas of the `wanted` partitions.
     pub fn log_dirs_with(&mut self, node: NodeId, wanted: &Wanted) -> Result<Vec<LogDir>, Error> {
-        log_dirs(self.describe_log_dirs(node, wanted)?)
-    }
-
-    pub(crate) fn describe_log_dirs(
-        &mut self,
-        node: NodeId,
-        wanted: &Wanted,
-    ) -> Result<DescribeLogDirsResponse, Error> {
         let topics = wanted.iter().map(|(name, partitions)| DescribableLogDirTopic {
             topic: name.as_str().into(),
             partitions: partitions.iter().copied().map(PartitionIndex).collect(),
         });
-        let request = DescribeLogDirsRequest { topics: Some(topics.collect()), ..Default::default() };
-        self.call_node(node, VERSION_MAX, |_| request)
-    }
-
-    /// Has a broker try its object store. Returns `None` if it has none, or else why the trial failed, if it did.
-    pub(crate) fn try_store(&mut self, node: NodeId) -> Result<Option<Result<(), String>>, Error> {
-        let request =
-            |_| DescribeLogDirsRequest { topics: Some(Vec::new()), tries_store: true, ..Default::default() };
-        let state = self.call_node(node, VERSION_MAX, request)?.tier.pop().filter(|state| state.has_store);
-        Ok(state.map(|state| if state.failure.is_empty() { Ok(()) } else { Err(state.failure.to_string()) }))
+        let request = DescribeLogDirsRequest { topics: Some(topics.collect()) };
+        log_dirs(self.call_node(node, VERSION_MAX, |_| request)?)
     }
 
     /// Starts moving a broker's replicas to its log directory `path`. Skips partitions that no longer exist.
@@ -136,20 +118,18 @@ impl Client {
     /// authorized to describe the cluster.
     pub fn storage(&mut self, node: Option<NodeId>) -> Result<Storage, Error> {
         // An empty topic list returns the directories without their replicas.
-        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-        let mut answer = match node {
+        let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()) };
+        let answer = match node {
             Some(node) => self.call_node(node, VERSION_MAX, request)?,
             None => self.call_any(VERSION_MAX, request)?,
         };
+        let found = self.ask_if_served(node, "the storage", &DescribeStorage {})?.unwrap_or_default();
         let mut unserved = Unserved::new();
-        for replica in std::mem::take(&mut answer.unserved_replicas) {
+        for replica in found.unserved {
             let name = format!("{}-{}", replica.topic, replica.partition_index);
             unserved.entry(replica.reason.to_string()).or_default().push(name);
         }
-        let problems = std::mem::take(&mut answer.problems);
-        let unstable = answer.unstable_partitions.iter();
-        let unstable = unstable.map(|one| (one.topic.to_string(), one.partition_index.0)).collect();
-        Ok(Storage { dirs: log_dirs(answer)?, unserved, problems, unstable })
+        Ok(Storage { dirs: log_dirs(answer)?, unserved, problems: found.others, unstable: found.unstable })
     }
 }
 

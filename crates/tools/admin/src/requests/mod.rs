@@ -4,6 +4,7 @@
 //! they say what to do.
 
 mod acls;
+mod calls;
 mod configs;
 mod controllers;
 mod coordinator;
@@ -11,10 +12,8 @@ mod error;
 mod features;
 mod log_dirs;
 mod metadata;
-mod mirrors;
 mod offsets;
 mod partitions;
-mod queues;
 mod quotas;
 mod retry;
 mod security;

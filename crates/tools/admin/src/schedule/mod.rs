@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_calls::schedule::Query;
+use chronik_calls::DescribeSchedules;
 use chronik_records::batch::Record;
 use chronik_types::NodeId;
 
@@ -183,17 +183,13 @@ fn reports(
     brokers: &[NodeId],
     topic: Option<&str>,
 ) -> (BTreeMap<String, Vec<Status>>, BTreeSet<NodeId>) {
-    let query = chronik_calls::Query::Schedule(Query::Status { topic: topic.map(str::to_owned) });
+    let call = DescribeSchedules { topic: topic.map(str::to_owned) };
     let mut reports: BTreeMap<String, Vec<Status>> = BTreeMap::new();
     let mut answered = BTreeSet::new();
     for broker in brokers {
-        let found: Vec<Status> = match client.ask_queue(*broker, "the schedules", &query) {
-            Ok(found) => found,
-            Err(Error::Refused { .. }) => Vec::new(),
-            Err(_) => continue,
-        };
+        let Ok(found) = client.ask_if_served(Some(*broker), "the schedules", &call) else { continue };
         answered.insert(*broker);
-        for status in found {
+        for status in found.unwrap_or_default() {
             reports.entry(status.topic.clone()).or_default().push(status);
         }
     }

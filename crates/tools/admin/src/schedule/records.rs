@@ -3,8 +3,9 @@
 //! A change is itself a record in the schedule, so it needs Write on the topic and is as durable as a produce.
 
 use anyhow::{Result, bail, ensure};
+use chronik_calls::ListScheduledRecords;
 use chronik_calls::headers::{self, Position, Request};
-use chronik_calls::schedule::{NEVER, Pending, Query, Select};
+use chronik_calls::schedule::{NEVER, Pending, Select};
 use chronik_records::batch::NewRecord;
 
 use super::Schedule;
@@ -127,10 +128,13 @@ impl Schedule {
         let all = || self.topic.partitions.iter().map(|one| one.index).collect();
         let mut found = Vec::new();
         for partition in partition.map_or_else(all, |one| vec![one]) {
-            let query =
-                Query::Pending { topic: self.name().to_owned(), partition, select: select.clone(), limit };
-            let records: Vec<Pending> =
-                client.ask_queue_leader(&self.topic, partition, &chronik_calls::Query::Schedule(query))?;
+            let call = ListScheduledRecords {
+                topic: self.name().to_owned(),
+                partition,
+                select: select.clone(),
+                limit,
+            };
+            let records: Vec<Pending> = client.ask_leader(&self.topic, partition, &call)?;
             found.extend(records.into_iter().map(|record| Scheduled { partition, record }));
         }
         Ok(found)

@@ -9,11 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_calls::table::Query;
+use chronik_calls::{Call, DescribeTables, DropTable, VerifyTable};
 use chronik_config::{TableConfig, TableMode};
 use chronik_metadata::cluster::TABLES_TOPIC;
 use chronik_types::{ErrorCode, NodeId};
-use serde::de::DeserializeOwned;
 
 pub use chronik_calls::table::{State, Status, Verdict};
 pub use readers::{Catalog, Reader};
@@ -149,7 +148,7 @@ impl Table {
     /// The client may not read the topic, or the committer cannot read the table.
     pub fn verify(&self, client: &mut Client) -> Result<Verdict, Error> {
         loop {
-            if let Some(verdict) = self.ask(client, |id| Query::Verify { id })? {
+            if let Some(verdict) = self.ask(client, |topic, id| VerifyTable { topic, id })? {
                 return Ok(verdict);
             }
         }
@@ -160,7 +159,7 @@ impl Table {
     /// # Errors
     /// The client may not delete the topic or change its settings, or the table has no committer.
     pub fn delete(&self, client: &mut Client) -> Result<(), Error> {
-        let request = |client: &mut Client| match self.ask(client, |id| Query::Drop { id }) {
+        let request = |client: &mut Client| match self.ask(client, |topic, id| DropTable { topic, id }) {
             // The answer to an earlier attempt was lost.
             Err(Error::Refused { code: ErrorCode::ResourceNotFound, .. }) => Ok(()),
             answer => answer,
@@ -186,7 +185,7 @@ impl Table {
     }
 
     /// Asks the committer, and after a change of committer the new one. A table that is being created is waited for.
-    fn ask<T: DeserializeOwned>(&self, client: &mut Client, query: fn(String) -> Query) -> Result<T, Error> {
+    fn ask<C: Call>(&self, client: &mut Client, call: fn(String, String) -> C) -> Result<C::Answer, Error> {
         let Status { id, name, topic, .. } = &self.status;
         let subject = format!("table {name}");
         let mut known = self.committer.filter(|_| !id.is_empty()).map(|node| (node, id.clone()));
@@ -205,25 +204,21 @@ impl Table {
                     found.and_then(|one| Some((one.committer?, one.status.id))).ok_or_else(leaderless)?
                 }
             };
-            client.ask_queue(node, &subject, &chronik_calls::Query::Table(query(id)))
+            client.ask(Some(node), &subject, &call(topic.clone(), id))
         })
     }
 }
 
 /// Returns what `brokers` report, and which of them have answered. Kafka's answer is that it has no tables.
 fn reports(client: &mut Client, brokers: &[NodeId], topic: Option<&str>) -> (Vec<Table>, BTreeSet<NodeId>) {
-    let query = chronik_calls::Query::Table(Query::Status { topic: topic.map(str::to_owned) });
+    let call = DescribeTables { topic: topic.map(str::to_owned) };
     // While a committer changes, both may report the table.
     let mut tables = BTreeMap::new();
     let mut answered = BTreeSet::new();
     for broker in brokers {
-        let found: Vec<Status> = match client.ask_queue(*broker, "the tables", &query) {
-            Ok(found) => found,
-            Err(Error::Refused { .. }) => Vec::new(),
-            Err(_) => continue,
-        };
+        let Ok(found) = client.ask_if_served(Some(*broker), "the tables", &call) else { continue };
         answered.insert(*broker);
-        for status in found {
+        for status in found.unwrap_or_default() {
             let key = (status.topic.clone(), status.id.clone());
             tables.insert(key, Table { status, committer: Some(*broker) });
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use chronik_admin::text::{counted, size};
-use chronik_admin::tier::{ENABLE_KEY, TieredTopic, tiered};
+use chronik_admin::tier::{self, ENABLE_KEY, TierState, TieredTopic, tiered};
 use chronik_admin::{Client, Owner, Topic, note, platform};
 use chronik_log::staging_room;
 use chronik_types::{NodeId, PartitionIndex};
@@ -142,10 +142,12 @@ fn survey(client: &mut Client, known: &Topic) -> Result<Survey> {
         }
     }
     for (broker, partitions) in brokers {
+        let wanted = [(topic.name.clone(), partitions.iter().map(|index| index.0).collect())];
         let asked = DescribableLogDirTopic { topic: topic.name.as_str().into(), partitions };
-        let request = DescribeLogDirsRequest { topics: Some(vec![asked]), ..Default::default() };
-        match client.call_node(NodeId(broker), DESCRIBE_VERSION_MAX, |_| request) {
-            Ok(response) => survey.add(broker, &response),
+        let request = DescribeLogDirsRequest { topics: Some(vec![asked]) };
+        let dirs = client.call_node(NodeId(broker), DESCRIBE_VERSION_MAX, |_| request);
+        match dirs.and_then(|dirs| Ok((dirs, tier::describe(client, NodeId(broker), wanted.into())?))) {
+            Ok((dirs, tier)) => survey.add(broker, &dirs, tier),
             Err(error) => drop(survey.obstacles.insert(format!("broker {broker} does not answer: {error}"))),
         }
     }
@@ -153,13 +155,13 @@ fn survey(client: &mut Client, known: &Topic) -> Result<Survey> {
 }
 
 impl Survey {
-    fn add(&mut self, broker: i32, response: &DescribeLogDirsResponse) {
+    fn add(&mut self, broker: i32, response: &DescribeLogDirsResponse, tier: Option<TierState>) {
         let mut obstacle = |text: String| self.obstacles.insert(format!("broker {broker} {text}"));
         if !response.error_code.is_none() {
             obstacle(format!("does not describe its disks: {}", response.error_code));
             return;
         }
-        let Some(tier) = response.tier.first().filter(|tier| tier.has_store) else {
+        let Some(tier) = tier.filter(|tier| tier.has_store) else {
             obstacle("does not run Chronik with tiered storage".to_owned());
             return;
         };

@@ -75,10 +75,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
                 state.failure.to_string(),
             ),
             Ok(Some(_)) => (None, "has no object store".to_owned()),
-            Ok(None) => (
-                None,
-                "reports nothing: it is Kafka or has no store, or you may not describe the cluster".into(),
-            ),
+            Ok(None) => (None, "reports nothing: it is Kafka, or you may not describe the cluster".into()),
             Err(error) => (None, error.to_string()),
         };
         let counts =

@@ -341,7 +341,7 @@ impl<'a> Planner<'a> {
         let name = Name::from(&*source.name);
         create_topics::check_name(self.context, &name)?;
         // An offline replica, or the catalog of remote segments, would bring back the records of a deleted id.
-        let is_used = source.was_deleted(state) || source.has_id_from_here;
+        let is_used = mirror::was_deleted(source, state) || source.has_id_from_here;
         let lender = self.mirror.cluster_id.as_deref().filter(|_| !is_used);
         keys.insert(MirroredTopic::SOURCE_CLUSTER.to_owned(), lender.map(str::to_owned));
         let given: Vec<_> = keys
@@ -416,11 +416,11 @@ impl<'a> Planner<'a> {
         let state = self.context.state;
         let mut copied = state.copied_acls(&self.mirror.name);
         let mut decision = Decision::reply(Vec::new());
-        for id in removed.iter().filter_map(|acl| copied.remove(&acl.parse()?)) {
+        for id in removed.iter().filter_map(|acl| copied.remove(&mirror::parse_acl(acl)?)) {
             decision.changes.push(Change::new(RemoveAccessControlEntryRecord { id, ..Default::default() }));
         }
         let prefix = mirror::acl_id_prefix(&self.mirror.name);
-        for acl in created.iter().filter_map(SourceAcl::parse).collect::<BTreeSet<_>>() {
+        for acl in created.iter().filter_map(mirror::parse_acl).collect::<BTreeSet<_>>() {
             let is_narrow = matches!(
                 acl.resource,
                 ResourceType::Topic | ResourceType::Group | ResourceType::TransactionalId

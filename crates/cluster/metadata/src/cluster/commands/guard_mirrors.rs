@@ -5,8 +5,9 @@ use chronik_types::{ErrorCode, NodeId};
 
 use super::alter_configs::record;
 use super::{Change, CommandError, Context};
-use crate::cluster::{ConfigResource, ResourceKind, is_chronik_incarnation};
-use crate::mirror::SourceTopic;
+use crate::cluster::{ConfigResource, ResourceKind, chronik_version};
+use crate::mirror::deletion_entry;
+use crate::records::FeatureRangeRecord;
 use crate::records::Name;
 
 /// The list of deleted topics loses its oldest entries beyond this size, which a setting can have.
@@ -104,9 +105,9 @@ pub(super) fn check_extension(context: &Context<'_>, topic: &str) -> Result<(), 
 pub(super) fn check_broker(
     context: &Context<'_>,
     id: NodeId,
-    incarnation: uuid::Uuid,
+    features: &[FeatureRangeRecord],
 ) -> Result<(), CommandError> {
-    if is_chronik_incarnation(incarnation) {
+    if chronik_version(features) > 0 {
         return Ok(());
     }
     let Some((topic, of)) = context.state.mirrored_topics().find(|(_, of)| of.state.is_read_only()) else {
@@ -124,8 +125,7 @@ pub(super) fn note_deletions<'a>(
     context: &Context<'_>,
     topics: impl Iterator<Item = &'a Name>,
 ) -> Option<Change> {
-    let entry =
-        |name: &Name| Some(SourceTopic::deletion_entry(name, context.state.mirrored(name)?.source_id));
+    let entry = |name: &Name| Some(deletion_entry(name, context.state.mirrored(name)?.source_id));
     let added: Vec<String> = topics.filter_map(entry).collect();
     if added.is_empty() {
         return None;

@@ -102,7 +102,7 @@ fn check(context: &Context<'_>, command: &RegisterBroker, replaces: bool) -> Res
         let message = format!("The broker does not say which levels of {METADATA_VERSION} it knows.");
         return Err(CommandError::new(ErrorCode::InvalidRegistration, message));
     }
-    super::guard_mirrors::check_broker(context, command.id, command.incarnation)?;
+    super::guard_mirrors::check_broker(context, command.id, &command.features)?;
     check_features(context, command.id, &command.features)
 }
 

@@ -39,6 +39,17 @@ pub const SUPPORTED_FEATURES: &[Feature] = &[
     Feature { name: TRANSACTION_VERSION, min: 0, max: 2 },
 ];
 
+/// What every Chronik node adds to the features in its registration. `max` rises with each release that reads a new
+/// format of what nodes share (docs/design/calls.md#versions). It is never finalized, since Kafka would stop at such a
+/// record; `min` is 0 so that a controller accepts it without one.
+pub const CHRONIK_FEATURE: Feature = Feature { name: "chronik.version", min: 0, max: 1 };
+
+/// Returns the highest level of [`CHRONIK_FEATURE`] in a registration's features; 0 for Kafka.
+pub fn chronik_version(features: &[FeatureRangeRecord]) -> i16 {
+    let found = features.iter().find(|feature| &*feature.name == CHRONIK_FEATURE.name);
+    found.map_or(0, |feature| feature.max_supported_version)
+}
+
 /// What a Chronik controller, and a Chronik broker that has an object store, adds to the features in its registration.
 /// It has no level but 0, so it never reaches a feature record, at which Kafka would stop.
 pub const TIER_FEATURE: Feature = Feature { name: "chronik.tier.version", min: 0, max: 0 };

@@ -31,14 +31,13 @@ use crate::records::{
 pub(super) use apply::collision_key;
 pub use config::{ConfigResource, ResourceKind};
 pub use features::{
-    ELIGIBLE_LEADER_REPLICAS_VERSION, Feature, GROUP_VERSION, KRAFT_VERSION, METADATA_VERSION,
-    MetadataVersion, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES, TIER_FEATURE, TRANSACTION_VERSION,
-    has_tier_feature, missing_dependency, unsupported_level,
+    CHRONIK_FEATURE, ELIGIBLE_LEADER_REPLICAS_VERSION, Feature, GROUP_VERSION, KRAFT_VERSION,
+    METADATA_VERSION, MetadataVersion, SHARE_VERSION, STREAMS_VERSION, SUPPORTED_FEATURES, TIER_FEATURE,
+    TRANSACTION_VERSION, chronik_version, has_tier_feature, missing_dependency, unsupported_level,
 };
 pub use index::{BrokerLoad, Located};
 pub use node_list::Nodes;
-pub(crate) use nodes::is_chronik_incarnation;
-pub use nodes::{Broker, Controller, chronik_incarnation};
+pub use nodes::{Broker, Controller};
 pub use partition::{
     LOST_DIRECTORY, MIGRATING_DIRECTORY, Partition, RESERVED_DIRECTORIES, RareLists, UNASSIGNED_DIRECTORY,
     UNAVAILABLE_DIRECTORY,

@@ -3,7 +3,8 @@
 use chronik_types::{BrokerEpoch, NodeId};
 use uuid::Uuid;
 
-use super::features::MetadataVersion;
+use super::ClusterState;
+use super::features::{MetadataVersion, chronik_version};
 use super::partition::{LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY};
 use crate::records::{
     Change, EndpointRecord, FeatureRangeRecord, Name, RegisterBrokerRecord, RegisterControllerRecord,
@@ -36,21 +37,25 @@ pub struct Broker {
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
-/// Returns an incarnation id from which other nodes can tell that its process is Chronik. Kafka's are UUIDs of version
-/// 4, and these have version 8, which is for custom use. Kafka only compares them.
-pub fn chronik_incarnation(random: u128) -> Uuid {
-    uuid::Builder::from_custom_bytes(random.to_be_bytes()).into_uuid()
-}
+impl ClusterState {
+    /// Returns the registered nodes whose [`chronik_version`] is below `level`. What needs that level may be written
+    /// only when there is none.
+    pub fn nodes_below(&self, level: i16) -> impl Iterator<Item = NodeId> {
+        let brokers = self.brokers().map(|broker| (broker.id, &broker.features));
+        let all = brokers.chain(self.controllers().map(|controller| (controller.id, &controller.features)));
+        all.filter(move |(_, features)| chronik_version(features) < level).map(|(id, _)| id)
+    }
 
-/// Whether this is a [`chronik_incarnation`].
-pub(crate) fn is_chronik_incarnation(incarnation: Uuid) -> bool {
-    incarnation.get_version() == Some(uuid::Version::Custom)
+    /// Returns a registered node that does not run Chronik.
+    pub fn kafka_node(&self) -> Option<NodeId> {
+        self.nodes_below(1).next()
+    }
 }
 
 impl Broker {
-    /// Whether the broker has registered with a [`chronik_incarnation`].
+    /// Whether the broker runs Chronik, and not Kafka.
     pub fn is_chronik(&self) -> bool {
-        is_chronik_incarnation(self.incarnation)
+        chronik_version(&self.features) > 0
     }
 
     /// Whether the broker is neither fenced nor in controlled shutdown, and so may lead and be in an ISR.

@@ -21,6 +21,7 @@ use bytes::{Buf, Bytes};
 use chronik_broker::{CloseReason, Connection, Identification, Node, NodeOptions, Peer, in_force};
 use chronik_config::NodeConfig;
 use chronik_fakes::disk::MemoryDisk;
+use chronik_runtime::audit::{AuditEvent, Outcome};
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Post, PostError, Posting, Reading,
     Stage, Task, Urgency,
@@ -50,6 +51,8 @@ pub struct TestEnv {
     held: Mutex<Option<Vec<Blocking>>>,
     /// The jobs of one urgency, while the test intercepts them.
     caught: Mutex<Option<(Urgency, Vec<Blocking>)>>,
+    /// The permitted changes and the refusals in the audit log.
+    pub audited: Mutex<Vec<String>>,
     /// The body of every HTTP POST.
     pub posted: Mutex<Vec<Bytes>>,
     /// The error that every POST ends with.
@@ -192,6 +195,15 @@ impl Env for TestEnv {
             self.passing.store(ms, Ordering::Relaxed);
         }
         work();
+    }
+
+    fn audit(&self, event: &AuditEvent<'_>) {
+        let outcome = match event.outcome {
+            Outcome::Allowed(_) => "allowed",
+            Outcome::Refused { .. } => "refused",
+            _ => return,
+        };
+        self.audited.lock().unwrap().push(format!("{outcome} {}", event.api));
     }
 
     fn halt(&self, reason: &str) {

@@ -31,7 +31,7 @@ pub fn describe_offsets(topic: Option<&str>) -> DescribeShareGroupOffsetsRequest
         group_id: GROUP.into(),
         topics: topic.map(|topic| vec![topic]),
     };
-    DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() }
+    DescribeShareGroupOffsetsRequest { groups: vec![group] }
 }
 
 pub fn alter_offsets(topic: &str, start: i64) -> AlterShareGroupOffsetsRequest {

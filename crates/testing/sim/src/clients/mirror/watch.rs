@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use chronik_calls::DescribeMirrors;
 use chronik_client::Address;
-use chronik_metadata::mirror::{self, PartitionStatus, Query, Status};
+use chronik_metadata::mirror::PartitionStatus;
 use chronik_sim_operator::{Failure, Wire};
 use chronik_types::NodeId;
-use chronik_wire::messages::DescribeLogDirsRequest;
 
 use super::{Apps, committed};
 use crate::invariants::mirror::Side;
@@ -22,13 +22,9 @@ const INTERVAL: [Duration; 2] = [Duration::from_millis(100), Duration::from_mill
 /// # Errors
 /// It does not answer.
 pub async fn statuses(wire: &mut Wire, broker: NodeId) -> Result<Vec<PartitionStatus>, Failure> {
-    let mirror_query = mirror::encode(&Query::Status { mirror: None, topics: None });
     let address = Address { host: host(broker).to_string(), port: BROKER_PORT };
-    let response =
-        wire.call(&address, 4, DescribeLogDirsRequest { mirror_query, ..Default::default() }).await?;
-    let all = mirror::decode::<Result<Vec<Status>, String>>(&response.mirror_reply)
-        .flatten()
-        .map_err(Failure::Lost)?;
+    let reply = wire.call(&address, 0, DescribeMirrors::default()).await?;
+    let all = reply.result.map_err(|refusal| Failure::Lost(refusal.message))?;
     Ok(all.into_iter().flat_map(|status| status.partitions).collect())
 }
 

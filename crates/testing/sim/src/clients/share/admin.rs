@@ -151,7 +151,7 @@ impl Clients {
             group_id: group.name.clone(),
             topics: Some(vec![wanted]),
         };
-        let request = DescribeShareGroupOffsetsRequest { groups: vec![of_group], ..Default::default() };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![of_group] };
         loop {
             if let Some((mut session, _)) = self.find_group_coordinator(&group.name).await
                 && let Ok(response) = session.call(1, &request).await

@@ -1,0 +1,65 @@
+//! The handlers of Chronik's own calls, which each service adds for its rows of the table (docs/design/calls.md).
+//!
+//! A handler gets a request that is within its bounds, authorized, and audited if it changes anything.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_calls::{Arguments, Call, Refusal, Row, encode_response};
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_wire::messages::ChronikCallResponse;
+use futures_util::future::BoxFuture;
+
+/// The client that has sent a call.
+pub trait Caller: Any + Send + Sync {
+    /// Whether the client has a right, for leaving out of a listing what it may not see. Logs no denial.
+    fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool;
+
+    /// Returns the client's principal, such as `User:alice`.
+    fn principal(&self) -> String;
+}
+
+impl dyn Caller {
+    /// Whether a listing of the `wanted` resource, or of all, has the one that is called `name`.
+    pub fn lists(&self, resource: ResourceType, wanted: Option<&str>, name: &str) -> bool {
+        wanted.is_none_or(|wanted| wanted == name) && self.may(Operation::Describe, resource, name)
+    }
+}
+
+/// Answers a request in the given version.
+pub type Handler =
+    dyn Fn(Arc<dyn Caller>, Box<dyn Arguments>, i16) -> BoxFuture<'static, ChronikCallResponse> + Send + Sync;
+
+/// The handlers of a node, by the name of their call.
+#[derive(Default)]
+pub struct Handlers(BTreeMap<&'static str, Box<Handler>>);
+
+impl Handlers {
+    /// Has `handle` answer the call `C` with `service`. Its future is dropped when the client leaves.
+    ///
+    /// # Panics
+    /// The call has a handler already.
+    pub fn add<S, C, F>(&mut self, service: &Arc<S>, handle: fn(Arc<S>, Arc<dyn Caller>, C) -> F)
+    where
+        S: Send + Sync + 'static,
+        C: Call,
+        F: Future<Output = Result<C::Answer, Refusal>> + Send + 'static,
+    {
+        let service = Arc::clone(service);
+        let handler: Box<Handler> = Box::new(move |caller, request, version| {
+            let request: Box<dyn Any> = request;
+            let request = request.downcast().expect("a row reads the request of its own call");
+            let answer = handle(Arc::clone(&service), caller, *request);
+            Box::pin(async move {
+                answer.await.map_or_else(Into::into, |answer| encode_response(&answer, version))
+            })
+        });
+        assert!(self.0.insert(C::ROW.name, handler).is_none(), "{} has one handler", C::ROW.name);
+    }
+
+    /// Returns `None` if this node does not run the service that answers the call.
+    pub fn of(&self, row: &Row) -> Option<&Handler> {
+        self.0.get(row.name).map(|handler| &**handler)
+    }
+}

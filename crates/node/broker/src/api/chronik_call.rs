@@ -1,0 +1,57 @@
+//! ChronikCall (24000), version 0: the dispatcher of Chronik's own calls (docs/design/calls.md).
+//!
+//! It bounds, authorizes, audits and counts a call as its row says, and passes it to the handler that a service has
+//! added. An unknown call gets `UNSUPPORTED_VERSION`, and a request that is malformed or too large `INVALID_REQUEST`.
+//! A controller's listener serves only the calls that the controller answers.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use chronik_calls::{AnsweredBy, Refusal, Row};
+use chronik_runtime::audit::bounded;
+use chronik_types::ErrorCode;
+use chronik_types::codec::Reader;
+use chronik_wire::Listener;
+
+use crate::context::RequestContext;
+
+/// The most bytes of a call's request. The largest carries an HTTP body of 4 MiB for the schema registry.
+const REQUEST_BYTES_MAX: usize = 8 << 20;
+
+super::serve!(ChronikCallRequest => async handle);
+
+async fn handle(context: RequestContext, request: Request) -> Response {
+    let version = context.header.version;
+    let Some(row) = Row::named(&request.call).filter(|row| row.versions.min <= version) else {
+        let message = format!(
+            "node {} runs Chronik {}, which does not have the call {}; upgrade the node",
+            context.cluster().node_id(),
+            env!("CARGO_PKG_VERSION"),
+            bounded(&request.call)
+        );
+        return Refusal::new(ErrorCode::UnsupportedVersion, message).into();
+    };
+    let context = Arc::new(RequestContext { call: Some(row), ..context });
+    let response = dispatch(&context, row, request.body).await.unwrap_or_else(Into::into);
+    context.shared.metrics.requests.count_call(row.name, response.error_code);
+    response
+}
+
+async fn dispatch(context: &Arc<RequestContext>, row: &Row, body: Bytes) -> Result<Response, Refusal> {
+    let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, format!("{}: {why}", row.name));
+    if context.client.peer.listener == Listener::Controller && row.answered_by != AnsweredBy::Controller {
+        return Err(invalid("this is the listener of a controller; send the call to a broker"));
+    }
+    if body.len() > REQUEST_BYTES_MAX {
+        return Err(invalid(&format!("it has {} bytes, allowed are {REQUEST_BYTES_MAX}", body.len())));
+    }
+    let version = context.header.version;
+    let request = (row.read)(&mut Reader::of_request(body, version, true));
+    let request = request.map_err(|error| invalid(&error.to_string()))?;
+    context.authorize_call(row, &*request)?;
+    let handler = context.shared.handlers.of(row).ok_or_else(|| {
+        let node = context.cluster().node_id();
+        Refusal::new(Refusal::NO_SERVICE, format!("node {node} is not configured to answer {}", row.name))
+    })?;
+    Ok(handler(Arc::<RequestContext>::clone(context), request, version).await)
+}

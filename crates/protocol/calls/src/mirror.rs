@@ -1,0 +1,148 @@
+//! What commands, brokers and the controller tell each other about mirrors (docs/design/mirroring.md).
+
+use std::collections::BTreeMap;
+
+use chronik_types::TopicId;
+
+crate::field::messages! {
+    /// An ACL, with the codes that the protocol has for its parts.
+    pub struct SourceAcl {
+        pub resource: i8,
+        pub pattern: i8,
+        pub name: String,
+        pub principal: String,
+        pub host: String,
+        pub operation: i8,
+        pub permission: i8,
+    }
+
+    /// Why a change was not made for a topic.
+    pub struct Refusal {
+        /// Empty if the whole change is refused.
+        pub topic: String,
+        pub message: String,
+    }
+
+    /// Topics of a source, as a broker has found them.
+    #[derive(Default)]
+    pub struct Survey {
+        pub cluster_id: Option<String>,
+        pub topics: Vec<SourceTopic>,
+    }
+
+    /// A topic at the source.
+    #[derive(Default)]
+    pub struct SourceTopic {
+        pub name: String,
+        /// [`TopicId::ZERO`] if the source has no ids.
+        pub id: TopicId,
+        pub partitions: i32,
+        pub replicas: i16,
+        /// The highest of its partitions, or -1.
+        pub leader_epoch: i32,
+        /// The valid values of the settings that a mirror follows. Empty if they cannot be read.
+        pub settings: BTreeMap<String, String>,
+        /// Whether it refuses all producers, as a mirrored or a fenced topic does.
+        pub is_read_only: bool,
+        /// Whether this cluster has a topic of that name, to which nothing was ever written.
+        pub is_empty_here: bool,
+        /// Whether it is a copy that has its id from this cluster.
+        pub has_id_from_here: bool,
+    }
+
+    /// What one broker knows of a mirror.
+    #[derive(Default)]
+    pub struct Status {
+        pub mirror: String,
+        /// What fails at present, by area: `source`, `topics`, `cutover`, `writes`, `groups`, `acls`.
+        pub problems: BTreeMap<String, String>,
+        /// The partitions that the broker leads: the read-only ones, or those of the topics that the call names.
+        pub partitions: Vec<PartitionStatus>,
+        /// Who has written to a forwarding topic at the source within the last minute.
+        pub unmoved: Vec<UnmovedProducer>,
+        /// The followed groups that the broker coordinates, unless the call names topics.
+        pub groups: Vec<GroupStatus>,
+    }
+
+    /// The copy of one partition.
+    #[derive(Default)]
+    pub struct PartitionStatus {
+        pub topic: String,
+        pub partition: i32,
+        /// The high watermark here. In a topic that is writable again: where the copy has ended.
+        pub end: i64,
+        /// The source's high watermark, when it was last seen.
+        pub source_end: Option<i64>,
+        /// All that the source had committed this long ago is committed here. A failover would lose the rest.
+        pub lag_ms: Option<i64>,
+        /// Whether the log is known to continue in the source's, and is being fetched.
+        pub is_verified: bool,
+        /// Whether no truncation is to come: this partition has done its part of a recovery, or is writable again.
+        pub is_compared: bool,
+        /// Whether it is known that no forwarded batch is on its way, and no more are sent.
+        pub is_drained: bool,
+        /// Why the last attempt has failed, if it will be repeated at once.
+        pub error: Option<String>,
+        pub failure: Option<Failure>,
+    }
+
+    /// Why a partition is no longer copied. It stays readable.
+    pub struct Failure {
+        pub remedy: Remedy,
+        pub reason: String,
+    }
+
+    /// What ends a [`Failure`], unless the source recovers.
+    #[derive(Copy)]
+    pub enum Remedy {
+        /// `chronik mirror recover`, which truncates the mirror.
+        Truncate = 0,
+        /// `chronik mirror recover --anew`, which copies the topic again.
+        CopyAnew = 1,
+        /// That, or `chronik mirror recover --accept-gaps`.
+        AcceptGaps = 2,
+        /// The reason names it.
+        Other = 3,
+    }
+
+    /// A producer that still writes to the source.
+    pub struct UnmovedProducer {
+        /// -1 stands for all producers without idempotence.
+        pub producer_id: i64,
+        pub topic: String,
+        pub is_transactional: bool,
+        /// The time since its last batch was copied.
+        pub idle_ms: i64,
+    }
+
+    /// A group whose offsets follow the source, or have followed it.
+    #[derive(Default)]
+    pub struct GroupStatus {
+        pub group: String,
+        /// Whether it has appeared here, so that its offsets are no longer copied.
+        pub has_moved: bool,
+        pub has_members_at_source: bool,
+        /// The time since its offsets were last equal to the source's.
+        pub age_ms: Option<i64>,
+    }
+
+    /// The result of [`crate::CheckMirror`].
+    #[derive(Default)]
+    pub struct Report {
+        pub brokers: usize,
+        pub survey: Survey,
+        pub findings: Vec<Finding>,
+    }
+
+    /// One line of a [`Report`].
+    pub struct Finding {
+        /// Whether it keeps topics from being mirrored. Otherwise it names something that does not follow.
+        pub is_error: bool,
+        pub text: String,
+        pub remedy: String,
+    }
+}
+
+pub(crate) fn names(topics: &[SourceTopic]) -> Vec<&str> {
+    topics.iter().map(|topic| &*topic.name).collect()
+}

@@ -1,0 +1,148 @@
+//! The table of calls. A row has the request's name and fields, the type of the answer, and then:
+//!
+//! - `versions`: those of ChronikCall that have the call.
+//! - `by`: who answers; see [`crate::AnsweredBy`].
+//! - `needs`: the caller's rights. In parentheses is the field that names the resource. If there is no such field, or
+//!   it is `None`, the call is a listing, and its handler leaves out the topics and groups without that right.
+//! - `changes`, unless the call only reads: what its line in the audit log records.
+//!
+//! A struct or an enum for a new call is declared with [`crate::field::messages`], here or in a module.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use chronik_types::{NodeId, Offset};
+
+use crate::{mirror, schedule, share, storage, table};
+
+crate::call::calls! {
+    /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
+    DescribeStorage {} -> storage::Problems,
+        versions 0.., by EachBroker, needs [Describe on Cluster];
+
+    /// Describes the broker's requests to its object store, and its replicas of these partitions, by topic.
+    DescribeTiering { partitions: BTreeMap<String, Vec<i32>> } -> storage::TierState,
+        versions 0.., by EachBroker, needs [Describe on Cluster];
+
+    /// Writes, reads, lists and deletes a small object. Returns why that failed, if it did.
+    CheckObjectStore {} -> Option<String>,
+        versions 0.., by EachBroker, needs [Alter on Cluster];
+
+    /// Counts a share group's records by their state, in those of the partitions that the broker leads. A partition
+    /// from which no member has fetched yet has no counts.
+    CountShareRecords { group: String, topic: String, partitions: Vec<i32> } -> BTreeMap<i32, Option<share::Counts>>,
+        versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)];
+
+    /// Counts the paused and blocked records of one share group or of all. It leaves out the share partitions that
+    /// have no order, no backoff and no paused record.
+    CountDeferredRecords { group: Option<String> } -> Vec<share::Status>,
+        versions 0.., by EachBroker, needs [Describe on Group(group), Describe on Topic];
+
+    /// Lists the paused records and the blocked keys of a share partition. Seeing the keys needs Read on the topic.
+    ListDeferredRecords { group: String, topic: String, partition: i32, limit: usize } -> share::Waiting,
+        versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)];
+
+    /// Delivers or cancels the records at `offsets`, or else all paused ones. Returns how many it has changed.
+    AlterDeferredRecords {
+        group: String,
+        topic: String,
+        partition: i32,
+        action: share::Action,
+        offsets: Option<Vec<i64>>,
+    } -> u64,
+        versions 0.., by Leader, needs [Read on Group(group), Read on Topic(topic)],
+        changes (action, topic, partition, offsets);
+
+    /// Describes the partitions that the broker leads of one schedule or of all.
+    DescribeSchedules { topic: Option<String> } -> Vec<schedule::Status>,
+        versions 0.., by EachBroker, needs [Describe on Topic(topic)];
+
+    /// Lists pending records in the order of delivery, including all that were committed before the call.
+    ListScheduledRecords { topic: String, partition: i32, select: schedule::Select, limit: usize }
+        -> Vec<schedule::Pending>,
+        versions 0.., by Leader, needs [Read on Topic(topic)];
+
+    /// Describes the tables of one topic or of all, as far as the broker is their committer.
+    DescribeTables { topic: Option<String> } -> Vec<table::Status>,
+        versions 0.., by EachBroker, needs [Describe on Topic(topic)];
+
+    /// Has its committer compare a table with its topic. There is no verdict while that is running: call again.
+    VerifyTable { topic: String, id: String } -> Option<table::Verdict>,
+        versions 0.., by Leader, needs [Read on Topic(topic)];
+
+    /// Has its committer delete a table that is switched off. The table is listed until its files are gone.
+    DropTable { topic: String, id: String } -> (),
+        versions 0.., by Leader, needs [Delete on Topic(topic)], changes (id);
+
+    /// Describes the broker's work for one mirror or for all, on some topics or on all.
+    DescribeMirrors { mirror: Option<String>, topics: Option<Vec<String>> } -> Vec<mirror::Status>,
+        versions 0.., by EachBroker, needs [Describe on Cluster];
+
+    /// Lists the source's topics that match one of the names or patterns. It uses the mirror's login.
+    ListSourceTopics { mirror: String, topics: Vec<String> } -> mirror::Survey,
+        versions 0.., by AnyBroker, needs [Alter on Cluster];
+
+    /// Reports what a mirror would and would not copy. `settings`, by their full keys, override the cluster's, so the
+    /// mirror need not exist.
+    CheckMirror { mirror: String, settings: BTreeMap<String, String>, topics: Vec<String> } -> mirror::Report,
+        versions 0.., by AnyBroker, needs [Alter on Cluster];
+
+    /// Begins to mirror topics, each independently of the others, from the time `from_ms` or from their start. A
+    /// failback may take a topic that has records of its own, and truncates it where it differs from the source.
+    StartMirrorTopics { mirror: String, survey: mirror::Survey, from_ms: Option<i64>, is_failback: bool }
+        -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [Alter on Cluster],
+        changes (mirror, is_failback, topics = mirror::names(&survey.topics));
+
+    /// Pauses, resumes, recovers, cuts over or stops all of these mirrored topics, or none.
+    SetMirrorState { mirror: String, topics: Vec<String>, state: String } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [Alter on Cluster], changes (mirror, state, topics);
+
+    /// Lets topics go on, although compaction at the source may have removed tombstones that they have not copied.
+    AcceptMirrorGaps { mirror: String, topics: Vec<String> } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [Alter on Cluster], changes (mirror, topics);
+
+    /// Begins to mirror those of the topics that still match the mirror's patterns.
+    StartMatchingTopics { mirror: String, survey: mirror::Survey } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [ClusterAction on Cluster],
+        changes (mirror, topics = mirror::names(&survey.topics));
+
+    /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
+    FollowSourceTopics { mirror: String, topics: Vec<mirror::SourceTopic> } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (mirror, topics = mirror::names(topics));
+
+    /// Takes the next step of a cut-over or a recovery. It is refused unless `broker` coordinates the mirrors.
+    AdvanceMirrorState { mirror: String, topics: Vec<String>, state: String, broker: NodeId } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (mirror, state, topics);
+
+    /// Creates ACLs that count as the mirror's, and removes some of those.
+    CopyMirrorAcls { mirror: String, created: Vec<mirror::SourceAcl>, removed: Vec<mirror::SourceAcl> }
+        -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [ClusterAction on Cluster],
+        changes (mirror, created = created.len(), removed = removed.len());
+
+    /// The last step of a cut-over: copies the groups' offsets in these topics, and the source's transactional ids, as
+    /// far as the broker is their coordinator.
+    FinishMirrorCutover { mirror: String, topics: Vec<String> } -> (),
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster], changes (mirror, topics);
+
+    /// The last step of a recovery: moves the offsets that the broker coordinates back to the ends of these topics,
+    /// and lets those from before the copy follow the source.
+    RewindMirrorOffsets { mirror: String, topics: Vec<String> } -> (),
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster], changes (mirror, topics);
+
+    /// Has the leader of the schema registry's topic decide an HTTP request with the rights of its client, whose
+    /// principal and address are encoded as in an Envelope. Also returns the offset after the request's records.
+    WriteRegistry { principal: Bytes, address: Bytes, method: String, target: String, body: Bytes }
+        -> (RegistryOutcome, Offset),
+        versions 0.., by Leader, needs [ClusterAction on Cluster], changes (method, target);
+}
+
+crate::field::messages! {
+    /// What has become of a [`WriteRegistry`].
+    pub enum RegistryOutcome {
+        Response { status: u16, body: String } = 0,
+        /// Another product's registry leads, and the request is to be sent there.
+        Forward(url: String) = 1,
+    }
+}

@@ -1,0 +1,50 @@
+//! Answers the calls about mirrors, except those that the controller decides.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use chronik_broker_core::calls::Handlers;
+use chronik_calls::{
+    CheckMirror, DescribeMirrors, FinishMirrorCutover, ListSourceTopics, Refusal, RewindMirrorOffsets,
+};
+use chronik_types::ErrorCode;
+
+use crate::check::check;
+use crate::mirror::Mirror;
+use crate::source::explain;
+use crate::status::names;
+use crate::survey::{is_named, note_empty, survey};
+use crate::{Mirrors, follow};
+
+pub(crate) fn add_handlers(service: &Arc<Mirrors>, handlers: &mut Handlers) {
+    handlers.add(service, |mirrors, _, DescribeMirrors { mirror, topics }| async move {
+        let mut all = mirrors.all();
+        all.retain(|one| mirror.as_deref().is_none_or(|name| *one.name == *name));
+        Ok(all.iter().map(|one| one.status(topics.as_deref())).collect())
+    });
+    handlers.add(service, |mirrors, _, ListSourceTopics { mirror, topics }| async move {
+        let mirror = find(&mirrors, &mirror)?;
+        let found = survey(&mirror.source, None, |name| is_named(&topics, name)).await;
+        let mut found = found.map_err(|error| failed(explain(&error)))?;
+        note_empty(mirror.cluster(), &mut found).await;
+        Ok(found)
+    });
+    handlers.add(service, |mirrors, _, CheckMirror { mirror, settings, topics }| async move {
+        check(&mirrors.coordinators.cluster, &mirror, settings, &topics).await.map_err(failed)
+    });
+    handlers.add(service, |mirrors, _, FinishMirrorCutover { mirror, topics }| async move {
+        follow::finish(&*find(&mirrors, &mirror)?, &names(&topics)).await.map_err(failed)
+    });
+    handlers.add(service, |mirrors, _, RewindMirrorOffsets { mirror, topics }| async move {
+        follow::rewind(&*find(&mirrors, &mirror)?, &names(&topics)).await.map_err(failed)
+    });
+}
+
+fn find(mirrors: &Mirrors, name: &str) -> Result<Arc<Mirror>, Refusal> {
+    mirrors.named(name).map_err(failed)
+}
+
+/// The source's own error code is not passed on, since the caller would take it for this cluster's.
+fn failed(error: impl Display) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, error.to_string())
+}

@@ -1,0 +1,24 @@
+//! Answers the calls about tiered storage.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use chronik_broker_core::calls::Handlers;
+use chronik_calls::{CheckObjectStore, DescribeTiering};
+use chronik_types::PartitionIndex;
+
+use crate::Tiering;
+
+pub(crate) fn add_handlers(service: &Arc<Tiering>, handlers: &mut Handlers) {
+    handlers
+        .add(service, |tiering, _, CheckObjectStore {}| async move { Ok(tiering.try_store().await.err()) });
+    handlers.add(service, |tiering, _, DescribeTiering { partitions }| async move {
+        let image = tiering.cluster.image();
+        let mut replicas = Vec::new();
+        for (topic, indexes) in partitions {
+            let find = |index| tiering.replicas.led_partition(&image, &topic, PartitionIndex(index)).ok();
+            replicas.extend(BTreeSet::from_iter(indexes).into_iter().filter_map(find));
+        }
+        Ok(tiering.describe(&replicas))
+    });
+}

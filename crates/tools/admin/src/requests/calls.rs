@@ -1,0 +1,86 @@
+//! Chronik's own calls (docs/design/calls.md).
+
+use chronik_calls::{Call, Refusal, mirror};
+use chronik_types::{ErrorCode, NodeId};
+
+use super::{Client, Error, Topic};
+
+impl Client {
+    /// Sends a call about `subject` to one broker, or with `None` to any.
+    ///
+    /// # Errors
+    /// The broker does not answer, or refuses. [`Error::Kafka`] if it has no calls at all.
+    pub fn ask<C: Call>(
+        &mut self,
+        node: Option<NodeId>,
+        subject: &str,
+        call: &C,
+    ) -> Result<C::Answer, Error> {
+        let reply = match node {
+            Some(node) => {
+                if self.route.channel_to(node).is_none() {
+                    self.brokers()?;
+                }
+                self.call_node(node, i16::MAX, |_| call.clone())?
+            }
+            None => self.call_any(i16::MAX, |_| call.clone())?,
+        };
+        reply.result.map_err(|Refusal { code, message }| {
+            let message = Some(message).filter(|message| *message != code.to_string());
+            Error::Refused { subject: subject.to_owned(), code, message }
+        })
+    }
+
+    /// Like [`Client::ask`], but returns `None` if the broker has nothing to tell this user: it runs Kafka, does not
+    /// run the service, or denies the call. An older Chronik may have something, so that is an error.
+    pub(crate) fn ask_if_served<C: Call>(
+        &mut self,
+        node: Option<NodeId>,
+        subject: &str,
+        call: &C,
+    ) -> Result<Option<C::Answer>, Error> {
+        match self.ask(node, subject, call) {
+            Err(Error::Kafka { .. } | Error::Refused { code: Refusal::NO_SERVICE, .. }) => Ok(None),
+            Err(error) if error.is_denied() => Ok(None),
+            answer => answer.map(Some),
+        }
+    }
+
+    /// Asks the leader of a partition, and after a change of leader the new one.
+    pub(crate) fn ask_leader<C: Call>(
+        &mut self,
+        topic: &Topic,
+        partition: i32,
+        call: &C,
+    ) -> Result<C::Answer, Error> {
+        let subject = format!("{}-{partition}", topic.name);
+        let mut known = topic.leader(partition).ok();
+        self.retry(|client| {
+            let leader = match known.take() {
+                Some(leader) => leader,
+                None => client.topic_now(&topic.name, false)?.leader(partition)?,
+            };
+            client.ask(Some(leader), &subject, call)
+        })
+    }
+
+    /// Like [`Client::ask`], for mirrors, whose failures are whole sentences.
+    pub(crate) fn ask_mirror<C: Call>(&mut self, node: Option<NodeId>, call: &C) -> Result<C::Answer, Error> {
+        self.ask(node, "the mirrors", call).map_err(|error| match error {
+            Error::Refused { code: ErrorCode::InvalidRequest, message: Some(why), .. } => Error::Mirror(why),
+            other => other,
+        })
+    }
+
+    /// Changes topics of a mirror. Returns those for which the controller has refused that.
+    pub(crate) fn change_mirror(
+        &mut self,
+        call: &impl Call<Answer = Vec<mirror::Refusal>>,
+    ) -> Result<Vec<mirror::Refusal>, Error> {
+        let refusals = self.retry(|client| client.ask_mirror(None, call))?;
+        match refusals.iter().find(|one| one.topic.is_empty()) {
+            Some(whole) => Err(Error::Mirror(whole.message.clone())),
+            None => Ok(refusals),
+        }
+    }
+}
