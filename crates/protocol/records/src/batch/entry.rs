@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use chronik_types::Offset;
 
-use super::{Batch, BatchError, Header, Message, OwnedHeader};
+use super::{Batch, BatchError, Codec, Header, Message, OwnedHeader, decompressed_bound};
 
 /// One whole batch or old message within a byte slice.
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +77,15 @@ impl<'a> Entry<'a> {
             Entry::Batch(batch) => batch.header().into(),
             Entry::Message(message) => message.describe(),
         }
+    }
+
+    /// Returns an upper bound on the size of the records, if they are decompressed to at most `bytes_max`.
+    pub fn decompressed_bound(self, bytes_max: usize) -> usize {
+        let (codec, body) = match self {
+            Entry::Batch(batch) => (batch.header().codec(), batch.body()),
+            Entry::Message(message) => (message.codec(), message.wrapped()),
+        };
+        decompressed_bound(codec.unwrap_or(Codec::None), body, bytes_max).max(self.as_bytes().len())
     }
 
     /// Returns the entry as a batch, to read its records. A message is [upgraded](Message::upgrade) into `buffer`, with

@@ -137,6 +137,11 @@ impl<'a> Message<'a> {
         })
     }
 
+    /// Returns the value, which in a compressed message holds its records.
+    pub(super) fn wrapped(self) -> &'a [u8] {
+        self.content().value.unwrap_or_default()
+    }
+
     /// Calls `read` with the message's records. There is at least one, their offsets rise, and they are at most 2^31 - 1
     /// below the message's.
     fn with_records<T>(

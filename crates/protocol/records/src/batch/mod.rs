@@ -32,7 +32,7 @@ mod walk;
 
 pub use attributes::{Attributes, Codec, TimestampType};
 pub use builder::{BatchBuilder, NewRecord};
-pub use compression::{Compression, decompress, decompress_body};
+pub use compression::{Compression, decompress, decompress_body, decompressed_bound};
 pub use control::{ControlType, EndTxnMarker};
 pub use crc::{crc_digest, single_bit};
 pub use entry::{Entries, Entry};

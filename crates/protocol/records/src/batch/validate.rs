@@ -125,22 +125,25 @@ fn validate_single(
     };
     let mut validated = Validated::new(*header.as_bytes(), bytes.slice(HEADER_LEN..header.size()));
     let mut newest = header.max_timestamp();
+    let mut oldest = newest;
     if let Some(target) = target {
         let plain = decompress(batch, options.decompressed_bytes_max)?;
-        newest = check_records(header, &mut &plain[..], options)?;
+        (oldest, newest) = check_records(header, &mut &plain[..], options)?;
         let mut body = Vec::new();
         compress(target, &plain, &mut body);
         validated.replace_body(target.codec(), body.into());
         check_size(validated.size(), options)?;
     } else if is_client {
         let check_records = |plain: &mut dyn BufRead| check_records(header, plain, options);
-        newest = read_through(header.codec()?, batch.body(), options.decompressed_bytes_max, check_records)?;
+        (oldest, newest) =
+            read_through(header.codec()?, batch.body(), options.decompressed_bytes_max, check_records)?;
     }
     let max_timestamp = match options.timestamp_type {
         TimestampType::LogAppendTime => options.now,
         TimestampType::CreateTime => newest,
     };
     validated.header_mut().set_timestamps(options.timestamp_type, max_timestamp);
+    validated.oldest = if options.timestamp_type == TimestampType::CreateTime { oldest } else { options.now };
     Ok(validated)
 }
 
@@ -211,12 +214,12 @@ fn allowed_timestamps(options: &ValidateOptions) -> RangeInclusive<i64> {
     now.saturating_sub(options.timestamp_before_max_ms)..=now.saturating_add(options.timestamp_after_max_ms)
 }
 
-/// Checks every record, and returns the largest timestamp.
+/// Checks every record, and returns the lowest and the highest timestamp.
 fn check_records(
     header: Header<'_>,
     plain: &mut dyn BufRead,
     options: &ValidateOptions,
-) -> Result<Millis, BatchError> {
+) -> Result<(Millis, Millis), BatchError> {
     let is_client = options.origin == Origin::Client;
     let needs_key = is_client && options.keys_required;
     let (earliest, latest) = allowed_timestamps(options).into_inner();
@@ -224,6 +227,7 @@ fn check_records(
     let common = (header.timestamp_type() == TimestampType::LogAppendTime).then(|| header.max_timestamp());
     let mut faults = RecordErrors::default();
     let mut newest = Millis::NONE;
+    let mut oldest = Millis(i64::MAX);
     let mut longest = 0;
     walk(
         header.record_count(),
@@ -242,6 +246,7 @@ fn check_records(
             }
             longest = longest.max(seen.length);
             newest = newest.max(timestamp);
+            oldest = oldest.min(timestamp);
         },
     )?;
     if is_client && longest > options.record_bytes_max && header.codec()? != Codec::None {
@@ -250,7 +255,7 @@ fn check_records(
         return Err(BatchError::Records { code: ErrorCode::InvalidRecord, message, errors: Vec::new() });
     }
     faults.into_result()?;
-    Ok(newest)
+    Ok((oldest, newest))
 }
 
 /// Collects the per-record validation errors of a batch.

@@ -1,7 +1,7 @@
 //! A validated batch, ready to be appended to the log.
 
 use bytes::Bytes;
-use chronik_types::{LeaderEpoch, Offset};
+use chronik_types::{LeaderEpoch, Millis, Offset};
 
 use super::{Codec, HEADER_LEN, Header, HeaderMut};
 
@@ -11,11 +11,12 @@ use super::{Codec, HEADER_LEN, Header, HeaderMut};
 pub struct Validated {
     header: [u8; HEADER_LEN],
     body: Bytes,
+    pub(super) oldest: Millis,
 }
 
 impl Validated {
     pub(super) fn new(header: [u8; HEADER_LEN], body: Bytes) -> Validated {
-        Validated { header, body }
+        Validated { header, body, oldest: Millis::NONE }
     }
 
     /// Replaces the body with the same records under another codec.
@@ -39,6 +40,11 @@ impl Validated {
         let mut header = self.header_mut();
         header.set_base_offset(base_offset);
         header.set_leader_epoch(leader_epoch);
+    }
+
+    /// Returns the lowest timestamp of a client's batch. The header has only the highest.
+    pub fn min_timestamp(&self) -> Millis {
+        self.oldest
     }
 
     /// Size of the batch in bytes.

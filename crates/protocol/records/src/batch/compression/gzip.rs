@@ -15,6 +15,13 @@ pub(super) fn compress(plain: &[u8], level: u32, out: &mut Vec<u8>) {
     encoder.write_all(plain).and_then(|()| encoder.finish()).expect("writing to memory cannot fail");
 }
 
+/// A member ends with its size. That is the size of the whole unless another member may begin within `body`.
+pub(super) fn decompressed_len_bound(body: &[u8]) -> usize {
+    let possible = body.len().saturating_mul(RATIO_MAX);
+    let is_single = !body.windows(4).skip(1).any(|start| matches!(start, [0x1f, 0x8b, 8, ..0x20]));
+    body.last_chunk().filter(|_| is_single).map_or(possible, |size| u32::from_le_bytes(*size) as usize)
+}
+
 pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
     let likely = body.len().saturating_mul(4).min(bytes_max);
     let mut plain = Vec::with_capacity(likely);

@@ -57,6 +57,20 @@ pub(super) fn decompress_format_0(mut body: &[u8], bytes_max: usize) -> Result<V
     Reader::of_blocks(flags, body, bytes_max).into_vec()
 }
 
+/// Returns an upper bound on the decompressed size of `body`.
+pub(super) fn decompressed_len_bound(mut body: &[u8]) -> Result<usize, Fault> {
+    let (flags, _) = Flags::read_unchecked(&mut body)?;
+    let mut bound = 0;
+    loop {
+        let len = (u32::from_le_bytes(take(&mut body)?) & !STORED) as usize;
+        if len == 0 {
+            return Ok(bound);
+        }
+        take_slice(&mut body, len + if flags.block_checksum { 4 } else { 0 })?;
+        bound += flags.block_len_max.min(len * RATIO_MAX);
+    }
+}
+
 /// Decodes a frame one block at a time.
 pub(super) struct Reader<'a> {
     flags: Flags,

@@ -93,6 +93,19 @@ pub fn decompress_body(codec: Codec, body: &[u8], bytes_max: usize) -> Result<Co
     plain.map(Cow::Owned).map_err(|fault| fault.error(codec, bytes_max))
 }
 
+/// Returns an upper bound on the size of a valid `body`'s records, without decompressing them. `bytes_max` is the
+/// limit that [`decompress_body`] will get.
+pub fn decompressed_bound(codec: Codec, body: &[u8], bytes_max: usize) -> usize {
+    let bound = match codec {
+        Codec::None => return body.len(),
+        Codec::Gzip => Ok(gzip::decompressed_len_bound(body)),
+        Codec::Snappy => snappy::decompressed_len(body),
+        Codec::Lz4 => lz4::decompressed_len_bound(body),
+        Codec::Zstd => zstd::decompressed_len_bound(body),
+    };
+    bound.map_or(bytes_max, |bound| bound.min(bytes_max))
+}
+
 /// Decompresses the value of an old wrapper message of format `magic`.
 pub(super) fn decompress_wrapped(
     codec: Codec,
@@ -210,6 +223,18 @@ mod tests {
                 assert!(back == plain, "{codec}, {} bytes", plain.len());
             }
         }
+    }
+
+    #[test]
+    fn the_bound_is_at_most_a_block_above_the_size() {
+        for codec in CODECS {
+            for plain in samples() {
+                let bound = decompressed_bound(codec, &compressed(codec, &plain), usize::MAX);
+                assert!((plain.len()..=plain.len() + (128 << 10)).contains(&bound), "{codec}: {bound}");
+            }
+        }
+        let members = [compressed(Codec::Gzip, &vec![0; 500_000]), compressed(Codec::Gzip, b"a")].concat();
+        assert!(decompressed_bound(Codec::Gzip, &members, usize::MAX) > 500_000);
     }
 
     #[test]

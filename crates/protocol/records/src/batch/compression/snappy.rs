@@ -11,6 +11,7 @@ const BLOCK_LEN: usize = 32 * 1024;
 /// Snappy's maximum compression ratio: a 3-byte copy yields at most 64 bytes. A block that declares more is rejected
 /// before allocating.
 const RATIO_MAX: usize = 22;
+const DAMAGED: Fault = Fault::Malformed("damaged block");
 
 pub(super) fn compress(plain: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(&MAGIC);
@@ -29,10 +30,21 @@ pub(super) fn compress(plain: &[u8], out: &mut Vec<u8>) {
 
 pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
     let mut plain = Vec::new();
-    let Some(mut rest) = body.strip_prefix(&MAGIC) else {
-        append_block(body, bytes_max, &mut plain)?;
-        return Ok(plain);
-    };
+    for_each_block(body, |block| append_block(block, bytes_max, &mut plain))?;
+    Ok(plain)
+}
+
+/// Returns the sum of the sizes that the blocks declare.
+pub(super) fn decompressed_len(body: &[u8]) -> Result<usize, Fault> {
+    let mut sum = 0;
+    for_each_block(body, |block| {
+        snap::raw::decompress_len(block).map(|len| sum += len).map_err(|_| DAMAGED)
+    })?;
+    Ok(sum)
+}
+
+fn for_each_block(body: &[u8], mut each: impl FnMut(&[u8]) -> Result<(), Fault>) -> Result<(), Fault> {
+    let Some(mut rest) = body.strip_prefix(&MAGIC) else { return each(body) };
     let version = i32::from_be_bytes(take(&mut rest)?);
     let _compatible: [u8; 4] = take(&mut rest)?;
     if version < 1 {
@@ -40,13 +52,12 @@ pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault
     }
     while !rest.is_empty() {
         let len = u32::from_be_bytes(take(&mut rest)?);
-        append_block(take_slice(&mut rest, len as usize)?, bytes_max, &mut plain)?;
+        each(take_slice(&mut rest, len as usize)?)?;
     }
-    Ok(plain)
+    Ok(())
 }
 
 fn append_block(block: &[u8], bytes_max: usize, plain: &mut Vec<u8>) -> Result<(), Fault> {
-    const DAMAGED: Fault = Fault::Malformed("damaged block");
     let len = snap::raw::decompress_len(block).map_err(|_| DAMAGED)?;
     if len > block.len().saturating_mul(RATIO_MAX) {
         return Err(DAMAGED);

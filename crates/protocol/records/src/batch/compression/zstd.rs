@@ -47,7 +47,7 @@ pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault
 }
 
 /// Returns an upper bound on the decompressed size of `body`.
-fn decompressed_len_bound(body: &[u8]) -> Result<usize, Fault> {
+pub(super) fn decompressed_len_bound(body: &[u8]) -> Result<usize, Fault> {
     let mut rest = body;
     let mut bound = 0usize;
     while !rest.is_empty() {
