@@ -13,6 +13,7 @@ mod offline;
 pub(crate) mod offload;
 pub(crate) mod outdated;
 pub mod problems;
+pub mod read;
 pub mod recently_fenced;
 pub(crate) mod reconcile;
 pub(crate) mod remote_reads;
