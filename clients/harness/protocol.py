@@ -247,12 +247,15 @@ def _crc_entry(crc):
 _CRC_TABLE = [_crc_entry(byte) for byte in range(256)]
 
 
-def batch(records, timestamp, producer=(-1, -1, -1), attributes=0, compress=bytes):
-    """A record batch of (key, value) pairs; `producer` is id, epoch and first sequence."""
+def batch(records, timestamp, producer=(-1, -1, -1), attributes=0, compress=bytes, headers=None, step_ms=0):
+    """A record batch of (key, value) pairs; `producer` is id, epoch and first sequence. Each record has the
+    `headers`, and is `step_ms` later than the one before."""
     def sized(data):
         return b"\x01" if data is None else varint(2 * len(data)) + data
 
-    body = b"".join(sized(b"\0\0" + varint(2 * delta) + sized(key) + sized(value) + b"\0")
+    headers = headers or {}
+    tail = varint(2 * len(headers)) + b"".join(sized(name) + sized(value) for name, value in headers.items())
+    body = b"".join(sized(b"\0" + varint(2 * delta * step_ms) + varint(2 * delta) + sized(key) + sized(value) + tail)
                     for delta, (key, value) in enumerate(records))
     checked = struct.pack(">hiqqqhii", attributes, len(records) - 1, timestamp, timestamp, *producer,
                           len(records)) + compress(body)

@@ -25,6 +25,7 @@ settings! { Reader, Broker;
         pub maintenance: MaintenanceConfig = MaintenanceConfig::read(read),
         pub cleaner: CleanerConfig = CleanerConfig::read(read),
         pub replication: ReplicationConfig = ReplicationConfig::read(read),
+        pub services_memory_bytes: u64 = "chronik.services.memory.bytes",
         pub schedule_buffer_bytes: u64 = "chronik.schedule.buffer.bytes",
         pub tables: crate::TablesConfig = crate::TablesConfig::read(read),
         /// Cordoned log directories, and moves between them.

@@ -103,6 +103,7 @@ settings! { Reader, Broker;
     pub struct TablesConfig(read) {
         pub buffer_bytes: u64 = "chronik.tables.buffer.bytes",
         pub cache_bytes: u64 = "chronik.tables.cache.bytes",
+        pub overhead_bytes: u64 = "chronik.tables.overhead.bytes",
         pub allows_unencrypted: bool = "chronik.tables.unencrypted.enable",
     }
 }

@@ -57,6 +57,12 @@ crate::metrics! {
             "Connections refused, or closed because of an error";
         pub certificates_refused: Counter = "chronik_certificates_refused_total",
             "Certificates of clients that were refused";
+        pub budget_bytes: Gauge = "chronik_services_memory_limit_bytes", "The value of chronik.services.memory.bytes";
+        pub budget_kept_bytes: Gauge = "chronik_services_memory_kept_bytes",
+            "Buffers, caches and unsent responses of services, the console and the HTTP API";
+        pub budget_working_bytes: Gauge = "chronik_services_memory_working_bytes",
+            "Memory that is reserved for decompressing and decoding records";
+        pub budget_waiting: Gauge = "chronik_services_memory_waiting", "Tasks and requests that wait for such memory";
         pub fetch_sessions: Gauge = "chronik_fetch_sessions", "Fetch sessions in the cache";
         pub partitions: Gauge = "chronik_partitions", "Partitions on this node",
             "kafka_server_replicamanager_partitioncount";

@@ -1,14 +1,19 @@
 //! For whom work is done, so that clients can take turns at what they compete for.
 
+use std::hash::BuildHasher;
 use std::net::IpAddr;
 
 use chronik_types::Name;
+
+use crate::fair_queue::Key;
 
 /// Who has a share of his own in what clients compete for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Party {
     /// The node itself.
     Node,
+    /// A service, such as schedules. Its clients are the topics or groups that it works for.
+    Service(&'static str),
     /// All clients whose credentials are still to be checked.
     Strangers,
     /// The clients at one address of a listener without authentication.
@@ -29,5 +34,15 @@ impl Owner {
     /// Returns the owner of the work that one part of the node does on its own behalf.
     pub fn node(part: &str) -> Owner {
         Owner { party: Party::Node, address: None, client: part.into() }
+    }
+
+    /// Returns the owner of what a service does for one topic or group.
+    pub fn service(service: &'static str, client: &Name) -> Owner {
+        Owner { party: Party::Service(service), address: None, client: client.clone() }
+    }
+
+    /// Returns the owner's place in a [`FairQueue`](crate::fair_queue::FairQueue).
+    pub fn path(&self, keys: &impl BuildHasher) -> [Key; 3] {
+        [keys.hash_one(&self.party), keys.hash_one(self.address), keys.hash_one(&self.client)]
     }
 }

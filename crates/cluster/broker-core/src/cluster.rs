@@ -19,9 +19,12 @@ use chronik_metadata::cluster::{Ask, ConfigResource, InternalTopic, ResourceKind
 use chronik_metadata::image::MetadataImage;
 use chronik_quorum::{Answer, ImageLoader, Quorum};
 use chronik_runtime::blocking;
+use chronik_runtime::budget::Budget;
 use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::health::{Health, tick_interval};
+use chronik_runtime::heavy;
+use chronik_runtime::owner::Owner;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline, unless, until};
 use chronik_types::{BrokerEpoch, ErrorCode, Name, NodeId, Offset};
@@ -61,6 +64,8 @@ pub struct Cluster {
     pub suspects: Arc<SuspectedBrokers>,
     pub clocks: Arc<Clocks>,
     pub health: Arc<Health>,
+    /// The memory that services, the console and the HTTP API share.
+    pub budget: Budget,
     /// The incarnation id, which identifies this run of the process.
     pub incarnation: Uuid,
     pub(crate) registration: Registration,
@@ -186,6 +191,18 @@ impl Cluster {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send {
         blocking::run_as(&*self.env, Urgency::Maintenance, work)
+    }
+
+    /// Runs CPU-bound `work` that takes up to `bytes` of memory, when it is `owner`'s turn for both. The caller must
+    /// hold no working memory.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        owner: &Owner,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let memory = self.budget.reserve(owner, bytes).await;
+        heavy::run(&self.env, owner, Duration::MAX, move |_| (work(), memory)).await.0
     }
 
     /// Calls `work` with this node's layers of configuration.

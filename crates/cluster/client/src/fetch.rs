@@ -233,6 +233,11 @@ impl Fetched {
         self.entries().filter(is_visible).map(|entry| FetchedBatch { entry, from: self.from })
     }
 
+    /// Returns an upper bound on the decompressed size of the largest batch.
+    pub fn decompressed_bound(&self) -> usize {
+        self.entries().map(|entry| entry.decompressed_bound(DECOMPRESSED_BYTES_MAX)).max().unwrap_or(0)
+    }
+
     /// Calls `each` with the records of [`Fetched::batches`].
     ///
     /// # Errors

@@ -116,6 +116,11 @@ impl HttpClient {
         self.context.party()
     }
 
+    /// Waits for working memory of the node's budget.
+    pub async fn reserve(&self, bytes: usize) -> chronik_runtime::pool::Permit {
+        self.context.cluster().budget.reserve(&self.context.owner(), bytes).await
+    }
+
     /// Holds back the response while the client is over its quota.
     async fn throttle(&self) {
         let time = self.context.throttle.take();

@@ -27,11 +27,11 @@ pub(crate) struct Call<'a> {
 
 impl<'a> Call<'a> {
     pub(crate) fn new(service: &'a Service, client: HttpClient, head: Parts) -> Call<'a> {
-        Call { service, memory: service.memory.reserve(client.party()), client, head }
+        Call { service, memory: Reservation::new(service.node.budget(), client.party()), client, head }
     }
 
     pub(crate) async fn read(&self, mut body: Incoming) -> Result<Buffer, Reply> {
-        let mut buffer = Buffer::new(self.service.memory.reserve(self.client.party()));
+        let mut buffer = Buffer::new(Reservation::new(self.service.node.budget(), self.client.party()));
         if body.is_end_stream() {
             return Ok(buffer);
         }

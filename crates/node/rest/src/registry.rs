@@ -92,7 +92,9 @@ async fn exchange(
         let body = url::Body { authorization, content_type: CONTENT_TYPE, content: body.into() };
         url::exchange(method, &url, body, &tls)
     };
-    let answer = tokio::task::spawn_blocking(send).await.unwrap_or_else(|error| Err(error.into()));
+    let answer = tokio::task::spawn_blocking(|| chronik_broker::panics::catch(send)?)
+        .await
+        .unwrap_or_else(|error| Err(error.into()));
     let (status, body) = answer.map_err(|error| {
         let group = &service.config.group;
         Code::Forwarding.with(format!(

@@ -7,8 +7,6 @@ use chronik_broker::Node;
 use chronik_config::RegistryConfig;
 use tokio::sync::Semaphore;
 
-use crate::memory::Memory;
-
 /// The most requests that are forwarded to another registry at once. Each takes a thread.
 const FORWARDED_MAX: usize = 8;
 
@@ -16,7 +14,6 @@ const FORWARDED_MAX: usize = 8;
 pub struct Service {
     pub(crate) node: Arc<Node>,
     pub(crate) config: RegistryConfig,
-    pub(crate) memory: Memory,
     pub(crate) forwarded: Arc<Semaphore>,
     /// Whether a forwarded write has asked the other registry for its default level.
     pub(crate) has_asked_for_level: AtomicBool,
@@ -29,7 +26,6 @@ impl Service {
         Some(Arc::new(Service {
             node: Arc::clone(node),
             config,
-            memory: Memory::default(),
             forwarded: Arc::new(Semaphore::new(FORWARDED_MAX)),
             has_asked_for_level: AtomicBool::new(false),
         }))

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::body::Buffer;
 use crate::call::{BODY_TIMEOUT, Call};
 use crate::login::Session;
+use crate::memory::Reservation;
 use crate::proxy;
 use crate::reply::{HttpResponse, Reply};
 use crate::service::Service;
@@ -41,8 +42,8 @@ pub(crate) async fn answer(
     head: Parts,
     body: Incoming,
 ) -> Result<HttpResponse, Reply> {
-    let buffer = Buffer::new(service.memory.reserve(party.clone()));
-    let memory = service.memory.clone();
+    let buffer = Buffer::new(Reservation::new(service.node.budget(), party.clone()));
+    let budget = service.node.budget().clone();
     let service = Arc::clone(service);
     let session = Arc::clone(session);
     let mut records = Records { service, session, head, body: Some(body), buffer, scan: Scan::default() };
@@ -55,7 +56,7 @@ pub(crate) async fn answer(
         }
     });
     let lines = move |reply: Reply| {
-        Ok::<_, Infallible>(Frame::data(memory.reserve(party.clone()).hold(reply.body + "\r\n")))
+        Ok::<_, Infallible>(Frame::data(Reservation::new(&budget, party.clone()).hold(reply.body + "\r\n")))
     };
     let body = StreamBody::new(stream::iter([first]).chain(rest).map(lines)).boxed_unsync();
     Ok(Reply::json(&Default::default()).into_response().map(|_| Either::Right(body)))

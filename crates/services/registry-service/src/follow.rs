@@ -116,7 +116,11 @@ impl Registry {
                 Ok(Event::Fetched(fetched)) if waits && fetched.next == fetched.from => {}
                 Ok(Event::Fetched(fetched)) => {
                     let this = Arc::clone(self);
-                    return self.compute(move || this.decode(&fetched)).await;
+                    let bytes = fetched.decompressed_bound();
+                    return self
+                        .cluster
+                        .compute(&Owner::node("registry"), bytes, move || this.decode(&fetched))
+                        .await;
                 }
                 // The log no longer starts at 0, or an unclean election has cut it.
                 Ok(Event::Reset { start, .. }) => {

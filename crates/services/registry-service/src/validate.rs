@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use chronik_broker_core::SchemaValidator;
 use chronik_config::{SchemaCheck, SubjectStrategy, Validation};
-use chronik_records::batch::{BatchError, Codec, Record, RecordError, Records, Validated, decompress_body};
+use chronik_records::batch::{
+    BatchError, Codec, Record, RecordError, Records, Validated, decompress_body, decompressed_bound,
+};
 use chronik_registry::State;
 use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_registry::validation::Subjects;
@@ -218,8 +220,13 @@ impl Registry {
         let examine = async |snapshot: Arc<super::Snapshot>| {
             let this = Arc::clone(self);
             let produced = produced.clone();
-            super::compute(requester, move |meter| this.examine(&snapshot.state, &produced, Some(meter)))
-                .await
+            let codec = produced.batch.header().codec().expect("the batch is valid");
+            let bytes = decompressed_bound(codec, produced.batch.body(), i32::MAX as usize);
+            let memory =
+                self.cluster.budget.reserve(&Owner::service("validation", &produced.topic), bytes).await;
+            let work =
+                move |meter: &Meter<'_>| (this.examine(&snapshot.state, &produced, Some(meter)), memory);
+            super::compute(requester, work).await.0
         };
         let findings = async {
             let findings = examine(self.loaded().await?).await;

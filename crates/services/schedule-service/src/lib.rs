@@ -9,6 +9,7 @@
 
 mod calls;
 mod check;
+mod memory;
 mod source;
 mod status;
 mod store;
@@ -16,6 +17,7 @@ mod target;
 mod task;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -49,6 +51,8 @@ pub struct Schedules {
     coordinators: Arc<Coordinators>,
     /// The connections to each target.
     targets: Mutex<BTreeMap<Name, Weak<Connections>>>,
+    /// The number of partitions among which the buffer is divided.
+    running: AtomicUsize,
 }
 
 impl Service for Schedules {
@@ -89,7 +93,11 @@ impl Service for Schedules {
 
 impl Schedules {
     pub fn new(coordinators: &Arc<Coordinators>) -> Arc<Schedules> {
-        Arc::new(Schedules { coordinators: Arc::clone(coordinators), targets: Mutex::default() })
+        Arc::new(Schedules {
+            coordinators: Arc::clone(coordinators),
+            targets: Mutex::default(),
+            running: AtomicUsize::new(0),
+        })
     }
 
     /// Returns the state of the partitions that this broker leads, of the schedules that `is_wanted` accepts.

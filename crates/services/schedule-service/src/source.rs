@@ -4,22 +4,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use chronik_broker_core::replicas::Replicas;
+use chronik_broker_core::replicas::read::{Batches, Read, ReadError};
 use chronik_client::fetch::Fetched;
 use chronik_records::batch::{Origin, Validated};
-use chronik_replica::partition::{AppendOptions, Consumer, Fence, Offsets, Partition, Reader, ReaderKind};
-use chronik_replica::watch::PartitionFetch;
-use chronik_runtime::blocking;
-use chronik_runtime::env::{Env, Urgency};
+use chronik_replica::partition::{AppendOptions, Fence, Offsets, Partition};
+use chronik_runtime::env::Env;
 use chronik_runtime::wait::unless;
-use chronik_tier::reader::{Client, Request, Taken};
+use chronik_runtime::{blocking, heavy};
+use chronik_tier::reader::Client;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 
+use crate::memory::WorkingMemory;
 use crate::store::{Fault, Log};
 
-/// How long a read waits for the object store. The download goes on, and a later read finds its result.
-const REMOTE_WAIT: Duration = Duration::from_secs(2);
+/// How often a task that waits for a commit looks whether others need its memory.
+const TURN_CHECK: Duration = Duration::from_secs(1);
 /// So much is read on the calling thread if it is cached.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 /// One read in so many goes to another thread even so, which lets other tasks run during a long series of them.
@@ -28,13 +28,15 @@ const INLINE_READS_MAX: u32 = 64;
 pub(crate) struct Source {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) partition: Arc<Partition>,
+    pub(crate) memory: WorkingMemory,
     epoch: LeaderEpoch,
     reads: AtomicU32,
 }
 
 impl Source {
     pub(crate) fn new(replicas: &Arc<Replicas>, partition: Arc<Partition>, epoch: LeaderEpoch) -> Source {
-        Source { replicas: Arc::clone(replicas), partition, epoch, reads: AtomicU32::new(1) }
+        let memory = WorkingMemory::new(&replicas.cluster, &partition.name.topic);
+        Source { replicas: Arc::clone(replicas), partition, memory, epoch, reads: AtomicU32::new(1) }
     }
 
     fn env(&self) -> &dyn Env {
@@ -45,90 +47,41 @@ impl Source {
         self.partition.offsets_in(self.epoch).map_err(Fault::Write)
     }
 
-    async fn fetch(
+    /// Like [`Log::read`], without a claim of memory.
+    pub(crate) async fn fetch(
         &self,
-        mut from: Offset,
-        max_bytes: usize,
+        from: Offset,
+        bytes_max: usize,
         read_committed: bool,
     ) -> Result<Fetched, ErrorCode> {
-        let index = self.partition.name.partition;
-        let empty = |from, next| Fetched { next, ..Fetched::new(index, from, Bytes::new()) };
-        let offsets = self.partition.offsets_in(self.epoch)?;
-        if from < offsets.log_start {
-            return Ok(empty(from, offsets.log_start));
-        }
-        if from < offsets.local_start {
-            let (readers, remote) = self.replicas.remote_log(&self.partition)?;
-            let request = Request {
-                client: &Client::Schedule(self.partition.topic_id, index),
-                offset: from,
-                upper: if read_committed { offsets.last_stable } else { offsets.high_watermark },
-                min_bytes: 0,
-                max_bytes,
-                at_least_one: true,
-                read_committed,
-            };
-            match unless(readers.read(&remote, request), self.env().sleep(REMOTE_WAIT)).await {
-                Some(Taken::Batches(mut batches)) => {
-                    // A copy, because a table's first block would keep a whole download in memory.
-                    let fetched = Fetched::new(index, from, Bytes::copy_from_slice(&batches.send()));
-                    return checked(
-                        fetched,
-                        batches.aborted.iter().map(|one| (one.first_offset, one.producer_id)),
-                    );
-                }
-                Some(Taken::Local(offset)) => from = offset,
-                Some(Taken::Failed(code)) => return Err(code),
-                Some(_) => return Ok(empty(from, from)),
-                None => return Err(ErrorCode::RequestTimedOut),
-            }
-        }
-        let wanted = PartitionFetch {
-            fetch_offset: from,
-            max_bytes: i32::MAX,
-            current_leader_epoch: self.epoch,
-            last_fetched_epoch: LeaderEpoch::NONE,
-            log_start_offset: Offset::NONE,
+        let may_be_inline = !self.reads.fetch_add(1, Ordering::Relaxed).is_multiple_of(INLINE_READS_MAX);
+        let read = Read {
+            partition: &self.partition,
+            epoch: self.epoch,
+            client: &Client::Schedule(self.partition.topic_id, self.partition.name.partition),
+            from,
+            bytes_max,
+            read_committed,
+            reaches_log_end: false,
+            inline_bytes_max: if may_be_inline { INLINE_BYTES_MAX } else { 0 },
         };
-        let who = &ReaderKind::Consumer(Consumer { read_committed, leader_only: true });
-        let readable =
-            self.partition.read(&wanted, Reader { who, max_bytes, at_least_one: true, held_back: false })?;
-        let Some(slice) = readable.slice else {
-            return if readable.is_remote {
-                Err(ErrorCode::OffsetNotAvailable)
-            } else {
-                Ok(empty(from, from))
-            };
+        let batches = match self.replicas.read(read, None).await {
+            Err(ReadError::BeforeStart(until)) => Batches { until, ..Batches::default() },
+            batches => batches.map_err(ReadError::code)?,
         };
-        let is_quick = slice.size_hint() <= INLINE_BYTES_MAX
-            && !self.reads.fetch_add(1, Ordering::Relaxed).is_multiple_of(INLINE_READS_MAX)
-            && slice.is_cached()
-            && !(read_committed && self.partition.has_aborted_in_files(&slice));
-        let partition = Arc::clone(&self.partition);
-        let epoch = self.epoch;
-        let load = move || {
-            let fetched = Fetched::new(index, from, partition.load(epoch, &slice)?.into());
-            let aborted =
-                if read_committed { partition.aborted_in(epoch, &slice, fetched.next)? } else { Vec::new() };
-            checked(fetched, aborted.iter().map(|one| (one.first_offset, one.producer_id)))
-        };
-        if is_quick { load() } else { blocking::run(self.env(), load).await }
+        batches.verify(&read)
     }
-}
-
-fn checked(
-    mut fetched: Fetched,
-    aborted: impl Iterator<Item = (Offset, chronik_types::ProducerId)>,
-) -> Result<Fetched, ErrorCode> {
-    fetched.aborted.extend(aborted);
-    fetched.aborted.sort_unstable();
-    fetched.unless_stuck().map_err(|error| error.code())
 }
 
 impl Log for Source {
     async fn read(&self, from: Offset, bytes_max: usize, is_committed: bool) -> Result<Fetched, Fault> {
         let fetched = Box::pin(self.fetch(from, bytes_max, is_committed)).await;
-        fetched.map_err(|code| Fault::Read { offset: from, code })
+        let fetched = fetched.map_err(|code| Fault::Read { offset: from, code })?;
+        self.claim(fetched.records.len()).map(|()| fetched)
+    }
+
+    fn claim(&self, bytes: usize) -> Result<(), Fault> {
+        self.memory.claim(bytes)
     }
 
     async fn append(&self, batches: Vec<Validated>) -> Result<Vec<Offset>, Fault> {
@@ -150,6 +103,10 @@ impl Log for Source {
         let durable = self.partition.make_durable(&self.replicas.cluster.env, false);
         let committed = self.partition.when_committed(self.epoch, until).map_err(Fault::Write)?;
         for wait in [durable, committed].into_iter().flatten() {
+            while self.memory.bytes() > 0 && unless(wait.over(), self.env().sleep(TURN_CHECK)).await.is_none()
+            {
+                self.memory.check_turn()?;
+            }
             match wait.over().await {
                 ErrorCode::None => {}
                 code => return Err(Fault::Write(code)),
@@ -162,6 +119,6 @@ impl Log for Source {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> impl Future<Output = T> + Send {
-        blocking::run_as(self.env(), Urgency::Background, work)
+        heavy::run(&self.replicas.cluster.env, &self.memory.owner, Duration::MAX, |_| work())
     }
 }

@@ -16,7 +16,8 @@ use chronik_client::topic_client::{Attempt, Led, Retry, TopicClient};
 use chronik_config::{TopicConfig, Writer};
 use chronik_records::batch::HEADER_LEN;
 use chronik_runtime::backoff::Backoff;
-use chronik_runtime::blocking;
+use chronik_runtime::heavy;
+use chronik_runtime::owner::Owner;
 use chronik_runtime::tasks::Tasks;
 use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
 use chronik_wire::messages::DescribeProducersRequest;
@@ -161,7 +162,12 @@ impl Sender {
             outbox.entries().next().is_some_and(|first| first.as_bytes().len() > target.round_bytes_max());
         let outbox = Arc::clone(outbox);
         let build = move || outbox.batches(now, target.bytes_max);
-        let mut batches = if is_large { blocking::run(env, build).await } else { build() };
+        let owner = Owner::service("schedules", &self.schedule);
+        let mut batches = if is_large {
+            heavy::run(&self.cluster.env, &owner, Duration::MAX, move |_| build()).await
+        } else {
+            build()
+        };
         batches.retain(|index, _| !outcomes.contains_key(index));
         let partitions: Vec<_> =
             batches.keys().map(|index| TopicRef::Id(round.target).partition(*index)).collect();

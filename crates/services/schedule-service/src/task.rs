@@ -6,12 +6,14 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::supervisor::{self, Context, Run};
 use chronik_calls::schedule::LISTED_MAX;
 use chronik_config::TopicConfig;
+use chronik_runtime::budget::Kept;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{Millis, Offset, PartitionIndex, ProducerEpoch, ProducerId};
@@ -43,6 +45,7 @@ struct Task<'a> {
     ahead: Arc<Source>,
     children: Arc<Tasks>,
     store: Store,
+    kept: Kept,
     /// Gets the outcome of the round that is being sent.
     sending: Option<Settled>,
     /// The producer id and epoch of the last round that this task began.
@@ -77,6 +80,7 @@ struct Attached<'a> {
 
 impl Drop for Attached<'_> {
     fn drop(&mut self) {
+        self.handle.schedules.running.fetch_sub(1, Ordering::Relaxed);
         self.source.partition.unwatch(&self.handle.watch);
         self.source.partition.hold_retention(None);
     }
@@ -92,18 +96,40 @@ impl supervisor::Task for Handle {
     }
 }
 
-/// Loads the partition's state, and makes passes until one fails.
+/// A store that has more in memory than its share is dropped while it waits for its turn, and is then loaded again.
 async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Fault> {
     let schedules = &*handle.schedules;
     let replicas = &schedules.coordinators.replicas;
-    let cluster = &replicas.cluster;
-    let partition = replicas.led_by_id(&cluster.image(), handle.topic_id, handle.name.partition);
+    let partition = replicas.led_by_id(&replicas.cluster.image(), handle.topic_id, handle.name.partition);
     let source = &Source::new(replicas, partition.map_err(Fault::Write)?, handle.epoch);
+    schedules.running.fetch_add(1, Ordering::Relaxed);
     let _attached = Attached { handle, source };
     source.partition.watch(&handle.watch, 0);
+    let mut working_bytes = 0;
+    loop {
+        let children = context.tasks.child();
+        let Err(fault) = make_passes(handle, source, &context, Arc::clone(&children), working_bytes).await;
+        children.end().await;
+        source.memory.release();
+        let (Fault::Memory(bytes) | Fault::Evicted(bytes)) = fault else { return Err(fault) };
+        working_bytes = bytes;
+    }
+}
+
+/// Loads the partition's state with working memory for `working_bytes`, and makes passes until one fails.
+async fn make_passes(
+    handle: &Arc<Handle>,
+    source: &Source,
+    context: &Context,
+    children: Arc<Tasks>,
+    working_bytes: usize,
+) -> Result<Infallible, Fault> {
+    let schedules = &*handle.schedules;
+    let cluster = &source.replicas.cluster;
     // The former leader's last checkpoint may not be committed yet.
     let offsets = source.offsets()?;
     source.commit(offsets.log_end).await?;
+    source.memory.wait_for(working_bytes).await;
     let now = cluster.clocks.now(&*cluster.env);
     let store = Store::load(source, offsets.log_start, offsets.log_end, limits(schedules), now).await?;
     let mut task = Task {
@@ -112,8 +138,9 @@ async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Faul
         handle,
         source,
         ahead: Arc::new(Source::new(&source.replicas, Arc::clone(&source.partition), handle.epoch)),
-        children: context.tasks,
+        children,
         store,
+        kept: cluster.budget.keep(source.memory.owner.party.clone(), 0),
         sending: None,
         producer: None,
         save_at: None,
@@ -135,7 +162,7 @@ async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Faul
         handle.watch.take();
         handle.progress.lock().busy_since = Some(began);
         let queries = handle.take_queries();
-        let passed = task.pass(&queries).await;
+        let passed = task.pass_in_turn(&queries).await;
         handle.progress.lock().busy_since = None;
         let interval = match passed {
             Err(fault @ Fault::Read { .. }) => {
@@ -165,8 +192,8 @@ async fn lead(handle: &Arc<Handle>, context: Context) -> Result<Infallible, Faul
 /// Returns one partition's share of the broker's memory.
 fn limits(schedules: &Schedules) -> Limits {
     let cluster = &schedules.coordinators.cluster;
-    let bytes = cluster.config.load().schedule_buffer_bytes / schedules.all().len().max(1) as u64;
-    Limits::of(bytes as usize)
+    let bytes = cluster.budget.buffer_bytes(cluster.config.load().schedule_buffer_bytes);
+    Limits::of(bytes / schedules.running.load(Ordering::Relaxed))
 }
 
 impl Task<'_> {
@@ -176,6 +203,30 @@ impl Task<'_> {
             return Millis(now.0 + 1000);
         }
         now
+    }
+
+    /// Makes one pass, for which it waits for working memory if need be, and gives that back unless records are in it.
+    async fn pass_in_turn(&mut self, queries: &[Arc<Query>]) -> Result<Option<Duration>, Fault> {
+        let memory = &self.source.memory;
+        loop {
+            let passed = self.pass(queries).await;
+            let Some(kept) = self.store.trim() else {
+                memory.check_turn()?;
+                return passed.map(|interval| interval.or(Some(SLEEP_MAX)));
+            };
+            self.kept.resize(kept);
+            memory.release();
+            let Err(Fault::Memory(bytes)) = passed else { return passed };
+            memory.wait_for(bytes).await;
+        }
+    }
+
+    /// Lets others have the working memory before the next step, if no records are in it.
+    async fn yield_memory(&mut self) {
+        let memory = &self.source.memory;
+        if memory.bytes() > 0 && self.store.trim().is_some() {
+            memory.wait_for(memory.bytes()).await;
+        }
     }
 
     /// Makes one pass. Returns the time from its beginning to the next, if one is needed although nothing is committed
@@ -193,13 +244,24 @@ impl Task<'_> {
         }
         let schedule = topic.schedule.as_ref().filter(|_| !is_closed(topic));
         while self.store.ingested < stable {
-            self.store.ingest(self.source, stable).await?;
+            // A read-only schedule cannot flush, so it knows only of the records that fit into its buffer.
+            let bytes_max = if schedule.is_some() { usize::MAX } else { self.store.room() };
+            if !self.store.ingest(self.source, stable, bytes_max).await? {
+                break;
+            }
             if self.store.is_full() && schedule.is_some() {
                 self.store.flush(self.source, self.now()).await?;
                 self.count();
             }
+            if self.store.ingested < stable {
+                self.yield_memory().await;
+            }
         }
+        let was_sending = self.sending.is_some();
         self.settle();
+        if was_sending && self.sending.is_none() && self.has_backlog {
+            self.yield_memory().await;
+        }
         let problem = match schedule {
             Some(schedule) => self.deliver(now, Target::find(self.cluster, &schedule.target)).await?,
             None => Some("the schedule is read-only; raise its max.message.bytes".to_owned()),
@@ -212,6 +274,9 @@ impl Task<'_> {
                 Some(select) => Box::pin(self.store.list(self.source, select, limit)).await,
                 None => Ok(Vec::new()),
             };
+            if let Err(fault @ Fault::Memory(_)) = listed {
+                return Err(fault);
+            }
             query.answer(listed);
         }
         if schedule.is_none() {
@@ -317,7 +382,7 @@ impl Task<'_> {
             self.children.spawn(async move {
                 for offset in offsets {
                     // The round that needs the block reports a failure.
-                    let _ = source.read(offset, 1, false).await;
+                    let _ = source.fetch(offset, 1, false).await;
                 }
             });
         }

@@ -25,7 +25,6 @@ use std::time::Duration;
 use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
-use chronik_broker_core::limits::unsent::{Unread, Unsent};
 use chronik_broker_core::{SchemaValidator, Service};
 use chronik_replica::share::{Counts, Refusal, Rules};
 use chronik_runtime::metrics::Page;
@@ -53,8 +52,6 @@ pub struct Shares {
     coordinators: Arc<Coordinators>,
     pub sessions: Sessions,
     queues: Mutex<BTreeMap<SharePartitionKey, Arc<Queue>>>,
-    /// Counts the bytes that were read for share partitions and are still in memory.
-    buffers: Unread,
     dead_letters: DeadLetters,
 }
 
@@ -85,7 +82,6 @@ impl Shares {
             coordinators: Arc::clone(coordinators),
             sessions: Sessions::default(),
             queues: Mutex::default(),
-            buffers: Unsent::default().connection(),
             dead_letters: DeadLetters::new(&coordinators.replicas, registry),
         })
     }

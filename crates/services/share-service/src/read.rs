@@ -1,33 +1,27 @@
 //! A fetch's visit to one share partition: gets the batches that the machine needs, and acquires records.
 //!
 //! The log is read outside of the share partition's lock, by one fetch at a time. What that fetch does not acquire is
-//! kept for the next, as long as the node has memory for it. A visit does not wait for the object store: it leaves with
+//! kept for the next, as long as its user has memory for it. A visit does not wait for the object store: it leaves with
 //! what there is, and the records are offered again when they have been downloaded.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_broker_core::limits::INLINE_READ_BYTES_MAX;
-use chronik_log::AbortedTxn;
-use chronik_records::batch::{Entries, Entry};
-use chronik_replica::partition::{Consumer, Readable, Reader, ReaderKind};
+use chronik_broker_core::replicas::read::{Batches, Read, ReadError};
 use chronik_replica::share::{Delivery, Demand, LogBatch, Need, Refusal, Rules, SharePartition, Unpacked};
-use chronik_replica::watch::PartitionFetch;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
-use chronik_tier::reader::{Client, Request, Taken, Waiter};
-use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+use chronik_runtime::owner::Owner;
+use chronik_tier::reader::{Client, Waiter};
+use chronik_types::{ErrorCode, Offset};
 
 use super::queue::Queue;
+use super::refusal;
 use super::session::Session;
-use super::{Shares, refusal};
 
 /// The most reads of one visit. Scattered records, or a long aborted transaction, would otherwise keep it from ending.
 const ROUNDS_MAX: usize = 32;
 /// The reads of a visit while memory is short: enough to read a batch and to unpack it.
 const ROUNDS_MIN: usize = 3;
-/// While the buffers of all share partitions are larger than this, batches are not kept for later fetches.
-const BUFFERED_BYTES_MAX: usize = 64 << 20;
 
 /// What was got for a [`Need`].
 enum Supply {
@@ -64,7 +58,7 @@ impl Queue {
     /// Errors: this broker does not lead the partition, or cannot read it.
     pub async fn fetch(
         self: &Arc<Self>,
-        shares: &Shares,
+        owner: &Owner,
         session: &Session,
         demand: &Demand,
         rules: Rules,
@@ -73,16 +67,26 @@ impl Queue {
         let mut supply = None;
         let mut later = None;
         let mut rounds = 0;
+        let mut has_unpacked = false;
         let mut keys_read_before = None;
         loop {
             let log = self.log_offsets()?;
             rounds += 1;
-            let has_memory = shares.buffers.held() <= BUFFERED_BYTES_MAX;
+            let has_memory = self.coordinators.cluster.budget.has_room(&owner.party);
             if let Some(Supply::Later(download)) = supply {
                 later = Some(download);
             }
             let readable_from = later.map_or(Offset::ZERO, |later| later.local_start);
-            let may_need = rounds <= if has_memory { ROUNDS_MAX } else { ROUNDS_MIN };
+            // Beyond its share, a visit must not wait for its next turn with a decompressed batch in memory.
+            has_unpacked |= match &supply {
+                Some(Supply::Index(_)) => true,
+                Some(Supply::Batches(batches)) => {
+                    rules.is_ordered_by_key && !has_memory && !LogBatch::are_quick(batches)
+                }
+                _ => false,
+            };
+            let may_need =
+                if has_memory { rounds <= ROUNDS_MAX } else { rounds <= ROUNDS_MIN && !has_unpacked };
             let outcome = self.change(|state, now| {
                 state.is_reading &= !std::mem::take(&mut reading.is_active);
                 state.last_fetch = now;
@@ -113,7 +117,7 @@ impl Queue {
                     // Offsets without records were finished, which has moved the window.
                     return Err(None);
                 }
-                if shares.buffers.held() > BUFFERED_BYTES_MAX {
+                if !has_memory {
                     machine.drop_batches();
                 }
                 if is_stuck && machine.keys_read_end() > keys_read_before {
@@ -132,7 +136,7 @@ impl Queue {
                     return failure.map_or(Ok(delivery), |code| Err(refusal(code)));
                 }
                 Err(None) => None,
-                Err(Some(need)) => self.get(shares, need, rules).await?,
+                Err(Some(need)) => self.get(owner, need, rules).await?,
             };
         }
     }
@@ -143,7 +147,8 @@ impl Queue {
         let first = self
             .change(|state, _| state.observe(log, self.env()).and_then(|machine| machine.first_acquirable()));
         let Some(first) = first else { return Some(0) };
-        let slice = self.plan_read(self.epoch(), first, bytes_max, rules).ok()?.slice?;
+        let client = Client::ShareGroup(self.key.group.clone());
+        let slice = self.wanted(&client, first, bytes_max, rules).plan().ok()??;
         (!slice.is_partial()).then(|| slice.size_hint())
     }
 
@@ -162,124 +167,84 @@ impl Queue {
     /// Returns `None` if the log or the leader epoch has changed meanwhile, which the next round takes note of.
     async fn get(
         self: &Arc<Self>,
-        shares: &Shares,
+        owner: &Owner,
         need: Need,
         rules: Rules,
     ) -> Result<Option<Supply>, Refusal> {
         use ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, OffsetOutOfRange};
         match need {
-            Need::Read { from, bytes } => match self.read(shares, from, bytes, rules).await {
+            Need::Read { from, bytes } => match self.read(owner, from, bytes, rules).await {
                 Ok(supply) => Ok(Some(supply)),
                 Err(FencedLeaderEpoch | NotLeaderOrFollower | OffsetOutOfRange) => Ok(None),
                 Err(code) => Err(refusal(code)),
             },
             Need::Unpack(packed) => {
-                let is_quick = packed.is_quick();
-                let buffers = shares.buffers.clone();
-                let index = self.run(is_quick, move || packed.unpack(|bytes| buffers.hold(bytes))).await;
-                Ok(Some(Supply::Index(index)))
+                let bytes = if packed.is_quick() { 0 } else { packed.unpacked_bytes() };
+                let keep = self.keeper(owner);
+                Ok(Some(Supply::Index(self.run(owner, bytes, move || packed.unpack(keep)).await)))
             }
         }
     }
 
     async fn read(
         self: &Arc<Self>,
-        shares: &Shares,
+        owner: &Owner,
         from: Offset,
         bytes_max: usize,
         rules: Rules,
     ) -> Result<Supply, ErrorCode> {
-        let epoch = self.epoch();
-        let mut readable = self.plan_read(epoch, from, bytes_max, rules)?;
-        if readable.is_remote {
-            let offsets = readable.offsets;
-            let read_committed = rules.read_committed;
-            let request = Request {
-                client: &Client::ShareGroup(self.key.group.clone()),
-                offset: from,
-                upper: if read_committed { offsets.last_stable } else { offsets.high_watermark },
-                min_bytes: 0,
-                max_bytes: bytes_max,
-                at_least_one: true,
-                read_committed,
-            };
-            let (readers, source) = self.coordinators.replicas.remote_log(&self.source)?;
-            let wake = || Waiter::new(self, |queue| queue.change(|state, _| state.waiters.resume()));
-            let later = |failure| Supply::Later(Later { failure, local_start: offsets.local_start });
-            match readers.take(&source, request, wake) {
-                Taken::Batches(mut batches) => {
-                    let read = shares.buffers.hold(batches.send());
-                    return Ok(self.split(shares, read, from, batches.aborted, rules).await);
-                }
-                Taken::Local(offset) => readable = self.plan_read(epoch, offset, bytes_max, rules)?,
-                Taken::Failed(code) => return Ok(later(Some(code))),
-                Taken::Pending | Taken::Nothing | Taken::TooLarge => return Ok(later(None)),
+        let client = Client::ShareGroup(self.key.group.clone());
+        let wake = || Waiter::new(self, |queue| queue.change(|state, _| state.waiters.resume()));
+        let read = self.coordinators.replicas.read(self.wanted(&client, from, bytes_max, rules), Some(&wake));
+        let Batches { bytes, aborted, .. } = match read.await {
+            Err(ReadError::Remote { failure, local_start }) => {
+                return Ok(Supply::Later(Later { failure, local_start }));
             }
-        }
-        let Some(slice) = readable.slice else { return Ok(Supply::Batches(Vec::new())) };
-        let is_quick = slice.size_hint() <= INLINE_READ_BYTES_MAX && slice.is_cached();
-        let source = self.source.clone();
-        let planned = slice.clone();
-        let read: Bytes =
-            shares.buffers.hold(self.run(is_quick, move || source.load(epoch, &planned)).await?);
-        let last = || Entries::new(&read).map_while(Result::ok).last().map(Entry::next_offset);
-        let aborted = match rules.read_committed.then(last).flatten() {
-            Some(end) => {
-                let source = self.source.clone();
-                let is_quick = !self.source.has_aborted_in_files(&slice);
-                self.run(is_quick, move || source.aborted_in(epoch, &slice, end)).await?
-            }
-            None => Vec::new(),
+            read => read.map_err(ReadError::code)?,
         };
-        Ok(self.split(shares, read, from, aborted, rules).await)
-    }
-
-    async fn split(
-        &self,
-        shares: &Shares,
-        read: Bytes,
-        from: Offset,
-        aborted: Vec<AbortedTxn>,
-        rules: Rules,
-    ) -> Supply {
-        // Old messages have to be converted, and precede all batches in a log.
-        let is_quick = !matches!(Entry::parse(&read), Ok(Entry::Message(_)));
-        let buffers = shares.buffers.clone();
-        let split = move || LogBatch::split(&read, from, &aborted, |bytes| buffers.hold(bytes));
-        let mut batches = self.run(is_quick, split).await;
+        let read = self.coordinators.cluster.budget.keep_bytes(owner.party.clone(), bytes);
+        let keep = self.keeper(owner);
+        let bytes = LogBatch::split_bytes(&read);
+        let mut batches = self.run(owner, bytes, move || LogBatch::split(&read, from, &aborted, keep)).await;
         if !rules.is_ordered_by_key {
-            return Supply::Batches(batches);
+            return Ok(Supply::Batches(batches));
         }
-        let is_quick = LogBatch::are_quick(&batches);
-        let buffers = shares.buffers.clone();
+        let bytes = if LogBatch::are_quick(&batches) { 0 } else { LogBatch::unpacked_bytes(&batches) };
+        let keep = self.keeper(owner);
         let unpack = move || {
-            LogBatch::unpack_all(&mut batches, |bytes| buffers.hold(bytes));
+            LogBatch::unpack_all(&mut batches, keep);
             batches
         };
-        Supply::Batches(self.run(is_quick, unpack).await)
+        Ok(Supply::Batches(self.run(owner, bytes, unpack).await))
     }
 
-    fn plan_read(
+    fn wanted<'a>(&'a self, client: &'a Client, from: Offset, bytes_max: usize, rules: Rules) -> Read<'a> {
+        Read {
+            partition: &self.source,
+            epoch: self.epoch(),
+            client,
+            from,
+            bytes_max,
+            read_committed: rules.read_committed,
+            reaches_log_end: false,
+            inline_bytes_max: INLINE_READ_BYTES_MAX,
+        }
+    }
+
+    /// Returns what counts a buffer as kept by `owner`.
+    fn keeper(&self, owner: &Owner) -> impl Fn(Vec<u8>) -> Bytes + use<> {
+        let budget = self.coordinators.cluster.budget.clone();
+        let party = owner.party.clone();
+        move |bytes| budget.keep_bytes(party.clone(), bytes)
+    }
+
+    /// Runs `work` here if it needs no working memory, and otherwise when it is `owner`'s turn.
+    async fn run<T: Send + 'static>(
         &self,
-        epoch: LeaderEpoch,
-        from: Offset,
-        max_bytes: usize,
-        rules: Rules,
-    ) -> Result<Readable, ErrorCode> {
-        let wanted = PartitionFetch {
-            fetch_offset: from,
-            max_bytes: i32::MAX,
-            current_leader_epoch: epoch,
-            last_fetched_epoch: LeaderEpoch::NONE,
-            log_start_offset: Offset::NONE,
-        };
-        let who = &ReaderKind::Consumer(Consumer { read_committed: rules.read_committed, leader_only: true });
-        let reader = Reader { who, max_bytes, at_least_one: true, held_back: false };
-        self.source.read(&wanted, reader)
-    }
-
-    /// Runs `work` here if it is quick, and otherwise as blocking work.
-    async fn run<T: Send + 'static>(&self, is_quick: bool, work: impl FnOnce() -> T + Send + 'static) -> T {
-        if is_quick { work() } else { blocking::run_as(self.env(), Urgency::Inline, work).await }
+        owner: &Owner,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        if bytes == 0 { work() } else { self.coordinators.cluster.compute(owner, bytes, work).await }
     }
 }

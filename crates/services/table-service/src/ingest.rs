@@ -17,7 +17,9 @@ use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Results, Retry};
 use chronik_config::{RegistryConfig, TableConfig, TableMode, Writer};
 use chronik_records::batch::{Entry, Record};
+use chronik_runtime::budget::Kept;
 use chronik_runtime::env::Env;
+use chronik_runtime::owner::{Owner, Party};
 use chronik_table::convert::{self, Converter, Halt};
 use chronik_table::maintenance::day;
 use chronik_table::manifest::{DataFile, PartitionValue};
@@ -30,6 +32,8 @@ use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex
 use crate::output::Output;
 use crate::{Failure, SchemaLookup, Tables};
 
+/// The name under which tables take turns, and keep memory.
+pub(crate) const SERVICE: &str = "tables";
 /// How long the leader of a partition is waited for.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A round that takes longer is committed, and lets other tables have their turn.
@@ -75,6 +79,7 @@ pub(crate) struct Batch {
     hasher: Hasher,
     rows: BTreeMap<PartitionValue, Rows>,
     size_bytes: usize,
+    kept: Kept,
     bytes_max: usize,
     bad_records: u64,
     records: usize,
@@ -129,6 +134,7 @@ impl<'a> Ingest<'a> {
             hasher,
             rows: BTreeMap::new(),
             size_bytes: 0,
+            kept: tables.cluster.budget.keep(Party::Service(SERVICE), 0),
             bytes_max: tables.rows_bytes_max(),
             bad_records: 0,
             records: 0,
@@ -289,12 +295,18 @@ impl<'a> Ingest<'a> {
         let fetched = Arc::new(fetched);
         let mut schemas =
             self.schemas(false).await.unwrap_or_else(|_| Arc::new(|_, _| convert::Lookup::Unknown));
+        let owner = Owner::service(SERVICE, &self.topic);
+        // A record is in memory decompressed, and as a row that may exceed the buffer.
+        let working_bytes = 2 * fetched.decompressed_bound();
         loop {
+            let memory = self.tables.cluster.budget.reserve(&owner, working_bytes).await;
             let mut batch = self.batch.take().expect("the other thread has returned it");
             let records = Arc::clone(&fetched);
             let known = Arc::clone(&schemas);
             let convert = move || {
                 let paused = batch.add(&records, &mut position, &known);
+                batch.kept.resize(batch.size_bytes);
+                drop(memory);
                 (Some(batch), position, paused)
             };
             let paused;

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_runtime::owner::Party;
 use chronik_runtime::store::Object;
 use chronik_table::manifest::{Content, DataFile, Entry};
 use chronik_table::rows::Rows;
@@ -14,6 +15,7 @@ use chronik_table::{maintenance, names};
 use futures_util::future::try_join_all;
 
 use crate::files::PARALLEL;
+use crate::ingest::SERVICE;
 use crate::output::Output;
 use crate::{Failure, Tables};
 
@@ -26,6 +28,7 @@ impl Tables {
         target: &Table,
     ) -> Result<Vec<DataFile>, Failure> {
         let bytes_max = self.rows_bytes_max();
+        let _kept = self.cluster.budget.keep(Party::Service(SERVICE), bytes_max);
         let mut output = Output::new(self, target, Content::Data);
         for group in groups {
             let partition = group[0].file.partition;

@@ -185,7 +185,7 @@ impl Tables {
 
     /// Returns the most memory for rows that one round or one merge takes.
     fn rows_bytes_max(&self) -> usize {
-        self.cluster.config.load().tables.buffer_bytes as usize / (ROUNDS_MAX + 2)
+        self.cluster.budget.buffer_bytes(self.cluster.config.load().tables.buffer_bytes) / (ROUNDS_MAX + 2)
     }
 
     /// Returns the tables that this broker commits to.

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use chronik_runtime::budget::Kept;
+use chronik_runtime::owner::Party;
 use chronik_table::columns;
 use chronik_table::manifest::{Content, DataFile, Entry};
 use chronik_table::table::{Change, Deletes, Table};
@@ -16,6 +18,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
 use crate::files::PARALLEL;
+use crate::ingest::SERVICE;
 use crate::output::Output;
 use crate::{Failure, Tables};
 
@@ -34,12 +37,12 @@ pub(crate) struct KeyCache {
 struct Cached {
     keys: Vec<Key>,
     total_bytes: Arc<AtomicU64>,
-    size_bytes: u64,
+    kept: Kept,
 }
 
 impl Drop for Cached {
     fn drop(&mut self) {
-        self.total_bytes.fetch_sub(self.size_bytes, Ordering::Relaxed);
+        self.total_bytes.fetch_sub(self.kept.bytes() as u64, Ordering::Relaxed);
     }
 }
 
@@ -63,13 +66,14 @@ impl KeyCache {
     /// so the one that was used least recently is the one that is needed next.
     fn reserve(&self, tables: &Tables, rows: u64) -> Option<Cached> {
         let size_bytes = rows.saturating_mul(size_of::<Key>() as u64);
-        let bytes_max = tables.cluster.config.load().tables.cache_bytes;
+        let budget = &tables.cluster.budget;
+        let bytes_max = budget.buffer_bytes(tables.cluster.config.load().tables.cache_bytes) as u64;
         let grown = |total: u64| total.checked_add(size_bytes).filter(|total| *total <= bytes_max);
         self.total_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).ok()?;
         Some(Cached {
             keys: Vec::with_capacity(rows as usize),
             total_bytes: Arc::clone(&self.total_bytes),
-            size_bytes,
+            kept: budget.keep(Party::Service(SERVICE), size_bytes as usize),
         })
     }
 }

@@ -26,5 +26,6 @@ pub mod text;
 pub mod tier;
 pub mod transactions;
 pub mod view;
+pub mod visitor;
 
 pub use requests::*;

@@ -48,8 +48,11 @@ use axum::body::to_bytes;
 use axum::extract::{Path, Request, State};
 use axum::routing::{MethodFilter, get, on};
 use axum::{Extension, Router};
+use chronik_admin::visitor::Visitor;
+use chronik_runtime::owner::{Owner, Party};
+use chronik_runtime::panics;
+use chronik_runtime::pool::Pool;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use guard::Guard;
 use node::LocalNode;
@@ -61,7 +64,7 @@ use visit::{Answer, Visit};
 
 pub use guard::host;
 
-/// The most pages rendered concurrently. Further requests wait.
+/// The most pages rendered concurrently, half of them for one user. Further requests wait, and users take turns.
 const CONCURRENT_PAGES_MAX: usize = 8;
 /// The most concurrent logins. They have their own limit, because anybody can start one, and it may wait for a KDC
 /// or an OpenID provider.
@@ -151,8 +154,8 @@ pub struct Console {
     trends: Trends,
     /// Held during a redrive. Two at once, as after a double click, would put the same letters back twice.
     redriving: Mutex<()>,
-    page_permits: Arc<Semaphore>,
-    login_permits: Arc<Semaphore>,
+    page_permits: Pool,
+    login_permits: Pool,
 }
 
 impl Console {
@@ -164,8 +167,8 @@ impl Console {
             rates: Rates::default(),
             trends: Trends::default(),
             redriving: Mutex::new(()),
-            page_permits: Arc::new(Semaphore::new(CONCURRENT_PAGES_MAX)),
-            login_permits: Arc::new(Semaphore::new(CONCURRENT_LOGINS_MAX)),
+            page_permits: Pool::new(CONCURRENT_PAGES_MAX),
+            login_permits: Pool::new(CONCURRENT_LOGINS_MAX),
             node,
         };
         Arc::new(console)
@@ -195,6 +198,15 @@ impl Console {
     }
 }
 
+/// Ends the work for a page when its request is dropped, as happens when the connection closes.
+struct Presence(Arc<Visitor>);
+
+impl Drop for Presence {
+    fn drop(&mut self) {
+        self.0.leave();
+    }
+}
+
 async fn render(console: Arc<Console>, from: IpAddr, request: Request, page: Page) -> Response {
     let (head, body) = request.into_parts();
     if let Err(refusal) = console.guard.check(&head, from) {
@@ -205,13 +217,20 @@ async fn render(console: Arc<Console>, from: IpAddr, request: Request, page: Pag
     };
     let permits =
         if head.uri.path().starts_with(LOGIN_PATH) { &console.login_permits } else { &console.page_permits };
-    // Move the permit into the blocking task, which keeps running if the visitor disconnects.
-    let permit = Arc::clone(permits).acquire_owned().await;
+    let user = console.sessions.find(&head.headers).map(|session| Party::User((*session.user).into()));
+    let owner = Owner {
+        party: user.unwrap_or(Party::Anonymous(from)),
+        address: Some(from),
+        client: "console".into(),
+    };
+    let permit = permits.acquire(&owner, 1).await;
+    let visitor = Arc::new(Visitor::new(console.node.budget(), owner));
+    let _presence = Presence(Arc::clone(&visitor));
     // The Kafka client blocks, so the page is rendered on a blocking thread.
     let made = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        dispatch::answer(&Visit::new(console, from, &head, &body), page)
+        panics::catch(|| dispatch::answer(&Visit::new(console, visitor, from, &head, &body), page)).ok()
     });
-    let made = made.await.unwrap_or_else(|_| guard::Refusal::Broken.into_response());
+    let made = made.await.ok().flatten().unwrap_or_else(|| guard::Refusal::Broken.into_response());
     guard::secured(made)
 }

@@ -10,6 +10,7 @@ use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
 use chronik_registry::api::{Request, Response};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Error, State, Version};
+use chronik_runtime::budget::Budget;
 use chronik_runtime::metrics::Metrics;
 use chronik_schema::Schema;
 use chronik_security::Principal;
@@ -37,6 +38,9 @@ pub trait LocalNode: Send + Sync {
     fn config(&self) -> Arc<BrokerConfig>;
 
     fn metrics(&self) -> &Metrics;
+
+    /// Returns the memory that the console shares with the node's services.
+    fn budget(&self) -> &Budget;
 
     /// Returns why the node does not serve clients yet.
     fn waits_for(&self) -> Option<String>;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use axum::http::request::Parts;
+use chronik_admin::visitor::Visitor;
 use chronik_admin::{Client, ClientOptions, InProcess, Security};
 use chronik_security::Principal;
 use maud::Markup;
@@ -32,6 +33,7 @@ pub(crate) enum Answer {
 /// The context of one request, passed to every handler.
 pub(crate) struct Visit {
     pub console: Arc<Console>,
+    pub visitor: Arc<Visitor>,
     pub entrance: AccessMode,
     pub address: IpAddr,
     session: Option<Session>,
@@ -48,7 +50,13 @@ pub(crate) struct Visit {
 }
 
 impl Visit {
-    pub(crate) fn new(console: Arc<Console>, address: IpAddr, asked: &Parts, form: &[u8]) -> Visit {
+    pub(crate) fn new(
+        console: Arc<Console>,
+        visitor: Arc<Visitor>,
+        address: IpAddr,
+        asked: &Parts,
+        form: &[u8],
+    ) -> Visit {
         let session = console.sessions.find(&asked.headers);
         let query = asked.uri.query().unwrap_or_default();
         let fields = form_urlencoded::parse(query.as_bytes()).chain(form_urlencoded::parse(form));
@@ -61,6 +69,7 @@ impl Visit {
             origin: format!("{}://{}", if has_tls { "https" } else { "http" }, guard::host(asked)),
             pending_login: cookie(&asked.headers, &console.sessions.login_cookie()).map(str::to_owned),
             console,
+            visitor,
             address,
             session,
             fields,
@@ -170,7 +179,11 @@ impl Visit {
             Some(listener) => console.node.connect(listener, address),
             None => Err(std::io::ErrorKind::NotConnected.into()),
         });
-        Client::inside(options, InProcess { node: self.console.node.id(), connect })
+        Client::inside(
+            options,
+            InProcess { node: self.console.node.id(), connect },
+            Arc::clone(&self.visitor),
+        )
     }
 
     /// Returns a `chronik` command line with `arguments`, adding `-b` unless the listener has the default address.

@@ -11,6 +11,8 @@ keys! { OWN, Broker;
         "host:port of the page /v1/broker-state/, which Strimzi's operator reads over TLS; unset does not serve it.";
     "chronik.metrics.kafka.names", Boolean = "false", Any, Low, ReadOnly, public, Acts,
         "Whether /metrics also exports the names of the Prometheus JMX exporter, which Kafka dashboards use.";
+    "chronik.services.memory.bytes", Long = "536870912", Min(16_777_216), Medium, ReadOnly, public, Acts,
+        "Memory that schedules, tables, share groups, schema validation, the console and the HTTP API share.";
     "chronik.console.hosts", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Host names besides localhost under which the HTTP port and the registry are reached, such as console.example.";
     "chronik.console.networks", List = "", Texts, Medium, ReadOnly, public, Acts,

@@ -30,6 +30,8 @@ keys! { TABLES, Broker;
         "Memory for the rows that a broker has not yet written to the files of its tables.";
     "chronik.tables.cache.bytes", Long = "67108864", Min(0), Low, ClusterWide, public, Acts,
         "Memory for the keys of upsert tables, 16 bytes a row. The others are read from the store for each commit.";
+    "chronik.tables.overhead.bytes", Long = "8388608", Min(0), Low, ClusterWide, public, Acts,
+        "What a table's files for sparsely filled days may take in ten minutes. Further such records are refused.";
     "chronik.tables.unencrypted.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,
         "Whether tables are written although remote segments are encrypted. Their files never are.";
     "chronik.tables.catalog.url", String = null, Any, Medium, ReadOnly, public, Acts,

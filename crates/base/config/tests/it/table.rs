@@ -44,6 +44,7 @@ const OTHERS: &[&str] = &[
     "chronik.log.dirs.lost",
     "chronik.failure.timeout.ms",
     "chronik.disk.slow.ms",
+    "chronik.services.memory.bytes",
     "chronik.console.hosts",
     "chronik.console.networks",
     "chronik.console.oidc.client.id",

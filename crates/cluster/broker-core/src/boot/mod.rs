@@ -17,6 +17,7 @@ use chronik_replica::cleaner::Cleaner;
 use chronik_replica::fetch_sessions::FetchSessions;
 use chronik_replica::partitions::Partitions;
 use chronik_replica::settings::Settings;
+use chronik_runtime::budget::Budget;
 use chronik_runtime::clocks::Clocks;
 use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Env;
@@ -168,6 +169,7 @@ impl BrokerCore {
             suspects,
             clocks,
             health,
+            budget: Budget::new(limits.services_memory_bytes as usize),
             registration: Registration::default(),
             controller_versions: arc_swap::ArcSwapOption::empty(),
         });

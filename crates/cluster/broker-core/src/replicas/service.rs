@@ -31,6 +31,7 @@ impl Service for Replicas {
     fn metrics(&self) -> Page {
         self.metrics.fetch_sessions.set(self.sessions.count() as i64);
         self.cluster.quorum.measure(&self.metrics);
+        self.cluster.budget.measure(&self.metrics);
         let full = self.dirs.iter().filter(|dir| dir.data.is_full()).count();
         self.metrics.dirs_full.set(full as i64);
         let offline = self.dirs.iter().filter(|dir| dir.data.is_offline()).count();

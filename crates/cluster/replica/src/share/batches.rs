@@ -125,6 +125,21 @@ impl LogBatch {
             && batches.iter().map(|batch| batch.bytes.len()).sum::<usize>() <= QUICK_BYTES_MAX
     }
 
+    /// Returns the most memory that [`LogBatch::split`] takes for a read. Old messages precede all batches in a log.
+    pub fn split_bytes(read: &[u8]) -> usize {
+        let old =
+            Entries::new(read).map_while(Result::ok).take_while(|entry| matches!(entry, Entry::Message(_)));
+        3 * old
+            .map(|entry| entry.decompressed_bound(UNPACKED_BYTES_MAX))
+            .sum::<usize>()
+            .min(UNPACKED_BYTES_MAX)
+    }
+
+    /// Returns the most memory that [`LogBatch::unpack_all`] takes.
+    pub fn unpacked_bytes(batches: &[LogBatch]) -> usize {
+        QUICK_BYTES_MAX + batches.iter().map(|batch| batch.packed().unpacked_bytes()).max().unwrap_or(0)
+    }
+
     /// Indexes the first batches of a read, for a group that needs the key of every record.
     pub fn unpack_all(batches: &mut [LogBatch], hold: impl Fn(Vec<u8>) -> Bytes) {
         let mut bytes = 0;
@@ -217,6 +232,11 @@ impl Packed {
     pub fn is_quick(&self) -> bool {
         let is_plain = Header::parse(&self.bytes).is_ok_and(|header| header.codec() == Ok(Codec::None));
         is_plain && self.bytes.len() <= QUICK_BYTES_MAX
+    }
+
+    /// Returns the most memory that [`Packed::unpack`] takes. The index of tiny records is as large as they are.
+    pub fn unpacked_bytes(&self) -> usize {
+        Entry::parse(&self.bytes).map_or(0, |entry| 2 * entry.decompressed_bound(UNPACKED_BYTES_MAX))
     }
 
     /// Indexes the batch. If it is compressed, `hold` wraps the buffer that it is decompressed into.

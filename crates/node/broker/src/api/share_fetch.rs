@@ -237,7 +237,7 @@ impl Fetch {
         for id in session.inbox.pass() {
             let fetched = match self.queue(id) {
                 Ok(Some(queue)) => {
-                    let fetched = queue.fetch(&context.shared.shares, &session, &left, self.rules).await;
+                    let fetched = queue.fetch(&context.owner(), &session, &left, self.rules).await;
                     fetched.map(|delivery| self.deliver(id, &queue, delivery, &mut left))
                 }
                 other => other.map(drop),

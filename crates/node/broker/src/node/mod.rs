@@ -212,6 +212,11 @@ impl Node {
         self.shared.cluster.config()
     }
 
+    /// Returns the memory that services, the console and the HTTP API share.
+    pub fn budget(&self) -> &crate::Budget {
+        &self.shared.cluster.budget
+    }
+
     /// Waits until the effective configuration differs from `known`.
     pub async fn reconfigured(&self, known: &Arc<BrokerConfig>) {
         let is_replaced = || (!Arc::ptr_eq(known, &self.config())).then_some(());

@@ -28,7 +28,7 @@ use percent_encoding::percent_decode_str;
 
 use crate::Service;
 use crate::login::Session;
-use crate::memory::Memory;
+use crate::memory::Reservation;
 use crate::reply::{HttpResponse, Reply};
 
 /// For how long keys are valid. They must outlast a query; the right to read is checked with each request anyway.
@@ -163,7 +163,8 @@ pub(crate) async fn answer(
         .ok_or_else(|| error(416, "InvalidRange", "The file has no such range."))?;
     let mut response = hyper::Response::new(Either::Left(Full::default()));
     if head.method == Method::GET && !range.is_empty() {
-        let mut download = Download { client, memory: service.memory.clone(), url, range: range.clone() };
+        let mut download =
+            Download { client, budget: service.node.budget().clone(), url, range: range.clone() };
         // A later failure can only end the response early, which its length then shows.
         let first = download.next().await?;
         let rest = futures_util::stream::unfold(download, async |mut download| {
@@ -197,7 +198,7 @@ pub(crate) async fn answer(
 /// The part of a file that is still to be sent.
 struct Download {
     client: HttpClient,
-    memory: Memory,
+    budget: chronik_broker::Budget,
     url: String,
     range: Range<u64>,
 }
@@ -208,7 +209,7 @@ impl Download {
         let length = (piece.end - piece.start) as usize;
         // A reader that waits for its quota holds no memory.
         self.client.for_next_request().charge_read(length).await;
-        let reservation = self.memory.reserve(self.client.party());
+        let reservation = Reservation::new(&self.budget, self.client.party());
         let reserve = async {
             while reservation.resize(length).is_err() {
                 tokio::time::sleep(MEMORY_POLL).await;

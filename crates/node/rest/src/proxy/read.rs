@@ -27,6 +27,8 @@ const RESPONSE_BYTES_MAX: usize = 4 << 20;
 /// The largest record that is shown, after decompression, and what each header adds to its size as JSON in memory.
 const RECORD_BYTES_MAX: usize = 16 << 20;
 const HEADER_BYTES: usize = 256;
+/// A record that is shown is also in memory as JSON, as its text, and in the response.
+const RECORD_COPIES: usize = 4;
 /// A response also ends once decoding has taken this long. A record of a few bytes can take milliseconds.
 const DECODING_TIME_MAX: Duration = Duration::from_millis(250);
 
@@ -83,7 +85,10 @@ pub(super) async fn records(call: &Call<'_>, name: &str, index: &str) -> Result<
     } else {
         None
     };
+    let plain = fetched.decompressed_bound();
+    let memory = call.client.reserve(plain + RECORD_COPIES * plain.min(RECORD_BYTES_MAX)).await;
     let describe = move |meter: &Meter<'_>| {
+        let _memory = memory;
         let mut records = String::new();
         let mut count = 0;
         let mut next = None;

@@ -10,18 +10,18 @@
 //! thread only. The other threads are left to parties that have none, so that a long job delays them only until it
 //! counts as stuck.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::RandomState;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use anyhow::Context;
 use chronik_runtime::env::Blocking;
+use chronik_runtime::fair_queue::{FairQueue, Key};
 use chronik_runtime::owner::Owner;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing::Span;
 
-use super::fair_queue::{FairQueue, Key};
 use crate::process::memory;
 
 /// How many jobs a lane runs at once.
@@ -109,11 +109,7 @@ impl Lane {
 
     /// Like [`Lane::push`], for a job that waits for its owner's turn.
     pub(crate) fn push_for(&self, owner: &Owner, work: Blocking) {
-        let keys = &self.shared.keys;
-        self.push_at(
-            &[keys.hash_one(&owner.party), keys.hash_one(owner.address), keys.hash_one(&owner.client)],
-            work,
-        );
+        self.push_at(&owner.path(&self.shared.keys), work);
     }
 
     fn push_at(&self, path: &[Key], work: Blocking) {

@@ -8,7 +8,6 @@
 //! Bulk work has threads of a low priority, from its first job on.
 
 pub(crate) mod audit;
-mod fair_queue;
 pub(crate) mod lane;
 mod link;
 

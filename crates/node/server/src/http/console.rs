@@ -46,6 +46,10 @@ impl LocalNode for ConsoleNode {
         &self.node.metrics
     }
 
+    fn budget(&self) -> &chronik_broker::Budget {
+        self.node.budget()
+    }
+
     fn waits_for(&self) -> Option<String> {
         self.node.waits_for().filter(|_| !self.node.is_serving())
     }

@@ -13,8 +13,10 @@ use super::log::{Fault, Kind, Log};
 use super::table::Named;
 
 const READ_BYTES: usize = 256 << 10;
-/// Decoding stops after the batch that brings its output to this size.
+/// A piece has the batches that take at most this much when they are decoded, and at least one.
 const DECODED_BYTES_MAX: usize = 1 << 20;
+/// What a decoded record takes besides its bytes.
+const RECORD_BYTES: usize = 32;
 /// So many uncompressed bytes are decoded on the calling thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
@@ -47,8 +49,8 @@ impl Decoded {
             let entry = batch.entry();
             let header = entry.describe();
             let offset = header.view().base_offset();
-            if offset >= until || decoded.entries.len() >= DECODED_BYTES_MAX {
-                decoded.next = offset.min(until);
+            if offset >= until {
+                decoded.next = until;
                 break;
             }
             decoded.bytes += entry.as_bytes().len() as u64;
@@ -95,6 +97,30 @@ impl Decoded {
     }
 }
 
+/// Returns where the next piece ends, and what it takes when it is decoded.
+fn plan(fetched: &Fetched, until: Offset, bytes_max: usize) -> (Offset, usize) {
+    let mut sum = 0;
+    let mut end = fetched.from;
+    for entry in fetched.entries() {
+        let bytes = match entry {
+            _ if end >= until => break,
+            LogEntry::Batch(batch) if Kind::of(batch.header()).is_some() => batch.as_bytes().len(),
+            _ => {
+                let plain = entry.decompressed_bound(DECOMPRESSED_BYTES_MAX);
+                let count =
+                    if let LogEntry::Batch(batch) = entry { batch.header().record_count() } else { 1 };
+                plain + (count.unsigned_abs() as usize * RECORD_BYTES).min(2 * plain)
+            }
+        };
+        if sum + bytes > bytes_max || sum > 0 && sum + bytes > DECODED_BYTES_MAX {
+            return (end, sum);
+        }
+        sum += bytes;
+        end = entry.next_offset();
+    }
+    (until, sum)
+}
+
 fn is_quick(fetched: &Fetched) -> bool {
     let is_plain =
         |entry| matches!(entry, LogEntry::Batch(batch) if batch.header().codec() == Ok(Codec::None));
@@ -102,8 +128,14 @@ fn is_quick(fetched: &Fetched) -> bool {
 }
 
 impl Store {
-    /// Ingests the next piece of the log below `until`, which is at most the last stable offset.
-    pub(crate) async fn ingest(&mut self, log: &impl Log, until: Offset) -> Result<(), Fault> {
+    /// Ingests the next piece of the log below `until`, which is at most the last stable offset. Returns `false` if
+    /// its first batch may take more than `bytes_max`.
+    pub(crate) async fn ingest(
+        &mut self,
+        log: &impl Log,
+        until: Offset,
+        bytes_max: usize,
+    ) -> Result<bool, Fault> {
         let is_committed = !chronik_types::planted!(ScheduleAbortedRecords);
         let fetched = log.read(self.ingested, READ_BYTES, is_committed).await?;
         if fetched.next <= self.ingested {
@@ -112,6 +144,11 @@ impl Store {
                 code: chronik_types::ErrorCode::OffsetNotAvailable,
             });
         }
+        let (until, bytes) = plan(&fetched, until, bytes_max);
+        if until <= self.ingested {
+            return Ok(false);
+        }
+        log.claim(bytes + self.buffer_bytes.saturating_sub(self.limits.buffer))?;
         let decoded = if is_quick(&fetched) {
             Decoded::of(&fetched, until)
         } else {
@@ -137,9 +174,9 @@ impl Store {
             }
         }
         self.ingested = decoded.next;
-        self.unflushed_bytes += decoded.bytes;
+        self.unflushed_bytes += decoded.bytes.max(decoded.entries.len() as u64);
         self.counts.traffic += decoded.produced_bytes;
-        Ok(())
+        Ok(true)
     }
 
     fn add(&mut self, entry: Entry<'_>) {

@@ -7,9 +7,14 @@ use bytes::Bytes;
 use chronik_calls::headers::STATE;
 use chronik_client::fetch::Fetched;
 use chronik_records::batch::{
-    Batch, BatchBuilder, Compression, Entry, Header, NewRecord, Records, Validated,
+    Batch, BatchBuilder, Codec, Compression, Entry, Header, NewRecord, Records, Validated, decompress,
 };
 use chronik_types::{ErrorCode, Millis, Offset, ProducerEpoch, ProducerId};
+
+/// A page has at least one record, of any size that a batch can have.
+const PAGE_BYTES_MAX: usize = i32::MAX as usize;
+/// So much is decompressed on the calling thread.
+const INLINE_BYTES_MAX: usize = 128 << 10;
 
 /// The partition's log, in one epoch of its leader.
 pub(crate) trait Log: Sync {
@@ -21,6 +26,10 @@ pub(crate) trait Log: Sync {
         bytes_max: usize,
         is_committed: bool,
     ) -> impl Future<Output = Result<Fetched, Fault>> + Send;
+
+    /// Makes sure of working memory for `bytes` of records, beyond the store's limits. Claims do not add up: the largest
+    /// counts. Fails with [`Fault::Memory`] instead of waiting.
+    fn claim(&self, bytes: usize) -> Result<(), Fault>;
 
     /// Appends batches, and returns their offsets. Producers' batches may come between them.
     fn append(&self, batches: Vec<Validated>) -> impl Future<Output = Result<Vec<Offset>, Fault>> + Send;
@@ -41,6 +50,12 @@ pub(crate) enum Fault {
     /// The store is as it was, and the operation may be repeated.
     #[error("the schedule cannot be read at offset {offset} ({code}); see the broker's log")]
     Read { offset: Offset, code: ErrorCode },
+    /// The operation may be repeated once there is working memory for so many bytes of records.
+    #[error("the schedule waits for memory; see chronik.services.memory.bytes")]
+    Memory(usize),
+    /// Others need the working memory, which had room for so many bytes. The store must be loaded again.
+    #[error("the schedule has held memory for too long; see chronik.services.memory.bytes")]
+    Evicted(usize),
     /// The outcome is unknown, so the store must be loaded again.
     #[error("the schedule's leader cannot store its progress ({0}); see the broker's log")]
     Write(ErrorCode),
@@ -77,7 +92,17 @@ impl Kind {
 
     /// Returns a batch of this kind, with a record for each value.
     pub(crate) fn batch(self, values: &[&[u8]], now: Millis) -> Validated {
-        let builder = BatchBuilder::new(Compression::None).log_append_time(now);
+        self.compressed_batch(Compression::None, values, now)
+    }
+
+    /// Like [`Kind::batch`]. Only [`Kind::read`] decompresses it.
+    pub(crate) fn compressed_batch(
+        self,
+        compression: Compression,
+        values: &[&[u8]],
+        now: Millis,
+    ) -> Validated {
+        let builder = BatchBuilder::new(compression).log_append_time(now);
         let mut builder = builder.producer(ProducerId(-1), ProducerEpoch(self as i16), -1);
         let headers = &[(STATE.as_bytes(), Some(self.name()))];
         for value in values {
@@ -100,7 +125,20 @@ impl Kind {
         let Some(entry) = fetched.entries().next() else {
             return if fetched.next > offset { Ok(None) } else { Err(Fault::Format(offset)) };
         };
+        if entry.describe().view().codec() != Ok(Codec::None) {
+            let bytes = entry.decompressed_bound(PAGE_BYTES_MAX);
+            log.claim(bytes)?;
+            let unpack = move || self.decompress(&fetched.records);
+            let value = if bytes <= INLINE_BYTES_MAX { unpack() } else { log.compute(unpack).await };
+            return value.map(Some).ok_or(Fault::Format(offset));
+        }
         let value = self.values(entry).next().ok_or(Fault::Format(offset))?;
         Ok(Some(fetched.records.slice_ref(value)))
+    }
+
+    fn decompress(self, batch: &[u8]) -> Option<Bytes> {
+        let batch = Batch::parse(batch).ok().filter(|batch| Kind::of(batch.header()) == Some(self))?;
+        let body = decompress(batch, PAGE_BYTES_MAX).ok()?;
+        Records::new(batch.header(), &body).next()?.ok()?.value.map(Bytes::copy_from_slice)
     }
 }

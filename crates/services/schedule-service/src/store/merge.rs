@@ -48,11 +48,18 @@ impl Merge<'_> {
             let firsts = [heap.peek().map(|top| top.0.0), buffered.peek().map(|(position, _)| **position)];
             let first = firsts.into_iter().flatten().min();
             let Some(position) = first.filter(|first| first.due_ms <= due_ms_max) else { break };
+            let mut loaded = 0;
             // A record and its tombstone have the same position. A table that is not loaded may begin later.
             while let Some(&Reverse((_, at))) = heap.peek().filter(|top| top.0.0 == position) {
                 heap.pop();
                 held -= self.tables[at].head_bytes;
                 self.tables[at].load(log).await?;
+                let table = &mut self.tables[at];
+                // After a load, all tables are visited for one position, and only one has it.
+                if table.next != position && held + loaded + table.head_bytes > self.heads_bytes_max {
+                    table.unload();
+                }
+                loaded += table.head_bytes;
                 visited.push(at);
             }
             let own =

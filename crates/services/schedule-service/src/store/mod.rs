@@ -33,6 +33,8 @@ use self::table::{Named, Table};
 
 /// The memory that an entry, or a name, takes in its map.
 const OVERHEAD_BYTES: usize = 64;
+/// So many bytes of records need no claim of working memory.
+pub(crate) const UNCLAIMED_BYTES_MAX: usize = 8 << 10;
 /// The most positions that one call passes or carries.
 const STRIDE: usize = 20_000;
 const CARRY_STRIDE: usize = 2000;
@@ -117,6 +119,8 @@ pub(crate) struct Store {
     /// How much of the log a new leader would have to ingest again.
     unflushed_bytes: u64,
     has_carried: bool,
+    /// The value of `ingested` at which the first record was found to be pending, and left where it is.
+    first_checked: Option<Offset>,
     pub(crate) ingested: Offset,
     pub(crate) counts: Counts,
     pub(crate) outbox: Outbox,
@@ -136,6 +140,7 @@ impl Store {
             flushed,
             unflushed_bytes: 0,
             has_carried: false,
+            first_checked: None,
             ingested: flushed.until,
             counts: Counts::default(),
             outbox: Outbox::default(),
@@ -186,6 +191,11 @@ impl Store {
         now: Millis,
         bytes_max: usize,
     ) -> Result<(), Fault> {
+        if bytes_max == 0 && self.first_checked == Some(self.ingested) {
+            return Ok(());
+        }
+        let mut claimed = Ok(());
+        let mut has_taken_all = true;
         let Store { tables, buffer, outbox, counts, limits, .. } = self;
         let mut merge = Merge {
             tables,
@@ -200,13 +210,18 @@ impl Store {
             let bytes = entry.as_bytes();
             let fits = outbox.entries.len() + bytes.len() <= bytes_max || outbox.is_empty() && bytes_max > 0;
             if fits {
+                claimed = log.claim(outbox.entries.len() + bytes.len());
+            }
+            has_taken_all = fits && claimed.is_ok();
+            if has_taken_all {
                 outbox.entries.extend_from_slice(bytes);
                 counts.pending = counts.pending.saturating_sub(1);
                 counts.traffic += bytes.len() as u64;
             }
-            fits
+            has_taken_all
         };
-        let merged = merge.run(log, take).await;
+        let merged = merge.run(log, take).await.and(claimed);
+        self.first_checked = (!has_taken_all).then_some(self.ingested);
         if let Some(last) = merge.last {
             while let Some(first) = self.buffer.first_entry().filter(|first| *first.key() <= last) {
                 self.buffer_bytes -= first.remove().len() + OVERHEAD_BYTES;
@@ -220,6 +235,32 @@ impl Store {
             self.counts = Counts { pending: 0, aside: 0, ..self.counts };
         }
         merged
+    }
+
+    /// Unloads the blocks and filters that exceed the limits. Returns the memory that the store then takes, or `None`
+    /// if its buffer or its outbox needs working memory.
+    pub(crate) fn trim(&mut self) -> Option<usize> {
+        let mut heads = 0;
+        let mut filters = 0;
+        for table in &mut self.tables {
+            if heads + table.head_bytes > self.limits.heads {
+                table.unload();
+            }
+            if filters + table.filter_held() > self.limits.filters {
+                table.unload_filter();
+            }
+            heads += table.head_bytes;
+            filters += table.filter_held();
+        }
+        let outgoing = self.outbox.entries.len() + self.outbox.aside.len();
+        let fits = self.buffer_bytes <= self.limits.buffer + UNCLAIMED_BYTES_MAX
+            && outgoing <= UNCLAIMED_BYTES_MAX.max(self.limits.heads / 4);
+        fits.then_some(self.buffer_bytes + outgoing + heads + filters)
+    }
+
+    /// Returns how much more the buffer takes without working memory.
+    pub(crate) fn room(&self) -> usize {
+        (self.limits.buffer + UNCLAIMED_BYTES_MAX).saturating_sub(self.buffer_bytes)
     }
 
     /// Whether the buffer is full, or a new leader would take too long to fill it again.

@@ -10,6 +10,7 @@
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use chronik_calls::headers::Position;
+use chronik_records::batch::Compression;
 use chronik_types::{Millis, Offset};
 
 use super::log::{Fault, Kind, Log};
@@ -18,6 +19,8 @@ use super::table::{FlushState, Table};
 use super::{Counts, Flushed, Limits, Step, Store, entry};
 
 const VERSION: u8 = 0;
+/// A table is compressed if it would be this many times larger than the traffic since the last flush.
+const INFLATION_MAX: u64 = 8;
 const SEARCH_BYTES: usize = 1 << 20;
 
 struct Checkpoint {
@@ -119,7 +122,7 @@ impl Store {
             store.tables.iter_mut().for_each(|table| table.skip_to(entry::after(last)));
         }
         while store.ingested < checkpoint.ingested {
-            store.ingest(log, checkpoint.ingested).await?;
+            store.ingest(log, checkpoint.ingested, usize::MAX).await?;
         }
         store.counts = checkpoint.counts;
         store.outbox = checkpoint.outbox;
@@ -156,7 +159,10 @@ impl Store {
         let weight = std::mem::take(&mut self.buffer_bytes) as u64;
         self.names.clear();
         if !buffer.is_empty() {
-            let state = FlushState { until: self.ingested, weight, traffic: self.counts.traffic, now };
+            let traffic = self.counts.traffic;
+            let is_inflated = weight / INFLATION_MAX > traffic.saturating_sub(self.flushed.traffic);
+            let compression = if is_inflated { Compression::Zstd(1) } else { Compression::None };
+            let state = FlushState { until: self.ingested, weight, traffic, now, compression };
             let block_bytes = self.limits.block;
             let (mut table, pages) =
                 log.compute(move || Table::build(buffer.into_values(), block_bytes, state)).await;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use chronik_calls::headers::Position;
-use chronik_records::batch::Validated;
+use chronik_records::batch::{Compression, Validated};
 use chronik_types::{Millis, Offset};
 
 use super::entry::{self, Entry, NameHash};
@@ -64,6 +64,8 @@ pub(crate) struct FlushState {
     pub(crate) weight: u64,
     pub(crate) traffic: u64,
     pub(crate) now: Millis,
+    /// For the blocks.
+    pub(crate) compression: Compression,
 }
 
 impl Named {
@@ -91,7 +93,7 @@ impl Table {
     pub(crate) fn build(
         entries: impl Iterator<Item = Box<[u8]>>,
         block_bytes: usize,
-        FlushState { until, weight, traffic, now }: FlushState,
+        FlushState { until, weight, traffic, now, compression }: FlushState,
     ) -> (Table, Vec<Validated>) {
         let mut pages = Vec::new();
         let mut page = Vec::new();
@@ -105,12 +107,12 @@ impl Table {
             offset_min = offset_min.min(named.position.offset);
             names.extend(entry.indexed_name().map(|name| (name, named)));
             if !page.is_empty() && page.len() + encoded.len() > block_bytes {
-                pages.push(Kind::Page.batch(&[&page], now));
+                pages.push(Kind::Page.compressed_batch(compression, &[&page], now));
                 page.clear();
             }
             page.extend_from_slice(&encoded);
         }
-        pages.push(Kind::Page.batch(&[&page], now));
+        pages.push(Kind::Page.compressed_batch(compression, &[&page], now));
         let blocks = pages.len() as u32;
         let buckets = names.len().div_ceil(NAMES_PER_BUCKET) as u32;
         let mut filter = vec![0; names.len().div_ceil(NAMES_PER_LINE) * LINE_BYTES];
@@ -266,6 +268,10 @@ impl Table {
     /// Returns the memory that the filter takes, if it is loaded.
     pub(crate) fn filter_held(&self) -> usize {
         self.filter.as_ref().map_or(0, Bytes::len)
+    }
+
+    pub(crate) fn unload_filter(&mut self) {
+        self.filter = None;
     }
 
     /// Whether the table may have an entry of this name, as far as memory tells.

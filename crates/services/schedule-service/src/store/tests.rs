@@ -26,11 +26,15 @@ struct Batches {
     end: Offset,
     /// The leader dies after so many more appends.
     appends_left: Option<usize>,
-    /// The read after so many more fails.
+    /// The read or the claim of memory after so many more fails.
     reads_left: Option<usize>,
 }
 
 impl Batches {
+    fn fails_to_read(&mut self) -> bool {
+        self.reads_left.take_if(|left| std::mem::replace(left, left.saturating_sub(1)) == 0).is_some()
+    }
+
     fn push(&mut self, mut batch: Validated) -> Offset {
         batch.assign(self.end, LeaderEpoch(0));
         self.all.insert(batch.header().next_offset(), batch.to_bytes());
@@ -42,7 +46,7 @@ impl Log for Memory {
     async fn read(&self, from: Offset, bytes_max: usize, _: bool) -> Result<Fetched, Fault> {
         let mut log = self.0.lock();
         assert!(from >= log.start, "offset {from} was released, and is still needed");
-        if log.reads_left.take_if(|left| std::mem::replace(left, left.saturating_sub(1)) == 0).is_some() {
+        if log.fails_to_read() {
             return Err(Fault::Read { offset: from, code: ErrorCode::RequestTimedOut });
         }
         let batches = log.all.range(from.next()..).take(bytes_max.min(3));
@@ -58,6 +62,10 @@ impl Log for Memory {
             dies.map_or(Ok(offset), |_| Err(Fault::Write(ErrorCode::NotLeaderOrFollower)))
         };
         batches.into_iter().map(append).collect()
+    }
+
+    fn claim(&self, bytes: usize) -> Result<(), Fault> {
+        if self.0.lock().fails_to_read() { Err(Fault::Memory(bytes)) } else { Ok(()) }
     }
 
     async fn commit(&self, _: Offset) -> Result<(), Fault> {
@@ -192,7 +200,7 @@ impl World {
     async fn catch_up(&mut self) -> Result<(), Fault> {
         let end = self.log.0.lock().end;
         while self.store.ingested < end {
-            self.store.ingest(&self.log, end).await?;
+            self.store.ingest(&self.log, end, usize::MAX).await?;
             if self.store.is_full() {
                 self.store.flush(&self.log, self.now).await?;
             }

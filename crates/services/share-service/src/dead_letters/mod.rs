@@ -23,8 +23,7 @@ use chronik_config::ShareGroupConfig;
 use chronik_replica::partition::Partition;
 use chronik_replica::share::DeadRange;
 use chronik_runtime::backoff::Backoff;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::owner::Owner;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset};
 use tokio::sync::Semaphore;
@@ -157,8 +156,12 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
             one_by_one: self.one_by_one,
             now: env.now(),
         };
+        let owner = Owner::service("dead letters", &self.key.group);
+        let bytes = letters::working_bytes(&piece);
         let make = move || letters::make(&form, &piece, &ranges);
-        let Letters { batches, until, obstacle } = blocking::run_as(env, Urgency::Heavy, make).await;
+        let Letters { batches, until, obstacle } = replicas.cluster.compute(&owner, bytes, make).await;
+        let _kept =
+            replicas.cluster.budget.keep(owner.party, batches.iter().map(|batch| batch.bytes.len()).sum());
         for batch in batches {
             let mut appended = destination.append(replicas, self.registry, batch.bytes).await;
             if appended.as_ref().is_err_and(Obstacle::concerns_content) {

@@ -90,13 +90,20 @@ impl Redrive {
     /// Handles the next letters, at most `letters_max` of them. Returns `None` when there are no more.
     pub fn round(&mut self, letters_max: usize) -> Result<Option<Vec<Redriven>>> {
         let mut letters: Vec<(i64, Origin, Owned)> = Vec::new();
+        let visitor = self.client.visitor.clone();
+        if let Some(visitor) = &visitor {
+            visitor.release();
+        }
+        let mut kept = Ok(());
         let position = self.letters.read(&mut self.client, |origin, record| {
             let has_room = letters.len() < letters_max.min(ROUND_LETTERS);
             if has_room && self.seen.insert(origin.clone()) {
-                letters.push((record.offset.0, origin, Owned::of(record)));
+                let letter = Owned::kept_for(visitor.as_deref(), record);
+                kept = letter.map(|letter| letters.push((record.offset.0, origin, letter)));
             }
-            has_room
+            has_room && kept.is_ok()
         })?;
+        kept?;
         let Some(position) = position else { return Ok(None) };
         let mut sources = self.look_up(letters.iter().map(|(_, origin, _)| origin))?;
         let mut handled = Vec::new();

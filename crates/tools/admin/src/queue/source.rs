@@ -7,7 +7,8 @@ use chronik_records::batch::Record;
 use chronik_types::Millis;
 
 use crate::group::Offsets;
-use crate::records::{Fetched, From, Span, fetch_one, positions};
+use crate::records::{From, Span, fetch_one, positions};
+use crate::visitor::{Refusal, Visitor};
 use crate::{Client, Isolation, Topic};
 
 const FETCH_BYTES: i32 = 64 << 10;
@@ -32,6 +33,16 @@ pub(super) enum Source {
 }
 
 impl Owned {
+    /// Copies a record, if the console's visitor has room for it.
+    pub(super) fn kept_for(visitor: Option<&Visitor>, record: &Record<'_>) -> Result<Owned, Refusal> {
+        let headers = record.headers.iter().flat_map(|header| [Some(header.key), header.value]);
+        let parts = headers.chain([record.key, record.value]).flatten();
+        visitor
+            .map(|visitor| visitor.keep(parts.map(|part| part.len() + size_of::<Vec<u8>>()).sum()))
+            .transpose()?;
+        Ok(Owned::of(record))
+    }
+
     pub(super) fn of(record: &Record<'_>) -> Owned {
         let headers =
             record.headers.iter().map(|header| (header.key.to_vec(), header.value.map(<[u8]>::to_vec)));
@@ -63,7 +74,7 @@ pub(super) fn look_up(
             let markers = fetched.markers();
             found.extend(markers.intersection(offsets).map(|offset| (*offset, Source::Marker)));
             // The second pass replaces all but the records of aborted transactions.
-            Fetched::new(partition, fetched.records.clone()).read(&mut position.clone(), |_, record| {
+            fetched.with_aborted().read(&mut position.clone(), |_, record| {
                 if offsets.contains(&record.offset.0) {
                     found.insert(record.offset.0, Source::Aborted);
                 }
@@ -71,7 +82,10 @@ pub(super) fn look_up(
             })?;
             fetched.read(&mut position, |_, record| {
                 if offsets.contains(&record.offset.0) {
-                    found.insert(record.offset.0, Source::Record(Owned::of(record)));
+                    found.insert(
+                        record.offset.0,
+                        Source::Record(Owned::kept_for(client.visitor.as_deref(), record)?),
+                    );
                 }
                 Ok(true)
             })?;

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Deref};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use chronik_client::fetch::Read;
 use chronik_client::topic_client::Retry;
-use chronik_records::batch::{Entry, Header, Record, TimestampType};
+use chronik_records::batch::{BatchError, Entry, Header, Record, TimestampType};
 use chronik_types::{ErrorCode, Millis, Offset, PartitionIndex};
 
 use super::position::Position;
+use crate::visitor::{self, Visitor};
 use crate::{Client, Error, Isolation, Topic, platform};
 
 const PARTITION_BYTES_MAX: i32 = 4 << 20;
@@ -21,10 +23,12 @@ const REMOTE_WAIT: Duration = Duration::from_secs(3);
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// The data fetched from one partition.
-#[derive(Debug)]
 pub struct Fetched {
     pub partition: i32,
     pub(super) data: chronik_client::fetch::Fetched,
+    /// Whether the reader parses values as JSON, for which a node reserves more memory.
+    pub is_parsed: bool,
+    visitor: Option<Arc<Visitor>>,
 }
 
 /// Fetches once from the leaders of `positions`. Each waits up to `wait` if it has no records.
@@ -93,7 +97,7 @@ fn fetch_as(
     let mut all = Vec::new();
     for (partition, result) in partitions.iter().zip(results) {
         match result.and_then(chronik_client::fetch::Fetched::unless_stuck) {
-            Ok(data) => all.push(Fetched { partition: data.index.0, data }),
+            Ok(data) => all.push(Fetched::of(client, data)),
             Err(error) if error.code() == THROTTLED => {}
             Err(error) => return Err(client.at_leader("read", partition, error)),
         }
@@ -107,7 +111,18 @@ impl Fetched {
         Fetched {
             partition,
             data: chronik_client::fetch::Fetched::new(PartitionIndex(partition), Offset::ZERO, records),
+            is_parsed: false,
+            visitor: None,
         }
+    }
+
+    pub(super) fn of(client: &Client, data: chronik_client::fetch::Fetched) -> Fetched {
+        Fetched { partition: data.index.0, data, is_parsed: false, visitor: client.visitor.clone() }
+    }
+
+    /// Returns the same batches, to be read whether or not their transactions were aborted.
+    pub(crate) fn with_aborted(&self) -> Fetched {
+        Fetched { visitor: self.visitor.clone(), ..Fetched::new(self.partition, self.records.clone()) }
     }
 
     /// Returns the offsets of the transaction markers.
@@ -135,14 +150,24 @@ impl Fetched {
     ) -> Result<()> {
         let at = |next: i64| format!("read partition {} at offset {next}", self.partition);
         let mut goes_on = Ok(true);
+        let visitor = self.visitor.as_deref();
+        let bytes_max = if visitor.is_some() { visitor::BYTES_MAX } else { DECOMPRESSED_BYTES_MAX };
         for batch in self.batches() {
-            let visited = batch.visit(DECOMPRESSED_BYTES_MAX, &mut |header, record| {
+            let _memory =
+                visitor.map(|visitor| visitor.reserve(batch.entry(), self.is_parsed)).transpose()?;
+            let visited = batch.visit(bytes_max, &mut |header, record| {
                 if record.offset.0 >= position.next {
-                    goes_on = each(header, &record);
+                    goes_on = match visitor.map(Visitor::check_present) {
+                        Some(Err(left)) => Err(left.into()),
+                        _ => each(header, &record),
+                    };
                     position.next = record.offset.0 + i64::from(matches!(goes_on, Ok(true)));
                 }
                 if matches!(goes_on, Ok(true)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
+            if visitor.is_some() && matches!(visited, Err(BatchError::DecompressedTooLarge { .. })) {
+                return Err(visitor::Refusal::Memory).with_context(|| at(position.next));
+            }
             if visited.with_context(|| at(position.next))?.is_break() {
                 return goes_on.map(drop);
             }

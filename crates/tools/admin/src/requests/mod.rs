@@ -36,6 +36,7 @@ use chronik_wire::client::{decode_response, encode_request};
 use chronik_wire::messages::RequestMessage;
 
 use crate::platform;
+use crate::visitor::Visitor;
 
 pub use chronik_client::Address;
 pub use configs::{Changes, Owner, Setting, Source};
@@ -94,6 +95,8 @@ pub struct Client {
     tasks: Arc<Tasks>,
     route: Arc<MetadataRoute>,
     pub(crate) topics: TopicClient,
+    /// Set if it runs inside a node.
+    pub(crate) visitor: Option<Arc<Visitor>>,
 }
 
 impl Client {
@@ -125,7 +128,7 @@ impl Client {
         let route = MetadataRoute::new(Arc::clone(&peers), bootstrap.clone());
         let topics =
             TopicClient { peers, route: route.clone(), user: CLIENT_ID, request_timeout: bootstrap.timeout };
-        Client { executor, connector, bootstrap, tasks, route, topics }
+        Client { executor, connector, bootstrap, tasks, route, topics, visitor: None }
     }
 
     /// Creates a client of the same cluster, with connections of its own.
@@ -136,13 +139,15 @@ impl Client {
     /// Like [`Client::another`], for calls that give up after `timeout` at the latest.
     pub fn impatient(&self, timeout: Duration) -> Client {
         let Bootstrap { servers, local, .. } = self.bootstrap.clone();
-        Client::on(
+        let mut client = Client::on(
             Arc::clone(&self.executor),
             Arc::clone(&self.connector),
             servers,
             local,
             timeout.min(self.timeout()),
-        )
+        );
+        client.visitor.clone_from(&self.visitor);
+        client
     }
 
     /// Returns the client's clocks and source of randomness.

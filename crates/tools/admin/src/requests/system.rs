@@ -55,16 +55,18 @@ struct Sockets {
 
 impl Client {
     /// Creates a client that runs inside a node and bootstraps from it. Other brokers are reached over the network.
-    pub fn inside(options: ClientOptions, inside: InProcess) -> Client {
+    pub fn inside(options: ClientOptions, inside: InProcess, visitor: Arc<super::Visitor>) -> Client {
         let node = inside.node;
         let servers = vec![Address { host: format!("node {node}"), port: IN_PROCESS }];
-        Client::on(
+        let mut client = Client::on(
             Arc::new(System),
             Sockets::new(options.security, Some(inside)),
             servers,
             Some(node),
             options.timeout,
-        )
+        );
+        client.visitor = Some(visitor);
+        client
     }
 }
 

@@ -56,6 +56,16 @@ pub(crate) enum Basis {
 }
 
 impl Decoded {
+    /// Estimates the memory that it takes.
+    pub(super) fn size_bytes(&self) -> usize {
+        size_of::<Decoded>()
+            + match &self.content {
+                Content::Null => 0,
+                Content::Text(text) => text.len(),
+                Content::Binary(bytes) => bytes.len(),
+            }
+    }
+
     fn text(mut text: String, basis: Basis, bytes: usize, limit: usize) -> Decoded {
         let is_cut = text.len() > limit;
         text.truncate(text.floor_char_boundary(limit));
@@ -105,7 +115,7 @@ enum Read {
 
 /// Decodes the records of one page.
 pub(crate) struct Decoder<'a> {
-    visit: &'a Visit,
+    pub visit: &'a Visit,
     topic: &'a str,
     key_as: (Format, Notation),
     value_as: (Format, Notation),

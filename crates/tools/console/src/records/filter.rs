@@ -53,13 +53,20 @@ impl Typed {
     fn occurs_in(&self, content: &Content) -> bool {
         match content {
             Content::Null => false,
-            Content::Text(text) => text.contains(&self.text) || text.contains(&self.compact),
+            Content::Text(text) => {
+                [&self.text, &self.compact].iter().any(|wanted| contains(text.as_bytes(), wanted.as_bytes()))
+            }
             Content::Binary(bytes) => {
                 let mut wanted = self.bytes.as_deref().into_iter().chain([self.text.as_bytes()]);
-                wanted.any(|wanted| bytes.windows(wanted.len()).any(|part| part == wanted))
+                wanted.any(|wanted| contains(bytes, wanted))
             }
         }
     }
+}
+
+/// Takes a time in proportion to the size of `bytes`, whatever is wanted.
+fn contains(bytes: &[u8], wanted: &[u8]) -> bool {
+    wanted.len() <= bytes.len() && memchr::memmem::find(bytes, wanted).is_some()
 }
 
 impl Filter {
@@ -79,6 +86,10 @@ impl Filter {
 
     pub(super) fn is_empty(&self) -> bool {
         self.key.is_none() && self.text.is_none() && self.expression.is_none()
+    }
+
+    pub(super) fn has_expression(&self) -> bool {
+        self.expression.is_some()
     }
 
     /// Returns whether a record matches.

@@ -36,6 +36,13 @@ pub(crate) struct Found {
     pub lacks_headers: bool,
 }
 
+impl Found {
+    fn size_bytes(&self) -> usize {
+        let headers = self.headers.iter().map(|(name, value)| name.len() + value.size_bytes());
+        headers.sum::<usize>() + self.key.size_bytes() + self.value.size_bytes()
+    }
+}
+
 /// The parameters for reading one page of records.
 pub(crate) struct Reading<'a> {
     pub topic: &'a Topic,
@@ -66,6 +73,7 @@ impl Reading<'_> {
                     break;
                 }
             }
+            self.decoder.visit.visitor.keep(found.iter().map(Found::size_bytes).sum())?;
             all.extend(found);
         }
         Ok((all, seen))
@@ -87,7 +95,8 @@ impl Reading<'_> {
         let partition = at.partition;
         // The records exist, so the leader waits only if they are in its object store.
         let wait = until.saturating_duration_since(Instant::now());
-        for data in fetch(client, topic, &[*at], Isolation::ReadUncommitted, wait)? {
+        for mut data in fetch(client, topic, &[*at], Isolation::ReadUncommitted, wait)? {
+            data.is_parsed = self.filter.has_expression();
             let end = at.end;
             let mut stopped = None;
             let outcomes = Outcomes::find(client, topic, *at, &data)?;

@@ -20,6 +20,8 @@ use crate::visit::Visit;
 /// A step begins no further round after this time, and no further window after [`ROUND_MAX`].
 const STEP: Duration = Duration::from_secs(1);
 const ROUND_MAX: Duration = Duration::from_secs(3);
+/// Nor after so many matches, which are all in memory until the round ends.
+const ROUND_MATCHES_MAX: usize = 2000;
 const FIRST_WINDOW_OFFSETS: i64 = 1000;
 const WINDOW_OFFSETS_MAX: i64 = 1 << 40;
 /// Windows grow while each takes less time than this.
@@ -109,7 +111,10 @@ impl Search {
         let began = Instant::now();
         let mut windows = Vec::new();
         let mut slowest = Duration::ZERO;
-        while let Some(range) = self.ranges.pop_front_if(|_| began.elapsed() < ROUND_MAX) {
+        let mut matched = 0;
+        while let Some(range) =
+            self.ranges.pop_front_if(|_| began.elapsed() < ROUND_MAX && matched < ROUND_MATCHES_MAX)
+        {
             let size = self.window_offsets.min(range.end - range.next);
             let next = if self.is_backward { range.end - size } else { range.next };
             let read = Position { next, end: next + size, ..range };
@@ -124,6 +129,7 @@ impl Search {
                 self.ranges.push_back(range);
                 return Ok(windows);
             }
+            matched += matches.len();
             if self.is_backward {
                 matches.reverse();
             }

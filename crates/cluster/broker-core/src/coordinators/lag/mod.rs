@@ -20,6 +20,7 @@ use chronik_coordinator::share_state::Summarize;
 use chronik_metadata::cluster::ClusterState;
 use chronik_runtime::blocking;
 use chronik_runtime::metrics::{Family, Page};
+use chronik_runtime::owner::Owner;
 use chronik_runtime::wait::unless;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{Millis, Name, Offset, PartitionIndex, TopicId};
@@ -276,7 +277,10 @@ impl Coordinators {
                 };
                 bytes += fetched.records.len();
                 let has_advanced = fetched.next > from;
-                let found = blocking::run(&*self.cluster.env, move || examine(&fetched)).await;
+                let found = self
+                    .cluster
+                    .compute(&Owner::node("lag"), fetched.decompressed_bound(), move || examine(&fetched))
+                    .await;
                 age.read(found);
                 if !has_advanced || matches!(found, Found::Failure) {
                     break;

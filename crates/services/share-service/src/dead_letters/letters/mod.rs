@@ -12,7 +12,8 @@ mod tests;
 use bytes::Bytes;
 use chronik_log::AbortedTxn;
 use chronik_records::batch::{
-    BatchBuilder, BatchError, Codec, Compression, Entries, Entry, Header, NewRecord, Records, decompress,
+    Batch, BatchBuilder, BatchError, Codec, Compression, Entries, Entry, Header, NewRecord, Records,
+    decompress,
 };
 use chronik_replica::share::{Cause, DeadRange};
 use chronik_types::share::{COPY_OMITTED_HEADER, GENERATED_KEY_HEADER};
@@ -21,8 +22,8 @@ use chronik_types::{Millis, Name, Offset, TopicPartition};
 use super::obstacle::Obstacle;
 use super::source::Piece;
 
-/// The maximum size of a decompressed batch, which is what producers may write.
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+/// The records of a batch that decompresses to more than this get letters without a copy.
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// The size up to which letters share a batch, if the topic allows it.
 const BATCH_BYTES: usize = 1 << 20;
 /// A round ends when its batches have reached this size.
@@ -91,17 +92,34 @@ struct Maker<'a> {
     /// The size of `batches`.
     bytes: usize,
     open: BatchBuilder,
+    /// The codec of the latest source batch that was compressed.
+    codec: Codec,
     /// The fallback of the open batch's first letter.
     fallback: Option<Bytes>,
     /// The offset after that of the latest letter.
     next: Offset,
 }
 
+/// Returns the most memory that [`make`] takes for a batch of `piece`: decompressed, as a letter, and compressed again.
+pub(super) fn working_bytes(piece: &Piece) -> usize {
+    let Piece::Batches { bytes, .. } = piece else { return 0 };
+    let entries = Entries::new(bytes).map_while(Result::ok);
+    3 * entries.map(|entry| entry.decompressed_bound(DECOMPRESSED_BYTES_MAX)).max().unwrap_or(0)
+}
+
 /// Makes the letters of those offsets in `ranges` that `piece` covers. `piece` begins at the first of them.
 pub(super) fn make(form: &Form, piece: &Piece, ranges: &[DeadRange]) -> Letters {
     let open = BatchBuilder::new(Compression::None);
-    let mut maker =
-        Maker { form, ranges, batches: Vec::new(), bytes: 0, open, fallback: None, next: ranges[0].first };
+    let mut maker = Maker {
+        form,
+        ranges,
+        batches: Vec::new(),
+        bytes: 0,
+        open,
+        codec: Codec::None,
+        fallback: None,
+        next: ranges[0].first,
+    };
     let made = match piece {
         Piece::Batches { bytes, until, aborted } => maker.add_batches(bytes, aborted).map(|()| *until),
         Piece::Removed { until, is_compacted } => maker.add_removed(*until, *is_compacted).map(|()| *until),
@@ -186,6 +204,9 @@ impl Maker<'_> {
     ) -> Result<(), Stop> {
         let form = self.form;
         let letter = Letter { form, offset, range };
+        if codec != Codec::None {
+            self.codec = codec;
+        }
         let bytes_max = letter.with_record(content, |record| {
             let headers = record.headers.iter().flat_map(|(name, value)| [Some(*name), *value]);
             FRAMING_BYTES
@@ -237,12 +258,23 @@ impl Maker<'_> {
             self.bytes += full.size_uncompressed();
             self.batches.push(LetterBatch {
                 count: full.len(),
-                bytes: full.build(),
+                bytes: shrink(full.build(), self.codec),
                 until: self.next,
                 fallback,
             });
         }
     }
+}
+
+/// Compresses a batch if that saves most of it. A few compressed bytes would otherwise fill the disk with letters.
+fn shrink(plain: Bytes, codec: Codec) -> Bytes {
+    if codec == Codec::None {
+        return plain;
+    }
+    let batch = Batch::parse(&plain).expect("it has just been built");
+    let mut compressed = BatchBuilder::like(batch.header(), Compression::of(codec));
+    Records::new(batch.header(), batch.body()).flatten().for_each(|record| compressed.push_kept(&record));
+    Some(compressed.build()).filter(|compressed| compressed.len() < plain.len() / 2).unwrap_or(plain)
 }
 
 /// The letter of one offset.

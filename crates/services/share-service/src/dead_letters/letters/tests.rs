@@ -104,6 +104,16 @@ fn a_letter_has_kafkas_headers_and_a_copy_only_on_request() {
 }
 
 #[test]
+fn letters_of_highly_compressed_records_stay_small() {
+    let value = "a".repeat(300_000);
+    let source = piece(&[zipped(&[(0, &value), (1, &value)])], 2);
+    let letters =
+        make(&Form { batch_bytes_max: 1 << 20, ..form() }, &source, &[range(0, 1, Cause::Rejected)]);
+    assert!(letters.batches[0].bytes.len() < 1000);
+    assert!(summary(&letters) == [format!("0={value}"), format!("1={value}")]);
+}
+
+#[test]
 fn markers_hidden_records_and_compacted_offsets_get_no_letter() {
     let log = [
         transactional(&[(0, "aborted")]),

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 /// Names a branch among its siblings.
-pub(crate) type Key = u64;
+pub type Key = u64;
 
-pub(crate) struct FairQueue<T> {
+pub struct FairQueue<T> {
     /// The items whose path ends here. They go first.
     items: VecDeque<T>,
     /// The keys of `branches`, the next one to be served first.
@@ -24,7 +24,7 @@ impl<T> Default for FairQueue<T> {
 }
 
 impl<T> FairQueue<T> {
-    pub(crate) fn push(&mut self, path: &[Key], item: T) {
+    pub fn push(&mut self, path: &[Key], item: T) {
         let Some((key, rest)) = path.split_first() else { return self.items.push_back(item) };
         let branch = self.branches.entry(*key).or_insert_with(|| {
             self.rotation.push_back(*key);
@@ -34,12 +34,12 @@ impl<T> FairQueue<T> {
     }
 
     /// Returns whether [`FairQueue::pop`] would return an item.
-    pub(crate) fn has_next(&self, may_go: &dyn Fn(Key) -> bool) -> bool {
+    pub fn has_next(&self, may_go: &dyn Fn(Key) -> bool) -> bool {
         !self.items.is_empty() || self.rotation.iter().any(|key| may_go(*key))
     }
 
     /// Removes the next item. A branch of the first level that `may_go` refuses keeps its place.
-    pub(crate) fn pop(&mut self, may_go: &dyn Fn(Key) -> bool) -> Option<T> {
+    pub fn pop(&mut self, may_go: &dyn Fn(Key) -> bool) -> Option<T> {
         if let Some(item) = self.items.pop_front() {
             return Some(item);
         }

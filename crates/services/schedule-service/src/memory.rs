@@ -1,0 +1,77 @@
+//! The working memory of one partition of a schedule, out of the node's budget.
+//!
+//! The store claims memory as it finds out how large a batch, a page or a round is. A claim never waits: if it fails,
+//! the task drops what it holds, waits for its turn, and repeats the step.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_broker_core::cluster::Cluster;
+use chronik_runtime::owner::Owner;
+use chronik_runtime::pool::Permit;
+use chronik_types::Name;
+use parking_lot::Mutex;
+
+use crate::store::{Fault, UNCLAIMED_BYTES_MAX};
+
+/// How often a record is in memory at once: as a page, in the outbox, in a checkpoint, in a round and in its request.
+const COPIES: usize = 6;
+/// How long a task may hold memory that others wait for, while it waits for replicas or for its target.
+const HOLD_MAX: Duration = Duration::from_secs(5);
+
+pub(crate) struct WorkingMemory {
+    cluster: Arc<Cluster>,
+    pub(crate) owner: Owner,
+    /// With the elapsed time at which it was granted.
+    held: Mutex<Option<(Permit, Duration)>>,
+}
+
+impl WorkingMemory {
+    pub(crate) fn new(cluster: &Arc<Cluster>, topic: &Name) -> WorkingMemory {
+        let owner = Owner::service("schedules", topic);
+        WorkingMemory { cluster: Arc::clone(cluster), owner, held: Mutex::default() }
+    }
+
+    /// Returns the bytes of records that it has room for.
+    pub(crate) fn bytes(&self) -> usize {
+        self.held.lock().as_ref().map_or(0, |(permit, _)| permit.units() / COPIES)
+    }
+
+    /// See [`Log::claim`](crate::store::Log::claim).
+    pub(crate) fn claim(&self, bytes: usize) -> Result<(), Fault> {
+        if bytes <= UNCLAIMED_BYTES_MAX || bytes <= self.bytes() {
+            return Ok(());
+        }
+        // Some room to grow, so that a step is not repeated for each further record.
+        let bytes = bytes + bytes.min(4 << 20) / 4;
+        let permit =
+            self.cluster.budget.try_reserve(&self.owner, bytes * COPIES).ok_or(Fault::Memory(bytes))?;
+        *self.held.lock() = Some((permit, self.cluster.env.elapsed()));
+        Ok(())
+    }
+
+    pub(crate) fn release(&self) {
+        *self.held.lock() = None;
+    }
+
+    /// Releases what it holds, and waits for room for `bytes` of records.
+    pub(crate) async fn wait_for(&self, bytes: usize) {
+        self.release();
+        if bytes > 0 {
+            let permit = self.cluster.budget.reserve(&self.owner, bytes * COPIES).await;
+            *self.held.lock() = Some((permit, self.cluster.env.elapsed()));
+        }
+    }
+
+    /// Fails if the memory has been held for too long, and others wait for it.
+    pub(crate) fn check_turn(&self) -> Result<(), Fault> {
+        match &*self.held.lock() {
+            Some((permit, since))
+                if self.cluster.env.elapsed() >= *since + HOLD_MAX && permit.is_wanted() =>
+            {
+                Err(Fault::Evicted(permit.units() / COPIES))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The limits of a command's code while it runs inside a node, for a visitor of the console.
+//!
+//! A command has a process to itself. Inside a node, each batch waits for working memory of the node's budget, what is
+//! collected counts as the visitor's, and reading ends when the visitor has left.
+
+use chronik_records::batch::Entry;
+use chronik_runtime::budget::{Budget, Kept};
+use chronik_runtime::owner::Owner;
+use chronik_runtime::pool::Permit;
+use chronik_runtime::wait::{Wait, unless};
+use chronik_types::ErrorCode;
+use parking_lot::Mutex;
+
+use crate::platform;
+
+/// The most that a batch is decompressed to, and that one page collects of records.
+pub(crate) const BYTES_MAX: usize = 32 << 20;
+/// A record is in memory decompressed, as text, and as what is searched or shown.
+const COPIES: usize = 3;
+/// What a byte may take once it is parsed into a tree, and what the parsers let a tree take.
+const TREE_BYTES_PER_BYTE: usize = 50;
+const TREE_BYTES_MAX: usize = 100 << 20;
+
+/// Somebody who waits for one page.
+pub struct Visitor {
+    budget: Budget,
+    owner: Owner,
+    left: Wait,
+    kept: Mutex<Kept>,
+}
+
+/// Why the node does not go on with a visitor's work.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error("the visitor has left")]
+    Left,
+    #[error("these records take more memory than the console has for you; use the command line")]
+    Memory,
+}
+
+impl Visitor {
+    pub fn new(budget: &Budget, owner: Owner) -> Visitor {
+        let kept = Mutex::new(budget.keep(owner.party.clone(), 0));
+        Visitor { budget: budget.clone(), owner, left: Wait::default(), kept }
+    }
+
+    /// Ends the visitor's work before its next record.
+    pub fn leave(&self) {
+        self.left.complete(ErrorCode::None);
+    }
+
+    /// Counts `bytes` more that were collected.
+    ///
+    /// # Errors
+    /// They exceed the limit of a page, or the visitor's share.
+    pub fn keep(&self, bytes: usize) -> Result<(), Refusal> {
+        let mut kept = self.kept.lock();
+        let bytes = kept.bytes() + bytes;
+        (bytes <= BYTES_MAX && kept.try_resize(bytes)).then_some(()).ok_or(Refusal::Memory)
+    }
+
+    /// Notes that all that was collected has been dropped.
+    pub(crate) fn release(&self) {
+        self.kept.lock().resize(0);
+    }
+
+    pub(crate) fn check_present(&self) -> Result<(), Refusal> {
+        self.left.outcome().map_or(Ok(()), |_| Err(Refusal::Left))
+    }
+
+    /// Blocks until there is memory to decode a batch. `parses` says whether its values are parsed as JSON.
+    pub(crate) fn reserve(&self, batch: Entry<'_>, parses: bool) -> Result<Permit, Refusal> {
+        self.check_present()?;
+        let plain = batch.decompressed_bound(BYTES_MAX);
+        let tree = if parses { (plain * TREE_BYTES_PER_BYTE).min(TREE_BYTES_MAX) } else { 0 };
+        let bytes = plain * COPIES + tree;
+        let wait = || platform::block_on(unless(self.budget.reserve(&self.owner, bytes), self.left.over()));
+        self.budget.try_reserve(&self.owner, bytes).or_else(wait).ok_or(Refusal::Left)
+    }
+}
