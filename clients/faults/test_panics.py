@@ -21,7 +21,7 @@ SUPERVISED = {"mirror", "registry", "schedule", "share-partition", "table", "tab
               "tier-catalog", "tier-cleanup", "tier-job", "tier-saved-schemas", "tier-saved-state", "tier-scheduler",
               "tier-store", "topic-creation"}
 # What the short form plants: a supervised task, one that it spawns, a connection, and a task of the core.
-SHORT = ["^schedule$", "mirror-service/src/task", "listener/mod", "replication/mod"]
+SHORT = ["^schedule$", "schedule-service/src/task", "listener/mod", "replication/mod"]
 # Uses every service. A command is repeated until it works, since the panic may close its connection.
 WORK = """
 run() { until echo job | "$BINARY" "$@" -b "$BROKER"; do sleep 0.1; done; }
