@@ -32,7 +32,9 @@ pub trait Service: Send + Sync {
     fn calls(self: Arc<Self>, _handlers: &mut Handlers) {}
 
     /// Updates its gauges for a scrape, and returns its own part of the metrics page.
-    fn metrics(&self) -> Page;
+    fn metrics(&self) -> Page {
+        Page::default()
+    }
 }
 
 /// Checks records against their schemas, for a service that appends them with the broker's own rights.

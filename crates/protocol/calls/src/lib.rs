@@ -15,6 +15,7 @@ pub mod schedule;
 pub mod share;
 pub mod storage;
 pub mod table;
+pub mod task;
 
 pub use call::{AnsweredBy, Arguments, Call, Refusal, Reply, Right, Row, encode_response};
 pub use field::{Field, Layouts};

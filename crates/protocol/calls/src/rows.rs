@@ -13,12 +13,16 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use chronik_types::{NodeId, Offset};
 
-use crate::{mirror, schedule, share, storage, table};
+use crate::{mirror, schedule, share, storage, table, task};
 
 crate::call::calls! {
     /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
     DescribeStorage {} -> storage::Problems,
         versions 0.., by EachBroker, needs [Describe on Cluster];
+
+    /// Describes the background tasks of the broker's services, with their problems.
+    DescribeTasks {} -> Vec<task::Status>,
+        versions 0.., by EachBroker, needs [Describe on Cluster, Describe on Topic];
 
     /// Describes the broker's requests to its object store, and its replicas of these partitions, by topic.
     DescribeTiering { partitions: BTreeMap<String, Vec<i32>> } -> storage::TierState,

@@ -22,6 +22,7 @@ pub mod schemas;
 pub mod scram;
 pub mod sizes;
 pub mod table;
+pub mod task;
 pub mod text;
 pub mod tier;
 pub mod transactions;

@@ -4,6 +4,7 @@
 //! - A task runs only after its predecessor, and all that the predecessor has spawned, has ended.
 //! - A task that fails or panics runs again after a backoff. Its [`Monitor`] keeps the reason and the remedy.
 
+mod describe;
 mod monitor;
 mod plan;
 mod restart;
@@ -65,7 +66,7 @@ pub type Run = BoxFuture<'static, Result<Infallible, Problem>>;
 /// Work that goes on for as long as it is wanted. The value outlasts restarts, and requests can look it up.
 pub trait Task: Any + Send + Sync {
     /// Returns the next run. The first is made during [`Plan::want`], so only the future may rely on the end of the
-    /// task's predecessor.
+    /// task's predecessor, and only its panic is caught.
     fn run(self: Arc<Self>, context: Context) -> Run;
 }
 
@@ -89,8 +90,8 @@ pub struct Supervisor {
     env: Arc<dyn Env>,
     owner: Arc<Tasks>,
     entries: Mutex<BTreeMap<TaskId, Entry>>,
-    /// The latest panic of each kind of task, with the elapsed time at which it happened.
-    panics: Mutex<BTreeMap<Kind, (TaskId, Panic, Duration)>>,
+    /// The latest panic of each task, with the elapsed time at which it happened.
+    panics: Mutex<BTreeMap<TaskId, (Panic, Duration)>>,
     pub(crate) replans: Changes,
 }
 
@@ -184,7 +185,10 @@ impl Supervisor {
     }
 
     fn note_panic(&self, id: &TaskId, panic: &Panic) {
-        self.panics.lock().insert(id.kind, (id.clone(), panic.clone(), self.env.elapsed()));
+        let now = self.env.elapsed();
+        let mut panics = self.panics.lock();
+        panics.retain(|_, (_, at)| now < *at + PANIC_REPORTED);
+        panics.insert(id.clone(), (panic.clone(), now));
     }
 
     /// Returns the state of every task, and of those that have ended but panicked recently.
@@ -198,13 +202,13 @@ impl Supervisor {
         all.into_values().collect()
     }
 
-    /// Returns the latest panic of each kind of task, if it happened in the last ten minutes.
+    /// Returns the latest panic of each task, if it happened in the last ten minutes.
     pub fn recent_panics(&self) -> Vec<(TaskId, Reported)> {
-        let report = |(id, panic, at): &(TaskId, Panic, Duration)| {
+        let report = |(id, (panic, at)): (&TaskId, &(Panic, Duration))| {
             let age = Some(self.env.elapsed().saturating_sub(*at)).filter(|age| *age < PANIC_REPORTED)?;
             Some((id.clone(), Reported { area: Monitor::PANIC, problem: Problem::from(panic), age }))
         };
-        self.panics.lock().values().filter_map(report).collect()
+        self.panics.lock().iter().filter_map(report).collect()
     }
 
     /// Returns the tasks' part of the metrics page.
@@ -212,8 +216,9 @@ impl Supervisor {
         let statuses = self.statuses();
         let mut page = Page::default();
         let mut family = Family::new(&mut page, "chronik_tasks", "Tasks of services that this broker runs");
-        for same in statuses.chunk_by(|one, next| one.id.kind == next.id.kind) {
-            family.sample(&[("task", &same[0].id.kind.name)], same.len());
+        let kinds: Vec<_> = self.entries.lock().keys().map(|id| id.kind.name).collect();
+        for same in kinds.chunk_by(PartialEq::eq) {
+            family.sample(&[("task", &same[0])], same.len());
         }
         let mut counts: BTreeMap<_, usize> = BTreeMap::new();
         for TaskStatus { id, problems, .. } in &statuses {

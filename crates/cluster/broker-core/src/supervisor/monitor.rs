@@ -64,7 +64,7 @@ impl Monitor {
     /// The area of the problems with which runs end.
     pub const RUN: &str = "run";
     /// The area of a recent panic.
-    pub const PANIC: &str = "panic";
+    pub const PANIC: &str = chronik_calls::task::PANIC;
 
     pub(super) fn new(id: TaskId, env: &Arc<dyn Env>) -> Arc<Monitor> {
         Arc::new(Monitor { id, env: Arc::clone(env), state: Mutex::default() })

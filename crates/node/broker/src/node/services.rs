@@ -1,6 +1,6 @@
-//! The list of services. They start in its order and stop in reverse, and their metrics and health are read from it.
+//! The list of services. They plan their tasks in its order, and stop in reverse.
 //!
-//! A new service is a crate on top of `core` that implements [`Service`], and a row here.
+//! A new service is a crate on top of `broker-core` that implements [`Service`], and a row here.
 
 use std::sync::Arc;
 
@@ -49,6 +49,7 @@ impl Services {
         ];
         let all: Vec<_> = rows.into_iter().flatten().collect();
         let mut handlers = Handlers::default();
+        core.cluster.supervisor.calls(&mut handlers);
         alter_mirror::add_handlers(&core.cluster, &mut handlers);
         if let Some(registry) = &registry {
             crate::context::registry::add_handler(registry, &mut handlers);

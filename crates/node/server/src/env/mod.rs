@@ -163,14 +163,15 @@ impl TokioEnv {
         let content_type = request.content_type;
         let content = request.body.clone();
         let sent = self.runtime.spawn_blocking(move || {
-            send(&url, Body { authorization: authorization.as_deref(), content_type, content }, &tls)
+            let body = Body { authorization: authorization.as_deref(), content_type, content };
+            panics::catch(|| send(&url, body, &tls))?
         });
         async move { sent.await.unwrap_or_else(|error| Err(error.into())) }
     }
 
     /// Runs a blocking read on another thread.
     fn read(&self, read: impl FnOnce() -> anyhow::Result<Bytes> + Send + 'static) -> Reading {
-        let read = self.runtime.spawn_blocking(read);
+        let read = self.runtime.spawn_blocking(|| panics::catch(read)?);
         Box::pin(async move {
             let read = read.await.map_err(|error| error.to_string())?;
             read.map_err(|error| format!("{error:#}"))

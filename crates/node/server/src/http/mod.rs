@@ -168,7 +168,7 @@ async fn healthz(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, req
             "replicas that have stopped fetching from broker {leader}: {replicas}; see the log"
         );
     }
-    for (task, _) in node.supervisor().recent_panics() {
+    if let Some((task, _)) = node.supervisor().recent_panics().first() {
         let _ = writeln!(problems, "a task of the kind {} has panicked; see the log", task.kind.name);
     }
     match problems + &unserved(&node, &request, from).await {

@@ -10,6 +10,7 @@ mod finding;
 mod mirrors;
 mod schedules;
 mod tables;
+mod tasks;
 mod tier;
 mod transactions;
 mod way_back;
@@ -36,6 +37,7 @@ pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     findings.extend(tier::check(client, facts));
     findings.extend(mirrors::check(client));
     let brokers = answering(facts);
+    findings.extend(tasks::check(client, &brokers));
     findings.extend(schedules::check(client, facts, &brokers));
     if has_tables(facts) {
         findings.extend(tables(client, facts));

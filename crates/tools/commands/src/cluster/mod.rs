@@ -7,6 +7,7 @@ mod disks;
 mod features;
 mod resize;
 mod status;
+mod tasks;
 mod unregister;
 mod voters;
 mod why;
@@ -14,6 +15,8 @@ mod why;
 crate::subcommands! {
     /// Show nodes, quorum and partitions, and any problems with them; exit code 1 if there are any
     Status(status::Arguments) => status::run,
+    /// List the background tasks of mirrors, schedules, tables, tiered storage and the registry, with their problems
+    Tasks(tasks::Arguments) => tasks::run,
     /// Check whether a node can be stopped without an outage; exit code 1 if not, with what to wait for
     CanStop(can_stop::Arguments) => can_stop::run,
     /// Promote a controller from observer to voter

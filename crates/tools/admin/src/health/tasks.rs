@@ -1,0 +1,42 @@
+//! The background tasks of the brokers' services: those that fail, and those that have panicked.
+
+use chronik_calls::DescribeTasks;
+use chronik_calls::task::{PANIC, Status};
+use chronik_types::NodeId;
+
+use super::Finding;
+use crate::Client;
+
+const ABOUT: &str = "tasks";
+/// A problem that is younger than this is only a warning.
+const LASTING_MS: u64 = 60_000;
+/// The problems of these kinds are part of their service's status, whose check also knows what they hold up.
+const JUDGED_BY_SERVICE: [&str; 4] = ["mirror", "schedule", "table", "tier-store"];
+
+pub(super) fn check(client: &mut Client, brokers: &[NodeId]) -> Vec<Finding> {
+    let of_broker =
+        |broker: &NodeId| match client.ask_if_served(Some(*broker), "the tasks", &DescribeTasks {}) {
+            Ok(tasks) => tasks.iter().flatten().flat_map(|task| judge(*broker, task)).collect(),
+            Err(error) => {
+                let text = format!("broker {broker} does not report its tasks");
+                vec![Finding::warning(ABOUT, text, "see its log").because(error.to_string())]
+            }
+        };
+    brokers.iter().flat_map(of_broker).collect()
+}
+
+fn judge(broker: NodeId, task: &Status) -> impl Iterator<Item = Finding> {
+    let name = format!("{} {}", task.kind, task.subject);
+    let problems = task.problems.iter();
+    problems.filter(|problem| problem.area == PANIC || !JUDGED_BY_SERVICE.contains(&&*task.kind)).map(
+        move |problem| {
+            let text = format!("the task {} on broker {broker} has a problem", name.trim_end());
+            let finding = if problem.area == PANIC || problem.age_ms >= LASTING_MS {
+                Finding::wrong(ABOUT, text, &problem.remedy)
+            } else {
+                Finding::warning(ABOUT, text, &problem.remedy)
+            };
+            finding.because(&problem.reason)
+        },
+    )
+}
