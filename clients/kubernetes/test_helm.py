@@ -140,6 +140,8 @@ def test_values_that_are_not_safe_or_would_be_changed_are_refused(release):
             ("auth: {enabled: true}", "allowPasswordsWithoutTls"),
             (f"auth: {{enabled: true}}, tls: {{enabled: true}}, {ingress}", "allowPasswordsWithoutTls"),
             ("config: {ssl.key.password: guess}", "has a secret"),
+            ("config: {chronik.tables.catalog.credential: 'id:guess'}", "has a secret"),
+            ("config: {chronik.tables.catalog.url: 'https://id:guess@catalog'}", "has a secret"),
             ("""config: {sasl.jaas.config: 'Plain required user_a="guess";'}""", "has a secret"),
             ("config: {log.retention.ms: 9007199254740993}", "put it in quotes"),
             ("config: {log: {retention: {hours: 1}}}", "is a mapping")]:

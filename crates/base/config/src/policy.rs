@@ -16,14 +16,12 @@ use regex::Regex;
 use super::java_regex::Translation;
 use super::synonyms::effective;
 use super::tier::topic_rules::FOLLOWS_TOTAL;
-use super::{ConfigError, Key, Kind, Layers, Lookup, Resource, Scope, Value, find};
+use super::{
+    ConfigError, Key, Kind, Layers, Lookup, Resource, Schedule, Scope, TableMode, Validation, Value, find,
+};
 
 /// The broker key that holds the rules.
 pub(super) const RULES: &str = "chronik.topic.rules";
-
-/// The keys for which a negative number means no limit.
-const RETENTION: [&str; 4] =
-    ["retention.ms", "retention.bytes", "local.retention.ms", "local.retention.bytes"];
 
 /// The rules for topics.
 #[derive(Debug, Default)]
@@ -261,9 +259,11 @@ impl Subject {
         }
     }
 
-    /// Returns a number as bounds see it: retention without a limit is above all others.
+    /// Returns a number as bounds see it. A topic's 64-bit settings are times and sizes, for which a negative number
+    /// means no limit.
     fn amount(self, number: f64) -> f64 {
-        if number < 0.0 && RETENTION.contains(&self.word()) { f64::INFINITY } else { number }
+        let is_limit = matches!(self, Subject::Setting(key) if key.kind == Kind::Long);
+        if number < 0.0 && is_limit { f64::INFINITY } else { number }
     }
 
     /// Parses one of the values after `=`.
@@ -299,10 +299,21 @@ impl Subject {
     }
 }
 
-/// Returns the value that a topic works with, also where another key supplies it.
+/// Returns the value that a topic works with, also where another key supplies it. The defaults of a
+/// table or a schedule come into force only when the topic becomes one.
 fn in_force(name: &str, overrides: &dyn Lookup, layers: &Layers<'_>) -> Option<Value> {
     let of = |name: &str| effective(Scope::Topic, name, overrides, layers);
-    let value = of(name);
+    let is_unused = name.starts_with("chronik.table.") && TableMode::of(overrides).is_none()
+        || name.starts_with("chronik.schedule.") && Schedule::target_in(overrides).is_none();
+    if is_unused && overrides.get(name).is_none() {
+        return None;
+    }
+    let value = Validation::by_alias(name, overrides).or_else(|| of(name));
+    if let Some(unit) = name.strip_prefix("remote.copy.lag.")
+        && value == Some(Value::Long(-1))
+    {
+        return in_force(&format!("local.retention.{unit}"), overrides, layers);
+    }
     match name.strip_prefix("local.") {
         Some(total) if value.as_ref().and_then(Value::as_integer) == Some(FOLLOWS_TOTAL) => of(total),
         None if name == "segment.bytes" => of("internal.segment.bytes").or(value),

@@ -107,7 +107,45 @@ pub struct Validation {
     pub rejects: bool,
 }
 
+/// For a record's key and for its value: the names of the depth and of the strategy, in order of precedence.
+const VALIDATION_KEYS: [[[&str; 3]; 2]; 2] = [
+    [
+        ["chronik.key.validation", "confluent.key.schema.validation", "redpanda.key.schema.id.validation"],
+        [
+            "chronik.key.subject.name.strategy",
+            "confluent.key.subject.name.strategy",
+            "redpanda.key.subject.name.strategy",
+        ],
+    ],
+    [
+        [
+            "chronik.value.validation",
+            "confluent.value.schema.validation",
+            "redpanda.value.schema.id.validation",
+        ],
+        [
+            "chronik.value.subject.name.strategy",
+            "confluent.value.subject.name.strategy",
+            "redpanda.value.subject.name.strategy",
+        ],
+    ],
+];
+
 impl Validation {
+    /// Returns the value of the key `name`, if it is set under any of its names.
+    pub(super) fn by_alias(name: &str, overrides: &dyn Lookup) -> Option<crate::Value> {
+        let names = VALIDATION_KEYS.as_flattened().iter().find(|names| names.contains(&name))?;
+        let text = names.iter().find_map(|name| overrides.get(name))?.trim();
+        let key = crate::find(crate::Scope::Topic, name)?;
+        let translated = match &*text.to_ascii_lowercase() {
+            "true" => "id",
+            "false" => "off",
+            "off" => "false",
+            _ => "true",
+        };
+        key.parse(text).or_else(|_| key.parse(translated)).ok()
+    }
+
     /// Reads a topic's overrides. Our keys take precedence over Confluent's and Redpanda's.
     pub(super) fn resolve(overrides: &dyn Lookup) -> Option<Validation> {
         let first = |names: &[&str]| names.iter().find_map(|name| overrides.get(name)).map(str::trim);
@@ -125,30 +163,7 @@ impl Validation {
             };
             Some(SchemaCheck { decodes, subjects })
         };
-        let key = check(
-            [
-                "chronik.key.validation",
-                "confluent.key.schema.validation",
-                "redpanda.key.schema.id.validation",
-            ],
-            [
-                "chronik.key.subject.name.strategy",
-                "confluent.key.subject.name.strategy",
-                "redpanda.key.subject.name.strategy",
-            ],
-        );
-        let value = check(
-            [
-                "chronik.value.validation",
-                "confluent.value.schema.validation",
-                "redpanda.value.schema.id.validation",
-            ],
-            [
-                "chronik.value.subject.name.strategy",
-                "confluent.value.subject.name.strategy",
-                "redpanda.value.subject.name.strategy",
-            ],
-        );
+        let [key, value] = VALIDATION_KEYS.map(|[depth, strategy]| check(depth, strategy));
         let rejects = first(&["chronik.validation.action"]) != Some("count");
         key.or(value).map(|_| Validation { key, value, rejects })
     }

@@ -36,12 +36,14 @@
 {{- end }}
 
 {{- /* A secret in `config` would be in the ConfigMap, and the pods' checksum would confirm a guess of it. */}}
-{{- $secretKey := `(password|passphrase|secret|authorization|\.token|(secret|access|account|keystore)\.key|connection\.string|credentials\.json)$` }}
+{{- $secretKey := .Files.Lines "files/secret-keys.txt" | rest | compact | join "|" | printf `(^|\.)(%s)$` }}
 {{- range $key, $value := $v.config }}
 {{- $text := toString ($value | default "") }}
 {{- $literal := regexReplaceAllLiteral `\$\{[^}]*\}` $text `""` }}
 {{- $hasLogin := and (hasSuffix "jaas.config" $key) (regexMatch `(?i)(password|secret|user_[^=\s]*)\s*=\s*"?[^"\s;]` $literal) }}
-{{- if or $hasLogin (and (regexMatch $secretKey $key) $text (eq $text $literal)) }}
+{{- $hasUrlLogin := regexMatch `://[^/:@\s]*:[^"@\s,]+@` $literal }}
+{{- $isSecret := and (regexMatch $secretKey $key) (not (hasSuffix "jaas.config" $key)) }}
+{{- if or $hasLogin $hasUrlLogin (and $isSecret $text (eq $text $literal)) }}
 {{- fail (printf "config has a secret in %s: put it into a Secret, and write ${env:NAME} with `env`, or ${dir:FOLDER:FILE} with `extraVolumes`" $key) }}
 {{- end }}
 {{- end }}

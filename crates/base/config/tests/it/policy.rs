@@ -124,3 +124,35 @@ fn a_mistake_is_refused_with_its_remedy() {
     }
     assert!(refusal(Resource::Broker, "a: replicas=1").ends_with("name no broker"));
 }
+
+#[test]
+fn a_rule_judges_what_a_setting_does() {
+    const TABLE: (&str, &str) = ("chronik.table", "append");
+    let allows = |condition: &str, after: &[(&'static str, &'static str)]| {
+        let rule = format!("rule: {condition}");
+        let file = BTreeMap::from([("chronik.topic.rules", &*rule)]);
+        let layers = Layers { file: &file, ..Layers::none() };
+        let overrides: BTreeMap<_, _> = after.iter().copied().collect();
+        let change = TopicChange::Create { partitions: 1, replicas: 1, overrides: &overrides };
+        TopicPolicy::resolve(&layers).check("t", None, change, &layers).is_ok()
+    };
+    let is_limit = |key: &&chronik_config::Key| {
+        matches!(key.name.rsplit('.').next(), Some("ms" | "bytes")) && key.default.is_some()
+    };
+    for key in chronik_config::keys(chronik_config::Scope::Topic).filter(is_limit) {
+        assert!(
+            key.parse("-1").is_err() || !allows(&format!("{}<=9", key.name), &[(key.name, "-1")]),
+            "{}",
+            key.name
+        );
+    }
+    assert!(allows("compression.zstd.level<=3", &[("compression.zstd.level", "-1")]));
+    assert!(allows("chronik.table.retention.ms<=9", &[]));
+    assert!(!allows("chronik.table.retention.ms<=9", &[TABLE]));
+    assert!(allows("remote.copy.lag.ms<=9", &[("remote.copy.lag.ms", "-1"), ("retention.ms", "9")]));
+    let on = ("confluent.value.schema.validation", "true");
+    assert!(allows("chronik.value.validation=id", &[on]));
+    assert!(!allows("confluent.value.schema.validation=true", &[on, ("chronik.value.validation", "off")]));
+    let any_subject = ("redpanda.key.subject.name.strategy", "RecordNameStrategy");
+    assert!(!allows("chronik.key.subject.name.strategy=TopicNameStrategy", &[any_subject]));
+}
