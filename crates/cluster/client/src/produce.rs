@@ -13,7 +13,7 @@ use chronik_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTop
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest,
-    RequestMessage,
+    ProduceResponse, RequestMessage,
 };
 use futures_util::future::BoxFuture;
 
@@ -102,30 +102,13 @@ impl TopicClient {
         retry: Retry,
     ) -> BoxFuture<'a, Results<Offset>> {
         Box::pin(async move {
-            let call = |led: &Led| {
-                let data = led.partitions.iter().zip(&led.positions).map(|(one, &at)| PartitionProduceData {
-                    index: one.index,
-                    records: Some(batches[at].clone()),
-                });
-                let first = &led.partitions[0];
-                let topic = TopicProduceData {
-                    name: first.topic.clone(),
-                    topic_id: first.topic_id,
-                    partition_data: data.collect(),
-                };
-                let request = ProduceRequest {
-                    transactional_id: transactional_id.cloned(),
-                    acks: acks.replicas,
-                    timeout_ms: acks.timeout_ms,
-                    topic_data: vec![topic],
-                };
-                self.send(led, request)
-            };
+            let call = |led: &Led| self.send(led, request(led, batches, acks, transactional_id));
             self.scatter(partitions, Purpose::TopicRequests(self.user), retry, &call).await
         })
     }
 
-    fn send(&self, led: &Led, request: ProduceRequest) -> Attempt<Offset> {
+    /// Sends a Produce request to the leader of its partitions.
+    pub fn send(&self, led: &Led, request: ProduceRequest) -> Attempt<Offset> {
         let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
         let is_transactional = request.transactional_id.is_some();
         let version_max =
@@ -143,30 +126,54 @@ impl TopicClient {
             });
         }
         let response = led.channel.request(version_max, self.request_timeout, request);
-        Box::pin(async move {
-            let answers = response.await?.responses.into_iter().flat_map(|topic| topic.partition_responses);
-            let answers: BTreeMap<_, _> = answers.map(|answer| (answer.index, answer)).collect();
-            let result = |index| {
-                let answer = answers.get(index).ok_or(ErrorCode::UnknownServerError)?;
-                if !answer.record_errors.is_empty() {
-                    let records = answer.record_errors.iter();
-                    return Err(Error::InvalidRecords {
-                        code: answer.error_code,
-                        message: answer.error_message.clone(),
-                        records: records
-                            .map(|one| (one.batch_index, one.batch_index_error_message.clone()))
-                            .collect(),
-                    });
-                }
-                // A duplicate means that an earlier attempt succeeded, and only its response was lost.
-                if answer.error_code != ErrorCode::DuplicateSequenceNumber {
-                    Error::check(answer.error_code, answer.error_message.as_ref())?;
-                }
-                Ok(answer.base_offset)
-            };
-            Ok(indexes.iter().map(result).collect())
-        })
+        Box::pin(async move { Ok(offsets(response.await?, &indexes)) })
     }
+}
+
+/// Builds the request for those of `batches` whose partitions one broker leads.
+pub fn request(led: &Led, batches: &[Bytes], acks: Acks, transactional_id: Option<&Name>) -> ProduceRequest {
+    let data = led
+        .partitions
+        .iter()
+        .zip(&led.positions)
+        .map(|(one, &at)| PartitionProduceData { index: one.index, records: Some(batches[at].clone()) });
+    let first = &led.partitions[0];
+    let topic = TopicProduceData {
+        name: first.topic.clone(),
+        topic_id: first.topic_id,
+        partition_data: data.collect(),
+    };
+    ProduceRequest {
+        transactional_id: transactional_id.cloned(),
+        acks: acks.replicas,
+        timeout_ms: acks.timeout_ms,
+        topic_data: vec![topic],
+    }
+}
+
+/// Returns the base offset, or the error, that a response has for each of these partitions.
+pub fn offsets(response: ProduceResponse, indexes: &[PartitionIndex]) -> Results<Offset> {
+    let answers = response.responses.into_iter().flat_map(|topic| topic.partition_responses);
+    let answers: BTreeMap<_, _> = answers.map(|answer| (answer.index, answer)).collect();
+    let result = |index| {
+        let answer = answers.get(index).ok_or(ErrorCode::UnknownServerError)?;
+        if !answer.record_errors.is_empty() {
+            let records = answer.record_errors.iter();
+            return Err(Error::InvalidRecords {
+                code: answer.error_code,
+                message: answer.error_message.clone(),
+                records: records
+                    .map(|one| (one.batch_index, one.batch_index_error_message.clone()))
+                    .collect(),
+            });
+        }
+        // A duplicate means that an earlier attempt succeeded, and only its response was lost.
+        if answer.error_code != ErrorCode::DuplicateSequenceNumber {
+            Error::check(answer.error_code, answer.error_message.as_ref())?;
+        }
+        Ok(answer.base_offset)
+    };
+    indexes.iter().map(result).collect()
 }
 
 impl Producer {

@@ -273,7 +273,9 @@ impl Connection {
         if let Some(login) = login {
             login.check(header.api, self.shared.cluster.env.elapsed()).map_err(CloseReason::Closed)?;
         }
-        if !header.api.info().listeners.contains(&self.client.peer.listener) {
+        // Brokers forward the writes of HTTP clients to each other in envelopes.
+        if !header.api.info().listeners.contains(&self.client.peer.listener) && header.api != ApiKey::Envelope
+        {
             return Err(DecodeError::UnknownApi { key: header.api.key() }.into());
         }
         if self.shared.cluster.health.is_suspended() && self.client.peer.listener == Listener::Broker {

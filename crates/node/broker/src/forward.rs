@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_calls::{AnsweredBy, Refusal, Row};
-use chronik_client::peers::Purpose;
+use chronik_client::peers::{Encoded, Purpose};
+use chronik_client::topic_client::{Attempt, Led};
 use chronik_runtime::wait::WaitOrDeadline;
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, Offset};
 use chronik_wire::client::{decode_response, encode_request};
-use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use chronik_wire::messages::{CreateTopicsRequest, CreateTopicsResponse, EnvelopeRequest, ProduceRequest};
 use chronik_wire::{ApiKey, Listener, Request, RequestHeader, Response, decode_request, throttle_time};
 use futures_util::future::{Either, select};
 
@@ -75,6 +76,32 @@ pub(crate) async fn create_topics(
         Either::Left(_) => Err(ErrorCode::UnknownServerError),
         Either::Right(_) => Err(ErrorCode::RequestTimedOut),
     }
+}
+
+/// Sends a Produce request to a leader that runs Chronik, in the name of the context's client.
+pub(crate) fn produce(context: &RequestContext, led: &Led, request: &ProduceRequest) -> Attempt<Offset> {
+    /// The first version that names topics by id.
+    const VERSION: i16 = 13;
+    let frame = encode_request(VERSION, 0, &context.header.client_id, request);
+    let envelope = frame.map(|frame| context.envelope(frame.slice(4..)));
+    let channel = Arc::clone(&led.channel);
+    let client_id = Arc::clone(channel.client_id());
+    // A broker's listener does not list Envelope, so there is no version to negotiate.
+    let call = channel.call(FORWARD_MAX, move |_, correlation_id| {
+        Ok(Encoded { version: 0, frame: encode_request(0, correlation_id, &client_id, &envelope?)? })
+    });
+    let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
+    let throttle = Arc::clone(&context.throttle);
+    Box::pin(async move {
+        let unreadable = |_| ErrorCode::UnknownServerError;
+        let answer = call.await.map_err(|error| channel.failed(error))?;
+        let (_, opened) = decode_response::<EnvelopeRequest>(0, answer.frame).map_err(unreadable)?;
+        chronik_client::Error::check(opened.error_code, None)?;
+        let frame = opened.response_data.unwrap_or_default();
+        let (_, response) = decode_response::<ProduceRequest>(VERSION, frame).map_err(unreadable)?;
+        throttle.throttle_for(Duration::from_millis(response.throttle_time_ms.unsigned_abs().into()));
+        Ok(chronik_client::produce::offsets(response, &indexes))
+    })
 }
 
 async fn forward(context: &RequestContext, frame: Bytes) -> Reply {

@@ -2,7 +2,8 @@
 //!
 //! Its records go to and come from the partition's leader over the inter-broker listener, so any node serves
 //! any partition, also if a Kafka broker leads it. ACLs and quotas are applied on this node, by the functions that
-//! apply them to Kafka's requests.
+//! apply them to Kafka's requests. A batch travels in an Envelope, so that a leader that runs Chronik checks and charges
+//! it as the client's too.
 
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -12,6 +13,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::offsets::EARLIEST;
+use chronik_client::peers::Purpose;
+use chronik_client::produce::{self, Acks};
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::{Led, Retry};
 use chronik_metadata::cluster::Topic;
 use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
@@ -277,8 +282,19 @@ impl HttpClient {
         let context = self.context.with_api(ApiKey::Produce);
         context.topic_to_write(&context.image().state, &TopicKey::Id(topic.id))?;
         context.charge_bytes(batch.len());
+        let client = context.cluster().topic_client("http");
+        let call = |led: &Led| {
+            let request = produce::request(led, std::slice::from_ref(&batch), Acks::ALL, None);
+            if context.image().state.broker(led.broker).is_some_and(|leader| !leader.is_chronik()) {
+                client.send(led, request)
+            } else {
+                crate::forward::produce(&context, led, &request)
+            }
+        };
+        let partition = [TopicRef::Id(topic.id).partition(index)];
+        let purpose = Purpose::TopicRequests(client.user);
         let appended =
-            self.context.cluster().topic_client("http").append(topic.id, index, batch, TIMEOUT).await;
+            client.scatter(&partition, purpose, Retry::within(TIMEOUT), &call).await.swap_remove(0);
         self.throttle().await;
         appended
     }

@@ -3,43 +3,81 @@
 //! The inner request is handled with the client's principal and address, and its response is returned with its own
 //! header. A node that is not the active controller, or loses leadership before the commit, fails the whole envelope
 //! with NOT_CONTROLLER, and the broker retries with the new one. An API that cannot be forwarded gets INVALID_REQUEST.
+//!
+//! On a broker's listener an envelope holds the Produce request of an HTTP client.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_types::ErrorCode;
-use chronik_wire::{RequestHeader, decode_request, encode_response};
+use chronik_wire::{Listener, RequestHeader, decode_request, encode_response};
 
 use crate::context::RequestContext;
-use crate::context::throttle::Throttle;
 use crate::forward;
-use crate::reply::Reply;
+use crate::reply::{Reply, Started, parked};
 
-super::serve!(EnvelopeRequest => async handle);
+super::serve!(EnvelopeRequest => start);
 
-async fn handle(context: RequestContext, request: Request) -> Response {
-    match open(context, request).await {
+fn start(broker: &RequestContext, envelope: Request) -> Started {
+    let principal = envelope.request_principal.unwrap_or_default();
+    let data = envelope.request_data;
+    let started = broker.on_behalf_of(&principal, &envelope.client_host_address).and_then(|client| {
+        if broker.client.peer.listener == Listener::Broker {
+            produce(broker, client, data)
+        } else {
+            Ok(parked(async move { response(control(client, data).await) }))
+        }
+    });
+    started.unwrap_or_else(|code| response(Err(code)).into())
+}
+
+fn response(answer: Result<Bytes, ErrorCode>) -> Response {
+    match answer {
         Ok(answer) => Response { response_data: Some(answer), ..Default::default() },
         Err(code) => Response { error_code: code, response_data: None },
     }
 }
 
-async fn open(context: RequestContext, envelope: Request) -> Result<Bytes, ErrorCode> {
-    let context = context
-        .on_behalf_of(&envelope.request_principal.unwrap_or_default(), &envelope.client_host_address)?;
-    let (header, body) =
-        RequestHeader::parse(envelope.request_data).map_err(|_| ErrorCode::InvalidRequest)?;
+fn produce(broker: &RequestContext, client: RequestContext, data: Bytes) -> Result<Started, ErrorCode> {
+    let (header, body) = RequestHeader::parse(data).map_err(|_| ErrorCode::InvalidRequest)?;
+    let request = decode_request(&header, body).map_err(|_| ErrorCode::InvalidRequest)?;
+    match &request {
+        chronik_wire::Request::Produce(produce) if produce.transactional_id.is_none() => {
+            // Otherwise ClusterAction would be enough to write any topic, by naming a super user.
+            for topic in &produce.topics {
+                broker.topic_to_write(&broker.image().state, &topic.topic)?;
+            }
+        }
+        _ => return Err(ErrorCode::InvalidRequest),
+    }
+    let context = RequestContext { header, throttle: Arc::default(), is_http: true, ..client };
+    Ok(enclose(context.clone().start(request), context))
+}
+
+/// Puts the reply into an envelope. The stages stay as they are, since the connection orders and syncs appends by them.
+fn enclose(started: Started, context: RequestContext) -> Started {
+    match started {
+        Started::Done(reply) => response(encode(&context, reply)).into(),
+        Started::Parked(reply) => parked(async move { response(encode(&context, reply.await)) }),
+        Started::Preparing(next) => Started::Preparing(Box::pin(async move { enclose(next.await, context) })),
+    }
+}
+
+async fn control(client: RequestContext, data: Bytes) -> Result<Bytes, ErrorCode> {
+    let (header, body) = RequestHeader::parse(data).map_err(|_| ErrorCode::InvalidRequest)?;
     if !forward::can_be_forwarded(header.api) {
         return Err(ErrorCode::InvalidRequest);
     }
     let request = decode_request(&header, body).map_err(|_| ErrorCode::InvalidRequest)?;
-    if !context.cluster().quorum.is_controlling() {
+    if !client.cluster().quorum.is_controlling() {
         return Err(ErrorCode::NotController);
     }
-    let throttle: Arc<Throttle> = Arc::default();
-    let shared = Arc::clone(&context.shared);
-    let context = RequestContext { header: header.clone(), throttle: Arc::clone(&throttle), ..context };
-    let reply = context.start(request).end().await;
+    let context = RequestContext { header, throttle: Arc::default(), ..client };
+    encode(&context, context.clone().start(request).end().await)
+}
+
+fn encode(context: &RequestContext, reply: Reply) -> Result<Bytes, ErrorCode> {
+    let RequestContext { header, throttle, shared, .. } = context;
     let Reply::Response(mut response) = reply else { return Err(ErrorCode::UnknownServerError) };
     if forward::is_not_controller(&response) {
         return Err(ErrorCode::NotController);
@@ -48,7 +86,7 @@ async fn open(context: RequestContext, envelope: Request) -> Result<Bytes, Error
         response.set_throttle_time(header.version, throttle.ms());
     }
     shared.metrics.requests.count_errors(&response);
-    let frame = encode_response(&header, response).map_err(|error| {
+    let frame = encode_response(header, response).map_err(|error| {
         tracing::error!(api = header.api.name(), %error, "the response to a forwarded request cannot be encoded");
         ErrorCode::UnknownServerError
     })?;

@@ -18,6 +18,7 @@ pub(crate) fn begins_early(listener: Listener, api: ApiKey) -> bool {
     matches!(
         api,
         ApiKey::Produce
+            | ApiKey::Envelope
             | ApiKey::JoinGroup
             | ApiKey::SyncGroup
             | ApiKey::Heartbeat
