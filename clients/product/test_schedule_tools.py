@@ -32,7 +32,7 @@ def broker(module_servers):
     return module_servers.broker(AUTHORIZER | {
         "super.users": "User:ANONYMOUS", "sasl.enabled.mechanisms": "PLAIN", "chronik.metrics.networks": "127.0.0.1",
         "listener.name.login.plain.sasl.jaas.config": 'x.PlainLoginModule required user_alice="hers";',
-    }, listeners={"LOGIN": "SASL_PLAINTEXT"}).with_console().start()
+    }, listeners={"LOGIN": "SASL_PLAINTEXT"}).with_console().with_registry().start()
 
 
 @pytest.fixture
@@ -124,6 +124,50 @@ def test_missing_target_is_reported_until_it_exists(broker, run):
     assert named and named <= set(re.findall(r'^(\w+){topic="lost.later"', metrics(), re.M))
     run("topic create lost")
     await_counts(run, "lost.later", pending=0, problems=[])
+
+
+def test_a_schedule_stops_with_the_rights_of_its_owner(run, as_alice):
+    run("topic create owned")
+    run("acl add alice all topic:owned.later")
+    run("acl add alice write topic:owned")
+    proc.eventually(lambda: as_alice("topic create owned.later --config chronik.schedule.target=owned"))
+    assert "grant" not in run("topic describe owned.later")
+    # A closed target keeps a due record pending until the right is gone.
+    run("topic alter owned --set max.message.bytes=1")
+    as_alice("produce owned.later --delay 0s", stdin="due\n")
+    as_alice("produce owned.later --delay 1h --deliver-id late", stdin="late\n")
+
+    def await_problem(words):
+        proc.eventually(lambda: assert_contains(run("schedule describe owned.later", expect=None), "User:alice", words))
+
+    run("acl add alice read topic:owned.later --deny")
+    await_problem("lacks Read on owned.later")
+    run("acl delete alice write topic:owned")
+    run("topic alter owned --unset max.message.bytes")
+    await_problem("lacks Write on owned")
+    assert_contains(as_alice("produce owned.later --delay 0s", stdin="new\n", expect="failure"), "lacks Write")
+    run("schedule cancel owned.later --id late")
+    await_counts(run, "owned.later", pending=1)
+    assert run("consume owned") == ""
+
+    run("topic alter owned.later --set chronik.schedule.target=owned")
+    await_counts(run, "owned.later", pending=0, problems=[])
+    assert run("consume owned") == "due\n"
+    run("topic delete owned.later")
+
+
+def test_a_deny_on_the_target_holds_for_a_schedule_and_over_http(broker, run, as_alice):
+    run("topic create denied")
+    run("topic create denied.later --config chronik.schedule.target=denied")
+    run("acl add alice write topic:denied.later")
+    alice = Registry(broker.registry, "alice:hers")
+    path = f"/v3/clusters/{alice.ask('GET', '/v3/clusters')['data'][0]['cluster_id']}/topics/denied.later/records"
+    record = {"headers": [{"name": "deliver-after", "value": base64.b64encode(b"0s").decode()}]}
+    proc.eventually(lambda: assert_contains(str(alice.send("POST", path, record)), "offset"))
+    run("acl add alice write topic:denied --deny")
+    proc.eventually(lambda: assert_contains(str(alice.send("POST", path, record)), "denies you Write"))
+    assert_contains(as_alice("produce denied.later --delay 0s", stdin="a\n", expect="failure"), "denies you Write")
+    run("topic delete denied.later")
 
 
 def test_each_command_needs_the_rights_that_the_guide_names(run, as_alice):

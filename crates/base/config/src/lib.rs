@@ -16,6 +16,7 @@ mod coordinator;
 mod describe;
 mod error;
 mod finding;
+mod grant;
 mod group_overrides;
 mod groups;
 pub mod java_regex;
@@ -59,6 +60,7 @@ pub use describe::{
 };
 pub use error::ConfigError;
 pub use finding::{Finding, Occasion, Severity, Validator};
+pub use grant::{Grant, GrantKind};
 pub use group_overrides::Bounded;
 pub use groups::{GroupConfig, MigrationPolicy};
 pub use key::{Importance, Key, Kind, Resource, Scope, Support, UpdateMode, Valid, hide_url_passwords};

@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 
 use crate::calls::Handlers;
 use crate::cluster::Cluster;
+use crate::produce::ProduceHook;
 use crate::supervisor::Plan;
 
 /// A part of a node that is started, stopped and observed through the node's one list of services.
@@ -30,6 +31,11 @@ pub trait Service: Send + Sync {
 
     /// Adds a handler for each of its rows in the table of calls.
     fn calls(self: Arc<Self>, _handlers: &mut Handlers) {}
+
+    /// Returns its part in Produce, if it has one. Called once.
+    fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
+        None
+    }
 
     /// Updates its gauges for a scrape, and returns its own part of the metrics page.
     fn metrics(&self) -> Page {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use chronik_broker_core::produce::Refused;
 use chronik_broker_core::replicas::replication::Key;
 use chronik_client::Error;
 use chronik_client::peers::Purpose;
@@ -41,60 +42,33 @@ const PRODUCERS_MAX: usize = 10_000;
 const VERSION_MAX: i16 = 11;
 
 /// A batch that is admitted for forwarding.
-pub struct Batch {
+pub(crate) struct Batch {
     sent: Sent,
     leader: Leader,
     batch: Validated,
 }
 
-/// Why a batch was not forwarded, or has not come back.
-#[derive(Clone, Debug)]
-pub struct Refused {
-    pub code: ErrorCode,
-    pub message: Option<Name>,
-}
+pub(crate) type Outcome = Result<PartitionProduceResponse, Refused>;
 
-type Outcome = Result<PartitionProduceResponse, Refused>;
-
-impl Refused {
-    /// The refusal of a transactional batch, which the source would take only from its own coordinator's producers.
-    pub fn transactional() -> Refused {
-        Refused::for_now(
-            "Transactions are not forwarded to a mirror's source. They go on after the cut-over.",
-        )
-    }
-
-    /// A refusal that every producer retries, without looking for another leader.
-    fn for_now(message: &str) -> Refused {
-        Refused { code: ErrorCode::NotEnoughReplicas, message: Some(message.into()) }
-    }
-
-    /// Translates an error of the source. What concerns the batch or its producer is passed on.
-    fn by_source(error: &Error) -> Refused {
-        let code = match error.code() {
-            ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
-                ErrorCode::PolicyViolation
-            }
-            // The batch may be at the source.
-            _ if matches!(error, Error::Call { .. }) => ErrorCode::RequestTimedOut,
-            code @ (ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend) => code,
-            // Clients would take this for a success.
-            ErrorCode::DuplicateSequenceNumber => ErrorCode::NotEnoughReplicasAfterAppend,
-            code if code.is_retriable() || code == ErrorCode::InconsistentClusterId => {
-                ErrorCode::NotEnoughReplicas
-            }
-            code => code,
-        };
-        Refused {
-            code,
-            message: Some(format!("The batch was forwarded to a mirror's source: {}", explain(error)).into()),
+/// Translates an error of the source. What concerns the batch or its producer is passed on.
+fn refused_by_source(error: &Error) -> Refused {
+    let code = match error.code() {
+        ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+            ErrorCode::PolicyViolation
         }
-    }
-}
-
-impl From<ErrorCode> for Refused {
-    fn from(code: ErrorCode) -> Refused {
-        Refused { code, message: None }
+        // The batch may be at the source.
+        _ if matches!(error, Error::Call { .. }) => ErrorCode::RequestTimedOut,
+        code @ (ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend) => code,
+        // Clients would take this for a success.
+        ErrorCode::DuplicateSequenceNumber => ErrorCode::NotEnoughReplicasAfterAppend,
+        code if code.is_retriable() || code == ErrorCode::InconsistentClusterId => {
+            ErrorCode::NotEnoughReplicas
+        }
+        code => code,
+    };
+    Refused {
+        code,
+        message: Some(format!("The batch was forwarded to a mirror's source: {}", explain(error)).into()),
     }
 }
 
@@ -176,7 +150,7 @@ impl Drop for Sent {
 
 impl Mirrors {
     /// Returns a future to await first, if a cut-over holds the producers of one of these topics. It takes at most `timeout`.
-    pub fn hold(
+    pub(crate) fn await_cutover(
         &self,
         topics: impl Iterator<Item = Name>,
         timeout: Duration,
@@ -196,7 +170,7 @@ impl Mirrors {
 
     /// Sends the batches of a request to their sources at once. `connection` is the number of the client's connection.
     /// The future yields an outcome for each within `timeout`. Dropping it does not take the batches back.
-    pub fn forward(
+    pub(crate) fn forward(
         &self,
         batches: Vec<Batch>,
         connection: u64,
@@ -248,7 +222,11 @@ impl Mirrors {
     ///
     /// # Errors
     /// This broker does not lead the partition or cannot commit, or the mirror is not ready. All are retriable.
-    pub fn admit(&self, partition: &Arc<Partition>, batch: Validated) -> Result<Batch, Refused> {
+    pub(crate) fn prepare_forward(
+        &self,
+        partition: &Arc<Partition>,
+        batch: Validated,
+    ) -> Result<Batch, Refused> {
         let changing = || Refused::for_now("The topic's mirror is changing its state.");
         let key = (partition.topic_id, partition.name.partition);
         let mirrored = || partition.settings().topic.mirrored.clone();
@@ -262,7 +240,7 @@ impl Mirrors {
             ));
         }
         let at_source = TopicRef::Name(Arc::clone(&partition.name.topic)).partition(key.1);
-        let leader = mirror.source.leader(&at_source).map_err(|error| Refused::by_source(&error))?;
+        let leader = mirror.source.leader(&at_source).map_err(|error| refused_by_source(&error))?;
         let now = mirror.env().now();
         {
             let forwarded = &mut *mirror.forwarded.lock();
@@ -426,6 +404,6 @@ impl Sent {
             return Refused::for_now("A cut-over has just closed the mirror's source.");
         }
         // The copy notices a change of the leader too, and looks the new one up.
-        Refused::by_source(error)
+        refused_by_source(error)
     }
 }

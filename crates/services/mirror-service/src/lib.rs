@@ -19,6 +19,7 @@ mod follow;
 mod followed;
 mod forward;
 mod mirror;
+mod produce;
 mod source;
 mod status;
 mod survey;
@@ -30,6 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::supervisor::{Kind, Part, Plan};
 use chronik_broker_core::{ImageChange, Service};
 use chronik_config::MirrorConfig;
@@ -38,7 +40,6 @@ use chronik_metadata::image::MetadataImage;
 use chronik_runtime::metrics::Page;
 use chronik_types::Name;
 
-pub use forward::{Batch, Refused};
 use mirror::{Mirror, Topics, View};
 use task::MirrorTask;
 
@@ -66,6 +67,10 @@ impl Service for Mirrors {
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
         calls::add_handlers(&self, handlers);
+    }
+
+    fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
+        Some(self)
     }
 
     fn metrics(&self) -> Page {

@@ -19,6 +19,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::produce::{Compute, ProduceHook};
 use chronik_broker_core::supervisor::{Kind, Plan};
 use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
@@ -57,15 +58,6 @@ pub trait Requester: Access + Compute + Send + Sync {
     /// Charges records that are about to be written to the client's produce quota, and holds back its response for at
     /// most `wait_max`. Fails with the client's debt if that is longer already.
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
-}
-
-/// Work that may keep a thread busy for long.
-pub type HeavyWork = Box<dyn FnOnce(&Meter<'_>) + Send>;
-
-/// Somebody for whom heavy work is done.
-pub trait Compute: Sync {
-    /// Runs `work` on another thread, within the budget that it has, and charges its time.
-    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()>;
 }
 
 /// Has `payer` run `work`, and returns its result.
@@ -265,6 +257,10 @@ impl Service for Registry {
         plan.want_fn(Kind::single("registry").only(), (id, epoch), &self, move |registry, context| {
             registry.follow(id, context)
         });
+    }
+
+    fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
+        Some(self)
     }
 
     fn metrics(&self) -> Page {

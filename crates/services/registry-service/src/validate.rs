@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::SchemaValidator;
-use chronik_config::{SchemaCheck, SubjectStrategy, Validation};
+use chronik_broker_core::produce::{Arrival, Compute, DeferredCheck, HeavyWork, ProduceHook, Refused, Route};
+use chronik_config::{SchemaCheck, SubjectStrategy, TopicConfig, Validation};
 use chronik_records::batch::{
     BatchError, Codec, Record, RecordError, Records, Validated, decompress_body, decompressed_bound,
 };
@@ -25,10 +26,10 @@ use chronik_types::share::GENERATED_KEY_HEADER;
 use futures_util::future::BoxFuture;
 use smallvec::SmallVec;
 
-use super::{Compute, HeavyWork, Registry};
+use super::Registry;
 
-/// The most payload bytes of a request that are decoded on the connection's thread.
-pub const INLINE_BYTES_MAX: usize = 256 << 10;
+const NO_REGISTRY: &str = "The topic validates records against their schemas, but this broker has no registry: set \
+                           chronik.registry.listener on every broker.";
 /// The most invalid records that a response names. Checking stops there, unless they are only counted.
 const NAMED_MAX: usize = 20;
 /// The most schemas that are remembered while one batch is checked. They stay in memory, whatever the cache drops.
@@ -36,17 +37,17 @@ const REMEMBERED_MAX: usize = 4;
 
 /// A batch that is to be checked.
 #[derive(Clone)]
-pub struct Produced {
-    pub topic: Arc<str>,
-    pub validation: Validation,
+struct Produced {
+    topic: Arc<str>,
+    validation: Validation,
     /// Whether the topic takes dead letters.
-    pub(crate) takes_letters: bool,
-    pub(crate) batch: Validated,
+    takes_letters: bool,
+    batch: Validated,
 }
 
 impl Produced {
     /// Returns `None` if the partition's topic does not ask for validation.
-    pub fn of(partition: &Partition, batch: &Validated) -> Option<Produced> {
+    fn of(partition: &Partition, batch: &Validated) -> Option<Produced> {
         let settings = partition.settings();
         Some(Produced {
             validation: settings.topic.validation?,
@@ -195,7 +196,7 @@ impl Registry {
     }
 
     /// Returns whether the batch is valid, as far as a quick check shows. `budget` is in payload bytes.
-    pub fn passes_quickly(&self, produced: &Produced, budget: &mut usize) -> bool {
+    fn passes_quickly(&self, produced: &Produced, budget: &mut usize) -> bool {
         let Validation { key, value, .. } = produced.validation;
         if key.into_iter().chain(value).any(|check| check.decodes) {
             let Some(rest) = budget.checked_sub(produced.batch.size()) else { return false };
@@ -212,7 +213,7 @@ impl Registry {
     ///
     /// Errors: `INVALID_RECORD` with the records concerned; `NOT_ENOUGH_REPLICAS`, which every producer
     /// retries, while the registry is unavailable; `REQUEST_TIMED_OUT` once the request's budget is spent.
-    pub async fn validate(
+    async fn validate(
         self: &Arc<Self>,
         requester: &dyn Compute,
         produced: Produced,
@@ -260,6 +261,38 @@ impl Registry {
             },
         };
         if produced.validation.rejects { Err(error) } else { Ok(()) }
+    }
+}
+
+impl ProduceHook for Registry {
+    fn applies_to(&self, topic: &TopicConfig) -> bool {
+        topic.validation.is_some()
+    }
+
+    fn defer_check(
+        self: Arc<Self>,
+        partition: &Partition,
+        batch: &Validated,
+        inline_bytes: &mut usize,
+    ) -> Option<DeferredCheck> {
+        let produced = Produced::of(partition, batch)?;
+        if self.passes_quickly(&produced, inline_bytes) {
+            return None;
+        }
+        Some(Box::new(move |sender| Box::pin(async move { self.validate(sender, produced).await })))
+    }
+}
+
+/// The hook of a broker without a registry, which must not let records pass unchecked.
+pub struct NoRegistry;
+
+impl ProduceHook for NoRegistry {
+    fn applies_to(&self, topic: &TopicConfig) -> bool {
+        topic.validation.is_some_and(|validation| validation.rejects)
+    }
+
+    fn admit(&self, _: &mut Arrival<'_>) -> Result<Route, Refused> {
+        Err(Refused::new(ErrorCode::PolicyViolation, NO_REGISTRY))
     }
 }
 

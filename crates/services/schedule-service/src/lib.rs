@@ -21,9 +21,9 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-pub use check::{check_origin, check_records};
 use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::supervisor::{Kind, Part, Plan};
 use chronik_broker_core::{ImageChange, Service};
 use chronik_calls::Refusal;
@@ -84,6 +84,10 @@ impl Service for Schedules {
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
         calls::add_handlers(&self, handlers);
+    }
+
+    fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
+        Some(self)
     }
 
     fn metrics(&self) -> Page {

@@ -8,17 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
+use chronik_broker_core::grants::GrantError;
 use chronik_client::Error;
 use chronik_client::peers::{Peers, Purpose};
 use chronik_client::produce::Acks;
 use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Retry, TopicClient};
-use chronik_config::{TopicConfig, Writer};
+use chronik_config::{GrantKind, TopicConfig, Writer};
 use chronik_records::batch::HEADER_LEN;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::heavy;
 use chronik_runtime::owner::Owner;
 use chronik_runtime::tasks::Tasks;
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
 use chronik_wire::messages::DescribeProducersRequest;
 use chronik_wire::messages::describe_producers_request::TopicRequest;
@@ -46,9 +48,16 @@ pub(crate) fn is_closed(config: &TopicConfig) -> bool {
     config.writer != Writer::Clients || config.max_message_bytes < CLOSED_BELOW
 }
 
+/// Checks that the owner of a schedule may still send its records to the target.
+pub(crate) fn authorize(cluster: &Cluster, schedule: &str, target: &str) -> Result<(), GrantError> {
+    cluster.authorize_owner(GrantKind::Schedule, schedule, Operation::Write, target)?;
+    cluster.authorize_owner(GrantKind::Schedule, schedule, Operation::Read, schedule)
+}
+
 impl Target {
     /// Errors: why records have to wait, and what to do.
-    pub(crate) fn find(cluster: &Cluster, name: &Name) -> Result<Target, String> {
+    pub(crate) fn find(cluster: &Cluster, schedule: &str, name: &Name) -> Result<Target, String> {
+        authorize(cluster, schedule, name).map_err(|error| error.to_string())?;
         let image = cluster.image();
         let Some(topic) = image.state.topic_named(name) else {
             return Err(format!("the target {name} does not exist; create it, or name another"));
@@ -145,7 +154,7 @@ impl Sender {
     fn target(&self) -> Result<(Name, Target), String> {
         let config = self.cluster.topic_config(&self.cluster.image(), &self.schedule);
         let name = config.schedule.ok_or("it has no target")?.target;
-        Target::find(&self.cluster, &name).map(|target| (name, target))
+        Target::find(&self.cluster, &self.schedule, &name).map(|target| (name, target))
     }
 
     /// Sends the batches that have no outcome yet. Errors: why one of them still has none.

@@ -263,7 +263,10 @@ impl Task<'_> {
             self.yield_memory().await;
         }
         let problem = match schedule {
-            Some(schedule) => self.deliver(now, Target::find(self.cluster, &schedule.target)).await?,
+            Some(schedule) => {
+                self.deliver(now, Target::find(self.cluster, &self.handle.name.topic, &schedule.target))
+                    .await?
+            }
             None => Some("the schedule is read-only; raise its max.message.bytes".to_owned()),
         };
         let is_waiting = problem.is_some();

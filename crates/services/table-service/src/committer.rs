@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use chronik_broker_core::supervisor::{Context, Run, Task};
 use chronik_calls::table::Totals;
-use chronik_config::{TableConfig, TableMode, Writer};
+use chronik_config::{GrantKind, TableConfig, TableMode, Writer};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
@@ -20,6 +20,7 @@ use chronik_table::metadata::Update;
 use chronik_table::progress::Progress;
 use chronik_table::table::{Change, Table};
 use chronik_table::{maintenance, names};
+use chronik_types::acl::Operation::Read;
 use chronik_types::{LeaderEpoch, Millis, PartitionIndex};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -276,6 +277,12 @@ impl<'a> Committer<'a> {
                 "the topic still has its {} table; `chronik table drop` lets a new one begin",
                 self.table.mode.name()
             ));
+        }
+        // The built-in catalog authorizes each reader. An outside one shows the records in the owner's name.
+        if self.entry.outside.is_some() {
+            let topic = &self.handle.topic;
+            let authorized = self.tables.cluster.authorize_owner(GrantKind::Table, topic, Read, topic);
+            authorized.map_err(|error| error.to_string())?;
         }
         if self.table.mode == TableMode::Upsert && self.entry.outside.is_some() {
             // Another engine may have written deletes that cannot be applied here.

@@ -1,6 +1,7 @@
 //! The key table, with one file per area, and the lookup functions.
 
 mod former;
+mod grants;
 mod groups;
 mod log;
 mod mirror;
@@ -40,6 +41,8 @@ pub(super) const AREAS: &[&[Key]] = &[
     topic::TOPIC,
     scopes::GROUP,
     scopes::CLIENT_METRICS,
+    grants::OF_TOPICS,
+    grants::OF_GROUPS,
     own::OWN,
     registry::REGISTRY,
     registry::VALIDATION,
@@ -55,9 +58,12 @@ static INDEX: LazyLock<BTreeMap<(Scope, &'static str), &'static Key>> = LazyLock
     AREAS.iter().flat_map(|area| area.iter()).map(|key| ((key.scope, key.name), key)).collect()
 });
 
-/// Returns all keys of a scope, sorted by name.
+/// Returns all keys of a scope, sorted by name. Grants are no settings, and are left out.
 pub fn keys(scope: Scope) -> impl Iterator<Item = &'static Key> {
-    INDEX.iter().filter(move |((of, _), _)| *of == scope).map(|(_, key)| *key)
+    INDEX
+        .iter()
+        .filter(move |((of, name), _)| *of == scope && !crate::Grant::is_key(name))
+        .map(|(_, key)| *key)
 }
 
 /// Looks up a key's definition. A broker key may carry a listener prefix, as in

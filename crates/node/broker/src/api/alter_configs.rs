@@ -24,8 +24,10 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         let set = configs.clone().map(|config| (&*config.name, config.value.as_deref()));
         super::configs::authorize_mirrors(&context, kind, set.clone().map(|(key, _)| key))?;
         super::configs::authorize_target(&context, kind, name, set.clone())?;
-        authorize_dead_letters(&context, kind, name, set)?;
-        Ok(configs.map(|config| (config.name.clone(), config.value.clone())).collect())
+        authorize_dead_letters(&context, kind, name, set.clone())?;
+        let mut grants = super::grants::of_change(&context, kind, name, set)?;
+        grants.retain(|(_, value)| value.is_some());
+        Ok(configs.map(|config| (config.name.clone(), config.value.clone())).chain(grants).collect())
     };
     let results =
         alter(&context, &names, whole, |resources| ReplaceConfigs { principal, resources, validate_only })

@@ -15,6 +15,8 @@ use chronik_wire::ApiKey;
 
 use crate::context::RequestContext;
 
+pub(super) const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
+
 /// Parses a config resource from its type and name.
 ///
 /// Errors: `INVALID_REQUEST` for an unsupported type, `INVALID_TOPIC_EXCEPTION` for an invalid topic name.
@@ -66,7 +68,6 @@ pub(super) fn authorize_dead_letters<'a>(
     set: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Result<(), CommandError> {
     const TOPIC: &str = "errors.deadletterqueue.topic.name";
-    const COPIES: &str = "errors.deadletterqueue.copy.record.enable";
     if ResourceKind::from_code(kind) != ResourceKind::Group {
         return Ok(());
     }

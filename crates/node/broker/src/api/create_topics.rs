@@ -12,7 +12,7 @@ use chronik_broker_core::controller::create_topics::{answer, create};
 use chronik_metadata::cluster::ResourceKind;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::messages::create_topics_request::CreatableTopic;
+use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_wire::messages::create_topics_response::CreatableTopicResult;
 
 use crate::context::RequestContext;
@@ -40,10 +40,13 @@ async fn handle(context: RequestContext, mut request: Request) -> Response {
 
 /// Removes the topics that fail authorization or exceed the mutation quota from the request, and returns their results.
 fn refuse(context: &RequestContext, request: &mut Request) -> Vec<CreatableTopicResult> {
-    let check = |topic: &CreatableTopic| {
+    let check = |topic: &mut CreatableTopic| {
         context.authorize_creation(&topic.name)?;
         let set = topic.configs.iter().map(|config| (&*config.name, config.value.as_deref()));
-        super::configs::authorize_target(context, ResourceKind::Topic.code(), &topic.name, set)?;
+        super::configs::authorize_target(context, ResourceKind::Topic.code(), &topic.name, set.clone())?;
+        let grants = super::grants::of_change(context, ResourceKind::Topic.code(), &topic.name, set)?;
+        let grants = grants.into_iter().filter(|(_, value)| value.is_some());
+        topic.configs.extend(grants.map(|(name, value)| CreatableTopicConfig { name, value }));
         // As in Kafka, a validate-only request is charged to the quota too.
         let default = context.cluster().config.load().topics.num_partitions.unwrap_or(1) as usize;
         context.charge_mutations(match topic.assignments.len() {
@@ -52,7 +55,7 @@ fn refuse(context: &RequestContext, request: &mut Request) -> Vec<CreatableTopic
         })
     };
     let mut refused = BTreeMap::new();
-    request.topics.retain(|topic| match check(topic) {
+    request.topics.retain_mut(|topic| match check(topic) {
         Ok(()) => true,
         Err(why) => {
             refused.insert(topic.name.clone(), Err(why));

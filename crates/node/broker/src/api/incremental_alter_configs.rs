@@ -62,12 +62,18 @@ fn changes(
         })?;
         Ok((config.name.clone(), operation, config.value.clone()))
     };
-    let changes: Vec<ConfigChange> =
+    let mut changes: Vec<ConfigChange> =
         wanted.configs.iter().map(change).collect::<Result<_, CommandError>>()?;
     super::configs::authorize_mirrors(context, wanted.resource_type, changes.iter().map(|(key, ..)| &**key))?;
     let set = changes.iter().filter(|(_, operation, _)| *operation != AlterOp::Delete);
     let set = set.map(|(key, _, value)| (&**key, value.as_deref()));
     super::configs::authorize_target(context, wanted.resource_type, &wanted.resource_name, set.clone())?;
     authorize_dead_letters(context, wanted.resource_type, &wanted.resource_name, set)?;
+    let all = changes
+        .iter()
+        .map(|(key, operation, value)| (&**key, value.as_deref().filter(|_| *operation != AlterOp::Delete)));
+    for (key, value) in super::grants::of_change(context, wanted.resource_type, &wanted.resource_name, all)? {
+        changes.push((key, if value.is_some() { AlterOp::Set } else { AlterOp::Delete }, value));
+    }
     Ok(changes)
 }

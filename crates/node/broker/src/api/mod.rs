@@ -48,6 +48,7 @@ mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
 mod get_telemetry_subscriptions;
+mod grants;
 mod groups;
 mod heartbeat;
 mod incremental_alter_configs;

@@ -8,16 +8,12 @@
 //! All partitions are appended to, in request order, before any commit is awaited. A batch that decompresses to much
 //! more than its size is validated on a separate thread so that it delays no other client; the connection's next
 //! request waits for that. A request with thousands of partitions lets other tasks run between its appends.
-//! The records of a topic with `chronik.value.validation` are checked against the schema registry in the same way.
 //! Batches that are left when the request's budget for such work is spent get REQUEST_TIMED_OUT, and are not appended.
 //!
-//! A schedule refuses a record that does not say when it is due.
-//!
-//! A mirrored topic refuses producers, unless it forwards their batches to its source. Such a batch is answered when it
-//! has come back and is committed. During the last step of a cut-over, the request waits before it is validated.
+//! Services take part through [`ProduceHook`]: they can delay a request, refuse a batch, or forward it.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -25,14 +21,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_broker_core::coordinators::membership;
-use chronik_config::Writer;
+use chronik_broker_core::produce::{Arrival, Forwarder, ProduceHook, RESERVED_EPOCHS, Refused, Route};
+use chronik_config::{TopicConfig, Writer};
 use chronik_coordinator::Producer;
 use chronik_metadata::cluster::Topic;
 use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::{
-    BatchError, Codec, Header, TimestampType, ValidateOptions, Validated, validate, validate_if_quick,
+    BatchError, Codec, Header, ValidateOptions, Validated, validate, validate_if_quick,
 };
-use chronik_registry_service::validate::{self, Produced};
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};
 use chronik_runtime::heavy::Meter;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
@@ -44,6 +40,7 @@ use chronik_wire::messages::produce_response::{
     BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 use chronik_wire::produce::{ProducePartition, ProduceRequest, ProduceTopic};
+use futures_util::future::join_all;
 use smallvec::SmallVec;
 
 use super::topics::{endpoints, find, name_and_id};
@@ -54,16 +51,12 @@ use crate::reply::{Reply, Started};
 /// The most compressed batches per request that are validated on the connection's thread. Even a tiny one can
 /// decompress to tens of kilobytes.
 const INLINE_COMPRESSED_MAX: usize = 256;
+/// The most bytes of a request that hooks decode on the connection's thread.
+const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The most partitions that a request appends to in one poll. Between polls its connection can give up the thread.
 const APPENDS_IN_A_ROW_MAX: usize = 2000;
 const READ_ONLY: &str = "The topic is read-only (max.message.bytes=0): it follows a bucket, or is being restored. \
                          `chronik tier restore` without --follow makes it writable.";
-const MIRRORED: &str = "The topic is read-only: it mirrors another cluster. `chronik mirror forward`, `cutover` and `stop` \
-                        let producers write.";
-const MIRRORED_SCHEMAS: &str =
-    "The registry's topic is read-only while it mirrors another cluster. Write at the source.";
-const NO_REGISTRY: &str = "The topic validates records against their schemas, but this broker has no registry: set \
-                           chronik.registry.listener on every broker.";
 
 /// A partition waiting for its commit: its position in the response, and the wait.
 struct Awaited {
@@ -99,18 +92,26 @@ super::route!(ProduceRequest => start);
 
 fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    let topics = request
-        .topics
-        .iter()
-        .filter_map(|topic| Some(find(&context.image().state, &topic.topic).ok()?.name.clone()));
-    let Some(released) = context.shared.mirrors.hold(topics, timeout) else {
+    let name = |topic: &ProduceTopic| Some(find(&context.image().state, &topic.topic).ok()?.name.clone());
+    let hooks = context.shared.produce_hooks.iter();
+    let holds: Vec<_> =
+        hooks.filter_map(|hook| hook.hold(&mut request.topics.iter().filter_map(name), timeout)).collect();
+    if holds.is_empty() {
         return check_all(context, request, timeout);
-    };
+    }
     let context = context.clone();
     Started::Preparing(Box::pin(async move {
-        released.await;
+        join_all(holds).await;
         check_all(&context, request, timeout)
     }))
+}
+
+/// Returns the hooks that apply to a topic, each with its position among all.
+fn hooks_of<'a>(
+    context: &'a RequestContext,
+    topic: &'a TopicConfig,
+) -> impl Iterator<Item = (usize, &'a Arc<dyn ProduceHook>)> {
+    context.shared.produce_hooks.iter().enumerate().filter(|(_, hook)| hook.applies_to(topic))
 }
 
 fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duration) -> Started {
@@ -127,35 +128,34 @@ fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duratio
         transactional_id: transactional_id.as_ref(),
         may_be_zstd: header.version >= 7,
         compressed: Cell::new(0),
-        has_schemas: Cell::new(false),
+        has_hooks: Cell::new(false),
         now: context.cluster().env.now(),
     };
     let topics = check.all(request.topics);
-    let proceed = if check.has_schemas.get() { check_schemas } else { join_transaction };
+    let has_hooks = check.has_hooks.get();
+    let proceed = if has_hooks { check_deferred } else { join_transaction };
     let mut produce = Produce { acks: request.acks, timeout, transactional_id, topics };
     if !produce.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.stage.is_long()) {
         return proceed(context, produce);
     }
     let context = context.clone();
+    let sender = has_hooks.then(|| context.clone());
     let work = move |meter: &Meter<'_>| {
-        produce.stages().for_each(|(.., stage)| stage.finish(meter));
+        produce.stages().for_each(|(.., stage)| stage.finish(sender.as_ref(), meter));
         produce
     };
     Started::Preparing(Box::pin(async move { proceed(&context, context.compute(work).await) }))
 }
 
-/// Validates records against their schemas, for the topics that ask for it, then goes on to the transaction.
-fn check_schemas(context: &RequestContext, mut produce: Produce) -> Started {
+/// Awaits the checks that hooks defer, then goes on to the transaction.
+fn check_deferred(context: &RequestContext, mut produce: Produce) -> Started {
     let mut slow = Vec::new();
-    let mut budget = validate::INLINE_BYTES_MAX;
+    let mut budget = INLINE_BYTES_MAX;
     for (topic, partition, stage) in produce.stages() {
         let Stage::Valid(log, batch, _) = stage else { continue };
-        let Some(produced) = Produced::of(log, batch) else { continue };
-        match &context.shared.registry {
-            Some(registry) if registry.passes_quickly(&produced, &mut budget) => {}
-            Some(registry) => slow.push((topic, partition, Arc::clone(registry), produced)),
-            None if produced.validation.rejects => *stage = Stage::Refused(Failure::Policy(NO_REGISTRY)),
-            None => {}
+        for (_, hook) in hooks_of(context, &log.settings().topic) {
+            let deferred = Arc::clone(hook).defer_check(log, batch, &mut budget);
+            slow.extend(deferred.map(|check| (topic, partition, check)));
         }
     }
     if slow.is_empty() {
@@ -163,8 +163,8 @@ fn check_schemas(context: &RequestContext, mut produce: Produce) -> Started {
     }
     let context = context.clone();
     Started::Preparing(Box::pin(async move {
-        for (topic, partition, registry, produced) in slow {
-            if let Err(error) = registry.validate(&context, produced).await {
+        for (topic, partition, check) in slow {
+            if let Err(error) = check(&context).await {
                 produce.topics[topic].partitions[partition].stage = Stage::Refused(Failure::Batch(error));
             }
         }
@@ -279,8 +279,8 @@ struct Checked {
 struct CheckedPartition {
     index: PartitionIndex,
     sequence: Option<Sequence>,
-    /// Whether the batch goes to the source of a mirror.
-    is_forwarded: bool,
+    /// The position of the hook that forwards the batch, if one does.
+    forwarded_by: Option<usize>,
     stage: Stage,
 }
 
@@ -298,31 +298,33 @@ impl Stage {
         matches!(self, Stage::Long(..))
     }
 
+    /// Runs the last checks on a valid batch. `sender` is `None` if no hook applies.
     fn of(
         partition: Arc<Partition>,
-        batch: Result<Validated, BatchError>,
-        options: &ValidateOptions,
-    ) -> Stage {
-        let scheduled = |batch: Validated| {
-            chronik_schedule_service::check_origin(&batch)?;
-            // Only a topic with the leader's time can be a schedule, which spares the others a lock.
-            if options.timestamp_type == TimestampType::LogAppendTime {
-                chronik_schedule_service::check_records(&batch, &partition.settings().topic, options.now)?;
-            }
-            Ok(batch)
-        };
-        match batch.and_then(scheduled) {
-            Err(error) => Stage::Refused(Failure::Batch(error)),
-            Ok(batch) => Stage::Valid(partition, batch, None),
+        batch: Validated,
+        sender: Option<&RequestContext>,
+        now: Millis,
+    ) -> Result<Stage, BatchError> {
+        let header = batch.header();
+        if !header.has_producer() && RESERVED_EPOCHS.contains(&header.producer_epoch().0) {
+            return Err(BatchError::Header("it has a producer epoch that is reserved, and no producer id"));
         }
+        if let Some(sender) = sender {
+            for (_, hook) in hooks_of(sender, &partition.settings().topic) {
+                hook.check(sender, &partition, &batch, now)?;
+            }
+        }
+        Ok(Stage::Valid(partition, batch, None))
     }
 
-    fn finish(&mut self, meter: &Meter<'_>) {
+    fn finish(&mut self, sender: Option<&RequestContext>, meter: &Meter<'_>) {
         if let Stage::Long(partition, records, options) = self {
             *self = if meter.is_over() {
                 Stage::Refused(Failure::Code(ErrorCode::RequestTimedOut))
             } else {
-                Stage::of(Arc::clone(partition), validate(std::mem::take(records), options), options)
+                validate(std::mem::take(records), options)
+                    .and_then(|batch| Stage::of(Arc::clone(partition), batch, sender, options.now))
+                    .unwrap_or_else(|error| Stage::Refused(Failure::Batch(error)))
             };
         }
     }
@@ -335,11 +337,8 @@ const NO_RETRY: Offset = Offset(-2);
 /// Why a batch was not appended.
 enum Failure {
     Code(ErrorCode),
-    /// The topic's configuration forbids it, for this reason.
-    Policy(&'static str),
     Batch(BatchError),
-    /// It could not be forwarded to the source of a mirror.
-    Source(chronik_mirror_service::Refused),
+    Explained(Refused),
     Refused(Refusal),
 }
 
@@ -352,8 +351,8 @@ struct Check<'a> {
     may_be_zstd: bool,
     /// How many compressed batches the request has had so far.
     compressed: Cell<usize>,
-    /// Whether a topic of the request validates records against their schemas.
-    has_schemas: Cell<bool>,
+    /// Whether a hook applies to a topic of the request.
+    has_hooks: Cell<bool>,
     now: Millis,
 }
 
@@ -370,14 +369,14 @@ impl Check<'_> {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.index;
                 let sequence = partition.records.as_deref().and_then(Sequence::of);
-                let mut is_forwarded = false;
+                let mut forwarded_by = None;
                 let checked = found
                     .map_err(Failure::Code)
-                    .and_then(|found| self.check_partition(&image, found, partition, &mut is_forwarded));
+                    .and_then(|found| self.check_partition(&image, found, partition, &mut forwarded_by));
                 CheckedPartition {
                     index,
                     sequence,
-                    is_forwarded,
+                    forwarded_by,
                     stage: checked.unwrap_or_else(Stage::Refused),
                 }
             });
@@ -391,43 +390,37 @@ impl Check<'_> {
         image: &MetadataImage,
         topic: &Topic,
         wanted: ProducePartition,
-        is_forwarded: &mut bool,
+        forwarded_by: &mut Option<usize>,
     ) -> Result<Stage, Failure> {
         let partition =
             self.context.replicas().led_by_id(image, topic.id, wanted.index).map_err(Failure::Code)?;
         let records = wanted.records.unwrap_or_default();
-        let codec = Header::parse(&records).and_then(Header::codec);
-        if !self.may_be_zstd && codec == Ok(Codec::Zstd) {
+        let header = Header::parse(&records).ok();
+        let codec = header.and_then(|header| header.codec().ok());
+        if !self.may_be_zstd && codec == Some(Codec::Zstd) {
             return Err(Failure::Code(ErrorCode::UnsupportedCompressionType));
         }
         let settings = partition.settings();
-        match (settings.topic.writer, settings.topic.mirrored.as_ref().map(|mirrored| mirrored.state)) {
-            (Writer::Clients, _) => {}
-            (Writer::Restore, _) => return Err(Failure::Policy(READ_ONLY)),
-            // Only the source's registry may decide on schemas.
-            (Writer::Mirror, _) if self.context.cluster().internal_topic(&topic.name).is_some() => {
-                return Err(Failure::Policy(MIRRORED_SCHEMAS));
-            }
-            (_, Some(state)) if state.forwards() || state.holds() => {
-                if let Some(header) = Header::parse(&records).ok().filter(|header| header.is_transactional())
-                {
-                    if let Some(id) = self.transactional_id {
-                        let producer = Producer { id: header.producer_id(), epoch: header.producer_epoch() };
-                        self.context.shared.mirrors.interrupt_producer(id, producer);
-                    }
-                    return Err(Failure::Source(chronik_mirror_service::Refused::transactional()));
-                }
-                *is_forwarded = true;
-            }
-            (Writer::Mirror, _) => return Err(Failure::Policy(MIRRORED)),
+        if settings.topic.writer == Writer::Restore {
+            return Err(Failure::Explained(Refused::new(ErrorCode::PolicyViolation, READ_ONLY)));
         }
-        self.has_schemas.set(self.has_schemas.get() || settings.topic.validation.is_some());
-        // A delay counts from this time, so it is read from the clock by which the record is delivered.
-        let cluster = self.context.cluster();
-        let now =
-            if settings.topic.schedule.is_some() { cluster.clocks.now(&*cluster.env) } else { self.now };
-        let options = settings.validate_options(now);
-        if codec.is_ok_and(|codec| codec != Codec::None) {
+        let mut arrival = Arrival {
+            partition: &partition,
+            topic: &settings.topic,
+            header,
+            transactional_id: self.transactional_id,
+            now: self.now,
+        };
+        let mut sender = None;
+        for (position, hook) in hooks_of(self.context, &settings.topic) {
+            sender = Some(self.context);
+            self.has_hooks.set(true);
+            if hook.admit(&mut arrival).map_err(Failure::Explained)? == Route::Forward {
+                *forwarded_by = Some(position);
+            }
+        }
+        let options = settings.validate_options(arrival.now);
+        if codec.is_some_and(|codec| codec != Codec::None) {
             self.compressed.set(self.compressed.get() + 1);
             if self.compressed.get() > INLINE_COMPRESSED_MAX {
                 return Ok(Stage::Long(partition, records, options));
@@ -435,7 +428,7 @@ impl Check<'_> {
         }
         let batch = validate_if_quick(&records, &options).map_err(Failure::Batch)?;
         Ok(match batch {
-            Some(batch) => Stage::of(partition, Ok(batch), &options),
+            Some(batch) => Stage::of(partition, batch, sender, options.now).map_err(Failure::Batch)?,
             None => Stage::Long(partition, records, options),
         })
     }
@@ -448,7 +441,7 @@ fn append_all(context: &RequestContext, produce: Produce) -> Started {
         in_transaction: produce.transactional_id.is_some(),
         responses: Vec::with_capacity(produce.topics.len()),
         awaited: AllAwaited::new(),
-        forwarded: Vec::new(),
+        forwarded: BTreeMap::new(),
         topics: produce.topics.into_iter(),
         current: None,
     };
@@ -480,8 +473,8 @@ struct Appends {
     in_transaction: bool,
     responses: Vec<TopicProduceResponse>,
     awaited: AllAwaited,
-    /// The batches for the sources of mirrors.
-    forwarded: Vec<(Place, chronik_mirror_service::Batch)>,
+    /// By the position of the hook.
+    forwarded: BTreeMap<usize, Forwarded>,
     topics: std::vec::IntoIter<Checked>,
     /// The topic of the last response, and its partitions that are still to be appended to.
     current: Option<(TopicKey, smallvec::IntoIter<[CheckedPartition; 1]>)>,
@@ -502,21 +495,42 @@ impl Appends {
             if let Some((key, partitions)) = &mut self.current {
                 let topic = self.responses.len() - 1;
                 let answers = &mut self.responses[topic].partition_responses;
-                for CheckedPartition { index, sequence, is_forwarded, stage } in
+                for CheckedPartition { index, sequence, forwarded_by, stage } in
                     partitions.by_ref().take(left)
                 {
-                    let (answer, pending) = match sequence {
-                        Some(sequence) => append.in_order((key, index), sequence, stage, is_forwarded),
-                        None => append.one(index, stage, is_forwarded),
-                    };
                     let partition = answers.len();
-                    match pending {
-                        Some(Pending::Commit(wait)) => self.awaited.push(Awaited { topic, partition, wait }),
-                        Some(Pending::Return(batch)) => {
+                    let stage = append.in_order((key, index), sequence, stage);
+                    let appended = match (stage, forwarded_by) {
+                        (Stage::Valid(log, batch, _), Some(hook)) => {
                             let sequence = sequence.map(|sequence| (key.clone(), sequence));
-                            self.forwarded.push((Place { topic, partition, sequence }, *batch));
+                            let forwarded =
+                                self.forwarded.entry(hook).or_insert_with(|| Forwarded::new(context, hook));
+                            forwarded.add(Place { topic, partition, sequence }, &log, batch).map(|()| None)
                         }
-                        None => {}
+                        (stage, _) => append.place(stage).map(Some),
+                    };
+                    let mut answer = PartitionProduceResponse { index, ..Default::default() };
+                    match appended {
+                        Ok(Some(AppendOutcome { appended, committed, .. })) => {
+                            answer.base_offset = appended.first_offset;
+                            answer.log_append_time_ms = appended.log_append_time.0;
+                            answer.log_start_offset = appended.log_start_offset;
+                            if let Some(wait) = committed {
+                                self.awaited.push(Awaited { topic, partition, wait });
+                            }
+                        }
+                        Ok(None) => {}
+                        Err(failure) => {
+                            context.shared.metrics.batches_refused.inc();
+                            answer = Append::refused(answer, failure);
+                            if let Some(sequence) = sequence {
+                                context.client.refused_batches.lock().refused(
+                                    (key, index),
+                                    sequence,
+                                    answer.error_code,
+                                );
+                            }
+                        }
                     }
                     answers.push(answer);
                     left -= 1;
@@ -536,28 +550,31 @@ impl Appends {
     fn finish(&mut self, context: &RequestContext) -> Started {
         let response =
             ProduceResponse { responses: std::mem::take(&mut self.responses), ..Default::default() };
-        let (places, batches): (Vec<_>, Vec<_>) = std::mem::take(&mut self.forwarded).into_iter().unzip();
-        let mirrors = &context.shared.mirrors;
-        let forwarded =
-            (!batches.is_empty()).then(|| mirrors.forward(batches, context.client.number(), self.timeout));
+        let mut places = Vec::new();
+        let mut forwarded = Vec::new();
+        while let Some((_, one)) = self.forwarded.pop_first() {
+            places.extend(one.places);
+            forwarded.push(one.forwarder.send(context.client.number(), self.timeout));
+        }
         if self.acks == 0 {
             return Started::Done(silent(&response));
         }
-        if self.awaited.is_empty() && forwarded.is_none() {
+        if self.awaited.is_empty() && places.is_empty() {
             return Started::Done(with_leaders(context, response));
         }
         let deadline = context.cluster().env.sleep(self.timeout);
         let awaited = std::mem::take(&mut self.awaited);
         let context = context.clone();
-        let Some(forwarded) = forwarded else {
+        if places.is_empty() {
             return Started::Parked(Box::pin(commit(context, response, awaited, deadline)));
-        };
+        }
         Started::Parked(Box::pin(async move {
             let mut response = response;
-            for (Place { topic, partition, sequence }, outcome) in places.into_iter().zip(forwarded.await) {
+            let outcomes = join_all(forwarded).await.into_iter().flatten();
+            for (Place { topic, partition, sequence }, outcome) in places.into_iter().zip(outcomes) {
                 let answer = &mut response.responses[topic].partition_responses[partition];
                 *answer = outcome
-                    .unwrap_or_else(|refused| Append::refused(answer.clone(), Failure::Source(refused)));
+                    .unwrap_or_else(|refused| Append::refused(answer.clone(), Failure::Explained(refused)));
                 if let Some((key, sequence)) = sequence.filter(|_| !answer.error_code.is_none()) {
                     context.client.refused_batches.lock().refused(
                         (&key, answer.index),
@@ -571,11 +588,23 @@ impl Appends {
     }
 }
 
-/// What a batch's answer waits for.
-enum Pending {
-    Commit(Arc<Wait>),
-    /// Its return from the source of a mirror.
-    Return(Box<chronik_mirror_service::Batch>),
+/// The batches of a request that one hook forwards.
+struct Forwarded {
+    forwarder: Box<dyn Forwarder>,
+    places: Vec<Place>,
+}
+
+impl Forwarded {
+    fn new(context: &RequestContext, hook: usize) -> Forwarded {
+        let forwarder = Arc::clone(&context.shared.produce_hooks[hook]).forwarder();
+        Forwarded { forwarder: forwarder.expect("a hook that forwards has a forwarder"), places: Vec::new() }
+    }
+
+    fn add(&mut self, place: Place, partition: &Arc<Partition>, batch: Validated) -> Result<(), Failure> {
+        self.forwarder.add(partition, batch).map_err(Failure::Explained)?;
+        self.places.push(place);
+        Ok(())
+    }
 }
 
 struct Append<'a> {
@@ -587,56 +616,17 @@ struct Append<'a> {
 }
 
 impl Append<'_> {
-    /// Appends an idempotent batch, unless the one before it was refused and has not been sent again.
+    /// Refuses an idempotent batch if the one before it was refused and has not been sent again.
     fn in_order(
         &self,
         partition: (&TopicKey, PartitionIndex),
-        sequence: Sequence,
+        sequence: Option<Sequence>,
         stage: Stage,
-        is_forwarded: bool,
-    ) -> (PartitionProduceResponse, Option<Pending>) {
+    ) -> Stage {
         let batches = &self.context.client.refused_batches;
-        let stage = match (batches.lock().arrived(partition, sequence), stage) {
+        match (sequence.and_then(|sequence| batches.lock().arrived(partition, sequence)), stage) {
             (Some(code), Stage::Valid(..)) => Stage::Refused(Failure::Code(code)),
             (_, stage) => stage,
-        };
-        let (answer, wait) = self.one(partition.1, stage, is_forwarded);
-        if answer.error_code != ErrorCode::None {
-            batches.lock().refused(partition, sequence, answer.error_code);
-        }
-        (answer, wait)
-    }
-
-    fn one(
-        &self,
-        index: PartitionIndex,
-        stage: Stage,
-        is_forwarded: bool,
-    ) -> (PartitionProduceResponse, Option<Pending>) {
-        let answer = PartitionProduceResponse { index, ..Default::default() };
-        let placed = match stage {
-            Stage::Valid(partition, batch, _) if is_forwarded => {
-                match self.context.shared.mirrors.admit(&partition, batch) {
-                    Ok(batch) => return (answer, Some(Pending::Return(Box::new(batch)))),
-                    Err(refused) => Err(Failure::Source(refused)),
-                }
-            }
-            stage => self.place(stage),
-        };
-        match placed {
-            Ok(AppendOutcome { appended, committed, .. }) => {
-                let answer = PartitionProduceResponse {
-                    base_offset: appended.first_offset,
-                    log_append_time_ms: appended.log_append_time.0,
-                    log_start_offset: appended.log_start_offset,
-                    ..answer
-                };
-                (answer, committed.map(Pending::Commit))
-            }
-            Err(failure) => {
-                self.context.shared.metrics.batches_refused.inc();
-                (Self::refused(answer, failure), None)
-            }
         }
     }
 
@@ -661,8 +651,7 @@ impl Append<'_> {
     fn refused(mut answer: PartitionProduceResponse, failure: Failure) -> PartitionProduceResponse {
         (answer.error_code, answer.error_message) = match failure {
             Failure::Code(code) => (code, None),
-            Failure::Source(refused) => (refused.code, refused.message),
-            Failure::Policy(reason) => (ErrorCode::PolicyViolation, Some(reason.into())),
+            Failure::Explained(refused) => (refused.code, refused.message),
             Failure::Batch(error) => {
                 let records = error.record_errors().iter().map(|record| BatchIndexAndErrorMessage {
                     batch_index: record.batch_index,

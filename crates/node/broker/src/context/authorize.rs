@@ -95,6 +95,13 @@ impl RequestContext {
         self.decide(rules, Action { operation, resource, name }).is_allowed
     }
 
+    /// Whether an ACL denies the client an operation on a topic, as opposed to none allowing it.
+    pub(super) fn has_deny_acl(&self, operation: Operation, name: &str) -> bool {
+        let Some(rules) = &self.cluster().options.authorizer else { return false };
+        let verdict = self.decide(rules, Action { operation, resource: ResourceType::Topic, name });
+        !verdict.is_allowed && matches!(verdict.because, Reason::Entry(_))
+    }
+
     /// Authorizes an operation on a resource, and logs and audits a denial.
     ///
     /// Errors: the resource type's code, such as `TOPIC_AUTHORIZATION_FAILED`.

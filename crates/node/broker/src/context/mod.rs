@@ -8,6 +8,7 @@ pub(crate) mod heavy;
 pub(crate) mod quota_usage;
 mod quotas;
 pub(crate) mod registry;
+mod sender;
 pub(crate) mod shared;
 pub(crate) mod throttle;
 

@@ -9,11 +9,10 @@ use chronik_broker_core::calls::Handlers;
 use chronik_calls::WriteRegistry;
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_registry::api::{Access, Right};
-use chronik_registry_service::{Compute, HeavyWork, Registry, Requester};
+use chronik_registry_service::{Registry, Requester};
 use chronik_runtime::owner::Party;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::ApiKey;
-use futures_util::future::BoxFuture;
 
 use super::RequestContext;
 
@@ -73,11 +72,5 @@ impl Requester for RequestContext {
         producer.charge_bytes(bytes);
         self.throttle.throttle_for(producer.throttle.duration().min(wait_max));
         Ok(())
-    }
-}
-
-impl Compute for RequestContext {
-    fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()> {
-        Box::pin(self.compute(work))
     }
 }

@@ -7,6 +7,7 @@ use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::failure_detector::liveness_probe::LivenessProbes;
 use chronik_broker_core::limits::unsent::Unsent;
+use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::replicas::Replicas;
 use chronik_registry_service::Registry;
 use chronik_runtime::line_limit::LineLimit;
@@ -26,6 +27,7 @@ pub(crate) struct Shared {
     pub(crate) shares: Arc<Shares>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) liveness_probes: Arc<LivenessProbes>,
+    pub(crate) produce_hooks: Vec<Arc<dyn ProduceHook>>,
     pub(crate) logins: Logins,
     pub(crate) in_flight: InFlight,
     pub(crate) unsent: Unsent,

@@ -24,6 +24,7 @@ use chronik_broker_core::supervisor::Supervisor;
 use chronik_broker_core::{BrokerCore, NodeOptions, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::{BrokerConfig, NodeConfig};
+use chronik_registry_service::validate::NoRegistry;
 use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Metrics, Page};
@@ -85,6 +86,8 @@ impl Node {
         let Services { all, shares, registry, handlers, mirrors, tables } = Services::new(&core);
         let metrics = Arc::clone(&core.replicas.metrics);
         let bytes_max = core.cluster.config().network.queued_request_bytes_max;
+        let hooks = all.iter().cloned().filter_map(|service| service.produce_hook());
+        let produce_hooks = hooks.chain(registry.is_none().then(|| Arc::new(NoRegistry) as _)).collect();
         let shared = Arc::new(Shared {
             cluster: Arc::clone(&core.cluster),
             replicas: Arc::clone(&core.replicas),
@@ -97,6 +100,7 @@ impl Node {
             liveness_probes: LivenessProbes::new(&core.cluster),
             telemetry: Telemetry::new(&core.cluster, &metrics),
             metrics: Arc::clone(&metrics),
+            produce_hooks,
             logins: Logins::default(),
             in_flight: InFlight::new(bytes_max.map_or(IN_FLIGHT_BYTES_MAX, |max| max as usize)),
             unsent: Unsent::new(open_files_max),

@@ -35,7 +35,11 @@ struct World {
 
 impl World {
     fn new() -> World {
-        let mut world = World::start(MemoryDisk::new(1), TopicId::ZERO);
+        World::with(&[])
+    }
+
+    fn with(settings: &[(&str, &str)]) -> World {
+        let mut world = World::start(MemoryDisk::new(1), TopicId::ZERO, settings);
         world.topic = world.client.call(7, &create_request("t", &[])).topics[0].topic_id;
         world.client.call(6, &share_state::find(&format!("g:{}:0", world.topic)));
         world.set(GROUP, "errors.deadletterqueue.topic.name", QUEUE.1);
@@ -44,12 +48,12 @@ impl World {
         world
     }
 
-    fn start(disk: MemoryDisk, topic: TopicId) -> World {
+    fn start(disk: MemoryDisk, topic: TopicId, more: &[(&str, &str)]) -> World {
         let settings = [
             ("share.coordinator.state.topic.num.partitions", "1"),
             ("transaction.partition.verification.enable", "false"),
         ];
-        let (node, env) = node_and_tasks(&disk, &settings);
+        let (node, env) = node_and_tasks(&disk, &[&settings, more].concat());
         let client = Client::with_tasks(&node, Listener::Broker, &env);
         env.run_spawned();
         World { node, env, disk, client, topic }
@@ -61,7 +65,7 @@ impl World {
         drop((node, client));
         env.end_spawned();
         disk.crash();
-        World::start(disk, topic)
+        World::start(disk, topic, &[])
     }
 
     fn try_set(&mut self, resource: (i8, &str), key: &str, value: &str) -> ErrorCode {
@@ -261,4 +265,24 @@ fn markers_and_hidden_records_that_another_leader_left_archiving_get_no_letter()
     world.fetch();
     assert_eq!(world.letters(), ["2=committed"]);
     assert_eq!(world.status(), (4, String::new()));
+}
+
+#[test]
+fn letters_wait_while_their_owner_lacks_a_right() {
+    use crate::rights::{ALL, AUTHORIZER, OTHER, allow};
+    for guarded in [(2, "t"), QUEUE] {
+        let mut world = World::with(&AUTHORIZER);
+        create(&mut world.client, QUEUE.1, &[(ENABLE, "true")]);
+        let take_over = requests::set_config(GROUP, "errors.deadletterqueue.topic.name", QUEUE.1);
+        Client::at(&world.node, Listener::Broker, OTHER).call(1, &take_over);
+        // A topic's first ACL shuts all others out.
+        allow(&mut world.client, "127.0.0.1", guarded, ALL);
+        produce(&mut world.client, "t", batch(&["secret"])).unwrap();
+        world.reject(0, 0);
+        assert!(world.letters().is_empty());
+        assert_eq!(world.status(), (0, "owner_not_authorized 1".to_owned()));
+        allow(&mut world.client, "10.0.0.2", guarded, ALL);
+        world.settle();
+        assert_eq!(world.letters(), ["0=secret"]);
+    }
 }

@@ -14,9 +14,13 @@ use chronik_wire::messages::*;
 
 const CLUSTER: i8 = 4;
 const TOPIC: i8 = 2;
-const ALL: i8 = 2;
+pub const ALL: i8 = 2;
 const READ: i8 = 3;
-const OTHER: [u8; 4] = [10, 0, 0, 2];
+pub const AUTHORIZER: [(&str, &str); 2] = [
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ("allow.everyone.if.no.acl.found", "true"),
+];
+pub const OTHER: [u8; 4] = [10, 0, 0, 2];
 
 /// Creates an ACL that allows `operation` on `resource` for all users from `host`.
 pub fn allow(client: &mut Client, host: &str, resource: (i8, &str), operation: i8) {
@@ -39,9 +43,7 @@ fn try_allow(client: &mut Client, host: &str, (kind, name): (i8, &str), operatio
 
 /// Starts a node with the topic `t`. Only 127.0.0.1 has ACLs, which allow everything on the cluster and on all topics.
 fn guarded() -> (Arc<Node>, Client) {
-    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let set = [("authorizer.class.name", authorizer), ("allow.everyone.if.no.acl.found", "true")];
-    let node = node(&MemoryDisk::new(1), &set);
+    let node = node(&MemoryDisk::new(1), &AUTHORIZER);
     let mut admin = Client::new(&node, Listener::Broker);
     allow(&mut admin, "127.0.0.1", (CLUSTER, "kafka-cluster"), ALL);
     allow(&mut admin, "127.0.0.1", (TOPIC, "*"), ALL);
@@ -130,6 +132,36 @@ fn whoever_sends_dead_letters_to_a_topic_needs_to_write_it() {
     assert_eq!(set(&mut other, "topic.name", "dlq.alice"), ErrorCode::None, "nothing changes");
     assert_eq!(set(&mut other, "copy.record.enable", "true"), ErrorCode::TopicAuthorizationFailed);
     assert_eq!(set(&mut other, "topic.name", ""), ErrorCode::None);
+}
+
+#[test]
+fn the_owner_of_a_setting_is_neither_shown_nor_set() {
+    const KEY: &str = "chronik.grant.schedule";
+    let (_node, mut admin) = guarded();
+    let created = admin.call(7, &create_request("later", &[("chronik.schedule.target", "t")]));
+    assert_eq!(created.topics[0].error_code, ErrorCode::None);
+    assert!(!format!("{created:?}").contains(KEY));
+    let forged = admin.call(7, &create_request("forged", &[(KEY, "1;true;::1;User:root;")]));
+    assert_eq!(forged.topics[0].error_code, ErrorCode::InvalidConfig);
+    let mut removal = crate::support::requests::set_config((TOPIC, "later"), KEY, "");
+    removal.resources[0].configs[0].config_operation = 1;
+    assert_eq!(admin.call(1, &removal).responses[0].error_code, ErrorCode::InvalidConfig);
+}
+
+#[test]
+fn a_produce_in_an_envelope_needs_the_rights_of_the_client_and_of_the_broker() {
+    let (node, mut admin) = guarded();
+    allow(&mut admin, "10.0.0.2", (CLUSTER, "kafka-cluster"), ALL);
+    let local = [127, 0, 0, 1];
+    for (broker, client, value) in [(local, OTHER, "a"), (OTHER, local, "b"), (local, local, "c")] {
+        let envelope = EnvelopeRequest {
+            request_data: crate::support::encode(9, &produce_request("t", -1, batch(&[value]))),
+            client_host_address: client.to_vec().into(),
+            request_principal: Some(chronik_security::Principal::anonymous().write()),
+        };
+        Client::at(&node, Listener::Broker, broker).call(0, &envelope);
+    }
+    assert_eq!(fetch(&mut admin, "t", 0), Ok(vec!["c".to_owned()]));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! batch. Its records have the header [`STATE`], by which consumers can tell them. To Kafka it is a batch like any other.
 
 use bytes::Bytes;
+use chronik_broker_core::produce::RESERVED_EPOCHS;
 use chronik_calls::headers::STATE;
 use chronik_client::fetch::Fetched;
 use chronik_records::batch::{
@@ -102,6 +103,7 @@ impl Kind {
         values: &[&[u8]],
         now: Millis,
     ) -> Validated {
+        assert!(RESERVED_EPOCHS.contains(&(self as i16)), "no client can forge the batch");
         let builder = BatchBuilder::new(compression).log_append_time(now);
         let mut builder = builder.producer(ProducerId(-1), ProducerEpoch(self as i16), -1);
         let headers = &[(STATE.as_bytes(), Some(self.name()))];

@@ -26,7 +26,7 @@ use chronik_calls::schedule::{NEVER, Pending, SHOWN_BYTES_MAX, Select};
 use chronik_types::{Millis, Offset};
 
 use self::entry::{Entry, NameHash};
-pub(crate) use self::log::{Fault, Kind, Log};
+pub(crate) use self::log::{Fault, Log};
 use self::merge::{Buffer, Merge};
 pub(crate) use self::outbox::{Outbox, Outcome, Round};
 use self::table::{Named, Table};

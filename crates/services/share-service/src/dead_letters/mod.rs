@@ -19,11 +19,12 @@ use std::time::Duration;
 
 use chronik_broker_core::SchemaValidator;
 use chronik_broker_core::replicas::Replicas;
-use chronik_config::ShareGroupConfig;
+use chronik_config::{GrantKind, ShareGroupConfig};
 use chronik_replica::partition::Partition;
 use chronik_replica::share::DeadRange;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::owner::Owner;
+use chronik_types::acl::Operation;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset};
 use tokio::sync::Semaphore;
@@ -141,6 +142,13 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
     async fn round(&mut self, group: &ShareGroupConfig, topic: &Name) -> Result<(), Obstacle> {
         let replicas = self.replicas;
         let env = &*self.replicas.cluster.env;
+        let authorize = |operation, topic| {
+            replicas.cluster.authorize_owner(GrantKind::DeadLetters, &self.key.group, operation, topic)
+        };
+        authorize(Operation::Write, topic)?;
+        if group.dead_letter_copies {
+            authorize(Operation::Read, &self.source.name.topic)?;
+        }
         let destination = Destination::find_or_create(&replicas.cluster, topic, self.key.partition).await?;
         let ranges = Vec::from(self.left.clone());
         let offsets = ranges[0].first..=ranges[ranges.len() - 1].last;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_broker_core::grants::GrantError;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::share_state::{Blockage, ShareStateMetrics};
 use chronik_types::{ErrorCode, Offset, TopicPartition};
@@ -32,6 +33,8 @@ pub(super) enum Obstacle {
     Unavailable(ErrorCode),
     #[error("this broker may not write to the topic: give the brokers' principal Write on it")]
     NotAuthorized,
+    #[error(transparent)]
+    Owner(#[from] GrantError),
     #[error("the topic's leader answers {0}: check the topic's settings")]
     Refused(ErrorCode),
     #[error(
@@ -65,6 +68,7 @@ impl Obstacle {
             Obstacle::NotEnoughReplicas => "not_enough_replicas",
             Obstacle::Unavailable(_) => "unavailable",
             Obstacle::NotAuthorized => "not_authorized",
+            Obstacle::Owner(_) => "owner_not_authorized",
             Obstacle::Refused(_) => "refused",
             Obstacle::Unreadable { .. } => "unreadable",
         }

@@ -53,7 +53,9 @@ pub(super) fn schemas_topic<'a>(cluster: &Cluster, image: &'a MetadataImage) -> 
 }
 
 fn texts(overrides: &OrdMap<Name, Name>) -> BTreeMap<String, String> {
-    overrides.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
+    // Whoever restores a setting becomes its owner.
+    let settings = overrides.iter().filter(|(key, _)| !chronik_config::Grant::is_key(key));
+    settings.map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
 fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {

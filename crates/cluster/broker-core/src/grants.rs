@@ -1,0 +1,56 @@
+//! Checks that the owner of a setting still has the rights that the brokers use for it.
+//!
+//! A service asks before each piece of work, so a change of the ACLs takes effect with the next one. A setting has no
+//! owner if it was made without an authorizer, by Kafka's controller or by a mirror, and then nothing is checked.
+
+use chronik_config::{Grant, GrantKind};
+use chronik_metadata::cluster::{ConfigResource, ResourceKind};
+use chronik_security::Principal;
+use chronik_security::acl::{self, Action, Requester};
+use chronik_types::Name;
+use chronik_types::acl::{Operation, ResourceType};
+
+use crate::cluster::Cluster;
+
+/// Why work in an owner's name has to wait.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GrantError {
+    #[error(
+        "{owner}, who set {setting}, lacks {operation:?} on {topic}; allow that, or set it again as a user who has it"
+    )]
+    Denied { owner: Name, setting: &'static str, operation: Operation, topic: Name },
+    #[error("a newer release has stored who set {setting}; set it again")]
+    UnknownFormat { setting: &'static str },
+}
+
+impl Cluster {
+    /// Authorizes an operation on `topic` for the owner of a setting of `resource`, which names a topic or a group.
+    ///
+    /// # Errors
+    /// The owner lacks the right, or is stored in an unknown format.
+    pub fn authorize_owner(
+        &self,
+        kind: GrantKind,
+        resource: &str,
+        operation: Operation,
+        topic: &str,
+    ) -> Result<(), GrantError> {
+        let Some(rules) = &self.options.authorizer else { return Ok(()) };
+        let image = self.image();
+        let of = if kind == GrantKind::DeadLetters { ResourceKind::Group } else { ResourceKind::Topic };
+        let settings = image.state.config(&ConfigResource::new(of, resource));
+        let Some(stored) = settings.and_then(|settings| settings.get(kind.key())) else { return Ok(()) };
+        let setting = kind.setting();
+        let grant = Grant::parse(stored).ok_or(GrantError::UnknownFormat { setting })?;
+        let (principal_type, name) = Principal::parts(grant.principal);
+        let principal = Principal { kind: principal_type.into(), ..Principal::user(name) };
+        let owner = Requester { principal: &principal, address: grant.address };
+        let action = Action { operation, resource: ResourceType::Topic, name: topic };
+        let verdict = acl::authorize(rules, &image.state, owner, action);
+        let has_deny_acl = matches!(verdict.because, acl::Reason::Entry(_));
+        if verdict.is_allowed || operation == Operation::Read && !grant.needs_read && !has_deny_acl {
+            return Ok(());
+        }
+        Err(GrantError::Denied { owner: grant.principal.into(), setting, operation, topic: topic.into() })
+    }
+}

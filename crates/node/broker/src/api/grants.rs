@@ -1,0 +1,63 @@
+//! Records the owner of each setting that has the brokers copy records: the client that last set it.
+
+use chronik_config::{Grant, GrantKind};
+use chronik_metadata::cluster::{CommandError, ConfigResource, ResourceKind};
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, Name};
+use chronik_wire::ApiKey;
+
+use super::configs::COPIES;
+use crate::context::RequestContext;
+
+/// Returns the grants to store with an authorized change of a resource's settings. In `changes` and in the result, a
+/// key without a value is removed.
+///
+/// Errors: `INVALID_CONFIG` if the client names a grant itself.
+pub(super) fn of_change<'a>(
+    context: &RequestContext,
+    kind: i8,
+    name: &str,
+    changes: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
+) -> Result<Vec<(Name, Option<Name>)>, CommandError> {
+    if let Some((key, _)) = changes.clone().find(|(key, _)| Grant::is_key(key)) {
+        return Err(CommandError::new(
+            ErrorCode::InvalidConfig,
+            format!("Only the controller changes {key}."),
+        ));
+    }
+    let image = context.image();
+    let kind = ResourceKind::from_code(kind);
+    let stored = |key: &str| image.state.config(&ConfigResource::new(kind, name))?.get(key);
+    let new_value = |key: &str| {
+        let named = changes.clone().filter(|(named, _)| *named == key);
+        named.last().map(|(_, value)| value.unwrap_or_default().trim())
+    };
+    let of_client = || {
+        let is_recorded = context.cluster().options.authorizer.is_some();
+        let needs_read = context.header.api != ApiKey::CreateTopics
+            || context.may(Operation::Read, ResourceType::Topic, name);
+        let grant = Grant { principal: &context.principal.to_string(), address: context.address, needs_read };
+        is_recorded.then(|| Name::from(grant.to_string()))
+    };
+    let mut grants = Vec::new();
+    if kind == ResourceKind::Topic {
+        for (grant, off) in [(GrantKind::Schedule, ""), (GrantKind::Table, "off")] {
+            if let Some(value) = new_value(grant.setting()) {
+                grants.push((grant.key().into(), of_client().filter(|_| !value.is_empty() && value != off)));
+            }
+        }
+    } else if kind == ResourceKind::Group {
+        let grant = GrantKind::DeadLetters;
+        let copies = new_value(COPIES).is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let current = stored(grant.setting()).filter(|_| copies).map(|topic| topic.trim());
+        let owner = match new_value(grant.setting()).or(current) {
+            None => return Ok(grants),
+            Some("") => None,
+            Some(topic) if context.may(Operation::Write, ResourceType::Topic, topic) => of_client(),
+            // Without Write, a client may only repeat what is set.
+            Some(_) => stored(grant.key()).cloned(),
+        };
+        grants.push((grant.key().into(), owner));
+    }
+    Ok(grants)
+}
