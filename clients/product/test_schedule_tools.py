@@ -148,7 +148,7 @@ def test_a_schedule_stops_with_the_rights_of_its_owner(run, as_alice):
     assert_contains(as_alice("produce owned.later --delay 0s", stdin="new\n", expect="failure"), "lacks Write")
     run("schedule cancel owned.later --id late")
     await_counts(run, "owned.later", pending=1)
-    assert run("consume owned") == ""
+    assert_contains(run("consume owned"), "no records")
 
     run("topic alter owned.later --set chronik.schedule.target=owned")
     await_counts(run, "owned.later", pending=0, problems=[])
