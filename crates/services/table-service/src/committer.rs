@@ -1,13 +1,11 @@
 //! The task of one table, for one epoch of the leader of its partition of `__tables`.
 //!
-//! It makes every commit to the table, one after the other. A commit's files are durable before its catalog hears of
-//! it, and its rows and its next offsets are one change. After any failure the table is loaded again, and all work
-//! since its last commit is done again: nothing is ever committed twice, because nothing is ever retried.
+//! It performs the actions of [`chronik_table::committer::Machine`], and so makes every commit to the table. A commit's
+//! files are durable before the catalog is told, and its rows and next offsets are one atomic change. After any failure
+//! the table is loaded again. No commit is retried, so none can be applied twice.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use chronik_broker_core::supervisor::{Context, Run, Task};
 use chronik_calls::table::Totals;
@@ -15,87 +13,45 @@ use chronik_config::{GrantKind, TableConfig, TableMode, Writer};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
+use chronik_table::committer::{Action, Catalog, Event, Input, Job, JobResult, Machine, Partitions};
+use chronik_table::maintenance::Plan;
 use chronik_table::manifest::{Content, Manifest};
 use chronik_table::metadata::Update;
 use chronik_table::progress::Progress;
 use chronik_table::table::{Change, Table};
 use chronik_table::{maintenance, names};
 use chronik_types::acl::Operation::Read;
-use chronik_types::{LeaderEpoch, Millis, PartitionIndex};
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use crate::ingest::Ingest;
 use crate::output::Output;
 use crate::outside::Client;
 use crate::status::{Handle, Round};
 use crate::upsert::{KeyCache, Upsert};
-use crate::{Entry, Failure, Tables, config_of};
-
-/// After so many commits without an expiry there is a sweep even so, for the old files of metadata.
-const SWEEP_COMMITS: u64 = 200;
-/// What failed attempts may leave in an outside catalog, where it takes a snapshot to delete it.
-const LEFT_FILES_MAX: usize = 100;
-const LEFT_BYTES_MAX: u64 = 256 << 20;
-const JOB_BACKOFF: Backoff = Backoff::from_millis(500, 600_000);
-/// The bounds of the time between two looks at what has expired.
-const TICK_MIN: Duration = Duration::from_millis(250);
-const TICK_MAX: Duration = Duration::from_mins(10);
+use crate::{CatalogError, Entry, Failure, Tables, config_of};
 
 struct Committer<'a> {
     tables: &'a Arc<Tables>,
     handle: &'a Arc<Handle>,
+    tasks: &'a Arc<Tasks>,
+    machine: Machine,
+    partitions: Partitions,
     entry: Entry,
     table: Arc<Table>,
     progress: Progress,
     cache: KeyCache,
-    /// Whether no commit of an earlier committer can still succeed. An outside catalog may take one until it has a
-    /// snapshot of this one, and the files of a merge are named for an earlier version than the merge gets.
-    is_decided: bool,
-    /// By partition: the leader epoch in which its log was last seen to have the table's position.
-    checked: Vec<LeaderEpoch>,
-    /// The partition with which the next round begins.
-    first: PartitionIndex,
-    /// The elapsed time at which the last round began; `None` if the next is due at once.
-    last_round: Option<Duration>,
-    jobs: Jobs,
+    job: Option<RunningJob>,
+    /// The round of the current pass. It is reported when the whole pass has succeeded.
+    round: Option<Round>,
 }
 
-/// The job of a table. Dropping this cancels it.
-struct Jobs {
+/// A background job. Dropping this cancels it.
+struct RunningJob {
     tasks: Arc<Tasks>,
-    running: Option<Outcome>,
-    /// That job, or else the last.
-    last: Job,
-    /// The versions from which on a sweep is due, ascending.
-    sweeps: VecDeque<u64>,
-    /// The kinds whose last job has failed, each with the elapsed time before which no other begins.
-    failing: BTreeMap<Job, (Backoff, Duration)>,
+    result: oneshot::Receiver<Result<JobResult, Failure>>,
 }
 
-type Outcome = Arc<Mutex<Option<Result<Done, Failure>>>>;
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Job {
-    Merge,
-    Sweep,
-    Verify,
-}
-
-enum Done {
-    Merged(Change),
-    /// Up to this version.
-    Swept(u64),
-    Verified,
-}
-
-impl Jobs {
-    fn is_merging(&self) -> bool {
-        self.running.is_some() && self.last == Job::Merge
-    }
-}
-
-impl Drop for Jobs {
+impl Drop for RunningJob {
     fn drop(&mut self) {
         self.tasks.cancel();
     }
@@ -165,128 +121,118 @@ impl<'a> Committer<'a> {
     async fn load(
         tables: &'a Arc<Tables>,
         handle: &'a Arc<Handle>,
-        tasks: &Arc<Tasks>,
+        tasks: &'a Arc<Tasks>,
         mut entry: Entry,
     ) -> Result<Committer<'a>, Failure> {
         let table = tables.open(&mut entry).await?;
-        let malformed = || {
-            Failure(
-                "the table's properties that begin with chronik. are malformed: undo that in the catalog"
-                    .to_owned(),
-            )
-        };
-        let progress = Progress::of(&table.metadata.properties).ok_or_else(malformed)?;
-        // What an earlier committer has left is garbage now, or once the next commit is decided.
-        let sweeps = VecDeque::from([table.version(), table.version() + 1]);
-        let jobs =
-            Jobs { tasks: tasks.child(), running: None, last: Job::Sweep, sweeps, failing: BTreeMap::new() };
+        let catalog = if entry.outside.is_some() { Catalog::Outside } else { Catalog::BuiltIn };
         let mut committer = Committer {
             tables,
             handle,
-            is_decided: entry.outside.is_none(),
+            tasks,
+            machine: Machine::new(&table, catalog),
+            partitions: Partitions::default(),
             entry,
+            progress: Progress::of(&table.metadata.properties).ok_or(chronik_table::Error::Properties)?,
             table: Arc::new(table),
-            progress,
             cache: KeyCache::new(tables),
-            checked: Vec::new(),
-            first: PartitionIndex(0),
-            last_round: None,
-            jobs,
+            job: None,
+            round: None,
         };
         committer.record().await?;
         Ok(committer)
     }
 
     async fn run(mut self) -> Result<Infallible, Failure> {
-        let env = self.tables.env();
-        self.clear_up().await?;
+        let tables = self.tables;
+        let mut event = Event::Done;
+        let mut woken = self.handle.woken.next();
         loop {
-            let woken = self.handle.woken.next();
-            self.finish_job().await?;
-            let config = config_of(&self.tables.cluster.image().state, self.handle.topic_id);
-            let mut wait = Duration::from_millis(config.snapshot_retention_ms / 4).clamp(TICK_MIN, TICK_MAX);
-            // A merge of an upsert table could not be committed after a round had deleted more of its rows.
-            let is_held = self.table.mode == TableMode::Upsert && self.jobs.is_merging();
-            let mut round = None;
-            match self.tables.active_config(self.handle) {
-                Some(_) if is_held => {}
-                Some(config) => {
-                    let interval = Duration::from_millis(config.interval_ms);
-                    let due = |last: Option<Duration>| {
-                        last.map_or(Duration::ZERO, |last| last.saturating_add(interval))
-                    };
-                    if due(self.last_round) <= env.elapsed() {
-                        round = Some(self.round(&config).await?);
-                    }
-                    wait = wait.min(due(self.last_round).saturating_sub(env.elapsed()));
+            let active = tables.active_config(self.handle);
+            let is_active = active.is_some();
+            let config =
+                active.unwrap_or_else(|| config_of(&tables.cluster.image().state, self.handle.topic_id));
+            let input = Input {
+                table: &self.table,
+                config: &config,
+                is_active,
+                wants_verification: self.handle.state.lock().wants_verdict,
+                elapsed: tables.env().elapsed(),
+                now: tables.cluster.clocks.now(tables.env()),
+            };
+            match self.machine.step(std::mem::replace(&mut event, Event::Done), &input) {
+                Action::ListUncommitted => event = self.list_uncommitted().await,
+                Action::SkipVersion => {
+                    self.publish(vec![self.table.next_version()], self.table.manifests.clone()).await?;
                 }
-                None => {
-                    self.cache.retain(None);
-                    round = Some(Round { began: env.elapsed(), is_complete: true, problem: None });
+                Action::Sweep => {
+                    event = tables
+                        .sweep(&self.table, &self.entry)
+                        .await
+                        .map_or(Event::SweepFailed, |()| Event::Done);
+                }
+                Action::Ingest => {
+                    let round = self.round(&config).await?;
+                    event = Event::Ingested { is_complete: self.round.insert(round).is_complete };
+                }
+                Action::Plan => event = Event::Planned(self.plan(config).await),
+                Action::Commit(change) => self.commit(change, None).await?,
+                Action::CheckUnchanged => self.check_unchanged().await?,
+                Action::Expire(snapshots) => self.expire(snapshots).await?,
+                Action::Start(job) => self.start(job),
+                Action::Wait(timeout) => {
+                    self.report_pass(is_active);
+                    let timer = unless(woken.over(), tables.env().sleep(timeout));
+                    event = unless(self.job_result(), timer).await.map_or(Event::Done, Event::JobEnded);
+                    woken = self.handle.woken.next();
                 }
             }
-            self.maintain(&config).await?;
-            // Only now, so that a commit of the maintenance that keeps failing counts as one failure after another.
-            if !self.jobs.is_merging() {
-                self.handle.monitor.note_progress();
-            }
-            if let Some(round) = round {
-                self.handle.note_round(round);
-            }
-            for pause in
-                self.jobs.failing.values().filter_map(|(_, resumes)| resumes.checked_sub(env.elapsed()))
-            {
-                wait = wait.min(pause.max(TICK_MIN));
-            }
-            unless(woken.over(), env.sleep(wait)).await;
         }
     }
 
-    /// Deletes the files of attempts that have failed. They count as garbage only once their version is decided, so a
-    /// table that fails again and again would fill the store. No round and no job may be running.
-    async fn clear_up(&mut self) -> Result<(), Failure> {
-        let tables = self.tables;
-        let mut left = tables.files.list(&self.table.metadata.location).await.unwrap_or_default();
-        left.retain(|object| names::version(&object.key) > Some(self.table.version()));
-        let bytes: u64 = left.iter().map(|object| object.size_bytes).sum();
-        if self.entry.outside.is_none() && !left.is_empty() {
-            self.publish(vec![self.table.next_version()], self.table.manifests.clone()).await?;
-        } else if left.len() >= LEFT_FILES_MAX || bytes >= LEFT_BYTES_MAX {
-            self.commit(Change::default(), None).await?;
-            let config = config_of(&tables.cluster.image().state, self.handle.topic_id);
-            self.expire(&config, tables.cluster.clocks.now(tables.env())).await?;
-        } else {
-            return Ok(());
+    fn report_pass(&mut self, is_active: bool) {
+        if !is_active {
+            self.cache.retain(None);
+            self.round = Some(Round { began: self.tables.env().elapsed(), is_complete: true, problem: None });
         }
-        // A store that refuses deletions must not stop the table. The next sweep reports it.
-        if self.tables.sweep(&self.table, &self.entry).await.is_err() {
-            self.jobs.sweeps.push_front(0);
+        // A pass with an uncommitted merge is no success yet, or a commit that always fails would reset the backoff.
+        if !self.machine.is_merging() {
+            self.handle.monitor.note_progress();
         }
-        Ok(())
+        if let Some(round) = self.round.take() {
+            self.handle.note_round(round);
+        }
+    }
+
+    /// A listing that fails counts as empty: it must not stop the table, and the next sweep reports it.
+    async fn list_uncommitted(&self) -> Event {
+        let mut objects = self.tables.files.list(&self.table.metadata.location).await.unwrap_or_default();
+        objects.retain(|object| names::version(&object.key) > Some(self.table.version()));
+        Event::Uncommitted {
+            files: objects.len(),
+            bytes: objects.iter().map(|object| object.size_bytes).sum(),
+        }
     }
 
     /// Fails if the table must not get rows.
-    fn check_allowed(&self, config: &TableConfig) -> Result<(), String> {
+    fn check_writable(&self, config: &TableConfig) -> Result<(), Failure> {
         let cluster = &self.tables.cluster;
         let is_encrypted = cluster.options.tier.as_ref().is_some_and(|tier| tier.layout.encryption.is_some());
         if is_encrypted && !cluster.config.load().tables.allows_unencrypted {
-            return Err("remote segments are encrypted, but tables cannot be; chronik.tables.unencrypted.enable=true allows that".to_owned());
+            return Err(Failure::Unencrypted);
         }
         if config.mode != Some(self.table.mode) {
-            return Err(format!(
-                "the topic still has its {} table; `chronik table drop` lets a new one begin",
-                self.table.mode.name()
-            ));
+            return Err(Failure::OtherMode(self.table.mode));
         }
         // The built-in catalog authorizes each reader. An outside one shows the records in the owner's name.
         if self.entry.outside.is_some() {
             let topic = &self.handle.topic;
             let authorized = self.tables.cluster.authorize_owner(GrantKind::Table, topic, Read, topic);
-            authorized.map_err(|error| error.to_string())?;
+            authorized.map_err(Failure::Denied)?;
         }
         if self.table.mode == TableMode::Upsert && self.entry.outside.is_some() {
             // Another engine may have written deletes that cannot be applied here.
-            self.table.deletes().map_err(|error| error.0)?;
+            self.table.deletes()?;
         }
         Ok(())
     }
@@ -296,7 +242,6 @@ impl<'a> Committer<'a> {
         let tables = &**self.tables;
         let handle = self.handle;
         let began = tables.env().elapsed();
-        self.last_round = Some(began);
         let image = tables.cluster.image();
         let partitions =
             image.state.topic(handle.topic_id).into_iter().flat_map(|topic| topic.partitions.values());
@@ -304,8 +249,8 @@ impl<'a> Committer<'a> {
         drop(image);
         let ends = tables.stable_offsets(handle.topic_id, epochs.len()).await;
         handle.state.lock().ends = ends.iter().map(|end| end.clone().unwrap_or_default()).collect();
-        if let Err(problem) = self.check_allowed(config) {
-            return Ok(Round { began, is_complete: false, problem: Some(problem) });
+        if let Err(problem) = self.check_writable(config) {
+            return Ok(Round { began, is_complete: true, problem: Some(problem.to_string()) });
         }
         if self.progress.positions.is_empty()
             && let Some((change, progress)) = tables.copy_origin(handle, &self.table, config).await?
@@ -314,19 +259,11 @@ impl<'a> Committer<'a> {
         }
         let mut progress = self.progress.clone();
         progress.extend(epochs.len());
-        self.checked.resize(epochs.len(), LeaderEpoch::NONE);
-        let mut problem = None;
-        let mut due = VecDeque::new();
-        for (at, end) in ends.into_iter().enumerate() {
-            match end {
-                Ok(end) if end == progress.positions[at].next && self.checked[at] == epochs[at] => {}
-                Ok(end) => due.push_back((PartitionIndex(at as i32), end)),
-                Err(error) => {
-                    problem.get_or_insert_with(|| format!("partition {at} cannot be read: {error}"));
-                }
-            }
-        }
-        due.rotate_left(due.partition_point(|(index, _)| *index < self.first));
+        let mut problem = ends.iter().enumerate().find_map(|(at, end)| {
+            end.as_ref().err().map(|error| format!("partition {at} cannot be read: {error}"))
+        });
+        let ends: Vec<_> = ends.into_iter().map(Result::ok).collect();
+        let due = self.partitions.due(&progress, &epochs, &ends);
         let mut left = Vec::new();
         if !due.is_empty() {
             let _permit = tables.rounds.acquire().await;
@@ -347,50 +284,10 @@ impl<'a> Committer<'a> {
             if ingest.progress != self.progress {
                 self.commit(change, Some(ingest.progress)).await?;
             }
-            ingest.reached.iter().for_each(|index| self.checked[index.0 as usize] = epochs[index.0 as usize]);
+            self.partitions.end_round(&epochs, &ingest.reached, &left);
             problem = problem.or(ingest.problem);
         }
-        if let Some(unfinished) = left.first() {
-            // The partition that has used up this round comes last in the next.
-            self.first = left.get(1).copied().unwrap_or(PartitionIndex(unfinished.0 + 1));
-            self.last_round = None;
-        }
         Ok(Round { began, is_complete: left.is_empty(), problem })
-    }
-
-    /// Commits what a job that has ended has left.
-    async fn finish_job(&mut self) -> Result<(), Failure> {
-        let jobs = &mut self.jobs;
-        let Some(outcome) = jobs.running.as_ref().and_then(|outcome| outcome.lock().take()) else {
-            return Ok(());
-        };
-        jobs.running = None;
-        match outcome {
-            Ok(Done::Verified) => return Ok(()),
-            Ok(Done::Swept(version)) => {
-                jobs.sweeps.retain(|due| *due > version);
-                jobs.sweeps.extend(jobs.sweeps.is_empty().then_some(version + SWEEP_COMMITS));
-            }
-            Ok(Done::Merged(change)) => self.commit(change, None).await?,
-            Err(failure) => {
-                let (backoff, resumes) =
-                    jobs.failing.entry(jobs.last).or_insert((JOB_BACKOFF, Duration::ZERO));
-                *resumes = self.tables.env().elapsed() + backoff.fail();
-                self.handle.report_maintenance(Some(failure.0));
-                // Another engine may have expired the snapshots that the job was reading.
-                self.check_unchanged().await?;
-                return if self.jobs.last == Job::Merge { self.clear_up().await } else { Ok(()) };
-            }
-        }
-        self.note_success(self.jobs.last);
-        Ok(())
-    }
-
-    fn note_success(&mut self, job: Job) {
-        self.jobs.failing.remove(&job);
-        if self.jobs.failing.is_empty() {
-            self.handle.report_maintenance(None);
-        }
     }
 
     async fn check_unchanged(&self) -> Result<(), Failure> {
@@ -400,106 +297,63 @@ impl<'a> Committer<'a> {
         let own = &self.table.metadata;
         let is_same = loaded
             .is_some_and(|loaded| loaded.snapshots.len() == own.snapshots.len() && loaded.refs == own.refs);
-        if is_same { Ok(()) } else { Err(changed_by_others()) }
+        if is_same { Ok(()) } else { Err(CatalogError::ConcurrentChange.into()) }
     }
 
-    /// Drops outdated files, expires snapshots, and starts the next job.
-    async fn maintain(&mut self, config: &TableConfig) -> Result<(), Failure> {
-        if self.jobs.running.is_some() {
-            return Ok(());
-        }
-        let tables = Arc::clone(self.tables);
-        let now = tables.cluster.clocks.now(tables.env());
-        let retention_ms = config.retention_ms.filter(|_| self.table.mode == TableMode::Append);
+    async fn plan(&self, config: TableConfig) -> Plan {
         let table = Arc::clone(&self.table);
+        let now = self.tables.cluster.clocks.now(self.tables.env());
         let is_maintained = config.is_maintained;
-        let plan = move || {
-            let deletes = table.deletes()?;
-            let outdated =
-                retention_ms.map(|ms| maintenance::outdated(&table, &deletes, ms, now)).unwrap_or_default();
-            let merges = if is_maintained && outdated.is_empty() {
-                maintenance::merges(&table, &deletes, now)
-            } else {
-                Vec::new()
-            };
-            Ok::<_, chronik_table::Error>((outdated, merges))
-        };
-        let (removed, merges) = tables.files.compute(plan).await.unwrap_or_else(|error| {
-            self.handle.report_maintenance(Some(error.0).filter(|_| is_maintained));
-            Default::default()
-        });
-        if !removed.is_empty() {
-            self.commit(Change { removed, ..Change::default() }, None).await?;
+        let plan = self.tables.files.compute(move || maintenance::plan(&table, &config, now)).await;
+        let problem = plan.as_ref().err().filter(|_| is_maintained).map(ToString::to_string);
+        let plan = plan.unwrap_or_default();
+        if problem.is_some() || !self.machine.has_failed_job(&plan) {
+            self.handle.report_maintenance(problem);
         }
-        self.expire(config, now).await?;
-        let table = Arc::clone(&self.table);
-        let entry = self.entry.clone();
-        let is_sweep_due =
-            self.is_decided && self.jobs.sweeps.front().is_some_and(|due| *due <= table.version());
-        if merges.is_empty() && self.jobs.failing.contains_key(&Job::Merge) {
-            self.note_success(Job::Merge);
-        }
-        let may_start =
-            |job| self.jobs.failing.get(&job).is_none_or(|(_, resumes)| *resumes <= tables.env().elapsed());
-        let may_merge = may_start(Job::Merge) && !merges.is_empty();
-        // The jobs take turns, so that none starves.
-        if may_start(Job::Sweep) && is_sweep_due && (self.jobs.last == Job::Merge || !may_merge) {
-            self.start(
-                Job::Sweep,
-                Box::pin(
-                    async move { tables.sweep(&table, &entry).await.map(|()| Done::Swept(table.version())) },
-                ),
-            );
-        } else if self.handle.state.lock().wants_verdict && (self.jobs.last != Job::Verify || !may_merge) {
-            let handle = Arc::clone(self.handle);
-            let progress = self.progress.clone();
-            let verify = async move {
-                handle.note_verdict(tables.verify(&table, &entry, &progress).await, tables.env().elapsed());
-                Ok(Done::Verified)
-            };
-            self.start(Job::Verify, Box::pin(verify));
-        } else if may_merge {
-            self.start(
-                Job::Merge,
-                Box::pin(async move { tables.merge(&table, &merges).await.map(Done::Merged) }),
-            );
-        }
-        Ok(())
+        plan
     }
 
-    async fn expire(&mut self, config: &TableConfig, now: Millis) -> Result<(), Failure> {
-        let expired = maintenance::expired(&self.table.metadata, config.snapshot_retention_ms, now);
-        if expired.is_empty() || !config.is_maintained {
-            return Ok(());
-        }
-        // Somebody may have tagged one of them.
-        self.check_unchanged().await?;
+    async fn expire(&mut self, snapshots: Vec<i64>) -> Result<(), Failure> {
         // An outside catalog orders only the commits that add a snapshot, so no other may count as a version.
         let version = self.entry.outside.is_none().then(|| self.table.next_version());
-        let updates = version.into_iter().chain([Update::RemoveSnapshots(expired)]).collect();
-        self.publish(updates, self.table.manifests.clone()).await?;
-        if !self.is_decided {
-            // No sweep could follow.
-            self.commit(Change::default(), None).await?;
-        }
-        self.jobs.sweeps.push_front(0);
-        Ok(())
+        let updates = version.into_iter().chain([Update::RemoveSnapshots(snapshots)]).collect();
+        self.publish(updates, self.table.manifests.clone()).await
     }
 
-    fn start(&mut self, job: Job, work: BoxFuture<'static, Result<Done, Failure>>) {
-        let outcome = Outcome::default();
-        self.jobs.running = Some(Arc::clone(&outcome));
-        self.jobs.last = job;
+    fn start(&mut self, job: Job) {
         let tables = Arc::clone(self.tables);
         let handle = Arc::clone(self.handle);
-        let holds_rounds = job == Job::Merge && self.table.mode == TableMode::Upsert;
-        self.jobs.tasks.spawn(async move {
+        let table = Arc::clone(&self.table);
+        let entry = self.entry.clone();
+        let progress = self.progress.clone();
+        let blocks_rounds = self.machine.blocks_rounds(&table);
+        let (sender, result) = oneshot::channel();
+        let tasks = self.tasks.child();
+        tasks.spawn(async move {
             // Rounds must not wait for the long jobs of other tables.
-            let _permit = if holds_rounds { &tables.rounds } else { &tables.jobs }.acquire().await;
-            let done = work.await;
-            *outcome.lock() = Some(done);
-            handle.woken.notify();
+            let _permit = if blocks_rounds { &tables.rounds } else { &tables.jobs }.acquire().await;
+            let _ = sender.send(match job {
+                Job::Merge(groups) => tables.merge(&table, &groups).await.map(JobResult::Changed),
+                Job::Sweep => tables.sweep(&table, &entry).await.map(|()| JobResult::Succeeded),
+                Job::Verify => {
+                    handle
+                        .note_verdict(tables.verify(&table, &entry, &progress).await, tables.env().elapsed());
+                    Ok(JobResult::Succeeded)
+                }
+            });
         });
+        self.job = Some(RunningJob { tasks, result });
+    }
+
+    /// Waits for the running job; for ever if there is none. It is safe to cancel.
+    async fn job_result(&mut self) -> JobResult {
+        let Some(job) = &mut self.job else { return std::future::pending().await };
+        let result = (&mut job.result).await.unwrap_or(Err(Failure::JobAborted));
+        self.job = None;
+        result.unwrap_or_else(|failure| {
+            self.handle.report_maintenance(Some(failure.to_string()));
+            JobResult::Failed
+        })
     }
 
     /// Makes a snapshot.
@@ -516,7 +370,6 @@ impl<'a> Committer<'a> {
         for gap in before.iter().flat_map(|before| self.progress.gaps_since(before)) {
             tracing::warn!(topic = %self.handle.topic, gap, "the table differs from its topic");
         }
-        self.is_decided = true;
         self.cache.retain(Some(&self.table));
         Ok(())
     }
@@ -546,9 +399,12 @@ impl<'a> Committer<'a> {
             metadata
         };
         if metadata.current().map(|snapshot| snapshot.snapshot_id) != current {
-            return Err(changed_by_others());
+            return Err(CatalogError::ConcurrentChange.into());
         }
         let mut table = Table::new(metadata, self.table.mode)?;
+        if table.version() < self.table.version() {
+            return Err(CatalogError::ConcurrentChange.into());
+        }
         table.manifests = manifests;
         self.table = Arc::new(table);
         match self.record().await {
@@ -580,8 +436,4 @@ impl<'a> Committer<'a> {
         }
         self.tables.record(self.handle.seat, self.handle.topic_id, Some(&self.entry)).await
     }
-}
-
-fn changed_by_others() -> Failure {
-    Failure("another engine has changed the table meanwhile".to_owned())
 }

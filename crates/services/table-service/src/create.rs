@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use chronik_calls::table::folder;
 use chronik_config::{TableConfig, TableMode};
+use chronik_table::Error;
 use chronik_table::columns::OWN_PREFIX;
 use chronik_table::metadata::{Metadata, Properties};
 use chronik_table::names::{self, Namer};
@@ -18,7 +19,7 @@ use uuid::Uuid;
 use crate::catalog::Outside;
 use crate::outside::Client;
 use crate::status::Handle;
-use crate::{Entry, Failure, Tables, table_name};
+use crate::{CatalogError, Entry, Failure, Tables, table_name};
 
 /// The property by which a table is recognized in an outside catalog.
 const ID: &str = "chronik.table-id";
@@ -65,8 +66,7 @@ impl Tables {
     /// Loads the table of an entry, and first creates it in its catalog if need be. That changes the entry, which the
     /// caller must record.
     pub(crate) async fn open(&self, entry: &mut Entry) -> Result<Table, Failure> {
-        let mode = TableMode::named(&entry.mode)
-            .ok_or_else(|| Failure(format!("the table has the unknown mode {}", entry.mode)))?;
+        let mode = TableMode::named(&entry.mode).ok_or_else(|| Failure::UnknownMode(entry.mode.clone()))?;
         let properties = Properties::from([
             (ID.to_owned(), entry.id.clone()),
             ("chronik.topic".to_owned(), entry.topic.clone()),
@@ -113,7 +113,7 @@ impl Tables {
             entry.location.clone_from(&metadata.location);
             return Ok(metadata);
         }
-        Err(Failure("the catalog has lost the table, or has another under its name; `chronik table drop` lets a new one begin".to_owned()))
+        Err(CatalogError::TableLost.into())
     }
 
     /// Deletes a table from its catalog, then its files, then its entry.
@@ -186,29 +186,24 @@ impl Tables {
             .filter(|object| folder(&object.key) == newest)
             .max_by_key(|object| (version(&object.key), object.modified));
         let url = self.files.url(last.map_or("", |object| &object.key), false);
-        let failed = |why: &dyn std::fmt::Display| {
-            Failure(format!(
-                "cannot copy the table in {origin}: {why}; without chronik.table.origin it is filled from the topic alone"
-            ))
-        };
+        let failed = |source: Failure| Failure::Origin { folder: origin.to_owned(), source: source.into() };
         let _permit = self.jobs.acquire().await;
         let source = async { self.files.load(self.files.metadata(&url).await?, table.mode).await };
-        let source = source.await.map_err(|failure| failed(&failure))?;
+        let source = source.await.map_err(failed)?;
         let own = source.columns.fields.iter().filter(|field| field.name.starts_with(OWN_PREFIX));
         if !table.columns.fields.iter().all(|field| own.clone().any(|other| other == field)) {
-            return Err(failed(&"it was created in another kind of catalog"));
+            return Err(failed(
+                Error::Incompatible("it was created in another kind of catalog".to_owned()).into(),
+            ));
         }
-        let mut progress = Progress::of(&source.metadata.properties)
-            .ok_or_else(|| failed(&"its properties are malformed"))?;
+        let mut progress =
+            Progress::of(&source.metadata.properties).ok_or_else(|| failed(Error::Properties.into()))?;
         for index in (0..progress.positions.len() as i32).map(PartitionIndex) {
             let end = self.restored_end(handle, index)?;
             progress.jump(index, Position::at(progress.positions[index.0 as usize].next.min(end)));
         }
         let groups: Vec<_> = source.data_files().map(|entry| vec![Arc::clone(entry)]).collect();
-        let added = self
-            .rewrite((&source, &source.deletes()?), &groups, table)
-            .await
-            .map_err(|failure| failed(&failure))?;
+        let added = self.rewrite((&source, &source.deletes()?), &groups, table).await.map_err(failed)?;
         tracing::info!(topic = %handle.topic, origin, files = added.len(), "the table of the restored topic is copied");
         Ok(Some((Change { columns: Some(source.columns), added, ..Change::default() }, progress)))
     }
@@ -221,7 +216,6 @@ impl Tables {
         };
         let end =
             remote.with(handle.topic_id, index, |segments| segments.restored().map(|one| one.end).max());
-        end.map(Option::unwrap_or_default)
-            .ok_or_else(|| Failure("the catalog of remote segments is not loaded yet".to_owned()))
+        end.map(Option::unwrap_or_default).ok_or(Failure::RemoteSegmentsLoading)
     }
 }

@@ -59,7 +59,11 @@ pub(crate) struct Scan<'a> {
 }
 
 fn unreadable(path: &str) -> impl Fn(chronik_table::Error) -> Failure {
-    move |error| Failure(format!("cannot read {path}: {error}"))
+    move |source| Failure::File { url: path.to_owned(), source }
+}
+
+fn malformed(path: &str, problem: String) -> Failure {
+    unreadable(path)(chronik_table::Error::Malformed(problem))
 }
 
 fn remember<T>(known: &Mutex<BTreeMap<String, T>>, name: &str, value: T) {
@@ -114,7 +118,7 @@ impl Files {
         }
         let key =
             [&self.native_root, &self.served_root].iter().find_map(|root| bare(url).strip_prefix(bare(root)));
-        key.ok_or_else(|| Failure(format!("{url} is not in the brokers' object store, {}", self.native_root)))
+        key.ok_or_else(|| Failure::OtherStore { url: url.to_owned(), store: self.native_root.clone() })
     }
 
     /// Whether the checksums of a file are checked. Those of other engines have none.
@@ -134,7 +138,7 @@ impl Files {
     async fn get_range(&self, url: &str, range: Range<u64>) -> Result<Bytes, Failure> {
         let bytes = self.store.get(self.key(url)?, Some(range.clone())).await?;
         if bytes.len() as u64 != range.end - range.start {
-            return Err(Failure(format!("cannot read {url}: it ends before byte {}", range.end)));
+            return Err(malformed(url, format!("it ends before byte {}", range.end)));
         }
         Ok(bytes)
     }
@@ -241,7 +245,7 @@ impl Files {
                     length = needed.min(file.size_bytes);
                 }
                 Tail::TooShort(_) => {
-                    return Err(Failure(format!("cannot read {}: its footer is damaged", file.path)));
+                    return Err(malformed(&file.path, "its footer is damaged".to_owned()));
                 }
             }
         }
@@ -282,10 +286,10 @@ impl Scan<'_> {
             None if self.next_group < self.footer.groups() => self.open_group().await?,
             None if self.position == self.file.rows => return Ok(false),
             None => {
-                return Err(Failure(format!(
-                    "cannot read {path}: it has {} rows, not {}",
-                    self.position, self.file.rows
-                )));
+                return Err(malformed(
+                    path,
+                    format!("it has {} rows, not {}", self.position, self.file.rows),
+                ));
             }
         };
         let mut own = std::mem::take(rows);

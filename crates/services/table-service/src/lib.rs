@@ -14,6 +14,7 @@ mod calls;
 mod catalog;
 mod committer;
 mod create;
+mod error;
 mod files;
 mod holds;
 mod ingest;
@@ -40,15 +41,15 @@ use chronik_metadata::cluster::{ClusterState, ConfigResource, TABLES_TOPIC};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Page;
-use chronik_runtime::store::StoreError;
 use chronik_runtime::wait::Changes;
 use chronik_table::convert::Lookup;
-use chronik_types::{ErrorCode, Name, TopicId};
+use chronik_types::{Name, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 pub use catalog::Entry;
+pub use error::{CatalogError, Failure};
 use files::Files;
 use status::Handle;
 
@@ -77,29 +78,6 @@ pub trait SchemaSource: Send + Sync {
         topic: Name,
         is_current: bool,
     ) -> BoxFuture<'static, Result<SchemaLookup, String>>;
-}
-
-/// Why a piece of work was not done, for operators. It is tried again after a backoff.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Failure(String);
-
-impl From<StoreError> for Failure {
-    fn from(error: StoreError) -> Failure {
-        Failure(format!("the object store fails: {error}"))
-    }
-}
-
-impl From<chronik_table::Error> for Failure {
-    fn from(error: chronik_table::Error) -> Failure {
-        Failure(error.0)
-    }
-}
-
-impl From<ErrorCode> for Failure {
-    fn from(code: ErrorCode) -> Failure {
-        Failure(format!("{TABLES_TOPIC} answers {code}"))
-    }
 }
 
 /// The tables of a broker that has an object store.

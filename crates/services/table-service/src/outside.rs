@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::catalog::Outside;
-use crate::{Failure, Tables};
+use crate::{CatalogError, Tables};
 
 const NOT_FOUND: u16 = 404;
 const CONFLICT: u16 = 409;
@@ -49,17 +49,17 @@ impl Response {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    /// Fails unless it is a success, or has the status `expected`. `what` continues "refuses to".
-    fn check(self, what: &str, expected: Option<u16>) -> Result<Response, Failure> {
+    /// Fails unless it is a success, or has the status `expected`. `operation` continues "refuses to".
+    fn check(self, operation: &'static str, expected: Option<u16>) -> Result<Response, CatalogError> {
         if (200..300).contains(&self.status) || Some(self.status) == expected {
             return Ok(self);
         }
         let body = self.json();
         let message = body["error"]["message"].as_str().or(body["error"].as_str()).unwrap_or_default();
-        Err(Failure(format!("the catalog refuses to {what} ({}): {message:.300}", self.status)))
+        Err(CatalogError::Refused { operation, status: self.status, message: message.to_owned() })
     }
 
-    fn metadata(&self) -> Result<Metadata, Failure> {
+    fn metadata(&self) -> Result<Metadata, CatalogError> {
         #[derive(Deserialize)]
         struct Loaded {
             metadata: Metadata,
@@ -67,25 +67,20 @@ impl Response {
         let loaded: Result<Loaded, _> = serde_json::from_slice(&self.body);
         loaded
             .map(|loaded| loaded.metadata)
-            .map_err(|error| Failure(format!("the catalog's answer cannot be read: {error}")))
+            .map_err(|error| CatalogError::MalformedResponse(error.to_string()))
     }
 }
 
 impl<'a> Client<'a> {
-    pub(crate) fn new(tables: &'a Tables, outside: &'a Outside) -> Result<Client<'a>, Failure> {
+    pub(crate) fn new(tables: &'a Tables, outside: &'a Outside) -> Result<Client<'a>, CatalogError> {
         let config =
             tables.cluster.options.table_catalog.as_ref().filter(|config| *config.url == outside.url);
-        let elsewhere = || {
-            Failure(format!(
-                "the table is in the catalog {}: set chronik.tables.catalog.url to that",
-                outside.url
-            ))
-        };
+        let elsewhere = || CatalogError::NotConfigured { url: outside.url.clone() };
         Ok(Client { tables, config: config.ok_or_else(elsewhere)?, namespace: &outside.namespace })
     }
 
     /// Returns `None` if there is no such table.
-    pub(crate) async fn load(&self, name: &str) -> Result<Option<Metadata>, Failure> {
+    pub(crate) async fn load(&self, name: &str) -> Result<Option<Metadata>, CatalogError> {
         let response =
             self.call("GET", &self.path(name), None).await?.check("load the table", Some(NOT_FOUND))?;
         (response.status != NOT_FOUND).then(|| response.metadata()).transpose()
@@ -93,7 +88,7 @@ impl<'a> Client<'a> {
 
     /// Creates a table, and its namespace if need be. The catalog chooses the ids of its columns, and may choose its
     /// location.
-    pub(crate) async fn create(&self, name: &str, metadata: &Metadata) -> Result<Metadata, Failure> {
+    pub(crate) async fn create(&self, name: &str, metadata: &Metadata) -> Result<Metadata, CatalogError> {
         if self.call("GET", &self.namespace_path(), None).await?.status == NOT_FOUND {
             let levels: Vec<_> = self.namespace.split('.').collect();
             let request = json!({"namespace": levels, "properties": {}});
@@ -114,14 +109,14 @@ impl<'a> Client<'a> {
         name: &str,
         before: &Metadata,
         updates: &[Update],
-    ) -> Result<Metadata, Failure> {
+    ) -> Result<Metadata, CatalogError> {
         self.call("POST", &self.path(name), Some(before.commit_request(updates)))
             .await?
             .check("commit", None)?
             .metadata()
     }
 
-    pub(crate) async fn remove(&self, name: &str) -> Result<(), Failure> {
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), CatalogError> {
         self.call("DELETE", &self.path(name), None).await?.check("drop the table", Some(NOT_FOUND)).map(drop)
     }
 
@@ -133,7 +128,12 @@ impl<'a> Client<'a> {
         format!("{}/tables/{}", self.namespace_path(), escaped(name))
     }
 
-    async fn call(&self, method: &'static str, path: &str, body: Option<Value>) -> Result<Response, Failure> {
+    async fn call(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Response, CatalogError> {
         let body = Bytes::from(body.map(|body| body.to_string()).unwrap_or_default());
         let mut known = self.tables.session.lock().clone();
         loop {
@@ -147,7 +147,7 @@ impl<'a> Client<'a> {
         }
     }
 
-    async fn log_in(&self) -> Result<Session, Failure> {
+    async fn log_in(&self) -> Result<Session, CatalogError> {
         let CatalogConfig { url, warehouse, token, credential, oauth_url, oauth_scope, .. } = self.config;
         let mut token = token.as_ref().map(|token| token.reveal().to_owned());
         if let Some(credential) = credential {
@@ -203,13 +203,13 @@ impl<'a> Client<'a> {
         url: &str,
         authorization: Option<&str>,
         body: Bytes,
-    ) -> Result<Response, Failure> {
+    ) -> Result<Response, CatalogError> {
         self.exchange(method, &self.request(url, authorization, body)).await
     }
 
-    async fn exchange(&self, method: &'static str, request: &Post<'_>) -> Result<Response, Failure> {
+    async fn exchange(&self, method: &'static str, request: &Post<'_>) -> Result<Response, CatalogError> {
         let answer = self.tables.env().exchange(method, request).await;
-        let (status, body) = answer.map_err(|why| Failure(format!("the catalog does not answer: {why}")))?;
+        let (status, body) = answer.map_err(CatalogError::Unreachable)?;
         Ok(Response { status, body })
     }
 }

@@ -191,7 +191,7 @@ impl Tables {
             fresh.map(|(verdict, _)| verdict)
         };
         let verdict = unless(until(|| handle.changed.next(), take), self.env().sleep(QUERY_WAIT)).await;
-        verdict.transpose().map_err(|failure| Refusal::new(ErrorCode::KafkaStorageError, failure.0))
+        verdict.transpose().map_err(|failure| Refusal::new(ErrorCode::KafkaStorageError, failure.to_string()))
     }
 
     /// Has a table deleted, and waits until that is decided.

@@ -107,8 +107,8 @@ impl Tables {
         let mut from = Progress::default();
         let mut ends = VecDeque::new();
         for ((index, position), start) in indexes.zip(&progress.positions).zip(starts) {
-            let start =
-                start.map_err(|error| Failure(format!("partition {index} cannot be read: {error}")))?;
+            let start = start
+                .map_err(|error| Failure::Topic(format!("partition {index} cannot be read: {error}")))?;
             let first = Offset(position.next.0 - OFFSETS_MAX / all.len() as i64).max(start);
             from.positions.push(Position::at(first));
             ends.extend((first < position.next).then_some((index, position.next)));
@@ -126,7 +126,7 @@ impl Tables {
         ingest.read(ends).await?;
         let (_, mut batch) = ingest.finish().await?;
         if let Some(problem) = ingest.problem {
-            return Err(Failure(problem));
+            return Err(Failure::Topic(problem));
         }
         for (index, (first, position)) in (0..).zip(from.positions.iter().zip(&progress.positions)) {
             let mut changes = batch.changes.remove(&PartitionIndex(index)).unwrap_or_default();

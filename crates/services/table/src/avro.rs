@@ -21,7 +21,7 @@ static HEADER: LazyLock<Schema> =
 static LONG: LazyLock<Schema> = LazyLock::new(|| parse(r#""long""#).expect("it is valid"));
 
 fn parse(schema: &str) -> Result<Schema, Error> {
-    Schema::parse(Format::Avro, schema, &[], Checks::Stored).map_err(Error::new)
+    Schema::parse(Format::Avro, schema, &[], Checks::Stored).map_err(Error::malformed)
 }
 
 /// Appends values in Avro's binary encoding. What is optional is a union with null first.
@@ -146,15 +146,15 @@ fn collect_names(schema: &Json, names: &mut BTreeMap<i64, (String, bool)>) {
 
 /// Calls `each` with the records of a file. It returns `None` for one that lacks a required field.
 pub(crate) fn read(file: &[u8], each: &mut dyn FnMut(Record<'_>) -> Option<()>) -> Result<(), Error> {
-    let malformed = || Error::new("it is no complete Avro file");
+    let malformed = || Error::malformed("it is no complete Avro file");
     let mut rest = file.strip_prefix(MAGIC).ok_or_else(malformed)?;
-    let header = HEADER.decode_next(&mut rest).map_err(Error::new)?;
+    let header = HEADER.decode_next(&mut rest).map_err(Error::malformed)?;
     let property = |key: &str| header.get(key).and_then(Json::as_str);
-    let text =
-        String::from_utf8(latin1(property("avro.schema").ok_or_else(malformed)?)).map_err(Error::new)?;
+    let text = String::from_utf8(latin1(property("avro.schema").ok_or_else(malformed)?))
+        .map_err(Error::malformed)?;
     let schema = parse(&text)?;
     let mut names = BTreeMap::new();
-    collect_names(&Json::parse(&text).map_err(Error::new)?, &mut names);
+    collect_names(&Json::parse(&text).map_err(Error::malformed)?, &mut names);
     let sync = rest.split_off(..SYNC.len()).ok_or_else(malformed)?;
     while !rest.is_empty() {
         let mut number =
@@ -165,9 +165,9 @@ pub(crate) fn read(file: &[u8], each: &mut dyn FnMut(Record<'_>) -> Option<()>) 
         let block = decompress(property("avro.codec").unwrap_or("null"), block)?;
         let mut records = block.as_slice();
         for _ in 0..count {
-            let value = schema.decode_next(&mut records).map_err(Error::new)?;
+            let value = schema.decode_next(&mut records).map_err(Error::malformed)?;
             each(Record { value: &value, names: &names })
-                .ok_or_else(|| Error::new("a record lacks a required field"))?;
+                .ok_or_else(|| Error::malformed("a record lacks a required field"))?;
         }
     }
     Ok(())
@@ -175,19 +175,20 @@ pub(crate) fn read(file: &[u8], each: &mut dyn FnMut(Record<'_>) -> Option<()>) 
 
 fn decompress(codec: &str, block: &[u8]) -> Result<Vec<u8>, Error> {
     let mut plain = Vec::new();
-    let mut read =
-        |source: &mut dyn Read| source.take(BLOCK_BYTES_MAX).read_to_end(&mut plain).map_err(Error::new);
+    let mut read = |source: &mut dyn Read| {
+        source.take(BLOCK_BYTES_MAX).read_to_end(&mut plain).map_err(Error::malformed)
+    };
     match codec {
         "null" => read(&mut &*block)?,
         "deflate" => read(&mut flate2::bufread::DeflateDecoder::new(block))?,
-        "zstandard" => read(&mut zstd::Decoder::with_buffer(block).map_err(Error::new)?)?,
+        "zstandard" => read(&mut zstd::Decoder::with_buffer(block).map_err(Error::malformed)?)?,
         // A checksum follows the compressed bytes.
         "snappy" => {
             return snap::raw::Decoder::new()
                 .decompress_vec(&block[..block.len().saturating_sub(4)])
-                .map_err(Error::new);
+                .map_err(Error::malformed);
         }
-        other => return Err(Error(format!("it has the unknown codec {other:.20}"))),
+        other => return Err(Error::Malformed(format!("it has the unknown codec {other:.20}"))),
     };
     Ok(plain)
 }

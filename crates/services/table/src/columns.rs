@@ -114,7 +114,8 @@ impl Column {
         ty: &Value,
         sources: &Sources,
     ) -> Result<Column, Error> {
-        let unusable = |what: &str| Error(format!("the column {name} {what}: undo that in the catalog"));
+        let unusable =
+            |what: &str| Error::Incompatible(format!("the column {name} {what}: undo that in the catalog"));
         let id = id.as_i64().filter(|id| (1..=ID_MAX).contains(id));
         let id = id.ok_or_else(|| unusable("has an id outside of 1 to 50000"))? as i32;
         if *is_required == true {
@@ -184,7 +185,9 @@ impl Columns {
     /// Reads a schema of Iceberg's metadata.
     pub(crate) fn parse(schema: &Value, last_id: i32, sources: &Sources) -> Result<Columns, Error> {
         if i64::from(last_id) > ID_MAX {
-            return Err(Error(format!("the table has used more than {ID_MAX} ids for columns")));
+            return Err(Error::Incompatible(format!(
+                "the table has used more than {ID_MAX} ids for columns"
+            )));
         }
         Ok(Columns { fields: parse_fields(schema, sources)?, last_id: ColumnId(last_id) })
     }
@@ -217,9 +220,9 @@ impl Columns {
     /// Returns the id of one of the columns that every table has.
     pub fn own(&self, name: &str) -> Result<ColumnId, Error> {
         let found = self.fields.iter().find(|field| field.name == name);
-        found
-            .map(|field| field.id)
-            .ok_or_else(|| Error(format!("the column {name} is gone: undo that in the catalog")))
+        found.map(|field| field.id).ok_or_else(|| {
+            Error::Incompatible(format!("the column {name} is gone: undo that in the catalog"))
+        })
     }
 }
 
@@ -234,7 +237,7 @@ fn parse_fields(ty: &Value, sources: &Sources) -> Result<Vec<Column>, Error> {
         let column = Column::parse(&field["id"], name, &field["required"], &field["type"], sources)?;
         Ok(Column { doc: field["doc"].as_str().map(str::to_owned), ..column })
     };
-    fields.ok_or_else(|| Error::new("a struct of the table has no fields"))?.iter().map(field).collect()
+    fields.ok_or_else(|| Error::malformed("a struct of the table has no fields"))?.iter().map(field).collect()
 }
 
 fn primitive(name: &str) -> Option<Primitive> {

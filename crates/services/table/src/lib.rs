@@ -4,11 +4,13 @@
 //! - [`parquet`] writes rows to files and reads them back. [`upsert`] finds the rows that records replace.
 //! - [`manifest`] and [`metadata`] are the files that name those, and [`names`] says what each is called.
 //! - [`table`] decides what a commit writes, and [`maintenance`] what is merged, dropped and expired.
+//! - [`committer`] decides when each of those happens.
 //!
 //! What is read here may be damaged, or written by another engine. It is checked and never trusted.
 
 mod avro;
 pub mod columns;
+pub mod committer;
 pub mod convert;
 mod evolve;
 pub mod maintenance;
@@ -25,18 +27,33 @@ pub mod upsert;
 
 /// Why a file cannot be read or written, or a table cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct Error(pub String);
+pub enum Error {
+    /// A file differs from the checksum in its name.
+    #[error("its checksum is wrong")]
+    Checksum,
+    /// A file is damaged, truncated, or not in the expected format.
+    #[error("{0}")]
+    Malformed(String),
+    /// The Parquet library cannot encode or decode a file.
+    #[error("{0}")]
+    Parquet(String),
+    /// The table is valid, but another engine or catalog has given it a form that cannot be written here.
+    #[error("{0}")]
+    Incompatible(String),
+    /// The properties that record the table's offsets were edited.
+    #[error("the table's properties that begin with chronik. are malformed: undo that in the catalog")]
+    Properties,
+}
 
 impl Error {
-    fn new(problem: impl ToString) -> Error {
-        Error(problem.to_string())
+    fn malformed(problem: impl ToString) -> Error {
+        Error::Malformed(problem.to_string())
     }
 }
 
 impl From<::parquet::errors::ParquetError> for Error {
     fn from(error: ::parquet::errors::ParquetError) -> Error {
-        Error::new(error)
+        Error::Parquet(error.to_string())
     }
 }
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_config::TableMode;
+use chronik_config::{TableConfig, TableMode};
 use chronik_types::Millis;
 
 use crate::manifest::Entry;
 use crate::metadata::Metadata;
-use crate::names;
 use crate::table::{Deletes, Table};
+use crate::{Error, names};
 
 const DAY_MS: i64 = 86_400_000;
 /// So many files of one size class are merged. Each class holds files that are this much larger than the last one's.
@@ -24,13 +24,36 @@ const MERGE_FILES_MAX: usize = 1000;
 /// How old a file of another engine must be before it counts as an orphan. It may belong to a commit on its way.
 const FOREIGN_ORPHAN_MS: i64 = 3 * DAY_MS;
 
+/// Groups of data files. Each group is of one partition, and becomes one file without deleted rows.
+pub type Merges = Vec<Vec<Arc<Entry>>>;
+
+/// The maintenance that a table's files need. Nothing is merged while there are files to remove.
+#[derive(Default)]
+pub struct Plan {
+    /// The paths of the files that are past the table's retention.
+    pub outdated: BTreeSet<String>,
+    pub merges: Merges,
+}
+
+/// Plans the maintenance of a table's files. It visits all of them.
+///
+/// # Errors
+/// As [`Table::deletes`].
+pub fn plan(table: &Table, config: &TableConfig, now: Millis) -> Result<Plan, Error> {
+    let deletes = table.deletes()?;
+    let retention_ms = config.retention_ms.filter(|_| table.mode == TableMode::Append);
+    let outdated = retention_ms.map(|ms| outdated(table, &deletes, ms, now)).unwrap_or_default();
+    let may_merge = config.is_maintained && outdated.is_empty();
+    Ok(Plan { outdated, merges: if may_merge { merges(table, &deletes, now) } else { Merges::new() } })
+}
+
 /// Returns the day of a timestamp in microseconds.
 pub fn day(micros: i64) -> i32 {
     micros.div_euclid(DAY_MS * 1000) as i32
 }
 
-/// Returns groups of data files of one partition, each of which is to become one file without deleted rows.
-pub fn merges(table: &Table, deletes: &Deletes, now: Millis) -> Vec<Vec<Arc<Entry>>> {
+/// Returns the files to merge: small files of similar size, and files of which a third is deleted.
+pub fn merges(table: &Table, deletes: &Deletes, now: Millis) -> Merges {
     let mut classes = BTreeMap::<_, Vec<Arc<Entry>>>::new();
     for entry in table.data_files() {
         let file = &entry.file;

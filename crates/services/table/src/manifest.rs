@@ -314,7 +314,7 @@ impl Spec {
         })?;
         // A file that is cut between two blocks is valid Avro.
         if entries.len() as i64 != listed.counts[0] + listed.counts[1] {
-            return Err(Error::new("it has another number of entries than its list says"));
+            return Err(Error::malformed("it has another number of entries than its list says"));
         }
         Ok(Manifest { listed, entries })
     }

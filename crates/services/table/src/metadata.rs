@@ -107,7 +107,7 @@ impl Metadata {
     }
 
     pub fn parse(bytes: &[u8]) -> Result<Metadata, Error> {
-        serde_json::from_slice(bytes).map_err(Error::new)
+        serde_json::from_slice(bytes).map_err(Error::malformed)
     }
 
     pub fn encode(&self) -> Vec<u8> {

@@ -77,7 +77,7 @@ pub fn version(path: &str) -> Option<u64> {
 /// Compares a file with the checksum in its name, if it has one.
 pub fn check(path: &str, bytes: &[u8]) -> Result<(), Error> {
     match parse(path) {
-        Some((_, Some(sum))) if sum != checksum(bytes) => Err(Error::new("its checksum is wrong")),
+        Some((_, Some(sum))) if sum != checksum(bytes) => Err(Error::Checksum),
         _ => Ok(()),
     }
 }

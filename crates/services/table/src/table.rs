@@ -116,7 +116,7 @@ impl Table {
     /// Another engine has changed the table so that it cannot be written.
     pub fn new(metadata: Metadata, mode: TableMode) -> Result<Table, Error> {
         if metadata.format_version != 2 {
-            return Err(Error(format!(
+            return Err(Error::Incompatible(format!(
                 "the table has format version {}, and only 2 is written",
                 metadata.format_version
             )));
@@ -139,7 +139,7 @@ impl Table {
             });
         Ok(Table {
             spec: spec.ok_or_else(|| {
-                Error(format!("the table is no longer partitioned by {transform}({source})"))
+                Error::Incompatible(format!("the table is no longer partitioned by {transform}({source})"))
             })?,
             timestamps: columns.own(columns::TIMESTAMP)?,
             columns: Arc::new(columns),
@@ -186,8 +186,9 @@ impl Table {
     /// # Errors
     /// Another engine has added files whose rows cannot be found or rewritten here.
     pub fn deletes(&self) -> Result<Deletes, Error> {
-        let refuse =
-            |what: &str| Err(Error(format!("another engine has added {what}: have it rewrite them")));
+        let refuse = |what: &str| {
+            Err(Error::Incompatible(format!("another engine has added {what}: have it rewrite them")))
+        };
         if self.manifests.iter().any(|one| one.listed.spec_id != self.spec.id && !one.entries.is_empty()) {
             return refuse("files with another partitioning");
         }

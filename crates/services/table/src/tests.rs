@@ -93,7 +93,7 @@ fn read(
     keep: &mut dyn FnMut() -> bool,
 ) -> Result<(), Error> {
     let Tail::Footer(footer) = Footer::parse(file, columns, true)? else {
-        return Err(Error::new("too short"));
+        return Err(Error::malformed("too short"));
     };
     let range = footer.range(0)?;
     let mut reader =

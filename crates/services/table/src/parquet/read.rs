@@ -72,7 +72,7 @@ struct Window {
 
 /// The `parquet` crate panics on some files that are malformed.
 fn guarded<T>(read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| Err(Error::new("it is malformed")))
+    catch_unwind(AssertUnwindSafe(read)).unwrap_or_else(|_| Err(Error::malformed("it is malformed")))
 }
 
 impl Footer {
@@ -81,7 +81,7 @@ impl Footer {
     pub fn parse(tail: &[u8], wanted: &Columns, is_checked: bool) -> Result<Tail, Error> {
         let Some((rest, [length @ .., b'P', b'A', b'R', b'1'])) = tail.split_last_chunk::<TRAILER_BYTES>()
         else {
-            return Err(Error::new("it does not end like a Parquet file"));
+            return Err(Error::malformed("it does not end like a Parquet file"));
         };
         let length = u32::from_le_bytes(*length) as usize;
         // One chunk takes more of the footer than its checksum takes before it.
@@ -91,7 +91,7 @@ impl Footer {
         match sums.next() {
             None if is_checked => return Ok(too_short),
             Some(sum) if is_checked && sum != checksum(&tail[start..]) => {
-                return Err(Error::new("its footer is damaged"));
+                return Err(Error::malformed("its footer is damaged"));
             }
             _ => {}
         }
@@ -128,7 +128,7 @@ impl Footer {
     pub fn open(&self, group: usize, bytes: Bytes) -> Result<GroupReader, Error> {
         let window = Arc::new(Window { start: self.range(group)?.start, bytes });
         let metadata = self.metadata.row_group(group);
-        let rows_left = usize::try_from(metadata.num_rows()).map_err(Error::new)?;
+        let rows_left = usize::try_from(metadata.num_rows()).map_err(Error::malformed)?;
         let open = |leaf: &Leaf| {
             let chunk = metadata.column(leaf.index);
             let (start, length) = chunk.byte_range();
@@ -138,7 +138,7 @@ impl Footer {
                 .get(group * metadata.num_columns() + leaf.index)
                 .is_some_and(|sum| *sum != checksum(&bytes))
             {
-                return Err(Error(format!(
+                return Err(Error::Malformed(format!(
                     "the column {} of row group {group} is damaged",
                     chunk.column_path()
                 )));
@@ -163,7 +163,7 @@ impl Search {
     /// `siblings` are the columns that `field` may be; `None` within a field that is not wanted.
     fn visit(&mut self, field: &Field, siblings: Option<&[Column]>) -> Result<(), Error> {
         let info = field.get_basic_info();
-        let unusable = |what: &str| Error(format!("its column {} {what}", info.name()));
+        let unusable = |what: &str| Error::Malformed(format!("its column {} {what}", info.name()));
         let above =
             self.path.last().copied().unwrap_or(Step { of: Parent::Row, definition: 0, repetition: 0 });
         let repetition = if info.has_repetition() { info.repetition() } else { Repetition::REQUIRED };
@@ -262,7 +262,7 @@ impl GroupReader {
                 ColumnReader::FixedLenByteArrayColumnReader(reader) => {
                     loader.load(reader, |value| signed(value.data()).map(Value::Decimal))
                 }
-                _ => Err(Error::new("a column has a type that Iceberg does not use")),
+                _ => Err(Error::malformed("a column has a type that Iceberg does not use")),
             })?;
         }
         Ok(count)
@@ -295,11 +295,11 @@ impl Loader<'_> {
             &mut values,
         )?;
         if records != self.kept.len() {
-            return Err(Error::new("a column has fewer rows than its row group"));
+            return Err(Error::malformed("a column has fewer rows than its row group"));
         }
         let mut values = values.iter().map(convert);
         self.add(levels, (&definitions, &repetitions), &mut values)
-            .ok_or_else(|| Error::new("a column is malformed"))
+            .ok_or_else(|| Error::malformed("a column is malformed"))
     }
 
     fn add(

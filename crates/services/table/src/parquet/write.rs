@@ -106,7 +106,7 @@ impl FileWriter {
             write_column(&mut group, column, &mut rows, &levels, 0)?;
         }
         let group = group.close()?;
-        self.writer.flush().map_err(Error::new)?;
+        self.writer.flush().map_err(|error| Error::Parquet(error.to_string()))?;
         let bytes = std::mem::take(self.writer.inner_mut());
         for (start, length) in group.columns().iter().map(|chunk| chunk.byte_range()) {
             let chunk = &bytes[(start - self.size_bytes) as usize..][..length as usize];

@@ -1,0 +1,72 @@
+//! Why work on a table has failed. Operators read these in `chronik table describe`.
+
+use chronik_broker_core::grants::GrantError;
+use chronik_config::TableMode;
+use chronik_metadata::cluster::TABLES_TOPIC;
+use chronik_runtime::store::StoreError;
+use chronik_types::ErrorCode;
+
+/// Why a piece of work was not done. The committer tries again after a backoff.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Failure {
+    #[error("the object store fails: {0}")]
+    Store(#[from] StoreError),
+    #[error("{url} is not in the brokers' object store, {store}")]
+    OtherStore { url: String, store: String },
+    #[error("cannot read {url}: {source}")]
+    File { url: String, source: chronik_table::Error },
+    #[error(transparent)]
+    Table(#[from] chronik_table::Error),
+    /// A partition of the topic cannot be read or converted.
+    #[error("{0}")]
+    Topic(String),
+    #[error("{TABLES_TOPIC} answers {0}")]
+    BuiltInCatalog(ErrorCode),
+    #[error(transparent)]
+    OutsideCatalog(#[from] CatalogError),
+    /// The owner of the table may no longer read the topic.
+    #[error(transparent)]
+    Denied(GrantError),
+    #[error("the table has the unknown mode {0}")]
+    UnknownMode(String),
+    #[error("the topic still has its {} table; `chronik table drop` lets a new one begin", .0.name())]
+    OtherMode(TableMode),
+    #[error(
+        "remote segments are encrypted, but tables cannot be; chronik.tables.unencrypted.enable=true allows that"
+    )]
+    Unencrypted,
+    #[error(
+        "cannot copy the table in {folder}: {source}; after `chronik table drop`, a new table is filled from the topic alone"
+    )]
+    Origin { folder: String, source: Box<Failure> },
+    #[error("the catalog of remote segments is not loaded yet")]
+    RemoteSegmentsLoading,
+    #[error("a maintenance job has ended without a result; see this broker's log")]
+    JobAborted,
+}
+
+/// Why a REST catalog outside the cluster cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CatalogError {
+    #[error("the table is in the catalog {url}: set chronik.tables.catalog.url to that")]
+    NotConfigured { url: String },
+    /// The request may have taken effect.
+    #[error("the catalog does not answer: {0}")]
+    Unreachable(String),
+    #[error("the catalog refuses to {operation} ({status}): {message:.300}")]
+    Refused { operation: &'static str, status: u16, message: String },
+    #[error("the catalog's answer cannot be read: {0}")]
+    MalformedResponse(String),
+    #[error(
+        "the catalog has lost the table, or has another under its name; `chronik table drop` lets a new one begin"
+    )]
+    TableLost,
+    #[error("another engine has changed the table meanwhile")]
+    ConcurrentChange,
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(code: ErrorCode) -> Failure {
+        Failure::BuiltInCatalog(code)
+    }
+}

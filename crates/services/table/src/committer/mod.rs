@@ -1,0 +1,373 @@
+//! Decides what the committer of a table does next, as a state machine without I/O.
+//!
+//! The caller performs one [`Action`] at a time and answers it with an [`Event`]. A *pass* commits the result of a
+//! finished job, ingests a round of records if one is due, applies retention, expires snapshots, starts a job, and waits.
+//!
+//! A failed commit may have taken effect, so no action is retried: the caller drops the machine and loads the table
+//! again. [`Machine::step`] asserts which actions may overlap with which background [`Job`].
+
+mod partitions;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use chronik_config::{TableConfig, TableMode};
+use chronik_types::Millis;
+
+use crate::maintenance::{self, Merges, Plan};
+use crate::table::{Change, Table};
+pub use partitions::Partitions;
+
+/// The most commits between two sweeps. Each commit leaves an old metadata file, even if no snapshot expires.
+const SWEEP_INTERVAL_COMMITS: u64 = 200;
+/// How much failed commits may leave behind in an outside catalog, where deleting it costs an empty snapshot.
+const UNCOMMITTED_FILES_MAX: usize = 100;
+const UNCOMMITTED_BYTES_MAX: u64 = 256 << 20;
+const JOB_BACKOFF_MIN: Duration = Duration::from_millis(500);
+const JOB_BACKOFF_MAX: Duration = Duration::from_mins(10);
+/// The bounds of the time between two checks for expired snapshots.
+const EXPIRY_INTERVAL_MIN: Duration = Duration::from_millis(250);
+const EXPIRY_INTERVAL_MAX: Duration = Duration::from_mins(10);
+
+/// The catalog that orders a table's commits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Catalog {
+    /// `__tables`, where the leader epoch fences earlier committers.
+    BuiltIn,
+    /// A REST catalog. It orders only the commits that add a snapshot, and other engines may commit too.
+    Outside,
+}
+
+/// The present state of what the machine does not own.
+pub struct Input<'a> {
+    /// The table after the last commit.
+    pub table: &'a Table,
+    pub config: &'a TableConfig,
+    /// Whether the topic's records are to be added to the table.
+    pub is_active: bool,
+    /// Whether a client waits for [`Job::Verify`].
+    pub wants_verification: bool,
+    /// Monotonic time, for intervals.
+    pub elapsed: Duration,
+    /// Wall-clock time, for the age of snapshots.
+    pub now: Millis,
+}
+
+/// What the caller does next. The answer is [`Event::Done`] unless another event is named.
+pub enum Action {
+    /// List the files that were written for a version above the table's: [`Event::Uncommitted`].
+    ListUncommitted,
+    /// Commit the next version without a snapshot, which makes the uncommitted files garbage.
+    SkipVersion,
+    /// Delete the garbage, and wait for that. A failure is [`Event::SweepFailed`].
+    Sweep,
+    /// Read a round of records and commit them: [`Event::Ingested`].
+    Ingest,
+    /// Run [`maintenance::plan`]: [`Event::Planned`].
+    Plan,
+    /// Commit a snapshot.
+    Commit(Change),
+    /// Fail if another engine has changed the table's snapshots, tags or branches.
+    CheckUnchanged,
+    /// Remove these snapshots.
+    Expire(Vec<i64>),
+    /// Start a job in the background.
+    Start(Job),
+    /// The pass is over. Wait at most this long for a new [`Input`], or for [`Event::JobEnded`].
+    Wait(Duration),
+}
+
+/// The result of an [`Action`].
+pub enum Event {
+    /// Also the first event of a new machine.
+    Done,
+    Uncommitted {
+        files: usize,
+        bytes: u64,
+    },
+    SweepFailed,
+    /// The round is incomplete if it has reached a limit before the end of the topic.
+    Ingested {
+        is_complete: bool,
+    },
+    Planned(Plan),
+    JobEnded(JobResult),
+}
+
+/// Long work that runs beside the rounds. A table has one job at a time.
+pub enum Job {
+    Merge(Merges),
+    Sweep,
+    Verify,
+}
+
+/// How a [`Job`] has ended.
+pub enum JobResult {
+    /// The job has written files, which this change commits.
+    Changed(Change),
+    Succeeded,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum JobKind {
+    Merge,
+    Sweep,
+    Verify,
+}
+
+/// A part of a pass. All but `Do` are decided when their turn comes, from the table as it is then.
+enum Step {
+    Do(Action),
+    Ingest,
+    Plan,
+    Expire,
+    StartJob(Merges),
+    Wait,
+}
+
+struct Retry {
+    backoff: Duration,
+    at: Duration,
+}
+
+/// The committer of one table, from a load of the table to the first failure.
+pub struct Machine {
+    catalog: Catalog,
+    /// The table's version and current snapshot when it was loaded.
+    loaded_version: u64,
+    loaded_snapshot: Option<i64>,
+    version: u64,
+    /// The rest of the current pass.
+    steps: VecDeque<Step>,
+    /// When the last round began; `None` if the next is due at once.
+    last_round: Option<Duration>,
+    /// The running job, and the version of the table that it reads.
+    running: Option<(JobKind, u64)>,
+    last_job: Option<JobKind>,
+    /// The kinds whose last job has failed.
+    retries: BTreeMap<JobKind, Retry>,
+    /// The version at which the next sweep is due.
+    sweep_version: u64,
+}
+
+impl Machine {
+    pub fn new(table: &Table, catalog: Catalog) -> Machine {
+        Machine {
+            catalog,
+            loaded_version: table.version(),
+            loaded_snapshot: current_snapshot(table),
+            version: table.version(),
+            steps: VecDeque::from([Step::Do(Action::ListUncommitted)]),
+            last_round: None,
+            running: None,
+            last_job: None,
+            retries: BTreeMap::new(),
+            sweep_version: table.version(),
+        }
+    }
+
+    /// Takes the result of the last action, and returns the next action.
+    pub fn step(&mut self, event: Event, input: &Input<'_>) -> Action {
+        assert!(self.version <= input.table.version(), "a table's version never goes back");
+        self.version = input.table.version();
+        self.apply(event, input);
+        loop {
+            match self.steps.pop_front() {
+                None => self.steps.extend([Step::Ingest, Step::Plan, Step::Wait]),
+                Some(step) => {
+                    if let Some(action) = self.decide(step, input) {
+                        self.begin(&action, input);
+                        return action;
+                    }
+                }
+            }
+        }
+    }
+
+    pub fn is_merging(&self) -> bool {
+        matches!(self.running, Some((JobKind::Merge, _)))
+    }
+
+    /// Whether the last job of some kind has failed, and is still needed under `plan`.
+    pub fn has_failed_job(&self, plan: &Plan) -> bool {
+        self.retries.keys().any(|kind| *kind != JobKind::Merge || !plan.merges.is_empty())
+    }
+
+    /// Whether rounds wait for the running job. A merge would bring back the rows that an upsert deletes meanwhile.
+    pub fn blocks_rounds(&self, table: &Table) -> bool {
+        table.mode == TableMode::Upsert && self.is_merging()
+    }
+
+    /// Whether no commit of an earlier committer can still succeed. An outside catalog may accept one until it has a
+    /// snapshot of this committer, and such a late merge names files that a sweep would take for garbage.
+    fn has_fenced_predecessors(&self, table: &Table) -> bool {
+        self.catalog == Catalog::BuiltIn || current_snapshot(table) != self.loaded_snapshot
+    }
+
+    fn request_sweep(&mut self) {
+        self.sweep_version = self.version;
+    }
+
+    /// Puts steps before the rest of the pass.
+    fn insert(&mut self, steps: impl IntoIterator<Item = Step>) {
+        self.steps = steps.into_iter().chain(self.steps.drain(..)).collect();
+    }
+
+    fn check_unchanged(&self) -> Option<Step> {
+        (self.catalog == Catalog::Outside).then_some(Step::Do(Action::CheckUnchanged))
+    }
+
+    fn apply(&mut self, event: Event, input: &Input<'_>) {
+        match event {
+            Event::Done | Event::Ingested { is_complete: true } => {}
+            Event::Ingested { is_complete: false } => self.last_round = None,
+            // Files become garbage only when their version is taken, so repeated failures would fill the store.
+            Event::Uncommitted { files, bytes } => match self.catalog {
+                Catalog::BuiltIn if files > 0 => {
+                    self.insert([Action::SkipVersion, Action::Sweep].map(Step::Do))
+                }
+                Catalog::Outside if files >= UNCOMMITTED_FILES_MAX || bytes >= UNCOMMITTED_BYTES_MAX => {
+                    self.insert([commit(Change::default()), Step::Expire, Step::Do(Action::Sweep)]);
+                }
+                _ => {}
+            },
+            // A store that refuses deletions must not stop the table. The sweep job reports it.
+            Event::SweepFailed => self.request_sweep(),
+            Event::Planned(Plan { outdated, merges }) => {
+                assert!(outdated.is_empty() || merges.is_empty(), "a merge reads only files that stay");
+                let retention =
+                    (!outdated.is_empty()).then(|| commit(Change { removed: outdated, ..Change::default() }));
+                self.insert(retention.into_iter().chain([Step::Expire, Step::StartJob(merges)]));
+            }
+            Event::JobEnded(result) => self.end_job(result, input.elapsed),
+        }
+    }
+
+    fn end_job(&mut self, result: JobResult, elapsed: Duration) {
+        assert!(self.steps.is_empty(), "a job's result is taken between two passes");
+        let (kind, version) = self.running.take().expect("only a running job ends");
+        let retry = self.retries.remove(&kind);
+        match result {
+            JobResult::Changed(change) => self.insert([commit(change)]),
+            JobResult::Succeeded if kind == JobKind::Sweep => {
+                // The last files of an earlier committer become garbage with the first commit after the load.
+                let commits = if version == self.loaded_version { 1 } else { SWEEP_INTERVAL_COMMITS };
+                self.sweep_version = version + commits;
+            }
+            JobResult::Succeeded => {}
+            JobResult::Failed => {
+                let backoff = retry.map_or(JOB_BACKOFF_MIN, |retry| JOB_BACKOFF_MAX.min(2 * retry.backoff));
+                self.retries.insert(kind, Retry { backoff, at: elapsed + backoff });
+                let cleanup = (kind == JobKind::Merge).then_some(Step::Do(Action::ListUncommitted));
+                // Another engine may have expired the snapshots that the job was reading.
+                self.insert(self.check_unchanged().into_iter().chain(cleanup));
+            }
+        }
+    }
+
+    fn decide(&mut self, step: Step, input: &Input<'_>) -> Option<Action> {
+        match step {
+            Step::Do(action) => Some(action),
+            Step::Ingest => self.until_round(input)?.is_zero().then_some(Action::Ingest),
+            Step::Plan => self.running.is_none().then_some(Action::Plan),
+            Step::Expire => {
+                self.expire(input);
+                None
+            }
+            Step::StartJob(merges) => self.next_job(merges, input).map(Action::Start),
+            Step::Wait => Some(Action::Wait(self.until_pass(input))),
+        }
+    }
+
+    fn expire(&mut self, Input { table, config, now, .. }: &Input<'_>) {
+        let expired = maintenance::expired(&table.metadata, config.snapshot_retention_ms, *now);
+        if expired.is_empty() || !config.is_maintained {
+            return;
+        }
+        // Somebody may have tagged one of the snapshots.
+        let check = self.check_unchanged();
+        // Their files cannot be swept before the earlier committers are fenced.
+        let fence = (!self.has_fenced_predecessors(table)).then(|| commit(Change::default()));
+        self.insert(check.into_iter().chain([Step::Do(Action::Expire(expired))]).chain(fence));
+        self.request_sweep();
+    }
+
+    /// Chooses among the jobs that are due. They take turns, so that none starves.
+    fn next_job(&mut self, merges: Merges, input: &Input<'_>) -> Option<Job> {
+        if merges.is_empty() {
+            self.retries.remove(&JobKind::Merge);
+        }
+        let is_sweep_due = self.sweep_version <= self.version && self.has_fenced_predecessors(input.table);
+        let due = [
+            (!merges.is_empty()).then_some(Job::Merge(merges)),
+            is_sweep_due.then_some(Job::Sweep),
+            input.wants_verification.then_some(Job::Verify),
+        ];
+        let may_start =
+            |job: &Job| self.retries.get(&job.kind()).is_none_or(|retry| retry.at <= input.elapsed);
+        due.into_iter().flatten().filter(may_start).min_by_key(|job| Some(job.kind()) <= self.last_job)
+    }
+
+    /// Returns the time until the next round, or `None` while there are no rounds.
+    fn until_round(&self, input: &Input<'_>) -> Option<Duration> {
+        let interval = Duration::from_millis(input.config.interval_ms);
+        let due = self.last_round.map_or(Duration::ZERO, |last| last.saturating_add(interval));
+        (input.is_active && !self.blocks_rounds(input.table)).then(|| due.saturating_sub(input.elapsed))
+    }
+
+    fn until_pass(&self, input: &Input<'_>) -> Duration {
+        let expiry = Duration::from_millis(input.config.snapshot_retention_ms / 4);
+        let retries = self.retries.values().filter(|retry| retry.at > input.elapsed);
+        let others =
+            retries.map(|retry| retry.at.saturating_sub(input.elapsed)).chain(self.until_round(input));
+        others.fold(expiry.clamp(EXPIRY_INTERVAL_MIN, EXPIRY_INTERVAL_MAX), Duration::min)
+    }
+
+    /// Asserts that an action is safe now, and records that it has begun.
+    fn begin(&mut self, action: &Action, input: &Input<'_>) {
+        if matches!(action, Action::Sweep | Action::Start(Job::Sweep)) {
+            assert!(
+                self.has_fenced_predecessors(input.table),
+                "a sweep deletes no file that may be committed"
+            );
+        }
+        if !matches!(action, Action::Ingest | Action::Wait(_)) {
+            assert!(self.running.is_none(), "only rounds run beside a job, so its files and snapshots stay");
+        }
+        match action {
+            Action::Ingest => {
+                assert!(!self.blocks_rounds(input.table), "no row is deleted while a merge copies it");
+                self.last_round = Some(input.elapsed);
+            }
+            Action::SkipVersion => {
+                assert_eq!(self.catalog, Catalog::BuiltIn, "other catalogs order only snapshots")
+            }
+            Action::Start(job) => {
+                self.running = Some((job.kind(), self.version));
+                self.last_job = Some(job.kind());
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Job {
+    fn kind(&self) -> JobKind {
+        match self {
+            Job::Merge(_) => JobKind::Merge,
+            Job::Sweep => JobKind::Sweep,
+            Job::Verify => JobKind::Verify,
+        }
+    }
+}
+
+fn current_snapshot(table: &Table) -> Option<i64> {
+    table.metadata.current().map(|snapshot| snapshot.snapshot_id)
+}
+
+fn commit(change: Change) -> Step {
+    Step::Do(Action::Commit(change))
+}
