@@ -15,9 +15,9 @@ use chronik_types::{Name, NodeId};
 use futures_util::future::{join_all, join4};
 
 use crate::cutover;
+use crate::error::Error;
 use crate::follow::acls;
 use crate::mirror::{Mirror, View};
-use crate::source::explain;
 use crate::survey::{is_named, survey};
 
 /// The time between two surveys of the source, and what each topic adds to it.
@@ -52,7 +52,7 @@ async fn follow_topics(mirror: &Mirror) {
         }
         let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
         let outcome = follow_once(mirror, &view, &mut followed).await;
-        mirror.note("topics", outcome.err());
+        mirror.note("topics", outcome.err().map(|error| error.to_string()));
         let pause = SURVEY_INTERVAL.max(SURVEY_INTERVAL_PER_TOPIC * view.topics.len() as u32);
         let changed = mirror.until(|now| (now.config != view.config).then_some(()));
         if unless(mirror.env().sleep(pause), changed).await.is_none() {
@@ -70,14 +70,14 @@ async fn follow_once(
     mirror: &Mirror,
     view: &View,
     followed: &mut BTreeMap<String, SourceTopic>,
-) -> Result<(), String> {
+) -> Result<(), Error> {
     let state = &view.image.state;
     let known = view.topics_in(follows);
     let is_known = |name: &str| view.topics.get(name).is_some_and(|of| follows(of.state));
     let is_new = |name: &str| is_named(&view.config.topics, name) && state.topic_named(name).is_none();
     let named = view.config.topics.is_empty().then_some(&known[..]);
     let found = survey(&mirror.source, named, |name| is_known(name) || is_new(name)).await;
-    let Survey { cluster_id, topics } = found.map_err(|error| explain(&error))?;
+    let Survey { cluster_id, topics } = found?;
     let (mut changed, mut new): (Vec<_>, Vec<_>) =
         topics.into_iter().partition(|topic| is_known(&topic.name));
     followed.retain(|name, _| is_known(name));
@@ -99,7 +99,7 @@ async fn follow_once(
         refusals
             .extend(mirror.change(StartMatchingTopics { mirror: mirror.name.to_string(), survey }).await?);
     }
-    describe(&refusals)
+    Error::check_accepted(&refusals)
 }
 
 /// Splits topics so that each part fits one change.
@@ -117,17 +117,6 @@ fn in_parts(mut topics: &[SourceTopic]) -> Vec<&[SourceTopic]> {
         topics = rest;
     }
     parts
-}
-
-fn describe(refusals: &[Refusal]) -> Result<(), String> {
-    match refusals {
-        [] => Ok(()),
-        [Refusal { topic, message }, ..] if topic.is_empty() => Err(message.clone()),
-        [Refusal { topic, message }] => Err(format!("{topic}: {message}")),
-        [Refusal { topic, message }, others @ ..] => {
-            Err(format!("{topic}, and {} more topics: {message}", others.len()))
-        }
-    }
 }
 
 /// Lets each recovering topic go on once all its partitions have been compared, and truncated where that helps.
@@ -157,16 +146,16 @@ impl Mirror {
     }
 
     /// Has the controller change the state of topics, if this broker is their steward.
-    pub(crate) async fn set(&self, topics: &[Name], state: MirrorState) -> Result<(), String> {
+    pub(crate) async fn set(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
         let topics = topics.iter().map(ToString::to_string).collect();
         let broker = self.cluster().node_id();
         let call =
             AdvanceMirrorState { mirror: self.name.to_string(), topics, state: state.to_string(), broker };
-        describe(&self.change(call).await?)
+        Error::check_accepted(&self.change(call).await?)
     }
 
     /// Like [`Mirror::set`], but also waits until this broker has seen the change.
-    pub(crate) async fn step(&self, topics: &[Name], state: MirrorState) -> Result<(), String> {
+    pub(crate) async fn step(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
         let before = self.view().topics;
         self.set(topics, state).await?;
         let seen = self
@@ -179,7 +168,7 @@ impl Mirror {
     pub(crate) async fn partitions(
         &self,
         topics: &[Name],
-    ) -> Result<BTreeMap<Name, Vec<Option<PartitionStatus>>>, String> {
+    ) -> Result<BTreeMap<Name, Vec<Option<PartitionStatus>>>, Error> {
         let image = self.view().image;
         let known = || topics.iter().filter_map(|name| image.state.topic_named(name));
         let mut all: BTreeMap<_, _> =

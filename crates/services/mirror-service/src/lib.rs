@@ -15,6 +15,7 @@ mod check;
 mod coordinator;
 mod copy;
 mod cutover;
+mod error;
 mod follow;
 mod followed;
 mod forward;
@@ -40,6 +41,7 @@ use chronik_metadata::image::MetadataImage;
 use chronik_runtime::metrics::Page;
 use chronik_types::Name;
 
+use error::Error;
 use mirror::{Mirror, Topics, View};
 use task::MirrorTask;
 
@@ -106,9 +108,9 @@ impl Mirrors {
         self.in_use().iter().any(|mirror| mirror.view().config.cluster_id.as_deref() == Some(cluster_id))
     }
 
-    fn named(&self, name: &str) -> Result<Arc<Mirror>, String> {
+    fn named(&self, name: &str) -> Result<Arc<Mirror>, Error> {
         let found = self.all().into_iter().find(|mirror| *mirror.name == *name);
-        found.ok_or_else(|| format!("There is no mirror {name}. See `chronik mirror list`."))
+        found.ok_or_else(|| Error::UnknownMirror(name.to_owned()))
     }
 
     /// Starts, updates and ends mirrors after a change of settings. One that is to log in differently starts anew.

@@ -16,10 +16,11 @@ use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Counter;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, until};
-use chronik_types::{Name, NodeId};
+use chronik_types::{ErrorCode, Name, NodeId};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
+use crate::error::Error;
 use crate::followed::Followed;
 use crate::source::Source;
 use crate::{copy, forward};
@@ -120,30 +121,32 @@ impl Mirror {
     }
 
     /// Asks the controller for a change. Returns the topics for which it is refused.
-    pub(crate) async fn change<C>(&self, call: C) -> Result<Vec<Refusal>, String>
+    pub(crate) async fn change<C>(&self, call: C) -> Result<Vec<Refusal>, Error>
     where
         C: Call<Answer = Vec<Refusal>> + ControllerRequest,
     {
         let reply = self.cluster().ask_controller(Purpose::Forwarding, TIMEOUT, call).await;
         let answer = reply.map_or_else(|code| Err(code.into()), |reply| reply.result);
-        answer.map_err(|refusal| format!("the controller answers {refusal}"))
+        answer.map_err(Error::Controller)
     }
 
     /// Has every broker that is not fenced carry out a step.
-    pub(crate) async fn ask_all(&self, call: &impl Call<Answer = ()>) -> Result<(), String> {
+    pub(crate) async fn ask_all(&self, call: &impl Call<Answer = ()>) -> Result<(), Error> {
         let image = self.view().image;
         let brokers = image.state.brokers().filter(|broker| !broker.fenced);
         join_all(brokers.map(|broker| self.ask(broker.id, call))).await.into_iter().collect()
     }
 
     /// Asks a broker of this cluster.
-    pub(crate) async fn ask<C: Call>(&self, broker: NodeId, call: &C) -> Result<C::Answer, String> {
+    pub(crate) async fn ask<C: Call>(&self, broker: NodeId, call: &C) -> Result<C::Answer, Error> {
         // A connection's answers keep their order, and the changes wait for statuses.
         let user = if C::ROW.is_change { "mirror-steward" } else { "mirror-status" };
         let channel = self.cluster().channel_to(broker, Purpose::TopicRequests(user));
-        let channel = channel.ok_or_else(|| format!("broker {broker} has no address"))?;
-        let reply =
-            channel.request(i16::MAX, TIMEOUT, call.clone()).await.map_err(|error| error.to_string())?;
-        reply.result.map_err(|refusal| format!("broker {broker}: {refusal}"))
+        let failed = |source| Error::Broker { broker, source };
+        let channel = channel.ok_or_else(|| failed(ErrorCode::BrokerNotAvailable.into()))?;
+        match channel.request(i16::MAX, TIMEOUT, call.clone()).await {
+            Ok(reply) => reply.result.map_err(failed),
+            Err(error) => Err(failed(chronik_calls::Refusal::new(error.code(), error.to_string()))),
+        }
     }
 }

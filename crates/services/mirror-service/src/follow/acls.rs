@@ -14,9 +14,9 @@ use chronik_runtime::wait::unless;
 use chronik_types::Name;
 use chronik_types::acl::{PatternType, Permission, ResourceType};
 
-use super::{follows_group, may_pass, remote};
+use super::{follows_group, remote};
+use crate::error::{Error, is_retriable};
 use crate::mirror::{Mirror, View};
-use crate::source::explain;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The most ACLs that a mirror keeps, and the most in one change.
@@ -33,16 +33,16 @@ pub(crate) async fn run(mirror: &Mirror) {
             mirror.note("acls", None);
         }
         let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
-        mirror.note("acls", copy(mirror).await.err());
+        mirror.note("acls", copy(mirror).await.err().map(|error| error.to_string()));
         unless(mirror.env().sleep(INTERVAL), mirror.until(|now| now.differs_from(&view).then_some(()))).await;
     }
 }
 
-async fn copy(mirror: &Mirror) -> Result<(), String> {
+async fn copy(mirror: &Mirror) -> Result<(), Error> {
     if mirror.cluster().options.authorizer.is_none() {
-        return Err("this cluster enforces no ACLs: set authorizer.class.name on its nodes".to_owned());
+        return Err(Error::NoAuthorizer);
     }
-    let unreadable = |error| format!("the source's ACLs cannot be read: {}", explain(&error));
+    let unreadable = |error| Error::at_source("the source's ACLs cannot be read", &error);
     mirror.reach().await.map_err(unreadable)?;
     let source = remote::acls(&mirror.source).await.map_err(unreadable)?;
     let literal = |resource, name| (resource, PatternType::Literal, name);
@@ -58,7 +58,7 @@ async fn copy(mirror: &Mirror) -> Result<(), String> {
                 _ => remote::list_transactions(&broker).await,
             };
             match names {
-                Err(error) if may_pass(&error) => return Err(unreadable(error)),
+                Err(error) if is_retriable(&error) => return Err(unreadable(error)),
                 names => known.extend(names.into_iter().flatten().map(|name| literal(resource, name))),
             }
         }
@@ -99,9 +99,7 @@ async fn copy(mirror: &Mirror) -> Result<(), String> {
                 removed: removed.unwrap_or_default(),
             },
         };
-        if let Some(refusal) = mirror.change(action).await?.pop() {
-            return Err(refusal.message);
-        }
+        Error::check_accepted(&mirror.change(action).await?)?;
     }
 }
 
@@ -128,7 +126,7 @@ fn select(
     source: &[Acl],
     mut known: BTreeSet<Target>,
     config: &MirrorConfig,
-) -> Result<BTreeSet<Acl>, String> {
+) -> Result<BTreeSet<Acl>, Error> {
     let is_by_name = |acl: &&Acl| matches!(acl.resource, ResourceType::Group | ResourceType::TransactionalId);
     known.extend(source.iter().filter(is_by_name).map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
     // A prefix is followed only if every group with it is.
@@ -155,9 +153,7 @@ fn select(
             }
         }
         if wanted.len() > ACLS_MAX {
-            return Err(format!(
-                "the source's ACLs come to more than {ACLS_MAX} here: create them by hand, with prefixes"
-            ));
+            return Err(Error::TooManyAcls { max: ACLS_MAX });
         }
     }
     Ok(wanted)

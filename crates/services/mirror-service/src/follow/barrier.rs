@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_client::Error;
+use chronik_client::Error as ClientError;
 use chronik_client::offsets::{LATEST, Lookup};
 use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
@@ -15,7 +15,8 @@ use chronik_metadata::mirror::PartitionStatus;
 use chronik_runtime::backoff::Backoff;
 use chronik_types::{Name, Offset, TopicPartition};
 
-use super::{Problem, RETRY_PAUSE, may_pass};
+use super::RETRY_PAUSE;
+use crate::error::{Error, is_retriable};
 use crate::mirror::Mirror;
 
 const BACKOFF: Backoff = Backoff::from_millis(10, 1000);
@@ -67,7 +68,7 @@ pub(super) async fn pass(
     mirror: &Mirror,
     needed: &BTreeSet<Name>,
     occasion: &Occasion,
-) -> Result<Ends, Problem> {
+) -> Result<Ends, Error> {
     let view = mirror.view();
     let mut topics = match occasion {
         Occasion::Cutover(topics) => topics.clone(),
@@ -141,11 +142,10 @@ pub(super) async fn pass(
 
 /// Fails if the source no longer reaches one of `ends`: it has lost records, or its topic was made again. The copy might
 /// never get there, and the reading is out of date.
-async fn check_still_at_source(mirror: &Mirror, ends: &Ends) -> Result<(), Problem> {
+async fn check_still_at_source(mirror: &Mirror, ends: &Ends) -> Result<(), Error> {
     let (now, _) = known_ends(mirror, ends.keys().cloned().collect(), false).await;
     now.iter().find(|(one, end)| **end < ends[*one]).map_or(Ok(()), |(one, end)| {
-        let text = format!("the end of {one} at the source went back from {} to {end}", ends[one]);
-        Err(Problem { text, may_pass: true })
+        Err(Error::SourceTruncated { partition: one.clone(), from: ends[one], to: *end })
     })
 }
 
@@ -154,7 +154,7 @@ async fn source_ends(
     mirror: &Mirror,
     partitions: Vec<TopicPartition>,
     is_committed: bool,
-) -> Result<Ends, Problem> {
+) -> Result<Ends, Error> {
     let (ends, problem) = known_ends(mirror, partitions, is_committed).await;
     problem.map_or(Ok(ends), Err)
 }
@@ -164,17 +164,17 @@ async fn known_ends(
     mirror: &Mirror,
     partitions: Vec<TopicPartition>,
     is_committed: bool,
-) -> (Ends, Option<Problem>) {
+) -> (Ends, Option<Error>) {
     let named: Vec<_> =
         partitions.iter().map(|one| TopicRef::Name(one.topic.clone()).partition(one.partition)).collect();
-    let is_transient = |error: &Error| may_pass(error) && !matches!(error, Error::Missing);
+    let is_transient = |error: &ClientError| is_retriable(error) && !matches!(error, ClientError::Missing);
     // The route remembers what the source lacks or hides. A broker that copies no batches has no other reason to ask again.
     let is_unknown = |one: &PartitionRef| mirror.source.leader(one).is_err_and(|error| !is_transient(&error));
     let unknown = partitions.iter().zip(&named).filter(|(_, named)| is_unknown(named));
     let unknown: BTreeSet<Name> = unknown.map(|(one, _)| one.topic.clone()).collect();
     let refreshed = mirror.source.refresh(unknown).await;
     let mut problem =
-        refreshed.err().map(|error| Problem::at_source("the partitions cannot be listed", &error));
+        refreshed.err().map(|error| Error::at_source("the partitions cannot be listed", &error));
     let retry = Retry { when: is_transient, ..Retry::within(LOOKUP_MAX) };
     let found =
         mirror.source.client.offsets(&named, Lookup { is_committed, ..Lookup::at(LATEST) }, retry).await;
@@ -183,7 +183,7 @@ async fn known_ends(
         match end {
             Ok(end) if end >= Offset::ZERO => _ = ends.insert(partition, end),
             Err(error) if problem.is_none() && is_transient(&error) => {
-                problem = Some(Problem::at_source(&format!("the end of {partition}"), &error));
+                problem = Some(Error::at_source(&format!("the end of {partition}"), &error));
             }
             _ => {}
         }
@@ -193,7 +193,7 @@ async fn known_ends(
 
 /// Moves `ends` past the markers of the transactions that are open below them. A transaction's offsets can be read before
 /// its other markers are written, and a failover without those would abort its output.
-async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Problem> {
+async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Error> {
     let deadline = mirror.env().elapsed() + MARKERS_MAX;
     let mut backoff = BACKOFF;
     let mut open: Vec<_> = ends.keys().cloned().collect();
@@ -211,7 +211,7 @@ async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Problem
 
 /// Returns where the copies of moved partitions have ended. The source's logs go on with the markers of the transactions
 /// that meet its fence, and the offsets of those belong to other records here.
-async fn cuts(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Problem> {
+async fn cuts(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Error> {
     let names: BTreeSet<Name> = partitions.iter().map(|one| one.topic.clone()).collect();
     let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
     let cut = |one: TopicPartition| match statuses
@@ -219,7 +219,7 @@ async fn cuts(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, 
         .and_then(|all| all.get(one.partition.0 as usize)?.as_ref())
     {
         Some(status) => Ok((one, Offset(status.end))),
-        None => Err(Problem { text: format!("the leader of {one} does not answer here"), may_pass: true }),
+        None => Err(Error::LeaderUnavailable(one)),
     };
     partitions.into_iter().map(cut).collect()
 }

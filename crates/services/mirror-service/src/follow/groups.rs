@@ -20,7 +20,8 @@ use futures_util::future::{join, join_all};
 
 use super::barrier::{self, Ends, Occasion};
 use super::remote::{self, KeyType, Position};
-use super::{Problem, follows_group, is_followed};
+use super::{follows_group, is_followed};
+use crate::error::Error;
 use crate::followed::Group;
 use crate::mirror::{Mirror, View};
 
@@ -120,17 +121,17 @@ impl Local {
 }
 
 /// Copies the offsets of all groups that match the mirror's patterns.
-pub(super) async fn copy_all(mirror: &Mirror, occasion: &Occasion) -> Result<(), Problem> {
+pub(super) async fn copy_all(mirror: &Mirror, occasion: &Occasion) -> Result<(), Error> {
     let mut reading = Reading::begin(mirror);
     let view = mirror.view();
     let mut unlisted = known_here(mirror, &view);
-    mirror.reach().await.map_err(|error| Problem::at_source("the groups cannot be listed", &error))?;
+    mirror.reach().await.map_err(|error| Error::at_source("the groups cannot be listed", &error))?;
     let brokers = remote::brokers(&mirror.source);
     let mut problems = Vec::new();
     let mut found = Vec::new();
     for (broker, listed) in brokers.iter().zip(join_all(brokers.iter().map(remote::list_groups)).await) {
         let listed =
-            listed.map_err(|error| problems.push(Problem::at_source("the groups cannot be listed", &error)));
+            listed.map_err(|error| problems.push(Error::at_source("the groups cannot be listed", &error)));
         let mut listed = listed.unwrap_or_default();
         listed.retain(|group| follows_group(&view.config, &group.group_id) && !group.group_id.is_empty());
         for group in &listed {
@@ -140,12 +141,12 @@ pub(super) async fn copy_all(mirror: &Mirror, occasion: &Occasion) -> Result<(),
     }
     if !unlisted.is_empty() || found.iter().any(|(_, listed)| !listed.is_empty()) {
         let ready = mirror.coordinators.topics.ensure(GROUPS).await;
-        ready.map_err(|code| Problem::here("offsets cannot be stored", code))?;
+        ready.map_err(|code| Error::at_coordinator("offsets cannot be stored", code))?;
     }
     for group_id in unlisted.into_iter().filter(|name| mirror.coordinates(GROUPS, name)) {
         match remote::coordinator(&mirror.source, KeyType::Group, &group_id).await {
             Ok(broker) => found.push((broker, vec![ListedGroup { group_id, ..Default::default() }])),
-            Err(error) => problems.push(Problem::at_source(&format!("group {group_id}"), &error)),
+            Err(error) => problems.push(Error::at_source(&format!("group {group_id}"), &error)),
         }
     }
     for (_, listed) in &mut found {
@@ -168,7 +169,7 @@ pub(super) async fn copy_all(mirror: &Mirror, occasion: &Occasion) -> Result<(),
         }
     }
     problems.extend(copy(mirror, &reading, occasion).await.err());
-    Problem::among(problems)
+    Error::first_of(problems)
 }
 
 /// Returns the groups to ask for even if the source does not list them: those with copies, and those that are named.
@@ -190,7 +191,7 @@ fn known_here(mirror: &Mirror, view: &View) -> BTreeSet<Name> {
 }
 
 /// Reads the positions of one source broker's groups, and notes which have members.
-async fn read(mirror: &Mirror, broker: &Arc<Channel>, listed: &[ListedGroup]) -> Vec<Result<Read, Problem>> {
+async fn read(mirror: &Mirror, broker: &Arc<Channel>, listed: &[ListedGroup]) -> Vec<Result<Read, Error>> {
     let names = |is_share: bool| -> Vec<Name> {
         let of_kind = listed.iter().filter(|group| (&*group.protocol_type == "share") == is_share);
         of_kind.map(|group| group.group_id.clone()).collect()
@@ -215,13 +216,13 @@ async fn read(mirror: &Mirror, broker: &Arc<Channel>, listed: &[ListedGroup]) ->
     let all = consumers.chain(shares.into_iter().zip(starts).map(|(name, position)| (name, true, position)));
     all.map(|(name, is_share, position)| match position {
         Ok(position) => Ok(Read { name, is_share, position }),
-        Err(error) => Err(Problem::at_source(&format!("group {name}"), &error)),
+        Err(error) => Err(Error::at_source(&format!("group {name}"), &error)),
     })
     .collect()
 }
 
 /// Writes a reading, once the copy has passed it.
-pub(super) async fn copy(mirror: &Mirror, reading: &Reading, occasion: &Occasion) -> Result<(), Problem> {
+pub(super) async fn copy(mirror: &Mirror, reading: &Reading, occasion: &Occasion) -> Result<(), Error> {
     let view = mirror.view();
     let mut needed = BTreeSet::new();
     let mut changed = Vec::new();
@@ -250,7 +251,7 @@ pub(super) async fn copy(mirror: &Mirror, reading: &Reading, occasion: &Occasion
         }
     }
     problems.extend(join_all(writes).await.into_iter().filter_map(Result::err));
-    Problem::among(problems)
+    Error::first_of(problems)
 }
 
 /// Submits a group's changes within `ends` at once. The future waits for their commit.
@@ -260,7 +261,7 @@ pub(super) fn write<'a>(
     read: &'a Read,
     ends: &Ends,
     occasion: &Occasion,
-) -> impl Future<Output = Result<(), Problem>> + use<'a> {
+) -> impl Future<Output = Result<(), Error>> + use<'a> {
     let name = &read.name;
     let is_last = matches!(occasion, Occasion::Arrival);
     let submitted = Local::of(mirror, read).and_then(|local| {
@@ -312,7 +313,7 @@ pub(super) fn write<'a>(
                 if let Some(group) = mirror.followed.lock().groups.get_mut(name) {
                     (group.agreed, group.starts) = (None, Offsets::new());
                 }
-                Err(Problem::here(&format!("group {name}"), code))
+                Err(Error::at_coordinator(&format!("group {name}"), code))
             }
             Ok(_) => Ok(()),
         }
@@ -335,13 +336,13 @@ fn reset(group: &Name, starts: &Changes) -> CopyShareOffsets {
 }
 
 /// The last step of a recovery: no offset that this broker coordinates stays beyond the ends of `topics`.
-pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name]) -> Result<(), String> {
+pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
     let mut ends = Ends::new();
     for (topic, all) in mirror.partitions(topics).await? {
         for (index, status) in (0..).zip(all) {
             let partition = TopicPartition::new(topic.clone(), index);
             let status = status.filter(|status| status.is_compared);
-            let end = status.ok_or_else(|| format!("{partition} may yet be truncated"))?.end;
+            let end = status.ok_or_else(|| Error::StillRecovering(partition.clone()))?.end;
             ends.insert(partition, Offset(end));
         }
     }
@@ -368,7 +369,7 @@ pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name]) -> Result<(), Strin
     });
     let outcomes = join_all(rewinds.collect::<Vec<_>>()).await;
     let outcome = outcomes.into_iter().fold(mirror.check_led(GROUPS), Result::and);
-    outcome.map_err(|code| Problem::here("offsets cannot be moved back", code).text)
+    outcome.map_err(|code| Error::at_coordinator("offsets cannot be moved back", code))
 }
 
 #[cfg(test)]

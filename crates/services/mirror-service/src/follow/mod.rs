@@ -16,14 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
-use chronik_client::Error;
+use chronik_client::Error as ClientError;
 use chronik_config::{MirrorConfig, MirrorState, matches_pattern};
 use chronik_runtime::wait::unless;
 use chronik_types::{ErrorCode, Name, NodeId};
 use futures_util::future::{join3, try_join};
 
+use crate::error::{Error, is_retriable};
 use crate::mirror::{Mirror, View};
-use crate::source::explain;
 use barrier::Occasion;
 pub(crate) use groups::rewind;
 
@@ -103,7 +103,7 @@ async fn follow_groups(mirror: &Mirror) {
         let problem = groups::copy_all(mirror, &Occasion::Round).await.err();
         // After a cut-over the source may be shut down.
         let is_needed = mirror.view().has(MirrorState::is_read_only);
-        mirror.note("groups", problem.filter(|_| is_needed).map(|problem| problem.text));
+        mirror.note("groups", problem.filter(|_| is_needed).map(|problem| problem.to_string()));
         let topics = view.topics.keys().filter_map(|name| view.image.state.topic_named(name));
         let items =
             topics.map(|topic| topic.partitions.len()).sum::<usize>() + mirror.followed.lock().groups.len();
@@ -118,58 +118,32 @@ pub(crate) async fn prepare(mirror: &Mirror) {
 }
 
 /// The last step of a cut-over: copies the offsets in `topics`, and the transactional ids.
-pub(crate) async fn finish(mirror: &Mirror, topics: &[Name]) -> Result<(), String> {
+pub(crate) async fn finish(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
     let occasion = Occasion::Cutover(topics.iter().cloned().collect());
     let offsets = insist(mirror, || groups::copy_all(mirror, &occasion));
     try_join(offsets, insist(mirror, || transactions::import_all(mirror))).await.map(drop)
 }
 
 /// Repeats `attempt` for a short while. What the source lacks or forbids is done without, as `check` has announced.
-async fn insist<F>(mirror: &Mirror, attempt: impl Fn() -> F) -> Result<(), String>
+async fn insist<F>(mirror: &Mirror, attempt: impl Fn() -> F) -> Result<(), Error>
 where
-    F: Future<Output = Result<(), Problem>>,
+    F: Future<Output = Result<(), Error>>,
 {
     let deadline = mirror.env().elapsed() + FINISH_MAX;
     loop {
         match attempt().await {
-            Err(problem) if problem.may_pass && mirror.env().elapsed() >= deadline => {
-                return Err(problem.text);
+            Err(problem) if problem.is_retriable() && mirror.env().elapsed() >= deadline => {
+                return Err(problem);
             }
-            Err(problem) if problem.may_pass => mirror.env().sleep(RETRY_PAUSE).await,
+            Err(problem) if problem.is_retriable() => mirror.env().sleep(RETRY_PAUSE).await,
             _ => return Ok(()),
         }
     }
 }
 
-/// Why something has not been copied.
-struct Problem {
-    text: String,
-    /// Whether another attempt may succeed.
-    may_pass: bool,
-}
-
-impl Problem {
-    fn at_source(what: &str, error: &Error) -> Problem {
-        Problem { text: format!("{what}: {}", explain(error)), may_pass: may_pass(error) }
-    }
-
-    fn here(what: &str, code: ErrorCode) -> Problem {
-        Problem { text: format!("{what}: the coordinator here answers {code}"), may_pass: true }
-    }
-
-    /// Returns the first of the problems that may pass, or else the first.
-    fn among(problems: Vec<Problem>) -> Result<(), Problem> {
-        problems.into_iter().min_by_key(|problem| !problem.may_pass).map_or(Ok(()), Err)
-    }
-}
-
-fn may_pass(error: &Error) -> bool {
-    error.code().is_retriable() || error.code() == ErrorCode::InconsistentClusterId
-}
-
 impl Mirror {
     /// Looks up the source's brokers, and notes whether it answers.
-    async fn reach(&self) -> Result<(), Error> {
+    async fn reach(&self) -> Result<(), ClientError> {
         self.followed.lock().silent_since.get_or_insert(self.env().elapsed());
         self.source.metadata(Some(&[])).await?;
         self.followed.lock().silent_since = None;
@@ -200,7 +174,7 @@ impl Mirror {
     /// Asks a coordinator of the source for a client that waits. Returns `None` if there is no answer to be had.
     async fn ask_for_client<T, F>(&self, attempt: impl Fn() -> F) -> Option<T>
     where
-        F: Future<Output = Result<T, Error>>,
+        F: Future<Output = Result<T, ClientError>>,
     {
         let attempts = async {
             loop {
@@ -208,7 +182,7 @@ impl Mirror {
                     Err(_) if self.is_source_gone() => return None,
                     Err(_) => {}
                     Ok(()) => match attempt().await {
-                        Err(error) if may_pass(&error) => {}
+                        Err(error) if is_retriable(&error) => {}
                         answer => return answer.ok(),
                     },
                 }

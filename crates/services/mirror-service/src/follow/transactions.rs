@@ -16,8 +16,9 @@ use futures_util::future::join_all;
 
 use super::groups::COMMIT_MAX;
 use super::remote::{self, KeyType};
-use super::{INTERVAL, LOOKUPS_MAX, Problem, RETRY_PAUSE, is_moving};
+use super::{INTERVAL, LOOKUPS_MAX, RETRY_PAUSE, is_moving};
 use crate::Mirrors;
+use crate::error::Error;
 use crate::mirror::{Mirror, View};
 
 const TRANSACTIONS: CoordinatorTopic = CoordinatorTopic::TRANSACTIONS;
@@ -236,7 +237,7 @@ pub(super) async fn run(mirror: &Mirror) {
             .until(|view| (view.has(is_moving) || view.has(recovers)).then(|| view.has(is_moving)))
             .await;
         let imports = async {
-            while import_all(mirror).await.is_err_and(|problem| problem.may_pass) {
+            while import_all(mirror).await.is_err_and(|problem| problem.is_retriable()) {
                 mirror.env().sleep(INTERVAL).await;
             }
         };
@@ -253,10 +254,10 @@ pub(super) async fn run(mirror: &Mirror) {
 }
 
 /// Imports the source's ids that this broker coordinates.
-pub(super) async fn import_all(mirror: &Mirror) -> Result<(), Problem> {
+pub(super) async fn import_all(mirror: &Mirror) -> Result<(), Error> {
     let what = "transactional ids cannot be imported";
-    let at_source = |error| Problem::at_source(what, &error);
-    let here = |code| Problem::here(what, code);
+    let at_source = |error| Error::at_source(what, &error);
+    let here = |code| Error::at_coordinator(what, code);
     let view = mirror.view();
     let began = |is_wanted: fn(MirrorState) -> bool| {
         view.topics.values().filter(|of| is_wanted(of.state)).map(|of| of.since.max(of.failback)).min()
@@ -278,7 +279,7 @@ pub(super) async fn import_all(mirror: &Mirror) -> Result<(), Problem> {
             .try_for_each(|one| one.map_err(here))
     };
     let outcomes = join_all(remote::brokers(&mirror.source).into_iter().map(import_from)).await;
-    Problem::among(outcomes.into_iter().filter_map(Result::err).collect())
+    Error::first_of(outcomes.into_iter().filter_map(Result::err).collect())
 }
 
 #[cfg(test)]

@@ -1,0 +1,142 @@
+//! The fence: settings under which the source's topics accept transaction markers, but no records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_client::Error as ClientError;
+use chronik_client::offsets::{LATEST, Lookup};
+use chronik_config::{AlterOp, Source as ConfigSource};
+use chronik_metadata::cluster::{ConfigResource, ResourceKind};
+use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::describe_configs_response::DescribeConfigsResult;
+use chronik_wire::messages::{
+    AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
+    incremental_alter_configs_request,
+};
+
+use super::machine::POLL_INTERVAL;
+use super::offsets;
+use crate::error::Error;
+use crate::mirror::Mirror;
+use crate::source::{Source, TIMEOUT};
+use crate::survey::{self, CODEC, LIMIT, MARKER_BYTES};
+
+/// A topic's `max.message.bytes` and `compression.type`, in this order.
+type Settings = [(&'static str, String); 2];
+
+/// The settings of a fenced topic. The limit holds after compression too, which makes even the smallest batch larger
+/// than a marker. Markers are never compressed.
+fn fenced(_topic: &Name) -> Settings {
+    [(LIMIT, MARKER_BYTES.to_string()), (CODEC, "gzip".to_owned())]
+}
+
+pub(super) async fn validate(source: &Source, topics: &[Name]) -> Result<(), Error> {
+    configure(source, topics, fenced, true).await
+}
+
+pub(super) async fn set(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
+    apply(mirror, topics, fenced).await
+}
+
+/// Gives the source's topics the settings that the mirror has copied from them.
+pub(super) async fn lift(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
+    let image = mirror.view().image;
+    let original = |topic: &Name| {
+        let limit = mirror.cluster().topic_config(&image, topic).max_message_bytes;
+        let codec =
+            image.state.config(&ConfigResource::topic(topic.clone())).and_then(|keys| keys.get(CODEC));
+        [(LIMIT, limit.to_string()), (CODEC, codec.map_or("producer", |codec| codec).to_owned())]
+    };
+    apply(mirror, topics, original).await
+}
+
+/// Alters the source's settings, and waits until every leader there reports the limit.
+async fn apply(mirror: &Mirror, topics: &[Name], settings: impl Fn(&Name) -> Settings) -> Result<(), Error> {
+    let source = &mirror.source;
+    configure(source, topics, &settings, false).await?;
+    let partitions = offsets::list(source, topics, Lookup::at(LATEST)).await?.into_keys();
+    let leaders: BTreeSet<_> =
+        partitions.filter_map(|at| Some(source.leader(&offsets::by_name(&at)).ok()?.broker.id)).collect();
+    let is_set = |topic: &DescribeConfigsResult| {
+        let [(_, wanted), _] = settings(&topic.resource_name);
+        topic.configs.iter().all(|entry| &*entry.name != LIMIT || entry.value.as_deref() == Some(&wanted))
+    };
+    let request = || survey::describe_request(topics, Some(&[LIMIT.into()]));
+    for channel in leaders.into_iter().filter_map(|leader| source.brokers().channel_to(leader)) {
+        while !channel.request(i16::MAX, TIMEOUT, request()).await?.results.iter().all(is_set) {
+            mirror.env().sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+async fn configure(
+    source: &Source,
+    topics: &[Name],
+    settings: impl Fn(&Name) -> Settings,
+    validate_only: bool,
+) -> Result<(), Error> {
+    let outcome = match alter(source, topics, |topic| settings(topic).into(), validate_only).await {
+        // A hosted service may forbid changing the codec. The limit alone lets a record of up to ten bytes pass.
+        Err(error) if matches!(error.code(), ErrorCode::InvalidConfig | ErrorCode::PolicyViolation) => {
+            alter(source, topics, |topic| settings(topic)[..1].into(), validate_only).await
+        }
+        outcome => outcome,
+    };
+    outcome.map_err(|error| match error.code() {
+        ErrorCode::TopicAuthorizationFailed => Error::FenceDenied,
+        _ => error.into(),
+    })
+}
+
+async fn alter(
+    source: &Source,
+    topics: &[Name],
+    settings: impl Fn(&Name) -> Vec<(&'static str, String)>,
+    validate_only: bool,
+) -> Result<(), ClientError> {
+    let resource_type = ResourceKind::Topic.code();
+    source.metadata(Some(&[])).await?;
+    let channel = source.brokers().any().await?;
+    let set = |(key, value): (&str, String)| incremental_alter_configs_request::AlterableConfig {
+        name: key.into(),
+        config_operation: AlterOp::Set as i8,
+        value: Some(value.into()),
+    };
+    let resources = topics.iter().map(|topic| incremental_alter_configs_request::AlterConfigsResource {
+        resource_type,
+        resource_name: topic.clone(),
+        configs: settings(topic).into_iter().map(set).collect(),
+    });
+    let request = IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only };
+    match channel.request(i16::MAX, TIMEOUT, request).await {
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => {}
+        response => {
+            return response?
+                .responses
+                .iter()
+                .try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_ref()));
+        }
+    }
+    // Before Kafka 2.3, a topic's settings can only be replaced as a whole.
+    let mut resources = Vec::new();
+    for (topic, entries) in survey::describe(source, topics, None).await? {
+        let own = entries?.into_iter().filter(|one| one.config_source == ConfigSource::Topic as i8);
+        let mut all: BTreeMap<_, _> = own.map(|one| (one.name, one.value)).collect();
+        all.extend(settings(&topic).into_iter().map(|(key, value)| (key.into(), Some(value.into()))));
+        let configs = all
+            .into_iter()
+            .map(|(name, value)| alter_configs_request::AlterableConfig { name, value })
+            .collect();
+        resources.push(alter_configs_request::AlterConfigsResource {
+            resource_type,
+            resource_name: topic,
+            configs,
+        });
+    }
+    let response =
+        channel.request(i16::MAX, TIMEOUT, AlterConfigsRequest { resources, validate_only }).await?;
+    response
+        .responses
+        .iter()
+        .try_for_each(|one| ClientError::check(one.error_code, one.error_message.as_ref()))
+}

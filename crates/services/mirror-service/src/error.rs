@@ -1,0 +1,92 @@
+//! Why a step of a mirror has failed. Operators read these in `chronik mirror describe`.
+
+use chronik_calls::{Refusal, mirror};
+use chronik_types::{ErrorCode, NodeId, Offset, TopicPartition};
+
+use crate::source::explain;
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// A request to the source has failed.
+    #[error("{}", explain(.0))]
+    Source(#[from] chronik_client::Error),
+    /// The same, with what the request was for.
+    #[error("{context}: {}", explain(.source))]
+    SourceRequest { context: String, source: chronik_client::Error },
+    #[error("the end of {partition} at the source went back from {from} to {to}")]
+    SourceTruncated { partition: TopicPartition, from: Offset, to: Offset },
+    #[error(
+        "the mirror's login lacks AlterConfigs on the source's topics. Grant it, or cut over with --no-fence"
+    )]
+    FenceDenied,
+    /// A group coordinator or a transaction coordinator of this cluster has failed.
+    #[error("{context}: the coordinator here answers {code}")]
+    Coordinator { context: String, code: ErrorCode },
+    #[error("the leader of {0} does not answer here")]
+    LeaderUnavailable(TopicPartition),
+    #[error("{0} may yet be truncated")]
+    StillRecovering(TopicPartition),
+    #[error("the controller answers {0}")]
+    Controller(Refusal),
+    /// The controller has refused a change for `first`, and for this many other topics.
+    #[error("{}", describe_refusal(.first, *.others))]
+    Refused { first: mirror::Refusal, others: usize },
+    /// Another broker of this cluster has refused a call, or has not answered it.
+    #[error("broker {broker}: {source}")]
+    Broker { broker: NodeId, source: Refusal },
+    #[error("There is no mirror {0}. See `chronik mirror list`.")]
+    UnknownMirror(String),
+    #[error("this cluster enforces no ACLs: set authorizer.class.name on its nodes")]
+    NoAuthorizer,
+    #[error("the source's ACLs come to more than {max} here: create them by hand, with prefixes")]
+    TooManyAcls { max: usize },
+}
+
+impl Error {
+    pub(crate) fn at_source(context: &str, source: &chronik_client::Error) -> Error {
+        Error::SourceRequest { context: context.to_owned(), source: source.clone() }
+    }
+
+    pub(crate) fn at_coordinator(context: &str, code: ErrorCode) -> Error {
+        Error::Coordinator { context: context.to_owned(), code }
+    }
+
+    /// Fails if the controller has refused any part of a change.
+    pub(crate) fn check_accepted(refusals: &[mirror::Refusal]) -> Result<(), Error> {
+        match refusals {
+            [] => Ok(()),
+            [first, others @ ..] => Err(Error::Refused { first: first.clone(), others: others.len() }),
+        }
+    }
+
+    /// Whether another attempt may succeed without an operator.
+    pub(crate) fn is_retriable(&self) -> bool {
+        match self {
+            Error::Source(source) | Error::SourceRequest { source, .. } => is_retriable(source),
+            Error::Refused { .. }
+            | Error::UnknownMirror(_)
+            | Error::FenceDenied
+            | Error::NoAuthorizer
+            | Error::TooManyAcls { .. } => false,
+            _ => true,
+        }
+    }
+
+    /// Fails with the first retriable error, so that the caller retries, or else with the first error.
+    pub(crate) fn first_of(errors: Vec<Error>) -> Result<(), Error> {
+        errors.into_iter().min_by_key(|error| !error.is_retriable()).map_or(Ok(()), Err)
+    }
+}
+
+/// Whether a request to the source may succeed later. Its address may lead to another cluster for a while.
+pub(crate) fn is_retriable(error: &chronik_client::Error) -> bool {
+    error.code().is_retriable() || error.code() == ErrorCode::InconsistentClusterId
+}
+
+fn describe_refusal(mirror::Refusal { topic, message }: &mirror::Refusal, others: usize) -> String {
+    match others {
+        _ if topic.is_empty() => message.clone(),
+        0 => format!("{topic}: {message}"),
+        _ => format!("{topic}, and {others} more topics: {message}"),
+    }
+}
