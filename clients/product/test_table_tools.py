@@ -190,5 +190,9 @@ def test_restored_topic_gets_the_rows_of_its_lost_table(servers):
     await_table(run, "orders", rows=3)
     assert_contains(run("table verify orders"), "0 differences")
     assert_contains(get(f"{new.console}/table?name=orders"), "healthy", "DuckDB", "/iceberg")
-    run("table drop orders --yes")
-    assert "chronik.table.origin" not in run("topic describe orders")
+    assert "origin" not in run("topic describe orders")
+    # After a drop, the next table no longer begins with the old one's row.
+    run("table drop local --yes")
+    run("produce local", stdin="second\nthird\n")
+    run("topic alter local --set chronik.table=append")
+    await_table(run, "local", rows=2)

@@ -95,6 +95,10 @@ pub fn concern(scope: Scope, name: &str, text: &str) -> Result<Option<Concern>, 
 /// Says what becomes of a dynamic setting that another release has stored and this one would refuse, as the rest of a
 /// sentence that begins with the key. Returns `None` for a valid setting. Never shows a value that may be a secret.
 pub fn outdated(scope: Scope, name: &str, text: &str) -> Option<String> {
+    if crate::stored::is_key(name) {
+        let advice = "cannot be read, because a newer release of Chronik has written it: upgrade this node";
+        return (!crate::stored::is_readable(name, text)).then(|| advice.to_owned());
+    }
     let Some(key) = find(scope, name) else {
         return Some("is ignored, because Kafka 4 has no such key: delete the setting".to_owned());
     };

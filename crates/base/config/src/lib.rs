@@ -35,6 +35,7 @@ mod registry;
 mod security;
 mod setting;
 mod shares;
+pub mod stored;
 mod streams;
 mod synonyms;
 mod table;
@@ -67,7 +68,7 @@ pub use key::{Importance, Key, Kind, Resource, Scope, Support, UpdateMode, Valid
 pub use layers::{Layers, Lookup, NoOverrides};
 pub use listener::{Endpoint, ListenerConfig, SecurityProtocol, parse_address, parse_endpoint};
 pub use log_dirs::LogDirsConfig;
-pub use mirror::{MirrorConfig, MirrorState, MirroredTopic, matches_pattern};
+pub use mirror::{MirrorConfig, MirrorState, matches_pattern};
 pub use node::NodeConfig;
 pub use policy::{TopicChange, TopicPolicy};
 pub use quorum::{MetadataLogConfig, QuorumConfig, Voter};
@@ -81,6 +82,7 @@ pub use security::{
 pub use shares::{
     DeadLetterConfig, OffsetReset, RetryBackoff, ShareConfig, ShareGroupConfig, ShareStateConfig,
 };
+pub use stored::MirroredTopic;
 pub use streams::{STREAMS_ASSIGNOR, StreamsConfig, StreamsGroupConfig};
 pub use table::{find, keys, nearest};
 pub use tables::{BadRecords, CatalogConfig, Decoding, TableConfig, TableMode, TablesConfig};

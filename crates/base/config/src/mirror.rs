@@ -1,16 +1,15 @@
-//! The settings of mirrors, and of the topics that they fill (docs/design/mirroring.md).
+//! The settings of mirrors (docs/design/mirroring.md).
 //!
-//! A mirror is a set of cluster-wide broker settings, `chronik.mirror.NAME.*`. Its progress with a topic is in that
-//! topic's `chronik.mirror*` keys, which only the controller writes.
+//! A mirror is a set of cluster-wide broker settings, `chronik.mirror.NAME.*`. Its progress with a topic is no setting:
+//! see [`crate::MirroredTopic`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Millis, TopicId};
-
 use crate::setting::{Reader, key, settings};
+use crate::stored::{MirrorSources, Stored};
 use crate::{ConfigError, Layers, Lookup, Scope, find};
 
 const PREFIX: &str = "chronik.mirror.";
@@ -20,12 +19,13 @@ const NAME_LEN_MAX: usize = 64;
 settings! { Reader, Broker;
     /// A named connection to a source cluster.
     #[derive(Clone, PartialEq, Eq)]
-    pub struct MirrorConfig(read, name: &str) {
+    pub struct MirrorConfig(read, name: &str, sources: &MirrorSources) {
         pub name: Arc<str> = name.into(),
         pub servers: Vec<String> = "chronik.mirror.NAME.bootstrap.servers",
         /// A secret: the text of a client's properties file.
         pub client: String = "chronik.mirror.NAME.client",
-        pub cluster_id: Option<Arc<str>> = "chronik.mirror.NAME.cluster.id",
+        /// The source's cluster id, which the controller stores with the first topic.
+        pub cluster_id: Option<Arc<str>> = sources.0.get(name).map(|id| id.as_str().into()),
         /// Patterns, for [`matches_pattern`].
         pub topics: Vec<String> = "chronik.mirror.NAME.topics",
         pub topic_settings: BTreeMap<String, String> = read
@@ -56,8 +56,6 @@ impl Lookup for OfMirror<'_> {
 }
 
 impl MirrorConfig {
-    /// The key that lists the mirrored topics that were deleted here.
-    pub const DELETED: &str = "chronik.mirrors.deleted.topics";
     /// The topic settings whose effective values follow the source.
     pub const FOLLOWED: [&str; 15] = [
         crate::Schedule::TARGET,
@@ -80,8 +78,12 @@ impl MirrorConfig {
     /// Reads a mirror from the cluster-wide settings. Returns `None` if there is no such mirror.
     pub fn named(name: &str, cluster: &dyn Lookup) -> Option<MirrorConfig> {
         let layers = Layers { cluster: &OfMirror { name, cluster }, ..Layers::none() };
-        Some(MirrorConfig::read(&Reader::of_broker(&layers), name))
-            .filter(|mirror| !mirror.servers.is_empty())
+        Some(MirrorConfig::read(
+            &Reader::of_broker(&layers),
+            name,
+            &MirrorSources::of(cluster).unwrap_or_default(),
+        ))
+        .filter(|mirror| !mirror.servers.is_empty())
     }
 
     /// Reads all mirrors from the cluster-wide settings, sorted by name.
@@ -101,9 +103,9 @@ impl MirrorConfig {
         key.strip_prefix(PREFIX)?.split_once('.')
     }
 
-    /// Whether a key, of a topic or of the brokers, belongs to mirroring.
+    /// Whether a broker's key belongs to mirroring.
     pub fn owns(key: &str) -> bool {
-        key.starts_with(MirroredTopic::MIRROR)
+        key.starts_with("chronik.mirror")
     }
 
     /// Whether the start of a mirrored log follows the source's. It does unless the mirror has a retention of its own.
@@ -129,7 +131,7 @@ impl MirrorConfig {
                 let found = pair
                     .split_once('=')
                     .and_then(|(key, value)| Some((find(Scope::Topic, key.trim())?, value)));
-                match found.filter(|(key, _)| !MirrorConfig::owns(key.name)) {
+                match found {
                     Some((key, value)) => key.parse(value).map(drop),
                     None => refuse(format!("{pair} is not key=value with the key of a topic")),
                 }
@@ -233,63 +235,6 @@ impl FromStr for MirrorState {
     fn from_str(text: &str) -> Result<MirrorState, &'static str> {
         let found = MirrorState::ALL.into_iter().find(|(_, name)| *name == text);
         found.map(|(state, _)| state).ok_or("a mirrored topic has no such state")
-    }
-}
-
-/// What a topic's keys say of the mirror that fills it, or has filled it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MirroredTopic {
-    pub mirror: Arc<str>,
-    pub state: MirrorState,
-    /// [`TopicId::ZERO`] if the source has no ids.
-    pub source_id: TopicId,
-    /// The time of the first record to copy; `None` copies all.
-    pub from: Option<Millis>,
-    /// When the copy began. In a topic that is writable again: when it ended.
-    pub since: Millis,
-    /// When a failback made it a copy, or 0.
-    pub failback: Millis,
-    /// In a topic that is writable again: batches of lower leader epochs are the source's.
-    pub first_own_epoch: LeaderEpoch,
-}
-
-impl MirroredTopic {
-    pub const MIRROR: &str = key!(Topic, "chronik.mirror").name;
-    pub const STATE: &str = key!(Topic, "chronik.mirror.state").name;
-    pub const SOURCE_ID: &str = key!(Topic, "chronik.mirror.source.id").name;
-    pub const SOURCE_CLUSTER: &str = key!(Topic, "chronik.mirror.source.cluster.id").name;
-    pub const FAILBACK: &str = key!(Topic, "chronik.mirror.failback.ms").name;
-    pub const FROM: &str = key!(Topic, "chronik.mirror.from.ms").name;
-    pub const SINCE: &str = key!(Topic, "chronik.mirror.since.ms").name;
-    pub const EPOCH: &str = key!(Topic, "chronik.mirror.epoch").name;
-    /// The key in which `max.message.bytes` waits while the topic is read-only.
-    pub const LIMIT: &str = key!(Topic, "chronik.mirror.max.message.bytes").name;
-
-    /// Reads a topic's overrides. Returns `None` if it was never mirrored. An unknown state counts as paused.
-    pub fn of(overrides: &dyn Lookup) -> Option<MirroredTopic> {
-        fn parsed<T: FromStr>(overrides: &dyn Lookup, key: &str) -> Option<T> {
-            overrides.get(key)?.parse().ok()
-        }
-        Some(MirroredTopic {
-            mirror: overrides.get(Self::MIRROR)?.into(),
-            state: parsed(overrides, Self::STATE).unwrap_or(MirrorState::Paused),
-            source_id: parsed(overrides, Self::SOURCE_ID).unwrap_or(TopicId::ZERO),
-            from: parsed(overrides, Self::FROM).map(Millis),
-            since: Millis(parsed(overrides, Self::SINCE).unwrap_or(0)),
-            failback: Millis(parsed(overrides, Self::FAILBACK).unwrap_or(0)),
-            first_own_epoch: parsed(overrides, Self::EPOCH).map_or(LeaderEpoch::NONE, LeaderEpoch),
-        })
-    }
-
-    /// Returns a topic's overrides as they would be without its mirror, for a copy of the topic.
-    pub fn without_mirror(mut overrides: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        if MirroredTopic::of(&overrides).is_some_and(|mirrored| mirrored.state.is_read_only()) {
-            overrides.remove("max.message.bytes");
-            let limit = overrides.remove(Self::LIMIT);
-            overrides.extend(limit.map(|limit| ("max.message.bytes".to_owned(), limit)));
-        }
-        overrides.retain(|key, _| !MirrorConfig::owns(key));
-        overrides
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::setting::{FileReader, Reader, key, settings};
+use crate::stored::{Stored, TableOrigin};
 use crate::{ConfigError, Lookup, Secret};
 
 /// What a table has a row for.
@@ -83,14 +84,11 @@ settings! { Reader, Topic;
         pub retention_ms: Option<u64> = "chronik.table.retention.ms",
         pub snapshot_retention_ms: u64 = "chronik.table.snapshot.retention.ms",
         pub is_maintained: bool = "chronik.table.maintenance",
-        pub origin: Option<Arc<str>> = "chronik.table.origin",
+        pub origin: Option<TableOrigin> = TableOrigin::of(read.overrides),
     }
 }
 
 impl TableConfig {
-    /// The key that names the tables from which a restored topic's table is copied.
-    pub const ORIGIN: &str = "chronik.table.origin";
-
     /// Resolves the settings of a topic with these overrides. None has a default at the broker.
     pub fn resolve(overrides: &dyn Lookup) -> TableConfig {
         TableConfig::read(&Reader { overrides, layers: &crate::Layers::none() })

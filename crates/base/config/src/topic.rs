@@ -9,7 +9,7 @@ use chronik_types::Name;
 use super::setting::{Known, Reader, key, settings};
 use super::tier::topic_rules::FOLLOWS_TOTAL;
 use super::{Layers, Lookup, NoOverrides, Validation};
-use crate::MirroredTopic;
+use crate::stored::{MirroredTopic, Stored};
 
 /// The codec in which batches are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,8 +103,8 @@ settings! { Reader, Topic;
         pub index_interval_bytes: u32 = "index.interval.bytes",
         pub segment_index_bytes: u32 = "segment.index.bytes",
         /// The largest batch. For a mirrored topic this is the limit that applies once it is writable.
-        pub max_message_bytes: u32 = read
-            .get::<Option<u32>>(key!(Topic, "chronik.mirror.max.message.bytes"))
+        pub max_message_bytes: u32 = MirroredTopic::of(read.overrides)
+            .and_then(|mirrored| mirrored.max_message_bytes)
             .unwrap_or_else(|| read.get(key!(Topic, "max.message.bytes"))),
         /// The largest record of a compressed batch.
         pub max_decompressed_message_bytes: u32 = "max.decompressed.message.bytes",

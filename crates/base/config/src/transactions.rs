@@ -4,6 +4,7 @@ use chronik_types::ProducerId;
 
 use super::Layers;
 use super::setting::{Reader, key, settings};
+use crate::stored::{ProducerIdMin, Stored};
 
 settings! { Reader, Broker;
     /// The settings of the transaction coordinator, of `__transaction_state`, and of partition verification.
@@ -26,13 +27,8 @@ settings! { Reader, Broker;
 }
 
 impl TransactionConfig {
-    /// The key of [`TransactionConfig::producer_id_min`].
-    pub const PRODUCER_ID_MIN: &str = "chronik.producer.id.min";
-
-    /// Reads `chronik.producer.id.min`. Only the cluster-wide value counts, so that brokers and controllers agree.
+    /// Returns the cluster's [`ProducerIdMin`], or 0.
     pub fn producer_id_min(layers: &Layers<'_>) -> ProducerId {
-        let cluster_wide = Layers { cluster: layers.cluster, ..Layers::none() };
-        let min: u64 = Reader::of_broker(&cluster_wide).get(key!(TransactionConfig::PRODUCER_ID_MIN));
-        ProducerId(min.cast_signed())
+        ProducerIdMin::of(layers.cluster).map_or(ProducerId(0), |min| min.0)
     }
 }

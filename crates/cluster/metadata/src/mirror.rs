@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 pub use chronik_calls::mirror::*;
+use chronik_config::stored::{DeletedCopies, Stored};
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 use chronik_types::{Name, NodeId, TopicId};
@@ -48,16 +49,10 @@ pub enum Action {
     Acls { created: Vec<SourceAcl>, removed: Vec<SourceAcl> },
 }
 
-/// Returns the entry of [`MirrorConfig::DELETED`] for a topic with this id at its source.
-pub fn deletion_entry(name: &str, id: TopicId) -> String {
-    if id == TopicId::ZERO { name.to_owned() } else { id.to_string() }
-}
-
 /// Whether a copy of this topic was deleted here.
 pub fn was_deleted(topic: &SourceTopic, state: &ClusterState) -> bool {
-    let entry = deletion_entry(&topic.name, topic.id);
-    let deleted = state.config(&ConfigResource::all_brokers()).and_then(|all| all.get(MirrorConfig::DELETED));
-    deleted.is_some_and(|deleted| deleted.split(',').any(|one| one == entry))
+    let deleted: Option<DeletedCopies> = state.stored(&ConfigResource::all_brokers());
+    deleted.is_some_and(|deleted| deleted.contains(&topic.name, topic.id))
 }
 
 /// Returns the ACL, unless it has a code that this release does not know.

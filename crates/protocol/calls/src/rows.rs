@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_types::{NodeId, Offset};
+use chronik_types::{NodeId, Offset, TopicId};
 
 use crate::{mirror, schedule, share, storage, table, task};
 
@@ -134,6 +134,41 @@ crate::call::calls! {
     /// and lets those from before the copy follow the source.
     RewindMirrorOffsets { mirror: String, topics: Vec<String> } -> (),
         versions 0.., by EachBroker, needs [ClusterAction on Cluster], changes (mirror, topics);
+
+    /// Returns the stored state of each topic, by key, or nothing for a topic that does not exist.
+    DescribeTopicState { topics: Vec<String> } -> BTreeMap<String, Option<BTreeMap<String, String>>>,
+        versions 0.., by AnyBroker, needs [DescribeConfigs on Topic];
+
+    /// Returns the stored state of the cluster, by key.
+    DescribeClusterState {} -> BTreeMap<String, String>,
+        versions 0.., by AnyBroker, needs [DescribeConfigs on Cluster];
+
+    /// Makes the cluster hand out no producer id below `id`. The minimum never falls.
+    RaiseProducerIdMin { id: i64 } -> (),
+        versions 0.., by Controller, needs [AlterConfigs on Cluster], changes (id);
+
+    /// Starts or ends the copying of a topic's remote segments back to disk.
+    SetTopicRecall { topic_id: TopicId, is_recalled: bool } -> (),
+        versions 0.., by Controller, needs [AlterConfigs on Cluster], changes (topic_id, is_recalled);
+
+    /// Creates a topic whose table begins as a copy of the table in the folder `table_origin`, which may be anybody's.
+    /// It also needs the right to create the topic.
+    CreateRestoredTopic {
+        topic: String,
+        partitions: i32,
+        replication_factor: i16,
+        settings: BTreeMap<String, String>,
+        table_origin: String,
+    } -> (),
+        versions 0.., by Controller, needs [Alter on Cluster], changes (topic, table_origin);
+
+    /// Has a topic's next table begin as a copy of the table in `folder`, which may be anybody's.
+    SetTableOrigin { topic: String, folder: String } -> (),
+        versions 0.., by Controller, needs [Alter on Cluster, AlterConfigs on Topic(topic)], changes (topic, folder);
+
+    /// Has a topic's next table begin empty.
+    ClearTableOrigin { topic: String } -> (),
+        versions 0.., by Controller, needs [AlterConfigs on Topic(topic)], changes (topic);
 
     /// Has the leader of the schema registry's topic decide an HTTP request with the rights of its client, whose
     /// principal and address are encoded as in an Envelope. Also returns the offset after the request's records.

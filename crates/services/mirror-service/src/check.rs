@@ -275,7 +275,7 @@ impl Check<'_> {
                 }
                 let follows =
                     MirrorConfig::FOLLOWED.contains(&key) || self.config.topic_settings.contains_key(key);
-                if entry.config_source == ConfigSource::Topic as i8 && !follows && !MirrorConfig::owns(key) {
+                if entry.config_source == ConfigSource::Topic as i8 && !follows {
                     keys.insert(entry.name);
                 }
             }

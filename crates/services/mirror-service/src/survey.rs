@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_broker_core::cluster::Cluster;
+use chronik_calls::DescribeTopicState;
 use chronik_client::Error;
 use chronik_client::offsets::{LATEST, Lookup};
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::Retry;
+use chronik_config::stored::Stored;
 use chronik_config::{MirrorConfig, MirroredTopic, Scope, find, matches_pattern};
 use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::mirror::{SourceTopic, Survey};
@@ -47,17 +49,15 @@ pub(crate) async fn survey(
         .filter_map(|topic| Some((topic.name.clone()?, topic)))
         .filter(|(name, _)| !name.starts_with("__") && wanted(name))
         .collect();
-    let keys = MirrorConfig::FOLLOWED
-        .into_iter()
-        .chain([MirroredTopic::LIMIT, MirroredTopic::SOURCE_CLUSTER])
-        .map(Name::from)
-        .collect();
+    let keys = MirrorConfig::FOLLOWED.into_iter().map(Name::from).collect();
     let names: Vec<_> = found.keys().cloned().collect();
     let described = match describe(source, &names, Some(keys)).await {
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => Described::new(),
         described => described?,
     };
+    let mirrored = mirrored_at(source, &names).await?;
     let topics = found.into_iter().map(|(name, topic)| {
+        let mirrored = mirrored.get(&*name);
         let entries = described.get(&name).and_then(|entries| entries.as_ref().ok()).into_iter().flatten();
         let mut settings: BTreeMap<_, _> = entries
             .filter_map(|entry| Some((entry.name.to_string(), entry.value.as_deref()?.to_owned())))
@@ -72,11 +72,11 @@ pub(crate) async fn survey(
         let is_read_only = limit.is_some_and(|limit| limit <= MARKER_BYTES);
         if is_read_only {
             settings.remove(LIMIT);
-            let real = settings.remove(MirroredTopic::LIMIT);
-            settings.extend(real.map(|real| (LIMIT.to_owned(), real)));
+            let real = mirrored.and_then(|mirrored| mirrored.max_message_bytes);
+            settings.extend(real.map(|real| (LIMIT.to_owned(), real.to_string())));
         }
         let has_id_from_here =
-            settings.get(MirroredTopic::SOURCE_CLUSTER).is_some_and(|id| id == source.own_id());
+            mirrored.and_then(|mirrored| mirrored.id_from_cluster.as_deref()) == Some(source.own_id());
         settings.retain(|key, _| MirrorConfig::FOLLOWED.contains(&&**key));
         SourceTopic {
             name: name.to_string(),
@@ -97,6 +97,21 @@ pub(crate) async fn survey(
         }
     });
     Ok(Survey { cluster_id: metadata.cluster_id.as_deref().map(str::to_owned), topics: topics.collect() })
+}
+
+/// Returns those of the topics that the source has itself mirrored. Only Chronik has any.
+async fn mirrored_at(source: &Source, topics: &[Name]) -> Result<BTreeMap<String, MirroredTopic>, Error> {
+    let mut mirrored = BTreeMap::new();
+    for part in topics.chunks(DESCRIBED_MAX) {
+        let call = DescribeTopicState { topics: part.iter().map(ToString::to_string).collect() };
+        let states = match source.brokers().any().await?.request(i16::MAX, TIMEOUT, call).await {
+            Err(error) if error.code() == ErrorCode::UnsupportedVersion => break,
+            reply => reply?.result.map_err(|refusal| refusal.code)?,
+        };
+        mirrored
+            .extend(states.into_iter().filter_map(|(name, state)| Some((name, MirroredTopic::of(&state?)?))));
+    }
+    Ok(mirrored)
 }
 
 /// Reads these keys of topics, or all.

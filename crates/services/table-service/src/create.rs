@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use chronik_calls::table::folder;
+use chronik_config::stored::TableOrigin;
 use chronik_config::{TableConfig, TableMode};
 use chronik_table::Error;
 use chronik_table::columns::OWN_PREFIX;
@@ -168,7 +169,7 @@ impl Tables {
         table: &Table,
         config: &TableConfig,
     ) -> Result<Option<(Change, Progress)>, Failure> {
-        let Some(origin) = config.origin.as_deref() else { return Ok(None) };
+        let Some(TableOrigin(origin)) = &config.origin else { return Ok(None) };
         let mut objects = self.files.store.list(&format!("{origin}/")).await?;
         objects.retain(|object| names::is_metadata(&object.key));
         // A dropped table may have left files beside its successor. Within a table, names begin with the version.
@@ -186,7 +187,7 @@ impl Tables {
             .filter(|object| folder(&object.key) == newest)
             .max_by_key(|object| (version(&object.key), object.modified));
         let url = self.files.url(last.map_or("", |object| &object.key), false);
-        let failed = |source: Failure| Failure::Origin { folder: origin.to_owned(), source: source.into() };
+        let failed = |source: Failure| Failure::Origin { folder: origin.clone(), source: source.into() };
         let _permit = self.jobs.acquire().await;
         let source = async { self.files.load(self.files.metadata(&url).await?, table.mode).await };
         let source = source.await.map_err(failed)?;

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use chronik_calls::{DescribeTiering, Refusal};
 use chronik_config::Writer;
+use chronik_config::stored::Stored;
 use chronik_types::NodeId;
 
 pub use chronik_calls::storage::{TierState, TieredPartition, TieredReplica};
 
-use crate::mirror::{self, MirroredTopic};
+use crate::mirror::MirroredTopic;
 use crate::{Client, Error, Owner, Setting, Topic, Wanted, in_requests, led_partitions};
 
 pub const ENABLE_KEY: &str = "remote.storage.enable";
@@ -26,11 +27,11 @@ pub struct TieredTopic {
 }
 
 /// Whether a topic with these settings follows a bucket, or is being restored. A mirror marks its topics alike.
-pub fn is_restored(settings: &[Setting]) -> bool {
+pub fn is_restored(settings: &[Setting], mirrored: Option<&MirroredTopic>) -> bool {
     let value = |key: &str| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
     let limit = value(READ_ONLY_KEY).and_then(|limit| limit.parse().ok());
     Writer::of(value(ENABLE_KEY) == Some("true"), limit) == Writer::Restore
-        && mirror::of_settings(settings).is_none_or(|of| !of.state.is_read_only())
+        && mirrored.is_none_or(|of| !of.state.is_read_only())
 }
 
 /// Returns the tiered ones among `topics`.
@@ -38,14 +39,17 @@ pub fn tiered(client: &mut Client, topics: &[Topic]) -> Result<Vec<TieredTopic>,
     let topics: Vec<&Topic> =
         topics.iter().filter(|topic| !topic.is_internal && topic.error.is_none()).collect();
     let owners: Vec<Owner> = topics.iter().map(|topic| Owner::Topic(topic.name.clone())).collect();
-    let keys = [ENABLE_KEY, READ_ONLY_KEY, POLICY_KEY, MirroredTopic::MIRROR, MirroredTopic::STATE];
+    let keys = [ENABLE_KEY, READ_ONLY_KEY, POLICY_KEY];
+    // The state is read first: a mirror that stops in between must not look like a restore.
+    let states = client.topic_states(&topics.iter().map(|topic| &*topic.name).collect::<Vec<_>>())?;
     let settings = client.settings_of(&owners, Some(&keys))?;
-    let found = topics.into_iter().zip(settings).filter_map(|(topic, settings)| {
+    let found = topics.into_iter().zip(settings).zip(states).filter_map(|((topic, settings), state)| {
+        let mirrored = MirroredTopic::of(&state.unwrap_or_default());
         let value =
             |key: &str| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
         (value(ENABLE_KEY) == Some("true")).then(|| TieredTopic {
             topic: topic.clone(),
-            is_read_only: is_restored(&settings),
+            is_read_only: is_restored(&settings, mirrored.as_ref()),
             is_compacted: value(POLICY_KEY).is_some_and(|policy| policy.contains("compact")),
         })
     });

@@ -1,4 +1,4 @@
-//! Keys of mirrors, and of mirrored topics. `NAME` stands for the name of a mirror.
+//! Keys of mirrors. `NAME` stands for the name of a mirror.
 
 use super::rows::*;
 
@@ -7,8 +7,6 @@ keys! { MIRROR, Broker;
         "host:port of some brokers of the mirror's source. The mirror exists while this is set.";
     "chronik.mirror.NAME.client", Password = null, Any, Medium, ClusterWide, public, Acts,
         "The text of a client's properties file, with the TLS and SASL settings for the source.";
-    "chronik.mirror.NAME.cluster.id", String = null, Any, Low, ClusterWide, public, Acts,
-        "The source's cluster id, noted with the first topic. Another cluster at the same address is not followed.";
     "chronik.mirror.NAME.topics", List = "", Texts, Medium, ClusterWide, public, Acts,
         "Patterns with * and ?. A topic of the source that matches, and does not exist here, is mirrored.";
     "chronik.mirror.NAME.topic.settings", List = "", Texts, Medium, ClusterWide, public, Acts,
@@ -27,27 +25,4 @@ keys! { MIRROR, Broker;
         "The only folder whose files a mirror's client settings may name; unset allows none.";
     "chronik.mirrors.aws.hosts", List = "", Texts, Low, ReadOnly, public, Acts,
         "Patterns with * and ?, for hosts besides MSK's at which a mirror may log in with the node's AWS credentials.";
-    "chronik.mirrors.deleted.topics", List = "", Texts, Low, ClusterWide, internal, Acts,
-        "The sources' ids, or names, of mirrored topics that were deleted here. Such an id is not used again.";
-}
-
-keys! { MIRRORED, Topic;
-    "chronik.mirror", String = null, Any, Low, ClusterWide, internal, Acts,
-        "The mirror that fills the topic, or has filled it. Only `chronik mirror` changes this and the following keys.";
-    "chronik.mirror.state", String = null, Any, Low, ClusterWide, internal, Acts,
-        "What the mirror does with the topic.";
-    "chronik.mirror.source.id", String = null, Any, Low, ClusterWide, internal, Acts,
-        "The topic's id at the source, if it has one.";
-    "chronik.mirror.source.cluster.id", String = null, Any, Low, ClusterWide, internal, Acts,
-        "The cluster that the topic has its id from.";
-    "chronik.mirror.failback.ms", Long = "0", Any, Low, ClusterWide, internal, Acts,
-        "When a failback made the topic a copy. Offsets that were committed before that follow the source again.";
-    "chronik.mirror.from.ms", Long = null, Any, Low, ClusterWide, internal, Acts,
-        "The time of the first record to copy; unset copies all.";
-    "chronik.mirror.since.ms", Long = "0", Any, Low, ClusterWide, internal, Acts,
-        "When the copy began, or when it ended.";
-    "chronik.mirror.epoch", Int = "-1", Any, Low, ClusterWide, internal, Acts,
-        "The first leader epoch in which the topic took writes after its mirror had stopped.";
-    "chronik.mirror.max.message.bytes", Int = null, Any, Low, ClusterWide, internal, Acts,
-        "The topic's max.message.bytes, while that is 0 to keep it read-only for Kafka too.";
 }

@@ -47,7 +47,6 @@ pub(super) const AREAS: &[&[Key]] = &[
     registry::REGISTRY,
     registry::VALIDATION,
     mirror::MIRROR,
-    mirror::MIRRORED,
     schedule::SCHEDULE,
     schedule::SCHEDULES,
     tables::TABLE,

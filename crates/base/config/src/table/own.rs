@@ -49,8 +49,6 @@ keys! { OWN, Broker;
         "A log directory whose syncs are slower than this and than other brokers' hands over its partitions; 0 disables it.";
     "chronik.change.feed.enable", Boolean = "true", Any, Low, ReadOnly, public, Acts,
         "Whether a new cluster gets the topic __meta, and this broker writes every change of the cluster's metadata to it.";
-    "chronik.producer.id.min", Long = "0", Range(0, 1 << 62), Low, ClusterWide, public, Acts,
-        "The lowest producer id that is handed out, if set for the whole cluster; chronik tier restore raises it.";
     "chronik.topic.rules", String = "", TopicRules, Medium, ClusterWide, public, Acts,
         "What the controller allows of topics, such as `small: partitions<=12 except for admin; safe: replicas>=3`.";
     "chronik.tier.url", String = null, Any, High, ReadOnly, public, Acts,
@@ -69,6 +67,4 @@ keys! { OWN, Broker;
         "Small remote segments are merged up to this size; 0 turns merging off.";
     "chronik.tier.replace.delay.ms", Long = "900000", Min(0), Low, ClusterWide, public, Acts,
         "How long remote segments stay after merged or compacted ones have replaced them.";
-    "chronik.tier.recall", List = "", Texts, Low, ClusterWide, public, Acts,
-        "Ids of the topics whose remote segments are copied back to disk; chronik tier recall sets it.";
 }

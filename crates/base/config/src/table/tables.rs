@@ -21,8 +21,6 @@ keys! { TABLE, Topic;
         "For how long a snapshot stays readable after the next one. No query may take longer.";
     "chronik.table.maintenance", Boolean = "true", Any, Low, ClusterWide, internal, Acts,
         "Whether small files are merged and snapshots expire.";
-    "chronik.table.origin", String = null, Any, Low, ClusterWide, internal, Acts,
-        "Set by a restore: the folder in the object store with the tables of the topic that this one replaces.";
 }
 
 keys! { TABLES, Broker;

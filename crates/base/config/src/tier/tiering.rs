@@ -2,6 +2,7 @@
 
 use crate::quota::quota_windows;
 use crate::setting::{Known, Reader, key, settings};
+use crate::stored::{RecalledTopics, Stored};
 use crate::{Layers, QuotaWindows};
 
 settings! { Reader, Broker;
@@ -33,8 +34,7 @@ settings! { Reader, Broker;
         pub save_interval_ms: u64 = "chronik.tier.save.interval.ms",
         pub merge_bytes: u64 = "chronik.tier.merge.bytes",
         pub replace_delay_ms: u64 = "chronik.tier.replace.delay.ms",
-        /// Topic ids.
-        pub recall: Vec<String> = "chronik.tier.recall",
+        pub recalled: RecalledTopics = RecalledTopics::of(read.layers.cluster).unwrap_or_default(),
     }
 }
 

@@ -54,7 +54,6 @@ const OTHERS: &[&str] = &[
     "chronik.http.listener",
     "chronik.broker.state.listener",
     "chronik.metrics.kafka.names",
-    "chronik.producer.id.min",
     "chronik.topic.rules",
     "chronik.ssl.allow.weak.certificates",
     "chronik.telemetry.max.series",

@@ -10,6 +10,7 @@ mod broker_registration;
 mod controller_registration;
 pub mod create_topics;
 pub mod describe_quorum;
+pub mod stored_state;
 
 use chronik_metadata::cluster::CommandError;
 use chronik_types::{ErrorCode, Name};

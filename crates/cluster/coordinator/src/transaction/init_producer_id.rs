@@ -5,7 +5,7 @@
 //! continues after an error sends its former id and epoch; if these are outdated, it is fenced itself,
 //! without harm to its successor (in Kafka it first aborts the successor's transaction).
 //!
-//! A producer id that was imported, or is below `chronik.producer.id.min`, is replaced by a new one.
+//! A producer id that was imported, or is below the cluster's minimum, is replaced by a new one.
 
 use std::collections::BTreeSet;
 

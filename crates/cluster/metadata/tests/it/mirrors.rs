@@ -1,10 +1,11 @@
-//! The controller's decisions about mirrored topics.
+//! The controller's decisions about mirrored topics, and about the other state that is stored like theirs.
 
-use chronik_config::{AlterOp, MirrorState};
+use chronik_config::stored::{self, MirroredTopic, ProducerIdMin, RecalledTopics, Stored, TableOrigin};
+use chronik_config::{AlterOp, Layers, MirrorState, Scope, describe_cluster, describe_topic, outdated};
 use chronik_metadata::cluster::*;
 use chronik_metadata::mirror::{Action, Change, EPOCH_GAP, SourceTopic, Survey};
 use chronik_metadata::records::FeatureRangeRecord;
-use chronik_types::TopicId;
+use chronik_types::{Millis, ProducerId, TopicId};
 use uuid::Uuid;
 
 use crate::support::*;
@@ -101,7 +102,7 @@ fn a_copy_has_the_sources_id_and_keeps_its_own_numbers_out_of_the_way() {
 fn a_copy_is_read_only_until_it_stops_in_a_new_epoch() {
     let mut cluster = mirroring();
     assert_eq!(limit(&cluster), "0");
-    for key in ["max.message.bytes", "retention.ms", "chronik.mirror.epoch"] {
+    for key in ["max.message.bytes", "retention.ms", MirroredTopic::KEY] {
         alter(&mut cluster, ConfigResource::topic("orders"), key, "1").unwrap_err();
     }
     alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.bootstrap.servers", "")
@@ -158,4 +159,104 @@ fn only_the_steward_completes_a_cutover() {
     assert!(set(&mut cluster, MirrorState::Moved, Some(1)).contains("cannot be moved"));
     assert_eq!(set(&mut cluster, MirrorState::Fencing, Some(1)), "");
     assert_eq!(set(&mut cluster, MirrorState::Moved, Some(1)), "");
+}
+
+/// Returns a cluster with every kind of stored state.
+fn with_all_state() -> Cluster {
+    let mut cluster = mirroring();
+    cluster.ask(DeleteTopics { topics: vec![TopicRef::Id(ID)] });
+    assert_eq!(start(&mut cluster, false), "");
+    assert_eq!(set(&mut cluster, MirrorState::Stopped, None), "");
+    let topic_id = cluster.state().topic_id("orders").unwrap();
+    cluster.ask(AlterStoredState::SetRecall { topic_id, is_recalled: true }).unwrap();
+    let origin = Some(TableOrigin("a&b=/c".to_owned()));
+    cluster.ask(AlterStoredState::SetTableOrigin { topic: name("orders"), origin: origin.clone() }).unwrap();
+    assert_eq!(cluster.state().stored(&ConfigResource::topic("orders")), origin);
+    cluster
+}
+
+#[test]
+fn stored_state_is_no_setting() {
+    let mut cluster = with_all_state();
+    for (resource, count) in [(ConfigResource::topic("orders"), 2), (ConfigResource::all_brokers(), 4)] {
+        let before = cluster.state().config(&resource).unwrap().clone();
+        let keys: Vec<&str> = before.keys().map(|key| &**key).filter(|key| stored::is_key(key)).collect();
+        assert_eq!(keys.len(), count, "{keys:?}");
+        for names in [None, Some(&keys[..])] {
+            let layers = Layers { cluster: &before, ..Layers::none() };
+            let shown = [describe_topic(&before, &layers, names), describe_cluster(&layers, names)].concat();
+            assert!(shown.iter().all(|one| !stored::is_key(&one.name)));
+        }
+        let kept = vec![(name("min.insync.replicas"), Some(name("1")))];
+        let resources = vec![(resource.clone(), kept)];
+        cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false }).remove(0).1.unwrap();
+        for key in keys {
+            assert_eq!(outdated(Scope::Topic, key, &before[key]), None);
+            for operation in [AlterOp::Set, AlterOp::Delete, AlterOp::Append] {
+                let resources =
+                    vec![(resource.clone(), vec![(name(key), operation, Some(name("version=1")))])];
+                cluster
+                    .ask(AlterConfigs { principal: None, resources, validate_only: false })
+                    .remove(0)
+                    .1
+                    .unwrap_err();
+            }
+            let configs = vec![(name(key), Some(before[key].clone()))];
+            let topic = NewTopic {
+                name: name("new"),
+                partitions: 1,
+                replication_factor: 1,
+                assignments: Vec::new(),
+                configs,
+            };
+            let create =
+                CreateTopics { principal: None, topics: vec![topic], validate_only: false, seed: Seed(1) };
+            cluster.ask(create).remove(0).1.unwrap_err();
+            assert_eq!(cluster.state().config(&resource).unwrap()[key], before[key]);
+        }
+    }
+}
+
+#[test]
+fn stored_state_ends_with_what_it_describes_but_producer_ids_never_fall() {
+    let mut cluster = with_all_state();
+    let all = ConfigResource::all_brokers();
+    let min: ProducerIdMin = cluster.state().stored(&all).unwrap();
+    cluster.ask(AlterStoredState::RaiseProducerIdMin(ProducerId(1))).unwrap();
+    cluster.ask(AlterStoredState::RaiseProducerIdMin(ProducerId(i64::MAX))).unwrap_err();
+    assert_eq!(cluster.state().stored(&all), Some(min));
+
+    let topic_id = cluster.state().topic_id("orders").unwrap();
+    cluster.ask(AlterStoredState::SetRecall { topic_id, is_recalled: false }).unwrap();
+    assert_eq!(cluster.state().stored::<RecalledTopics>(&all), None);
+
+    for (servers, source) in [("b:1", Some("other")), ("", None), ("c:1", None)] {
+        alter(&mut cluster, all.clone(), "chronik.mirror.old.bootstrap.servers", servers).unwrap();
+        assert_eq!(cluster.state().mirror("old").and_then(|mirror| mirror.cluster_id).as_deref(), source);
+    }
+}
+
+#[test]
+fn accepting_gaps_changes_nothing_else() {
+    let mut cluster = mirroring();
+    let before = cluster.state().mirrored("orders").unwrap();
+    assert_eq!(change(&mut cluster, Action::AcceptGaps(vec!["orders".to_owned()])), "");
+    let after = cluster.state().mirrored("orders").unwrap();
+    assert!(after.accepts_gaps_until > Some(before.since));
+    assert_eq!(MirroredTopic { accepts_gaps_until: None, ..after }, before);
+}
+
+#[test]
+fn a_new_field_is_ignored_and_a_new_version_keeps_the_topic_read_only() {
+    let value = "version=1&mirror=old&state=moved&source_id=AAAAAAAAAAAAAAAAAAAAAA&id_from_cluster=a%26b&from=1\
+                 &since=2&failback=3&accepts_gaps_until=4&first_own_epoch=5&max_message_bytes=6";
+    let read = |value: &str| {
+        MirroredTopic::of(&std::collections::BTreeMap::from([(MirroredTopic::KEY, value)])).unwrap()
+    };
+    assert_eq!(read(value).failback, Some(Millis(3)));
+    assert_eq!(read(&format!("{value}&added=1")).encode(), value);
+    for unreadable in [value.replace("version=1", "version=2"), value.replace("from=1", "from=x")] {
+        assert_eq!(read(&unreadable), MirroredTopic::new(name(""), MirrorState::Paused));
+        assert!(outdated(Scope::Topic, MirroredTopic::KEY, &unreadable).is_some());
+    }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use chronik_broker_core::cluster::Cluster;
-use chronik_config::{Schedule, TableConfig, TableMode};
+use chronik_config::{Schedule, TableMode};
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{
     Ask, CommandError, ConfigResource, ConfigResults, ResourceKind, check_topic_name,
@@ -93,23 +93,15 @@ pub(super) fn authorize_dead_letters<'a>(
 /// Authorizes the writes that a topic's settings have the brokers make: whoever names the target of a schedule needs
 /// Write on that target. If the topic exists he also needs Read on it, or he could send its records to himself.
 /// So does whoever switches a table on, which an outside catalog shows to others.
-/// Whoever names the origin of a table could read any table, so that needs Alter on the cluster.
 /// `set` has the keys that the request sets, with their values.
 ///
-/// Errors: `TOPIC_AUTHORIZATION_FAILED`, `CLUSTER_AUTHORIZATION_FAILED`.
+/// Errors: `TOPIC_AUTHORIZATION_FAILED`.
 pub(super) fn authorize_target<'a>(
     context: &RequestContext,
     kind: i8,
     topic: &str,
     set: impl Iterator<Item = (&'a str, Option<&'a str>)> + Clone,
 ) -> Result<(), CommandError> {
-    if set.clone().any(|(key, value)| key == TableConfig::ORIGIN && value.is_some())
-        && !context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
-    {
-        let message =
-            "chronik.table.origin has the brokers copy another table: that needs Alter on the cluster.";
-        return Err(CommandError::new(ErrorCode::ClusterAuthorizationFailed, message));
-    }
     let is_table = |(key, value): (&str, Option<&str>)| {
         key == TableMode::KEY && value.is_some_and(|value| !value.trim().eq_ignore_ascii_case("off"))
     };

@@ -105,7 +105,10 @@ fn settings(state: &ClusterState, report: &mut Report) {
                 Ok(Some(Concern::Refused(what))) => {
                     (Verdict::Refused, format!("needs {what}: turn it off with kafka-configs.sh"))
                 }
-                Err(_) => (Verdict::NotYet, outdated(scope, key, value).unwrap_or_default()),
+                Err(_) => match outdated(scope, key, value) {
+                    Some(what) => (Verdict::NotYet, what),
+                    None => continue,
+                },
             };
             report.setting(verdict, format!("{} {name}: {key} {what}", scope.word()));
         }

@@ -160,6 +160,9 @@ impl Copy {
         if !settings.topic.cleanup_compact {
             return Gaps::Filled;
         }
+        if self.assigned.of.accepts_gaps_until > Some(now) {
+            return Gaps::Kept;
+        }
         // A tombstone that the copy lacks was written after each of these times.
         let complete = self.lag.as_of(self.committed(), self.unchanged(fetchers));
         let since = complete
@@ -245,7 +248,10 @@ impl Copies {
                 let is_same_leader =
                     before.epoch == assigned.epoch && Arc::ptr_eq(&before.partition, &assigned.partition);
                 let is_same_work = before.of == *of
-                    || before.of.state.copies() && of.state.copies() && before.of.since == of.since;
+                    || before.of.state.copies()
+                        && of.state.copies()
+                        && before.of.since == of.since
+                        && before.of.accepts_gaps_until == of.accepts_gaps_until;
                 if is_same_leader && is_same_work {
                     continue;
                 }

@@ -260,7 +260,7 @@ pub(super) async fn import_all(mirror: &Mirror) -> Result<(), Error> {
     let here = |code| Error::at_coordinator(what, code);
     let view = mirror.view();
     let began = |is_wanted: fn(MirrorState) -> bool| {
-        view.topics.values().filter(|of| is_wanted(of.state)).map(|of| of.since.max(of.failback)).min()
+        view.topics.values().filter(|of| is_wanted(of.state)).map(|of| of.failback.unwrap_or(of.since)).min()
     };
     let unused_since = began(is_moving).or_else(|| began(MirrorState::is_read_only)).unwrap_or(ALWAYS);
     mirror.reach().await.map_err(at_source)?;

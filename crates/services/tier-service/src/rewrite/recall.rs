@@ -10,8 +10,7 @@ use crate::{Failure, Tiering};
 impl Tiering {
     /// Whether a topic's replicas are to copy its remote part back. With uploads on, they would delete it again.
     pub(crate) fn is_to_recall(&self, id: TopicId, topic: &TopicConfig) -> bool {
-        topic.remote_copy_disabled
-            && self.setting(|tier| !tier.recall.is_empty() && tier.recall.contains(&id.to_string()))
+        topic.remote_copy_disabled && self.setting(|tier| tier.recalled.0.contains(&id))
     }
 }
 

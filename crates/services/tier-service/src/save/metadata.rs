@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_config::stored::{self, Stored, TableOrigin};
 use chronik_config::{NoOverrides, RegistryConfig, TimestampType, TopicConfig, TransactionConfig};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind, Topic, can_be_tiered};
 use chronik_metadata::image::MetadataImage;
@@ -61,12 +62,18 @@ fn texts(overrides: &OrdMap<Name, Name>) -> BTreeMap<String, String> {
 fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {
     let overrides = state.config(&ConfigResource::topic(topic.name.clone()));
     let settled = topic.partitions.values().find(|partition| !partition.is_reassigning());
+    let mut settings = overrides.map(texts).unwrap_or_default();
+    settings.retain(|key, _| !stored::is_key(key));
+    if let Some(mirrored) = state.mirrored(&topic.name) {
+        mirrored.restore_limit(&mut settings);
+    }
     SavedTopic {
         name: topic.name.to_string(),
         partitions: topic.partitions.len() as i32,
         replication_factor: settled.map(|partition| partition.replicas.len() as i16),
         is_tiered: overrides.is_some_and(is_tiered),
-        settings: chronik_config::MirroredTopic::without_mirror(overrides.map(texts).unwrap_or_default()),
+        settings,
+        table_origin: overrides.and_then(|records| TableOrigin::of(records)).map(|origin| origin.0),
     }
 }
 
@@ -92,7 +99,7 @@ fn defaults(plain: &TopicConfig) -> BTreeMap<String, String> {
 fn unsaved(state: &ClusterState) -> Unsaved {
     let keys = state.configs_of(ResourceKind::Broker).flat_map(|(_, overrides)| overrides.keys());
     // Each cluster gets these by itself.
-    let is_automatic = |key: &str| ["min.insync.replicas", TransactionConfig::PRODUCER_ID_MIN].contains(&key);
+    let is_automatic = |key: &str| key == "min.insync.replicas" || stored::is_key(key);
     Unsaved {
         acls: state.acls().len(),
         scram_credentials: state.scram_credentials().len(),

@@ -100,6 +100,9 @@ pub struct SavedTopic {
     pub is_tiered: bool,
     /// The topic's own settings.
     pub settings: BTreeMap<String, String>,
+    /// If the topic was itself restored: the folder from which its table is copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table_origin: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::{Changes, Owner, Source};
-use chronik_config::{TableConfig, TableMode};
+use chronik_config::TableMode;
 use chronik_metadata::cluster::InternalTopic;
 use chronik_types::ErrorCode;
 
@@ -95,7 +95,7 @@ impl Operator {
                 }
                 (None, Some(DEAD_LETTERS)) => key == TIERING,
                 (None, Some(_)) => {
-                    [TIERING, TableMode::KEY, TableConfig::ORIGIN].contains(&key)
+                    [TIERING, TableMode::KEY].contains(&key)
                         || FEATURES.iter().flat_map(|all| all.split(' ')).any(|it| it == setting)
                 }
                 (None, None) => QUEUE_SETTINGS.contains(&&*setting),

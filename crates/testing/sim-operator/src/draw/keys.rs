@@ -1,6 +1,6 @@
 //! The dynamic keys of the configuration table, and the values that are tried for each.
 
-use chronik_config::{Key, Kind, MirrorConfig, Scope, Support, TableConfig, UpdateMode, Valid, keys};
+use chronik_config::{Key, Kind, MirrorConfig, Scope, Support, UpdateMode, Valid, keys};
 
 /// Returns each dynamic key at each level where it can be set. A key that needs a feature which Chronik lacks is left
 /// out, since no value of it is accepted. So are the keys of mirrors, which need a second cluster: the scenario `mirror`
@@ -19,8 +19,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
             "cluster" => key.update == UpdateMode::ClusterWide,
             _ => key.is_dynamic() && key.valid != Valid::TopicRules,
         };
-        let unmirrored =
-            keys(scope).filter(|key| !MirrorConfig::owns(key.name) && key.name != TableConfig::ORIGIN);
+        let unmirrored = keys(scope).filter(|key| !MirrorConfig::owns(key.name));
         all.extend(unmirrored.filter(is_served).filter(is_allowed).map(|key| (level, key)));
     }
     all

@@ -1,6 +1,6 @@
 //! Mirrors, as an operator creates, watches and ends them (docs/operate/mirroring.md).
 //!
-//! A mirror and the states of its topics are read from the cluster's settings, and its progress from the brokers.
+//! A mirror is read from the cluster's settings, its topics from their stored state, and its progress from the brokers.
 //! Nothing here connects to a source: brokers do.
 
 mod cutover;
@@ -17,13 +17,14 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use chronik_calls::SetMirrorState;
 use chronik_config::matches_pattern;
+use chronik_config::stored::Stored;
 pub use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_metadata::mirror::Refusal;
 pub use chronik_metadata::mirror::{GroupStatus, PartitionStatus, Remedy, UnmovedProducer};
 use chronik_types::ErrorCode;
 
 use crate::text::named;
-use crate::{Client, Error, Owner, Setting, Topic, platform};
+use crate::{Client, Error, Owner, Topic, platform};
 
 pub use cutover::{Cutover, QUIET};
 pub use definition::Definition;
@@ -100,7 +101,11 @@ pub fn is_pattern(text: &str) -> bool {
 /// The cluster's settings cannot be read.
 pub fn configs(client: &mut Client) -> Result<Vec<MirrorConfig>, Error> {
     let settings = client.settings(&Owner::AllBrokers)?.into_iter();
-    let values: BTreeMap<String, String> = settings.filter_map(|one| Some((one.name, one.value?))).collect();
+    let mut values: BTreeMap<String, String> =
+        settings.filter_map(|one| Some((one.name, one.value?))).collect();
+    if values.keys().any(|key| MirrorConfig::owns(key)) {
+        values.extend(client.cluster_state()?);
+    }
     Ok(MirrorConfig::all(&values))
 }
 
@@ -109,13 +114,11 @@ pub fn configs(client: &mut Client) -> Result<Vec<MirrorConfig>, Error> {
 /// # Errors
 /// The cluster does not respond.
 pub fn mirrored(client: &mut Client, topics: &[Topic]) -> Result<(Vec<Mirrored>, Vec<String>), Error> {
-    const KEYS: [&str; 4] =
-        [MirroredTopic::MIRROR, MirroredTopic::STATE, MirroredTopic::FROM, MirroredTopic::SINCE];
     let topics: Vec<&Topic> = topics.iter().filter(|topic| !topic.name.starts_with("__")).collect();
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let mut found = Vec::new();
     let mut hidden = Vec::new();
-    for (topic, values) in topics.iter().zip(client.topic_values(&names, &KEYS)?) {
+    for (topic, values) in topics.iter().zip(client.topic_states(&names)?) {
         match values {
             Ok(values) => {
                 found.extend(MirroredTopic::of(&values).map(|of| Mirrored { topic: (*topic).clone(), of }));
@@ -134,14 +137,6 @@ pub fn filled(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, Mirrore
     }
     let found = mirrored(client, topics).unwrap_or_default().0.into_iter();
     found.filter(|one| one.of.state.is_read_only()).map(|one| (one.topic.name, one.of)).collect()
-}
-
-/// Returns what a topic's settings say of its mirror, if it has or had one.
-pub fn of_settings(settings: &[Setting]) -> Option<MirroredTopic> {
-    let own = settings.iter().filter(|one| MirrorConfig::owns(&one.name));
-    let own: BTreeMap<String, String> =
-        own.filter_map(|one| Some((one.name.clone(), one.value.clone()?))).collect();
-    MirroredTopic::of(&own)
 }
 
 impl Mirror {
@@ -271,7 +266,7 @@ impl Mirror {
     /// Reads the present states of `topics`. A deleted one is left out.
     fn states_of(client: &mut Client, topics: &[String]) -> Result<Vec<MirrorState>, Error> {
         let names: Vec<&str> = topics.iter().map(String::as_str).collect();
-        let values = client.topic_values(&names, &[MirroredTopic::MIRROR, MirroredTopic::STATE])?;
+        let values = client.topic_states(&names)?;
         Ok(values.iter().flatten().filter_map(|values| Some(MirroredTopic::of(values)?.state)).collect())
     }
 }

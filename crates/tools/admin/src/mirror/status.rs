@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_calls::DescribeMirrors;
-use chronik_config::TransactionConfig;
+use chronik_config::stored::{ProducerIdMin, Stored};
 use chronik_metadata::mirror::Status;
 use chronik_types::NodeId;
 
 use super::{GroupStatus, Mirror, MirrorState, Mirrored, PartitionStatus, UnmovedProducer};
-use crate::{Client, Error, Owner, Topic, platform};
+use crate::{Client, Error, Topic, platform};
 
 /// A producer is in use if it has written this recently.
 const IN_USE_MS: i64 = 600_000;
@@ -136,8 +136,9 @@ impl Mirror {
     /// # Errors
     /// The producers of a partition cannot be read.
     pub fn colliding_producers(&self, client: &mut Client) -> Result<Vec<i64>, Error> {
-        let min = client.setting(Owner::AllBrokers, TransactionConfig::PRODUCER_ID_MIN)?;
-        let Some(min) = min.and_then(|min| min.parse::<i64>().ok()) else { return Ok(Vec::new()) };
+        let Some(ProducerIdMin(min)) = ProducerIdMin::of(&client.cluster_state()?) else {
+            return Ok(Vec::new());
+        };
         let mut own = client.retry(|client| client.metadata(None, false))?.topics;
         let (mirrored, hidden) = super::mirrored(client, &own)?;
         let foreign: BTreeSet<&String> = mirrored.iter().map(|one| &one.topic.name).chain(&hidden).collect();
@@ -145,7 +146,7 @@ impl Mirror {
         let since = platform::now().0 - IN_USE_MS;
         let mut ids = |topics: &[Topic], since: i64| -> Result<BTreeSet<i64>, Error> {
             let found =
-                client.producers(topics, |one| one.producer_id.0 < min && one.last_timestamp >= since)?;
+                client.producers(topics, |one| one.producer_id < min && one.last_timestamp >= since)?;
             Ok(found.into_iter().map(|one| one.producer.producer_id.0).collect())
         };
         let in_use = ids(&own, since)?;

@@ -17,6 +17,7 @@ mod partitions;
 mod quotas;
 mod retry;
 mod security;
+mod stored_state;
 mod system;
 mod topics;
 mod wanted;

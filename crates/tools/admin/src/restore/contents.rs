@@ -326,7 +326,14 @@ fn guess_topics(listing: &Listing, warnings: &mut Warnings) -> BTreeMap<Id, Save
         let settings = settings.clone();
         Some((
             Id(*id),
-            SavedTopic { name, partitions: 1, replication_factor: None, is_tiered: true, settings },
+            SavedTopic {
+                name,
+                partitions: 1,
+                replication_factor: None,
+                is_tiered: true,
+                settings,
+                table_origin: None,
+            },
         ))
     });
     topics.collect()

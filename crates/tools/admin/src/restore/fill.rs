@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
 use chronik_calls::table;
-use chronik_config::{TableConfig, TableMode};
+use chronik_config::TableMode;
 use chronik_tier::PartitionId;
 use chronik_tier::restore::{Obstacle, Present, Step};
 use chronik_types::{Offset, PartitionIndex, TopicId};
@@ -33,6 +33,15 @@ pub struct Target<'a> {
     defaults: Settings,
     /// For each topic that an earlier pass has followed, its id in the bucket and the settings that it was given.
     followed: BTreeMap<String, (TopicId, Settings)>,
+}
+
+/// Returns the folder from which a topic's table is to be copied, if it has a table.
+fn table_origin(contents: &Contents, SourceTopic { saved, id, .. }: &SourceTopic) -> Option<String> {
+    TableMode::of(&saved.settings)?;
+    // A topic that itself followed another has no table yet, and its origin stays.
+    let has_followed = saved.settings.get(READ_ONLY_KEY).is_some_and(|limit| limit == "0");
+    let inherited = saved.table_origin.clone().filter(|_| has_followed);
+    inherited.or_else(|| Some(format!("{}{}", contents.prefix, table::folder(&saved.name, *id))))
 }
 
 impl<'a> Target<'a> {
@@ -120,22 +129,12 @@ impl<'a> Target<'a> {
     }
 
     /// Returns a topic's own settings, and those that it had from its brokers where ours would keep other records.
-    /// One with a table is also told where that was.
     pub(super) fn settings(&self, contents: &Contents, source: &SourceTopic) -> Settings {
         let defaults = contents.saved.iter().flat_map(|saved| &saved.topics.defaults);
         let differing = defaults.filter(|(key, value)| self.defaults.get(*key) != Some(*value));
         let all =
             differing.chain(&source.saved.settings).filter(|(key, _)| !NOT_RESTORED.contains(&key.as_str()));
-        let mut settings: Settings = all.map(|(key, value)| (key.clone(), value.clone())).collect();
-        // A topic that itself followed another has no table yet, and its origin stays.
-        let has_followed = settings.get(READ_ONLY_KEY).is_some_and(|limit| limit == "0");
-        if TableMode::of(&settings).is_none() {
-            settings.remove(TableConfig::ORIGIN);
-        } else if !(has_followed && settings.contains_key(TableConfig::ORIGIN)) {
-            let origin = format!("{}{}", contents.prefix, table::folder(&source.saved.name, source.id));
-            settings.insert(TableConfig::ORIGIN.to_owned(), origin);
-        }
-        settings
+        all.map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
     fn create(&mut self, contents: &Contents, source: &SourceTopic, brokers: usize) -> Result<(), Error> {
@@ -147,7 +146,10 @@ impl<'a> Target<'a> {
             replication_factor: self.replication_factor(source.saved.replication_factor, brokers),
             settings: settings.into_iter().collect(),
         };
-        self.client.create_topic(&topic, false).map(drop)
+        match table_origin(contents, source) {
+            Some(origin) => self.client.create_restored_topic(topic, origin),
+            None => self.client.create_topic(&topic, false).map(drop),
+        }
     }
 
     fn adjust(&mut self, contents: &Contents, source: &SourceTopic, topic: &Topic) -> Result<(), Error> {
@@ -158,6 +160,7 @@ impl<'a> Target<'a> {
         if self.followed.get(&topic.name).is_some_and(|(_, given)| *given == wanted) {
             return Ok(());
         }
+        self.client.set_table_origin(&topic.name, table_origin(contents, source))?;
         let owner = Owner::Topic(topic.name.clone());
         let own = self.client.settings(&owner)?.into_iter().filter(|setting| setting.source == Source::Topic);
         let mut changes: BTreeMap<_, _> = own.map(|setting| (setting.name, None)).collect();

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
-use chronik_config::TransactionConfig;
 use chronik_records::batch::NewRecord;
 use chronik_registry::{History, IDS_SKIPPED, Logged, Record};
 use chronik_tier::restore::SavedSchemas;
@@ -24,18 +23,9 @@ const PRODUCER_IDS_END_UNKNOWN: i64 = 1 << 48;
 
 /// Makes the cluster hand out only producer ids that the lost one has not.
 pub(super) fn skip_producer_ids(client: &mut Client, contents: &Contents) -> Result<()> {
-    const KEY: &str = TransactionConfig::PRODUCER_ID_MIN;
     let saved = contents.saved.as_ref().and_then(|saved| saved.topics.producer_ids_end);
     let wanted = saved.unwrap_or(PRODUCER_IDS_END_UNKNOWN);
-    let mut raise = || {
-        let present =
-            client.setting(Owner::AllBrokers, KEY)?.and_then(|text| text.trim().parse::<i64>().ok());
-        if present.is_some_and(|present| present >= wanted) {
-            return Ok(());
-        }
-        client.alter_settings(&[(Owner::AllBrokers, vec![(KEY.to_owned(), Some(wanted.to_string()))])])
-    };
-    raise().with_context(|| format!("raise {KEY} above the producer ids in the restored records"))
+    client.raise_producer_ids(wanted).context("raise the producer ids above those in the restored records")
 }
 
 /// Folds the saved records of a registry's topic.

@@ -171,8 +171,9 @@ impl Table {
         };
         if self.has_topic() {
             let owner = Owner::Topic(self.status.topic.clone());
-            let keys = [MODE_KEY, TableConfig::ORIGIN];
+            let keys = [MODE_KEY];
             let unset = client.settings_of(std::slice::from_ref(&owner), Some(&keys)).and_then(|settings| {
+                client.set_table_origin(&self.status.topic, None)?;
                 if !is_on && settings.iter().flatten().all(|one| one.source != Source::Topic) {
                     return Ok(());
                 }

@@ -75,9 +75,13 @@ impl Planner<'_> {
         name: &str,
         mut wanted: Vec<(String, String)>,
     ) -> Result<(Changes, Vec<String>)> {
+        let mirrored = match owner {
+            Owner::Topic(topic) => self.client.topic_state(topic)?,
+            _ => None,
+        };
         let mut own = self.client.settings(owner)?;
         // A restore marks its topics with a setting, and stops filling those that lack it.
-        if tier::is_restored(&own) {
+        if tier::is_restored(&own, mirrored.as_ref()) {
             note!(
                 "warning: topic {name} follows a bucket or is being restored, so its settings stay as they are"
             );
@@ -85,7 +89,7 @@ impl Planner<'_> {
         }
         own.retain(|setting| matches!(setting.source, Source::Topic | Source::Group));
         let value_of = |key: &str| own.iter().find(|setting| setting.name == key)?.value.as_deref();
-        let filled = mirror::of_settings(&own).filter(|of| of.state.is_read_only());
+        let filled = mirrored.filter(|of| of.state.is_read_only());
         if let Some(of) = &filled {
             let config = mirror::configs(&mut self.client)
                 .unwrap_or_default()
@@ -106,12 +110,10 @@ impl Planner<'_> {
                 }
             }
         }
-        // Moves of replicas set and remove their throttles themselves, and a restore sets the origin of a table.
+        // Moves of replicas set and remove their throttles themselves.
         let is_pruned = |key: &&String| {
             self.pruning.covers(Kind::Settings, name)
                 && filled.is_none()
-                && !MirrorConfig::owns(key)
-                && *key != chronik_config::TableConfig::ORIGIN
                 && !key.ends_with(".throttled.replicas")
                 && wanted.iter().all(|(other, _)| other != *key)
         };

@@ -1,6 +1,6 @@
 //! `chronik tier recall`: copies a topic's remote records back to the disks of all its replicas.
 //!
-//! The brokers do the copying, as long as the topic's uploads are off and `chronik.tier.recall` names it. The command
+//! The brokers do the copying, as long as the topic's uploads are off and it is marked for recall. The command
 //! sets both and asks every replica until it has the whole log, so it can be interrupted and run again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +23,6 @@ use crate::terminal::progress::Progress;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DESCRIBE_VERSION_MAX: i16 = 5;
-const RECALL: &str = "chronik.tier.recall";
 const COPY_DISABLE: &str = "remote.log.copy.disable";
 /// Kafka's settings for a topic whose disks keep all that they have.
 const KEEP_LOCAL: [(&str, Option<&str>); 3] =
@@ -66,17 +65,17 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let topic = client.topic(name, false)?;
     let Some(TieredTopic { is_read_only, .. }) = tiered(&mut client, std::slice::from_ref(&topic))?.pop()
     else {
-        set_listed(&mut client, &topic, false)?;
+        client.set_recall(topic.id, false)?;
         return report(printer, name, "not tiered", "tiering is off, so there is nothing to recall");
     };
     ensure!(!is_read_only, "topic {name} follows a bucket: finish `chronik tier restore` first");
     if arguments.cancel {
-        set_listed(&mut client, &topic, false)?;
+        client.set_recall(topic.id, false)?;
         alter(&mut client, name, &[(COPY_DISABLE, None)])?;
         return report(printer, name, "cancelled", "uploads resume; set its local retention again");
     }
     let first = survey(&mut client, &topic)?;
-    if !first.obstacles.is_empty() && !listed(&mut client)?.contains(&topic.id.to_string()) {
+    if !first.obstacles.is_empty() && !client.is_recalled(topic.id)? {
         let obstacles = Vec::from_iter(first.obstacles).join("\n  ");
         bail!("topic {name} cannot be recalled now, and nothing was changed:\n  {obstacles}");
     }
@@ -92,7 +91,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         return report(printer, name, "recalled", text);
     }
     alter(&mut client, name, &DISABLE)?;
-    set_listed(&mut client, &topic, false)?;
+    client.set_recall(topic.id, false)?;
     report(
         printer,
         name,
@@ -112,7 +111,7 @@ fn wait(client: &mut Client, topic: &Topic, bytes: u64) -> Result<()> {
     let mut told = BTreeSet::new();
     loop {
         // Another command may have overwritten the list.
-        set_listed(client, topic, true)?;
+        client.set_recall(topic.id, true)?;
         let now = survey(client, topic)?;
         if now.recalled == now.replicas && now.obstacles.is_empty() {
             progress.finish();
@@ -193,21 +192,4 @@ impl Survey {
 fn alter(client: &mut Client, topic: &str, changes: &[(&str, Option<&str>)]) -> Result<()> {
     let changes = changes.iter().map(|(key, value)| ((*key).to_owned(), value.map(str::to_owned)));
     Ok(client.alter_settings(&[(Owner::Topic(topic.to_owned()), changes.collect())])?)
-}
-
-/// Returns the ids in `chronik.tier.recall`.
-fn listed(client: &mut Client) -> Result<BTreeSet<String>> {
-    let list = client.setting(Owner::AllBrokers, RECALL)?.unwrap_or_default();
-    Ok(list.split(',').map(str::trim).filter(|id| !id.is_empty()).map(str::to_owned).collect())
-}
-
-fn set_listed(client: &mut Client, topic: &Topic, is_listed: bool) -> Result<()> {
-    let mut ids = listed(client)?;
-    let id = topic.id.to_string();
-    let has_changed = if is_listed { ids.insert(id) } else { ids.remove(&id) };
-    if has_changed {
-        let list = Some(Vec::from_iter(ids).join(",")).filter(|list| !list.is_empty());
-        client.alter_settings(&[(Owner::AllBrokers, vec![(RECALL.to_owned(), list)])])?;
-    }
-    Ok(())
 }

@@ -1,7 +1,7 @@
 //! `chronik topic describe`: partitions with their leaders and offsets, and the topic's config overrides.
 
 use anyhow::Result;
-use chronik_admin::mirror::{self, MirrorConfig, MirroredTopic};
+use chronik_admin::mirror::{self, MirroredTopic};
 use chronik_admin::schedule::Schedule;
 use chronik_admin::table::Table;
 use chronik_admin::view;
@@ -34,10 +34,12 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let schedules = Schedule::concerning(&client, &names);
     let tables = Table::concerning(&client, &names);
+    let (mirrored, _) = mirror::mirrored(&mut client, &topics)?;
     let mut documents = Vec::new();
     for (at, (topic, mut configs)) in topics.iter().zip(settings).enumerate() {
         configs.retain(|setting| setting.source == Source::Topic);
-        let mirrored = mirror::of_settings(&configs).filter(|of| of.state.is_read_only());
+        let mirrored = mirrored.iter().find(|one| one.topic.id == topic.id).map(|one| &one.of);
+        let mirrored = mirrored.filter(|of| of.state.is_read_only());
         let configs =
             configs.iter().map(|setting| (&setting.name, setting.value.as_deref().unwrap_or_default()));
         let start = |partition: &Partition| *starts.get(&(topic.name.clone(), partition.index))?;
@@ -68,7 +70,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
                 table.status.name
             ))?;
         }
-        for (at, (key, value)) in configs.filter(|(key, _)| !MirrorConfig::owns(key)).enumerate() {
+        for (at, (key, value)) in configs.enumerate() {
             printer.line(format!("{}  {key}={value}", if at == 0 { "configs" } else { "       " }))?;
         }
         printer.rows(&partitions)?;

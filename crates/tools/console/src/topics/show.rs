@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use chronik_admin::mirror;
 use chronik_admin::schedule::Schedule;
 use chronik_admin::sizes::of_partitions;
 use chronik_admin::text::joined;
@@ -79,7 +78,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         .last("End offset")
         .column("Size", Cell::Bytes, |partition| sizes.get(&partition.index).copied())
         .page("partition");
-    let mirrored = mirror::of_settings(settings.as_deref().unwrap_or_default());
+    let mirrored = client.topic_state(name).unwrap_or_default();
     let marks = html! {
         @if let Some(of) = &mirrored { (mirrors::mark(of)) }
         (schedules::marks(&Schedule::concerning(&client, &[name]), name))
@@ -94,7 +93,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
             (table.filter("Broker, or under-replicated"))
             (table.render())
         }
-        (tiering::section(visit, &mut client, &topic, settings.as_deref().unwrap_or_default(), &table.shown))
+        (tiering::section(visit, &mut client, &topic, settings.as_deref().unwrap_or_default(), mirrored.as_ref(), &table.shown))
     };
     let body = html! {
         (live(visit, &content))

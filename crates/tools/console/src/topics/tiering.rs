@@ -1,5 +1,6 @@
 //! The part of `/topic` about tiered storage: what is local, remote and waiting for its upload.
 
+use chronik_admin::mirror::MirroredTopic;
 use chronik_admin::text::time;
 use chronik_admin::tier::{ENABLE_KEY, Status, TieredPartition, is_restored};
 use chronik_admin::view::{Cell, View};
@@ -17,6 +18,7 @@ pub(super) fn section(
     client: &mut Client,
     topic: &Topic,
     settings: &[Setting],
+    mirrored: Option<&MirroredTopic>,
     shown: &[usize],
 ) -> Markup {
     let value = |key| settings.iter().find(|one| one.name == key).and_then(|one| one.value.as_deref());
@@ -42,7 +44,7 @@ pub(super) fn section(
         })
         .page("");
     html! { section { h2 { "Tiered storage" }
-        @if is_restored(settings) { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
+        @if is_restored(settings, mirrored) { p { (badge(State::Warning, "read-only")) " This topic follows a bucket, or is being restored." } }
         @for (id, state) in states.filter(|(_, state)| !state.failure.is_empty()) {
             p { (badge(State::Bad, "store failing")) " Broker " (id) ": " (&*state.failure) }
         }

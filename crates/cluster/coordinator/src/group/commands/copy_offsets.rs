@@ -61,7 +61,9 @@ impl<T> GroupShard<T> {
         let own = self.own_topics(&name);
         // What the group had committed here before a failback is replaced by the source's offsets, but never deleted.
         let is_older = |(partition, value): &(TopicPartition, &OffsetValue)| {
-            at.view.mirrored(&partition.topic).is_some_and(|of| value.commit_timestamp < of.failback.0)
+            at.view
+                .mirrored(&partition.topic)
+                .is_some_and(|of| of.failback.is_some_and(|at| value.commit_timestamp < at.0))
         };
         let older: BTreeSet<_> =
             self.offsets_of(&name).filter(is_older).map(|(partition, _)| partition).collect();
@@ -109,7 +111,8 @@ impl<T> GroupShard<T> {
                 if !of.state.is_read_only() && !before.is_copied && before.commit_timestamp >= of.since.0 {
                     continue;
                 }
-                let is_copied = before.is_copied || before.commit_timestamp < of.failback.0;
+                let is_copied =
+                    before.is_copied || of.failback.is_some_and(|at| before.commit_timestamp < at.0);
                 let mut value = OffsetValue { is_copied, ..before.clone() };
                 if value.offset > end {
                     (value.offset, value.leader_epoch) = (end, LeaderEpoch::NONE);

@@ -1,7 +1,7 @@
 //! AllocateProducerIds (67): a broker gets a block of producer ids to hand out (KIP-730).
 //!
 //! The record names the first id of the *next* block, so no id is ever given twice. No block begins below
-//! `chronik.producer.id.min`.
+//! [`chronik_config::stored::ProducerIdMin`].
 
 use chronik_config::TransactionConfig;
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, ProducerId};

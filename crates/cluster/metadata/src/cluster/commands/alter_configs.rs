@@ -22,7 +22,7 @@ use crate::cluster::{ConfigResource, ELIGIBLE_LEADER_REPLICAS_VERSION, ResourceK
 use crate::records::{ClearElrRecord, ConfigRecord, Name, PartitionChangeRecord};
 
 /// The maximum length of a value in bytes: the most that a string can hold in older protocol versions.
-const VALUE_MAX: usize = 32_767;
+pub(super) const VALUE_MAX: usize = 32_767;
 
 /// One change of one key: the operation and, unless it is a deletion, its operand.
 pub type ConfigChange = (Name, AlterOp, Option<Name>);
@@ -92,6 +92,7 @@ pub(super) fn accept(
     kind: Resource,
     mut altered: Vec<(Name, Option<Name>)>,
 ) -> Result<Vec<Change>, CommandError> {
+    super::stored_state::check_untouched(&altered)?;
     if kind == Resource::Topic {
         guard_internal_topics::check_settings(context, &resource.name, &mut altered)?;
     }
@@ -137,6 +138,7 @@ pub(super) fn accept(
     let clears_elr = check_min_insync_replicas(context, resource, &altered)?;
     let mut changes: Vec<Change> =
         altered.into_iter().map(|(key, value)| record(resource, &key, value)).collect();
+    changes.extend(super::guard_mirrors::forget_sources(&overrides));
     if let Some(clear) = clears_elr {
         changes.push(clear);
         changes.extend(keep_elr_of_leaderless(context, resource));

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
+use chronik_config::stored::{MirrorSources, ProducerIdMin};
 use chronik_config::{
     MirrorConfig, MirroredTopic, Resource, Schedule, TopicChange, TransactionConfig, matches_pattern,
 };
@@ -19,13 +20,14 @@ use super::assignment::Assigner;
 use super::create_topics::{self, PARTITIONS_MAX, excessive};
 use super::guard_case::TakenNames;
 use super::policy::Policy;
+use super::stored_state::store;
 use super::{Change, CommandError, Context, Decision, create_acls, create_partitions, guard_internal_topics};
 use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configuration};
 use crate::mirror::{self, Action, EPOCH_GAP, Refusal, SourceAcl, SourceTopic, Survey};
 use crate::records::{Name, ProducerIdsRecord, RemoveAccessControlEntryRecord};
 
 const LIMIT: &str = "max.message.bytes";
-/// How long an acceptance of gaps holds, beyond `delete.retention.ms`.
+/// How long an acceptance of gaps holds.
 const GAPS_ACCEPTED_MS: i64 = 24 * 3_600_000;
 /// A cluster that mirrors counts its producer ids from a multiple of this, so that they differ from every source's.
 const PRODUCER_ID_STEP: i64 = 1 << 36;
@@ -79,8 +81,9 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
             each(topics.iter().map(|topic| (&*topic.name, topic)), |topic| planner.follow(topic))
         }
         Action::AcceptGaps(topics) => each(topics.iter().map(|name| (&**name, name)), |name| {
-            let (topic, _) = planner.read_only(name)?;
-            Ok(records(topic, [(MirroredTopic::SINCE, Some((now.0 + GAPS_ACCEPTED_MS).to_string()))]))
+            let (topic, mirrored) = planner.read_only(name)?;
+            let accepts_gaps_until = Some(Millis(now.0 + GAPS_ACCEPTED_MS));
+            Ok(vec![state_record(&topic.name, &MirroredTopic { accepts_gaps_until, ..mirrored })])
         }),
         Action::Acls { created, removed } => planner.acls(&created, &removed),
         Action::Set { steward: Some(id), .. }
@@ -145,9 +148,17 @@ fn refused<T>(message: String) -> Result<T, CommandError> {
     Err(CommandError::new(ErrorCode::PolicyViolation, message))
 }
 
-fn records<'a>(topic: &Topic, keys: impl IntoIterator<Item = (&'a str, Option<String>)>) -> Vec<Change> {
-    let resource = ConfigResource::topic(topic.name.clone());
-    keys.into_iter().map(|(key, value)| record(&resource, key, value.map(Name::from))).collect()
+fn state_record(topic: &str, mirrored: &MirroredTopic) -> Change {
+    store(&ConfigResource::topic(topic), Some(mirrored))
+}
+
+/// Removes `max.message.bytes` from the keys of a read-only topic, and returns it for [`MirroredTopic`].
+fn take_limit(keys: &mut Keys) -> Result<Option<u32>, CommandError> {
+    let Some(text) = keys.remove(LIMIT).flatten() else { return Ok(None) };
+    match text.trim().parse::<i32>().map(u32::try_from) {
+        Ok(Ok(limit)) => Ok(Some(limit)),
+        _ => refused(format!("{LIMIT}={text} is no valid size.")),
+    }
 }
 
 /// Returns the leader epoch for the partitions of a copy of `source`. It leaves room for a stop, and for elections.
@@ -203,11 +214,9 @@ impl<'a> Planner<'a> {
             }
             (Some(id), None) => {
                 self.mirror.cluster_id = Some(id.into());
-                changes.push(record(
-                    &cluster,
-                    &MirrorConfig::key(&self.mirror.name, "cluster.id"),
-                    Some(id.into()),
-                ));
+                let mut sources: MirrorSources = state.stored(&cluster).unwrap_or_default();
+                sources.0.insert(self.mirror.name.to_string(), id.to_owned());
+                changes.push(store(&cluster, Some(&sources)));
             }
             _ => {}
         }
@@ -219,12 +228,8 @@ impl<'a> Planner<'a> {
         }
         if let Some(broker) = state.brokers().next().filter(|_| next.0 < PRODUCER_ID_STEP) {
             let first = (self.random.id().as_u128() % PRODUCER_ID_STEPS + 1) as i64 * PRODUCER_ID_STEP;
-            // The setting makes brokers drop the blocks that they hold, and the record is for Kafka.
-            changes.push(record(
-                &cluster,
-                TransactionConfig::PRODUCER_ID_MIN,
-                Some(first.to_string().into()),
-            ));
+            // The minimum makes brokers drop the blocks that they hold, and the second record is for Kafka.
+            changes.push(store(&cluster, Some(&ProducerIdMin(ProducerId(first)))));
             changes.push(Change::new(ProducerIdsRecord {
                 broker_id: broker.id,
                 broker_epoch: broker.epoch,
@@ -268,31 +273,27 @@ impl<'a> Planner<'a> {
                 );
             }
         }
-        if let Some(own) = keys.insert(LIMIT.to_owned(), Some("0".to_owned())) {
-            keys.insert(MirroredTopic::LIMIT.to_owned(), own);
-        }
+        let max_message_bytes = take_limit(&mut keys)?;
+        keys.insert(LIMIT.to_owned(), Some("0".to_owned()));
         let existing = state.topic_named(name);
         let first = match existing {
             None => Mirroring,
             Some(topic) => self.check_adoption(topic, before.as_ref(), source, is_failback)?,
         };
-        let own = [
-            (MirroredTopic::MIRROR, Some(self.mirror.name.to_string())),
-            (MirroredTopic::STATE, Some(first.to_string())),
-            (MirroredTopic::SOURCE_ID, (source.id != TopicId::ZERO).then(|| source.id.to_string())),
-            (MirroredTopic::FROM, from_ms.map(|from| from.to_string())),
+        let mirrored = MirroredTopic {
+            source_id: source.id,
+            id_from_cluster: before.and_then(|before| before.id_from_cluster),
+            from: from_ms.map(Millis),
             // Nothing is known of when a log that has records was last complete.
-            (
-                MirroredTopic::SINCE,
-                (existing.is_none() || source.is_empty_here).then(|| self.now.to_string()),
-            ),
-            (MirroredTopic::FAILBACK, (first == Recovering).then(|| self.now.to_string())),
-            (MirroredTopic::EPOCH, None),
-        ];
-        keys.extend(own.map(|(key, value)| (key.to_owned(), value)));
-        let Some(topic) = existing else { return self.create(source, keys) };
+            since: if existing.is_none() || source.is_empty_here { self.now } else { Millis(0) },
+            failback: (first == Recovering).then_some(self.now),
+            max_message_bytes,
+            ..MirroredTopic::new(self.mirror.name.clone(), first)
+        };
+        let Some(topic) = existing else { return self.create(source, keys, mirrored) };
         let epoch = epoch_above(source)?.max(next_epoch(topic));
         let mut changes = self.alter(topic, keys)?;
+        changes.push(state_record(name, &mirrored));
         changes.extend(self.raise(topic, epoch, |_| true));
         changes.extend(self.extend(topic, source, epoch)?);
         Ok(changes)
@@ -336,14 +337,18 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn create(&mut self, source: &SourceTopic, mut keys: Keys) -> Result<Vec<Change>, CommandError> {
+    fn create(
+        &mut self,
+        source: &SourceTopic,
+        keys: Keys,
+        mut mirrored: MirroredTopic,
+    ) -> Result<Vec<Change>, CommandError> {
         let state = self.context.state;
         let name = Name::from(&*source.name);
         create_topics::check_name(self.context, &name)?;
         // An offline replica, or the catalog of remote segments, would bring back the records of a deleted id.
         let is_used = mirror::was_deleted(source, state) || source.has_id_from_here;
-        let lender = self.mirror.cluster_id.as_deref().filter(|_| !is_used);
-        keys.insert(MirroredTopic::SOURCE_CLUSTER.to_owned(), lender.map(str::to_owned));
+        mirrored.id_from_cluster = self.mirror.cluster_id.clone().filter(|_| !is_used);
         let given: Vec<_> = keys
             .into_iter()
             .filter_map(|(key, value)| Some((Name::from(key), Some(Name::from(value?)))))
@@ -353,7 +358,8 @@ impl<'a> Planner<'a> {
         let like_source = source.replicas.min(brokers).max(self.context.options.default_replication_factor);
         let factor = self.mirror.replication_factor.map_or(like_source, |factor| factor as i16);
         let assigned = self.assigner.place(source.partitions, factor, &mut self.random)?;
-        let plain = MirroredTopic::without_mirror(overrides.clone());
+        let mut plain = overrides.clone();
+        mirrored.restore_limit(&mut plain);
         let created =
             TopicChange::Create { partitions: assigned.len(), replicas: factor as usize, overrides: &plain };
         self.policy.check(&name, created)?;
@@ -369,7 +375,9 @@ impl<'a> Planner<'a> {
             .into_iter()
             .map(|replicas| Partition { leader_epoch, ..self.assigner.partition(replicas) });
         self.taken.take(&name)?;
-        Ok(create_topics::records(self.context, &name, id, &overrides, partitions))
+        let mut changes = create_topics::records(self.context, &name, id, &overrides, partitions);
+        changes.push(state_record(&name, &mirrored));
+        Ok(changes)
     }
 
     fn follow(&mut self, source: &SourceTopic) -> Result<Vec<Change>, CommandError> {
@@ -378,14 +386,20 @@ impl<'a> Planner<'a> {
             return refused("The source has another topic of that name now.".to_owned());
         }
         let epoch = epoch_above(source)?;
-        let mut changes = self.alter(topic, self.followed(source))?;
+        let mut keys = self.followed(source);
+        let max_message_bytes = take_limit(&mut keys)?.or(mirrored.max_message_bytes);
+        let mut changes = self.alter(topic, keys)?;
+        if max_message_bytes != mirrored.max_message_bytes {
+            changes.push(state_record(&topic.name, &MirroredTopic { max_message_bytes, ..mirrored }));
+        }
         changes.extend(self.raise(topic, epoch, |own| own.0 < epoch.0 - EPOCH_GAP / 2));
         changes.extend(self.extend(topic, source, epoch)?);
         Ok(changes)
     }
 
     fn set(&self, name: &str, to: MirrorState, is_steward: bool) -> Result<Vec<Change>, CommandError> {
-        let (topic, MirroredTopic { state: from, .. }) = self.own(name)?;
+        let (topic, mut mirrored) = self.own(name)?;
+        let from = std::mem::replace(&mut mirrored.state, to);
         if !may_change(from, to, is_steward) {
             return refused(format!("It is {from}, so it cannot be {to} next."));
         }
@@ -393,19 +407,15 @@ impl<'a> Planner<'a> {
             return Ok(Vec::new());
         }
         let epoch = next_epoch(topic);
-        let mut keys = vec![(MirroredTopic::STATE, Some(to.to_string()))];
+        let mut changes = Vec::new();
         let ends = from.is_read_only() && !to.is_read_only();
         if ends {
-            let overrides = self.context.state.config(&ConfigResource::topic(name));
-            let limit = overrides.and_then(|keys| keys.get(MirroredTopic::LIMIT)).map(ToString::to_string);
-            keys.extend([
-                (LIMIT, limit),
-                (MirroredTopic::LIMIT, None),
-                (MirroredTopic::SINCE, Some(self.now.to_string())),
-                (MirroredTopic::EPOCH, Some(epoch.to_string())),
-            ]);
+            let limit = mirrored.max_message_bytes.take().map(|limit| limit.to_string().into());
+            changes.push(record(&ConfigResource::topic(name), LIMIT, limit));
+            mirrored.since = self.now;
+            mirrored.first_own_epoch = epoch;
         }
-        let mut changes = records(topic, keys);
+        changes.push(state_record(name, &mirrored));
         // Consumers look for a truncation when the leader epoch changes.
         changes.extend(self.raise(topic, epoch, |_| ends || from == Recovering));
         Ok(changes)
@@ -459,7 +469,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Returns the source's settings, under the keys that hold them here. An internal topic keeps its own.
+    /// Returns the settings that follow the source. An internal topic keeps its own.
     fn followed(&self, source: &SourceTopic) -> Keys {
         let is_internal = guard_internal_topics::find(self.context, &source.name).is_some();
         let follows = |key: &str| {
@@ -468,8 +478,7 @@ impl<'a> Planner<'a> {
                 && !is_internal
         };
         let followed = source.settings.iter().filter(|(key, _)| follows(key));
-        let place = |key: &str| if key == LIMIT { MirroredTopic::LIMIT } else { key }.to_owned();
-        let mut keys: Keys = followed.map(|(key, value)| (place(key), Some(value.clone()))).collect();
+        let mut keys: Keys = followed.map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
         // The source must not choose a topic of this cluster's own as the target of a schedule.
         let is_local = |topic| self.context.state.topic_named(topic).is_some() && self.own(topic).is_err();
         match Schedule::target_in(&source.settings) {

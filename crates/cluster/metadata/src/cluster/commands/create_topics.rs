@@ -108,11 +108,7 @@ fn create(
     changes: &mut Vec<Change>,
 ) -> Result<CreatedTopic, CommandError> {
     check_name(context, &topic.name)?;
-    super::guard_mirrors::check_settings(
-        context,
-        &ConfigResource::topic(topic.name.clone()),
-        &topic.configs,
-    )?;
+    super::stored_state::check_untouched(&topic.configs)?;
     let overrides = check_configs(context, &topic.name, &topic.configs)?;
     let assigned = if topic.assignments.is_empty() {
         let partitions = or_default(topic.partitions, context.options.num_partitions);

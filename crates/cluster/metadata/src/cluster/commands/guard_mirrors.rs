@@ -1,17 +1,14 @@
 //! Keeps the other commands from changing what mirrors rely on. Only [`super::AlterMirror`] changes that.
 
-use chronik_config::{MirrorConfig, MirrorState};
+use chronik_config::stored::{DeletedCopies, MirrorSources, Stored};
+use chronik_config::{Lookup, MirrorConfig, MirrorState};
 use chronik_types::{ErrorCode, NodeId};
 
-use super::alter_configs::record;
+use super::stored_state::store;
 use super::{Change, CommandError, Context};
 use crate::cluster::{ConfigResource, ResourceKind, chronik_version};
-use crate::mirror::deletion_entry;
 use crate::records::FeatureRangeRecord;
 use crate::records::Name;
-
-/// The list of deleted topics loses its oldest entries beyond this size, which a setting can have.
-const DELETED_BYTES_MAX: usize = 32_000;
 
 fn refuse(message: String) -> Result<(), CommandError> {
     Err(CommandError::new(ErrorCode::PolicyViolation, message))
@@ -31,7 +28,6 @@ pub(super) fn check_settings(
             let is_removed = value.as_ref().is_none_or(|value| value.trim().is_empty());
             match MirrorConfig::split(key) {
                 Some((name, "bootstrap.servers")) if is_removed => check_unused(context, name),
-                _ if &**key == MirrorConfig::DELETED => refuse(format!("Only the controller changes {key}.")),
                 _ => Ok(()),
             }
         }),
@@ -62,9 +58,6 @@ pub(super) fn check_sources(
 }
 
 fn check_topic_key(context: &Context<'_>, topic: &str, key: &str) -> Result<(), CommandError> {
-    if MirrorConfig::owns(key) {
-        return refuse(format!("Only `chronik mirror` changes {key}."));
-    }
     let mirrored = context.state.mirrored(topic).filter(|mirrored| mirrored.state.is_read_only());
     let Some(mirror) = mirrored.and_then(|mirrored| context.state.mirror(&mirrored.mirror)) else {
         return Ok(());
@@ -125,22 +118,19 @@ pub(super) fn note_deletions<'a>(
     context: &Context<'_>,
     topics: impl Iterator<Item = &'a Name>,
 ) -> Option<Change> {
-    let entry = |name: &Name| Some(deletion_entry(name, context.state.mirrored(name)?.source_id));
-    let added: Vec<String> = topics.filter_map(entry).collect();
-    if added.is_empty() {
-        return None;
-    }
+    let mut copies = topics.filter_map(|name| Some((name, context.state.mirrored(name)?))).peekable();
+    copies.peek()?;
     let cluster = ConfigResource::all_brokers();
-    let before = context.state.config(&cluster).and_then(|keys| keys.get(MirrorConfig::DELETED));
-    let before = before.into_iter().flat_map(|list| list.split(','));
-    let mut bytes = 0;
-    let newest_first =
-        added.iter().map(String::as_str).chain(before.filter(|old| !added.iter().any(|new| new == old)));
-    let kept: Vec<&str> = newest_first
-        .take_while(|entry| {
-            bytes += entry.len() + 1;
-            bytes <= DELETED_BYTES_MAX
-        })
-        .collect();
-    Some(record(&cluster, MirrorConfig::DELETED, Some(kept.join(",").into())))
+    let mut deleted: DeletedCopies = context.state.stored(&cluster).unwrap_or_default();
+    copies.for_each(|(name, mirrored)| deleted.insert(name, mirrored.source_id));
+    Some(store(&cluster, Some(&deleted)))
+}
+
+/// Returns the record that forgets the sources of the mirrors that the cluster's new `settings` no longer have.
+pub(super) fn forget_sources(settings: &dyn Lookup) -> Option<Change> {
+    let mut sources = MirrorSources::of(settings)?;
+    let before = sources.0.len();
+    sources.0.retain(|name, _| MirrorConfig::named(name, settings).is_some());
+    let is_changed = sources.0.len() < before;
+    is_changed.then(|| store(&ConfigResource::all_brokers(), (!sources.0.is_empty()).then_some(&sources)))
 }

@@ -37,6 +37,7 @@ mod register_broker;
 mod register_controller;
 mod remove_expired_tokens;
 mod replace_configs;
+mod stored_state;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
@@ -80,6 +81,7 @@ pub use register_broker::RegisterBroker;
 pub use register_controller::RegisterController;
 pub use remove_expired_tokens::RemoveExpiredTokens;
 pub use replace_configs::{ConfigValue, ReplaceConfigs};
+pub use stored_state::AlterStoredState;
 pub use unregister_broker::UnregisterBroker;
 pub use unregister_controller::UnregisterController;
 pub use update_features::{FeatureUpdate, FeatureUpgrade, UpdateFeatures};
@@ -103,6 +105,7 @@ pub(super) fn decide(context: &Context<'_>, command: Command) -> Decision<Change
         Command::AlterClientQuotas(_)
             | Command::AlterConfigs(_)
             | Command::AlterMirror(_)
+            | Command::AlterStoredState(_)
             | Command::AlterScramCredentials(_)
             | Command::CreateAcls(_)
             | Command::CreateToken(_)
@@ -359,6 +362,7 @@ commands! {
     /// Replace whole configurations.
     ReplaceConfigs in replace_configs -> ConfigResults;
     /// Start, follow and stop mirrored topics.
+    AlterStoredState in stored_state -> Result<(), CommandError>;
     AlterMirror in alter_mirror -> Vec<crate::mirror::Refusal>;
     /// A partition's leader proposes its in-sync replicas.
     AlterPartition in alter_partition -> Result<Vec<PartitionState>, CommandError>;

@@ -49,9 +49,11 @@ fn replace_one(
     let overrides = context.state.config(resource).cloned().unwrap_or_default();
     let is_new = |(key, value): &&ConfigValue| overrides.get(key) != value.as_ref();
     let mut altered: Vec<ConfigValue> = wanted.iter().filter(is_new).cloned().collect();
-    // A client of this API sends back what it has read, and it cannot read the keys of mirrors.
+    // A client of this API sends back what it has read, and it cannot read stored state or a mirror's login.
     let is_gone = |key: &&Name| {
-        !chronik_config::MirrorConfig::owns(key) && !wanted.iter().any(|(named, _)| named == *key)
+        !chronik_config::stored::is_key(key)
+            && !chronik_config::MirrorConfig::owns(key)
+            && !wanted.iter().any(|(named, _)| named == *key)
     };
     altered.extend(overrides.keys().filter(is_gone).map(|key| (key.clone(), None)));
     super::guard_mirrors::check_settings(context, resource, &altered)?;

@@ -19,6 +19,7 @@ mod topics;
 
 use std::sync::Arc;
 
+use chronik_config::stored::Stored;
 use chronik_types::{NodeId, ProducerId, TopicId};
 use imbl::{OrdMap, OrdSet, Vector};
 use uuid::Uuid;
@@ -131,6 +132,11 @@ impl ClusterState {
     /// The overrides of a resource; `None` if it has none.
     pub fn config(&self, resource: &ConfigResource) -> Option<&OrdMap<Name, Name>> {
         self.configs.get(resource)
+    }
+
+    /// Returns state that is stored with a topic, or with [`ConfigResource::all_brokers`].
+    pub fn stored<T: Stored>(&self, resource: &ConfigResource) -> Option<T> {
+        T::of(self.config(resource)?)
     }
 
     /// Every resource that has overrides.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_calls::SetTopicRecall;
 use chronik_types::{ErrorCode, Name, Offset, TopicId};
 use chronik_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use chronik_wire::messages::delete_topics_request::DeleteTopicState;
@@ -54,18 +55,29 @@ impl Clients {
             self.configure(TOPIC_RESOURCE, &self.topic, if deletes { &deleting } else { &keeping }).await;
             history.count(Case::SwitchedOff);
             if recalls {
-                self.configure(
-                    BROKER_RESOURCE,
-                    &"".into(),
-                    &[("chronik.tier.recall", &topic_id.to_string())],
-                )
-                .await;
+                self.set_recall(topic_id, true).await;
             }
             self.waits(Duration::from_millis(if recalls { 1000 } else { 10 }), Duration::from_secs(5)).await;
             if recalls {
-                self.configure(BROKER_RESOURCE, &"".into(), &[("chronik.tier.recall", "")]).await;
+                self.set_recall(topic_id, false).await;
             }
             self.configure(TOPIC_RESOURCE, &self.topic, &on).await;
+        }
+    }
+
+    /// Starts or ends a recall, retrying until that is acknowledged.
+    async fn set_recall(&self, topic_id: TopicId, is_recalled: bool) {
+        self.does("recall a topic");
+        let call = SetTopicRecall { topic_id, is_recalled };
+        journal::note(&format!("{call:?}"));
+        loop {
+            match self.open_any().await.call(0, &call).await.map(|reply| reply.result) {
+                Ok(Ok(())) => return,
+                Ok(Err(refusal)) if !refusal.code.is_retriable() => {
+                    return journal::forbid(&format!("{call:?} is refused: {refusal}"));
+                }
+                _ => self.pause().await,
+            }
         }
     }
 

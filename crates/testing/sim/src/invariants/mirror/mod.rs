@@ -167,7 +167,7 @@ impl History {
     pub fn may_have_committed_since_failback(&self, side: Side) -> bool {
         let Some(at) = self.last_commit[side] else { return false };
         let latest_ms = crate::world::EPOCH_MS + (at + self.skew).as_millis() as i64;
-        self.mirrored(side).is_some_and(|of| (1..=latest_ms).contains(&of.failback.0))
+        self.mirrored(side).and_then(|of| of.failback).is_some_and(|at| at.0 <= latest_ms)
     }
 
     /// Returns the offset up to which one of its partitions is committed.

@@ -1,0 +1,281 @@
+//! State of Chronik's own that is kept in the metadata log's `ConfigRecord`s, because Kafka cannot read a log with a
+//! record of an unknown type (docs/design/stored-state.md).
+//!
+//! Each type here is one key below `chronik.state.`, of a topic or of the cluster. They are not in the table of keys, so
+//! no request of Kafka's lists, sets or removes them. A value is URL-encoded, as in `version=1&id=68719476736`. A field
+//! that older releases may ignore can be added at any time; any other change needs a new version.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use chronik_types::{LeaderEpoch, Millis, ProducerId, TopicId};
+
+use crate::{Lookup, MirrorState};
+
+/// Whether a key holds stored state, of this release or of another.
+pub fn is_key(key: &str) -> bool {
+    key.starts_with("chronik.state.")
+}
+
+/// Whether this release knows the key, and can decode the value.
+pub(crate) fn is_readable(key: &str, value: &str) -> bool {
+    match key {
+        MirroredTopic::KEY => MirroredTopic::decode(value).is_some(),
+        TableOrigin::KEY => TableOrigin::decode(value).is_some(),
+        MirrorSources::KEY => MirrorSources::decode(value).is_some(),
+        DeletedCopies::KEY => DeletedCopies::decode(value).is_some(),
+        ProducerIdMin::KEY => ProducerIdMin::decode(value).is_some(),
+        RecalledTopics::KEY => RecalledTopics::decode(value).is_some(),
+        _ => false,
+    }
+}
+
+/// A kind of stored state.
+pub trait Stored: Sized {
+    const KEY: &str;
+    const VERSION: u16;
+
+    fn write(&self, fields: &mut Fields<'_>);
+
+    /// Returns `None` if a field is malformed, or a required one is missing.
+    fn read(fields: &Fields<'_>) -> Option<Self>;
+
+    /// Reads the state from the records of a topic, or of the cluster. An unreadable value counts as absent, and every
+    /// broker logs a warning.
+    fn of(records: &dyn Lookup) -> Option<Self> {
+        Self::decode(records.get(Self::KEY)?)
+    }
+
+    fn encode(&self) -> String {
+        let mut fields = Fields(Vec::new());
+        fields.add("version", [Self::VERSION]);
+        self.write(&mut fields);
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(fields.0).finish()
+    }
+
+    /// Returns `None` if the value is malformed, or of another version.
+    fn decode(value: &str) -> Option<Self> {
+        let fields = Fields(form_urlencoded::parse(value.as_bytes()).collect());
+        if fields.one("version") == Some(Self::VERSION) { Self::read(&fields) } else { None }
+    }
+}
+
+/// The fields of a value. An optional field may be missing, and a list repeats its name.
+pub struct Fields<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
+
+impl Fields<'_> {
+    fn add(&mut self, name: &'static str, values: impl IntoIterator<Item: Display>) {
+        self.0.extend(values.into_iter().map(|value| (name.into(), value.to_string().into())));
+    }
+
+    fn all<T: FromStr>(&self, name: &str) -> Option<Vec<T>> {
+        self.0.iter().filter(|(own, _)| own == name).map(|(_, value)| value.parse().ok()).collect()
+    }
+
+    fn one<T: FromStr>(&self, name: &str) -> Option<T> {
+        self.all(name)?.pop()
+    }
+}
+
+/// Of a topic: the mirror that fills it, or has filled it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MirroredTopic {
+    pub mirror: Arc<str>,
+    pub state: MirrorState,
+    /// [`TopicId::ZERO`] if the source has no ids.
+    pub source_id: TopicId,
+    /// The cluster from which the topic has taken its id, if any.
+    pub id_from_cluster: Option<Arc<str>>,
+    /// The time of the first record to copy; `None` copies all.
+    pub from: Option<Millis>,
+    /// When the topic last became read-only or writable. A copy that began with records of unknown age has 0.
+    pub since: Millis,
+    /// When a failback made it a copy. Offsets that were committed before that follow the source again.
+    pub failback: Option<Millis>,
+    /// Until when the operator accepts that compaction at the source has removed tombstones that were not copied.
+    pub accepts_gaps_until: Option<Millis>,
+    /// In a topic that is writable again: batches of lower leader epochs are the source's.
+    pub first_own_epoch: LeaderEpoch,
+    /// In a read-only topic: its own `max.message.bytes`. The setting is 0 meanwhile, so that Kafka refuses writes too.
+    pub max_message_bytes: Option<u32>,
+}
+
+impl MirroredTopic {
+    pub fn new(mirror: Arc<str>, state: MirrorState) -> MirroredTopic {
+        MirroredTopic {
+            mirror,
+            state,
+            source_id: TopicId::ZERO,
+            id_from_cluster: None,
+            from: None,
+            since: Millis(0),
+            failback: None,
+            accepts_gaps_until: None,
+            first_own_epoch: LeaderEpoch::NONE,
+            max_message_bytes: None,
+        }
+    }
+
+    /// Changes the topic's settings to what they would be without its mirror.
+    pub fn restore_limit(&self, settings: &mut BTreeMap<String, String>) {
+        const LIMIT: &str = "max.message.bytes";
+        if self.state.is_read_only() {
+            settings.remove(LIMIT);
+            settings.extend(self.max_message_bytes.map(|limit| (LIMIT.to_owned(), limit.to_string())));
+        }
+    }
+}
+
+impl Stored for MirroredTopic {
+    const KEY: &str = "chronik.state.mirrored.topic";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("mirror", [&self.mirror]);
+        fields.add("state", [self.state]);
+        fields.add("source_id", [self.source_id]);
+        fields.add("id_from_cluster", &self.id_from_cluster);
+        fields.add("from", self.from);
+        fields.add("since", [self.since]);
+        fields.add("failback", self.failback);
+        fields.add("accepts_gaps_until", self.accepts_gaps_until);
+        fields.add("first_own_epoch", [self.first_own_epoch]);
+        fields.add("max_message_bytes", self.max_message_bytes);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        Some(MirroredTopic {
+            mirror: fields.one::<String>("mirror")?.into(),
+            state: fields.one("state")?,
+            source_id: fields.one("source_id")?,
+            id_from_cluster: fields.one::<String>("id_from_cluster").map(Arc::from),
+            from: fields.all("from")?.pop().map(Millis),
+            since: Millis(fields.one("since")?),
+            failback: fields.all("failback")?.pop().map(Millis),
+            accepts_gaps_until: fields.all("accepts_gaps_until")?.pop().map(Millis),
+            first_own_epoch: LeaderEpoch(fields.one("first_own_epoch")?),
+            max_message_bytes: fields.all("max_message_bytes")?.pop(),
+        })
+    }
+
+    /// With an unreadable value the topic is paused and belongs to no mirror, so that nobody appends to it.
+    fn of(records: &dyn Lookup) -> Option<Self> {
+        Self::decode(records.get(Self::KEY)?).or_else(|| Some(Self::new(Arc::default(), MirrorState::Paused)))
+    }
+}
+
+/// Of a restored topic: the folder in the object store with the tables of the topic that it replaces.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableOrigin(pub String);
+
+impl Stored for TableOrigin {
+    const KEY: &str = "chronik.state.table.origin";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("folder", [&self.0]);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        fields.one("folder").map(TableOrigin)
+    }
+}
+
+/// Of the cluster: the cluster id of each mirror's source. Another cluster at the same address is not followed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MirrorSources(pub BTreeMap<String, String>);
+
+impl Stored for MirrorSources {
+    const KEY: &str = "chronik.state.mirror.sources";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        for (mirror, cluster_id) in &self.0 {
+            fields.add("mirror", [mirror]);
+            fields.add("cluster_id", [cluster_id]);
+        }
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        Some(MirrorSources(fields.all("mirror")?.into_iter().zip(fields.all("cluster_id")?).collect()))
+    }
+}
+
+/// Of the cluster: the mirrored topics that were deleted here, newest first. Their ids are not used again.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeletedCopies(Vec<String>);
+
+impl DeletedCopies {
+    /// The oldest entries are dropped to keep the value within what a setting may have.
+    const BYTES_MAX: usize = 32_000;
+
+    /// A topic is identified by its id at the source, or by its name if the source has no ids.
+    fn entry(name: &str, source_id: TopicId) -> String {
+        if source_id == TopicId::ZERO { name.to_owned() } else { source_id.to_string() }
+    }
+
+    pub fn contains(&self, name: &str, source_id: TopicId) -> bool {
+        self.0.contains(&Self::entry(name, source_id))
+    }
+
+    pub fn insert(&mut self, name: &str, source_id: TopicId) {
+        let entry = Self::entry(name, source_id);
+        self.0.retain(|old| *old != entry);
+        self.0.insert(0, entry);
+        let mut bytes = 0;
+        self.0.retain(|entry| {
+            bytes += "&t=".len() + entry.len();
+            bytes <= Self::BYTES_MAX
+        });
+    }
+}
+
+impl Stored for DeletedCopies {
+    const KEY: &str = "chronik.state.deleted.copies";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("t", &self.0);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        fields.all("t").map(DeletedCopies)
+    }
+}
+
+/// Of the cluster: the lowest producer id that is handed out. Mirrored and restored records may have lower ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerIdMin(pub ProducerId);
+
+impl Stored for ProducerIdMin {
+    const KEY: &str = "chronik.state.producer.id.min";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("id", [self.0.0]);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        fields.one("id").map(ProducerId).map(ProducerIdMin)
+    }
+}
+
+/// Of the cluster: the topics whose remote segments are being copied back to disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RecalledTopics(pub BTreeSet<TopicId>);
+
+impl Stored for RecalledTopics {
+    const KEY: &str = "chronik.state.recalled.topics";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("id", &self.0);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        Some(RecalledTopics(fields.all("id")?.into_iter().collect()))
+    }
+}

@@ -1,0 +1,97 @@
+//! Answers the calls that read [`chronik_config::stored`] state, and those that change it for tiered storage.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_calls::{
+    ClearTableOrigin, CreateRestoredTopic, DescribeClusterState, DescribeTopicState, RaiseProducerIdMin,
+    Refusal, SetTableOrigin, SetTopicRecall,
+};
+use chronik_config::stored::{self, TableOrigin};
+use chronik_metadata::acl::CLUSTER_NAME;
+use chronik_metadata::cluster::{
+    AlterStoredState, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
+};
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, ProducerId};
+
+use crate::calls::{Caller, Handlers};
+use crate::cluster::Cluster;
+
+/// Adds the handlers of these calls.
+pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
+    handlers.add(cluster, |cluster, caller, DescribeTopicState { topics }| async move {
+        let state = &cluster.image().state;
+        let mut topics = BTreeSet::from_iter(topics);
+        topics.retain(|name| caller.may(Operation::DescribeConfigs, ResourceType::Topic, name));
+        let described = topics.into_iter().map(|name| {
+            let values = state.topic_id(&name).map(|_| values(state, &ConfigResource::topic(&*name)));
+            (name, values)
+        });
+        Ok(described.collect())
+    });
+    handlers.add(cluster, |cluster, _, DescribeClusterState {}| async move {
+        Ok(values(&cluster.image().state, &ConfigResource::all_brokers()))
+    });
+    handlers.add(cluster, |cluster, _, RaiseProducerIdMin { id }| {
+        alter(cluster, AlterStoredState::RaiseProducerIdMin(ProducerId(id)))
+    });
+    handlers.add(cluster, |cluster, _, SetTopicRecall { topic_id, is_recalled }| {
+        alter(cluster, AlterStoredState::SetRecall { topic_id, is_recalled })
+    });
+    handlers.add(cluster, |cluster, _, SetTableOrigin { topic, folder }| {
+        alter(
+            cluster,
+            AlterStoredState::SetTableOrigin { topic: topic.into(), origin: Some(TableOrigin(folder)) },
+        )
+    });
+    handlers.add(cluster, |cluster, _, ClearTableOrigin { topic }| {
+        alter(cluster, AlterStoredState::SetTableOrigin { topic: topic.into(), origin: None })
+    });
+    handlers.add(cluster, create_restored_topic);
+}
+
+fn values(state: &ClusterState, resource: &ConfigResource) -> BTreeMap<String, String> {
+    let stored = state.config(resource).into_iter().flatten().filter(|(key, _)| stored::is_key(key));
+    stored.map(|(key, value)| (key.to_string(), value.to_string())).collect()
+}
+
+async fn create_restored_topic(
+    cluster: Arc<Cluster>,
+    caller: Arc<dyn Caller>,
+    call: CreateRestoredTopic,
+) -> Result<(), Refusal> {
+    let CreateRestoredTopic { topic, partitions, replication_factor, settings, table_origin } = call;
+    let may_create = |resource, name| caller.may(Operation::Create, resource, name);
+    if !may_create(ResourceType::Cluster, CLUSTER_NAME) && !may_create(ResourceType::Topic, &topic) {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    }
+    // A topic with a table is no schedule, whose target CreateTopics would have to authorize.
+    if chronik_config::TableMode::of(&settings).is_none() {
+        return Err(Refusal::new(
+            ErrorCode::InvalidRequest,
+            format!("{topic} has no table: use CreateTopics"),
+        ));
+    }
+    let configs = settings.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
+    let command = AlterStoredState::CreateRestoredTopic {
+        principal: caller.principal().into(),
+        topic: NewTopic {
+            name: topic.into(),
+            partitions,
+            replication_factor,
+            assignments: Vec::new(),
+            configs,
+        },
+        origin: TableOrigin(table_origin),
+        seed: Seed(cluster.env.random()),
+    };
+    alter(cluster, command).await
+}
+
+async fn alter(cluster: Arc<Cluster>, command: AlterStoredState) -> Result<(), Refusal> {
+    let result = cluster.ask_and_await_brokers(command).await?;
+    result.map_err(|CommandError { code, message }| {
+        message.map_or_else(|| code.into(), |message| Refusal::new(code, message))
+    })
+}

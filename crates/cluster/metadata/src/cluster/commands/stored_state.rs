@@ -1,0 +1,110 @@
+//! Writes [`chronik_config::stored`] state, and keeps the requests for settings from touching it.
+//!
+//! [`super::AlterMirror`] decides the state of mirrors, and [`AlterStoredState`] the rest.
+
+use chronik_config::stored::{self, ProducerIdMin, RecalledTopics, Stored, TableOrigin};
+use chronik_types::{ErrorCode, ProducerId, TopicId};
+
+use super::alter_configs::{VALUE_MAX, check_resource, record};
+use super::create_topics::{self, CreateTopics, NewTopic};
+use super::{Change, CommandError, Context, Decision};
+use crate::cluster::{ConfigResource, Seed};
+use crate::records::Name;
+
+/// A higher minimum could exhaust the producer ids.
+const PRODUCER_ID_MIN_MAX: i64 = 1 << 62;
+
+/// Changes the stored state of tiered storage, or of a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AlterStoredState {
+    RaiseProducerIdMin(ProducerId),
+    SetRecall {
+        topic_id: TopicId,
+        is_recalled: bool,
+    },
+    SetTableOrigin {
+        topic: Name,
+        origin: Option<TableOrigin>,
+    },
+    /// Creates a topic and its origin in one batch, so that its table cannot begin empty in between.
+    CreateRestoredTopic {
+        principal: Name,
+        topic: NewTopic,
+        origin: TableOrigin,
+        seed: Seed,
+    },
+}
+
+pub(super) fn decide(
+    context: &Context<'_>,
+    command: AlterStoredState,
+) -> Decision<Change, Result<(), CommandError>> {
+    let mut decision = Decision::reply(Ok(()));
+    match changes(context, command) {
+        Ok(changes) => decision.changes.extend(changes),
+        Err(error) => decision.reply = Err(error),
+    }
+    decision
+}
+
+fn changes(context: &Context<'_>, command: AlterStoredState) -> Result<Vec<Change>, CommandError> {
+    let state = context.state;
+    let cluster = ConfigResource::all_brokers();
+    match command {
+        AlterStoredState::RaiseProducerIdMin(id) => {
+            if !(0..=PRODUCER_ID_MIN_MAX).contains(&id.0) {
+                let message = format!("The lowest producer id must be between 0 and {PRODUCER_ID_MIN_MAX}.");
+                return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+            }
+            let id = state.stored(&cluster).map_or(id, |ProducerIdMin(before)| before.max(id));
+            replace(context, &cluster, Some(&ProducerIdMin(id)))
+        }
+        AlterStoredState::SetRecall { topic_id, is_recalled } => {
+            let mut recalled: RecalledTopics = state.stored(&cluster).unwrap_or_default();
+            recalled.0.insert(topic_id);
+            recalled.0.retain(|id| state.topic(*id).is_some() && (is_recalled || *id != topic_id));
+            replace(context, &cluster, (!recalled.0.is_empty()).then_some(&recalled))
+        }
+        AlterStoredState::SetTableOrigin { topic, origin } => {
+            let topic = ConfigResource::topic(topic);
+            check_resource(context, &topic)?;
+            replace(context, &topic, origin.as_ref())
+        }
+        AlterStoredState::CreateRestoredTopic { principal, topic, origin, seed } => {
+            let origin = replace(context, &ConfigResource::topic(topic.name.clone()), Some(&origin))?;
+            let command =
+                CreateTopics { principal: Some(principal), topics: vec![topic], validate_only: false, seed };
+            let created = create_topics::decide(context, command);
+            created.reply.into_iter().try_for_each(|(_, result)| result.map(drop))?;
+            Ok(created.changes.into_iter().chain(origin).collect())
+        }
+    }
+}
+
+/// Like [`store`], for a client's value: one that is too long is refused, and an unchanged one writes no record.
+fn replace<T: Stored + PartialEq>(
+    context: &Context<'_>,
+    resource: &ConfigResource,
+    value: Option<&T>,
+) -> Result<Vec<Change>, CommandError> {
+    if value.is_some_and(|value| value.encode().len() > VALUE_MAX) {
+        let message = format!("{} would have more than {VALUE_MAX} bytes.", T::KEY);
+        return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+    }
+    let is_changed = context.state.stored::<T>(resource).as_ref() != value;
+    Ok(Vec::from_iter(is_changed.then(|| store(resource, value))))
+}
+
+/// Returns the record that stores `value`, or with `None` removes the state.
+pub(super) fn store<T: Stored>(resource: &ConfigResource, value: Option<&T>) -> Change {
+    record(resource, T::KEY, value.map(|value| value.encode().into()))
+}
+
+/// Refuses a change of settings that names a key of stored state.
+pub(super) fn check_untouched(altered: &[(Name, Option<Name>)]) -> Result<(), CommandError> {
+    let Some((key, _)) = altered.iter().find(|(key, _)| stored::is_key(key)) else { return Ok(()) };
+    Err(CommandError::new(
+        ErrorCode::InvalidConfig,
+        format!("{key} is no setting: only the controller writes it."),
+    ))
+}

@@ -1,0 +1,117 @@
+//! The calls that read and change [`chronik_config::stored`] state.
+
+use std::collections::BTreeMap;
+
+use chronik_calls::{
+    Call, ClearTableOrigin, CreateRestoredTopic, DescribeClusterState, DescribeTopicState,
+    RaiseProducerIdMin, SetTableOrigin, SetTopicRecall,
+};
+use chronik_config::stored::{ProducerIdMin, RecalledTopics, Stored, TableOrigin};
+use chronik_types::{ErrorCode, TopicId};
+
+use super::{Client, Error, NewTopic};
+
+/// The most topics in one call.
+const TOPICS_MAX: usize = 1000;
+
+/// Encoded state by its key, for [`Stored::of`].
+type Values = BTreeMap<String, String>;
+
+impl Client {
+    /// Returns one kind of a topic's stored state, if the topic exists and has it.
+    ///
+    /// # Errors
+    /// The cluster does not respond, or the user may not read the topic's settings.
+    pub fn topic_state<T: Stored>(&mut self, topic: &str) -> Result<Option<T>, Error> {
+        match self.topic_states(&[topic])?.remove(0) {
+            Ok(values) => Ok(T::of(&values)),
+            Err(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+            Err(code) => Err(Error::Refused {
+                subject: format!("configuration of topic {topic}"),
+                code,
+                message: None,
+            }),
+        }
+    }
+
+    /// Returns the stored state of each topic, or why it cannot be read. A Kafka broker reports none.
+    pub(crate) fn topic_states(&mut self, topics: &[&str]) -> Result<Vec<Result<Values, ErrorCode>>, Error> {
+        let mut found = Vec::new();
+        for part in topics.chunks(TOPICS_MAX) {
+            let call = DescribeTopicState { topics: part.iter().map(ToString::to_string).collect() };
+            let states = match self.ask_any("the state of topics", &call) {
+                Err(Error::Kafka { .. }) => return Ok(vec![Ok(Values::new()); topics.len()]),
+                states => states?,
+            };
+            found.extend(part.iter().map(|topic| {
+                let state = states.get(*topic).ok_or(ErrorCode::TopicAuthorizationFailed)?;
+                state.clone().ok_or(ErrorCode::UnknownTopicOrPartition)
+            }));
+        }
+        Ok(found)
+    }
+
+    pub(crate) fn cluster_state(&mut self) -> Result<Values, Error> {
+        match self.ask_any("the state of the cluster", &DescribeClusterState {}) {
+            Err(Error::Kafka { .. }) => Ok(Values::new()),
+            values => values,
+        }
+    }
+
+    /// Whether a topic's remote segments are being copied back to disk.
+    ///
+    /// # Errors
+    /// The cluster does not respond, or the user may not read its settings.
+    pub fn is_recalled(&mut self, topic_id: TopicId) -> Result<bool, Error> {
+        Ok(RecalledTopics::of(&self.cluster_state()?).is_some_and(|recalled| recalled.0.contains(&topic_id)))
+    }
+
+    /// Starts or ends that. It asks for no change if there is none to make.
+    ///
+    /// # Errors
+    /// The cluster does not respond, or the user may not alter its settings.
+    pub fn set_recall(&mut self, topic_id: TopicId, is_recalled: bool) -> Result<(), Error> {
+        if self.is_recalled(topic_id)? == is_recalled {
+            return Ok(());
+        }
+        self.ask_any("the recall", &SetTopicRecall { topic_id, is_recalled })
+    }
+
+    pub(crate) fn raise_producer_ids(&mut self, id: i64) -> Result<(), Error> {
+        if ProducerIdMin::of(&self.cluster_state()?).is_some_and(|ProducerIdMin(min)| min.0 >= id) {
+            return Ok(());
+        }
+        self.ask_any("the producer ids", &RaiseProducerIdMin { id })
+    }
+
+    pub(crate) fn create_restored_topic(
+        &mut self,
+        topic: NewTopic,
+        table_origin: String,
+    ) -> Result<(), Error> {
+        let call = CreateRestoredTopic {
+            topic: topic.name,
+            partitions: topic.partitions.unwrap_or(-1),
+            replication_factor: topic.replication_factor.unwrap_or(-1),
+            settings: topic.settings.into_iter().collect(),
+            table_origin,
+        };
+        self.ask_any(&format!("create topic {}", call.topic), &call)
+    }
+
+    pub(crate) fn set_table_origin(&mut self, topic: &str, folder: Option<String>) -> Result<(), Error> {
+        if self.topic_state(topic)?.map(|TableOrigin(folder)| folder) == folder {
+            return Ok(());
+        }
+        let subject = format!("topic {topic}");
+        let topic = topic.to_owned();
+        match folder {
+            Some(folder) => self.ask_any(&subject, &SetTableOrigin { topic, folder }),
+            None => self.ask_any(&subject, &ClearTableOrigin { topic }),
+        }
+    }
+
+    fn ask_any<C: Call>(&mut self, subject: &str, call: &C) -> Result<C::Answer, Error> {
+        self.retry(|client| client.ask(None, subject, call))
+    }
+}
