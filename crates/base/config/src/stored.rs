@@ -1,9 +1,9 @@
 //! State of Chronik's own that is kept in the metadata log's `ConfigRecord`s, because Kafka cannot read a log with a
 //! record of an unknown type (docs/design/stored-state.md).
 //!
-//! Each type here is one key below `chronik.state.`, of a topic or of the cluster. They are not in the table of keys, so
-//! no request of Kafka's lists, sets or removes them. A value is URL-encoded, as in `version=1&id=68719476736`. A field
-//! that older releases may ignore can be added at any time; any other change needs a new version.
+//! Each type here is one key below `chronik.state.`, of a topic or of the cluster. They are not in the table of keys,
+//! so no request of Kafka's lists, sets or removes them. A value is URL-encoded, as in `version=1&id=68719476736`. A
+//! field that older releases may ignore can be added at any time; any other change needs a new version.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -126,7 +126,7 @@ impl Refused {
     }
 
     /// Returns a refusal that every producer retries, without looking for another leader.
-    pub fn for_now(message: &str) -> Refused {
+    pub fn retriable(message: &str) -> Refused {
         Refused::new(ErrorCode::NotEnoughReplicas, message)
     }
 }

@@ -40,8 +40,8 @@ pub enum Action {
     Set {
         topics: Vec<String>,
         state: MirrorState,
-        /// The broker that takes this step as the mirror's [`steward`]; `None` is an operator.
-        steward: Option<i32>,
+        /// The broker that takes this step as the mirror's [`coordinator`]; `None` is an operator.
+        coordinator: Option<i32>,
     },
     /// Lets topics go on, for a day, although compaction at the source may have removed tombstones that they have not copied.
     AcceptGaps(Vec<String>),
@@ -90,7 +90,7 @@ pub(crate) fn acl_id_prefix(mirror: &str) -> u64 {
 }
 
 /// Returns the broker that follows the sources' topics and settings, and drives cut-overs: the first active one.
-pub fn steward(state: &ClusterState) -> Option<NodeId> {
+pub fn coordinator(state: &ClusterState) -> Option<NodeId> {
     state.brokers().find(|broker| broker.is_active()).map(|broker| broker.id)
 }
 

@@ -23,20 +23,21 @@ use crate::survey::{is_named, survey};
 /// The time between two surveys of the source, and what each topic adds to it.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 const SURVEY_INTERVAL_PER_TOPIC: Duration = Duration::from_millis(10);
-/// The time between two looks at a recovery.
+/// How often the progress of a recovery is checked.
 const RECOVERY_INTERVAL: Duration = Duration::from_millis(100);
 /// The most partitions of one change.
 const PARTITIONS_MAX: i32 = 10_000;
 
 pub(crate) async fn run(mirror: Arc<Mirror>) {
-    let is_steward = |view: &View| mirror::steward(&view.image.state) == Some(mirror.cluster().node_id());
+    let is_coordinator =
+        |view: &View| mirror::coordinator(&view.image.state) == Some(mirror.cluster().node_id());
     loop {
-        mirror.until(|view| is_steward(view).then_some(())).await;
+        mirror.until(|view| is_coordinator(view).then_some(())).await;
         let work =
             join4(follow_topics(&mirror), end_recoveries(&mirror), cutover::run(&mirror), acls::run(&mirror));
-        unless(work, mirror.until(|view| (!is_steward(view)).then_some(()))).await;
+        unless(work, mirror.until(|view| (!is_coordinator(view)).then_some(()))).await;
         for area in ["topics", "cutover", "writes", "acls"] {
-            mirror.note(area, None);
+            mirror.report(area, None);
         }
     }
 }
@@ -48,11 +49,11 @@ async fn follow_topics(mirror: &Mirror) {
         let has_work =
             |view: &View| !view.config.topics.is_empty() || view.topics.values().any(|of| follows(of.state));
         if !has_work(&mirror.view()) {
-            mirror.note("topics", None);
+            mirror.report("topics", None);
         }
         let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
         let outcome = follow_once(mirror, &view, &mut followed).await;
-        mirror.note("topics", outcome.err().map(|error| error.to_string()));
+        mirror.report("topics", outcome.err().map(|error| error.to_string()));
         let pause = SURVEY_INTERVAL.max(SURVEY_INTERVAL_PER_TOPIC * view.topics.len() as u32);
         let changed = mirror.until(|now| (now.config != view.config).then_some(()));
         if unless(mirror.env().sleep(pause), changed).await.is_none() {
@@ -131,7 +132,7 @@ async fn end_recoveries(mirror: &Mirror) {
             let rewind = RewindMirrorOffsets { mirror: mirror.name.to_string(), topics };
             if !done.is_empty() && mirror.ask_all(&rewind).await.is_ok() {
                 for topic in done {
-                    let _ = mirror.step(&[topic], MirrorState::Mirroring).await;
+                    let _ = mirror.set_state_and_wait(&[topic], MirrorState::Mirroring).await;
                 }
             }
         }
@@ -145,8 +146,8 @@ impl Mirror {
         self.until(|view| Some(view.topics_in(|its| its == state)).filter(|topics| !topics.is_empty())).await
     }
 
-    /// Has the controller change the state of topics, if this broker is their steward.
-    pub(crate) async fn set(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
+    /// Has the controller change the state of topics, if this broker is their coordinator.
+    pub(crate) async fn set_state(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
         let topics = topics.iter().map(ToString::to_string).collect();
         let broker = self.cluster().node_id();
         let call =
@@ -154,10 +155,10 @@ impl Mirror {
         Error::check_accepted(&self.change(call).await?)
     }
 
-    /// Like [`Mirror::set`], but also waits until this broker has seen the change.
-    pub(crate) async fn step(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
+    /// Like [`Mirror::set_state`], but also waits until this broker has seen the change.
+    pub(crate) async fn set_state_and_wait(&self, topics: &[Name], state: MirrorState) -> Result<(), Error> {
         let before = self.view().topics;
-        self.set(topics, state).await?;
+        self.set_state(topics, state).await?;
         let seen = self
             .until(|view| topics.iter().all(|name| view.topics.get(name) != before.get(name)).then_some(()));
         unless(seen, self.env().sleep(SURVEY_INTERVAL)).await;

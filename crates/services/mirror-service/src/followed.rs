@@ -1,4 +1,5 @@
-//! The memory of `follow`. It may be lost at any time: what must outlast a change of coordinator is in their records.
+//! The in-memory state of `follow`. It may be lost at any time: what must survive a change of coordinator is in the
+//! coordinators' topics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,9 +14,9 @@ use chronik_types::{Name, TopicPartition};
 #[derive(Default)]
 pub(crate) struct Followed {
     pub(crate) groups: BTreeMap<Name, Group>,
-    /// The number of the latest reading of offsets. One that began earlier never replaces one that began later.
-    pub(crate) readings: u64,
-    /// Readings up to this one are from before a recovery.
+    /// The number of the latest snapshot of the source's offsets. An older snapshot never overwrites a newer one.
+    pub(crate) last_snapshot: u64,
+    /// Snapshots up to this number were taken before a recovery, and are discarded.
     pub(crate) rewound: u64,
     /// The copies that clients wait for.
     pub(crate) arrivals: BTreeMap<(Name, Client), Arrival>,
@@ -36,26 +37,26 @@ impl Followed {
 /// What is remembered of a group.
 #[derive(Default)]
 pub(crate) struct Group {
-    /// The number of the last reading that was written.
-    pub(crate) reading: u64,
+    /// The number of the last snapshot that was committed for the group.
+    pub(crate) snapshot: u64,
     /// Whether it has offsets in the mirror's topics, here or at the source.
-    pub(crate) is_concerned: bool,
+    pub(crate) uses_mirrored_topics: bool,
     pub(crate) has_moved: bool,
     pub(crate) has_members_at_source: bool,
-    /// When the last reading began with which its offsets agree.
-    pub(crate) agreed: Option<Duration>,
+    /// When the last snapshot was taken that equals the group's offsets here.
+    pub(crate) in_sync_at: Option<Duration>,
     /// The start offsets that this broker has given a share group.
     pub(crate) starts: BTreeMap<TopicPartition, CopiedOffset>,
 }
 
 impl Group {
     fn status(&self, name: &str, now: Duration) -> Option<GroupStatus> {
-        self.is_concerned.then(|| GroupStatus {
+        self.uses_mirrored_topics.then(|| GroupStatus {
             group: name.to_owned(),
             has_moved: self.has_moved,
             has_members_at_source: self.has_members_at_source,
             age_ms: self
-                .agreed
+                .in_sync_at
                 .filter(|_| !self.has_moved)
                 .map(|at| now.saturating_sub(at).as_millis() as i64),
         })

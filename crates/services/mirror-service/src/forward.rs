@@ -33,7 +33,7 @@ use crate::source::{TIMEOUT, explain};
 
 /// The connections to each broker of the source. Kafka answers the requests of a connection one after the other.
 const CONNECTIONS: u64 = 8;
-/// The most bytes that a mirror has on their way. Further batches are refused, and their producers try again.
+/// The most bytes that a mirror has in flight. Further batches are refused, and their producers retry.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 /// How long a producer is remembered, in ms, and how many are.
 const PRODUCER_MEMORY_MS: i64 = 60_000;
@@ -75,7 +75,7 @@ fn refused_by_source(error: &Error) -> Refused {
 /// What a broker knows of a mirror's producers.
 #[derive(Default)]
 pub(crate) struct Forwarded {
-    /// The number of batches on their way, by partition.
+    /// The number of batches in flight, by partition.
     in_flight: BTreeMap<Key, usize>,
     bytes: usize,
     /// When a batch of each producer was last forwarded.
@@ -125,7 +125,7 @@ fn is_recent(at: Millis, now: Millis) -> bool {
     now.0.saturating_sub(at.0) < PRODUCER_MEMORY_MS
 }
 
-/// A batch on its way. It counts as in flight until this is dropped.
+/// A forwarded batch. It counts as in flight until this is dropped.
 struct Sent {
     mirror: Arc<Mirror>,
     partition: Arc<Partition>,
@@ -227,15 +227,15 @@ impl Mirrors {
         partition: &Arc<Partition>,
         batch: Validated,
     ) -> Result<Batch, Refused> {
-        let changing = || Refused::for_now("The topic's mirror is changing its state.");
+        let changing = || Refused::retriable("The topic's mirror is changing its state.");
         let key = (partition.topic_id, partition.name.partition);
         let mirrored = || partition.settings().topic.mirrored.clone();
         let mirror = mirrored().and_then(|of| self.named(&of.mirror).ok()).ok_or_else(changing)?;
         let epoch = partition.leader_epoch();
         partition.check_can_commit(epoch)?;
         let end = partition.offsets_in(epoch)?.log_end;
-        if !mirror.copies.lock().is_sound(key) {
-            return Err(Refused::for_now(
+        if !mirror.copies.lock().is_healthy(key) {
+            return Err(Refused::retriable(
                 "The partition is not being copied. See `chronik mirror describe`.",
             ));
         }
@@ -245,7 +245,7 @@ impl Mirrors {
         {
             let forwarded = &mut *mirror.forwarded.lock();
             if forwarded.bytes > IN_FLIGHT_BYTES_MAX {
-                return Err(Refused::for_now(
+                return Err(Refused::retriable(
                     "The mirror's source takes batches more slowly than they arrive.",
                 ));
             }
@@ -260,7 +260,7 @@ impl Mirrors {
         }
         let sent =
             Sent { mirror, partition: Arc::clone(partition), header: batch.header().into(), epoch, end };
-        // Only now, so that a cut-over that finds nothing on its way knows that nothing more is sent.
+        // Count the batch as in flight before checking the state, or a cut-over could miss it.
         if mirrored().is_some_and(|of| of.state.forwards()) {
             Ok(Batch { sent, leader, batch })
         } else {
@@ -401,7 +401,7 @@ impl Sent {
         let forwards =
             self.partition.settings().topic.mirrored.as_ref().is_some_and(|of| of.state.forwards());
         if error.code() == ErrorCode::MessageTooLarge && !forwards {
-            return Refused::for_now("A cut-over has just closed the mirror's source.");
+            return Refused::retriable("A cut-over has just closed the mirror's source.");
         }
         // The copy notices a change of the leader too, and looks the new one up.
         refused_by_source(error)

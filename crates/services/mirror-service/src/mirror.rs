@@ -110,7 +110,7 @@ impl Mirror {
     }
 
     /// Reports how the last attempt in an area has ended.
-    pub(crate) fn note(&self, area: &'static str, reason: Option<String>) {
+    pub(crate) fn report(&self, area: &'static str, reason: Option<String>) {
         let problem = |reason| Problem::new(reason, format!("see `chronik mirror describe {}`", self.name));
         self.monitor.report(area, reason.map(problem));
     }
@@ -140,7 +140,7 @@ impl Mirror {
     /// Asks a broker of this cluster.
     pub(crate) async fn ask<C: Call>(&self, broker: NodeId, call: &C) -> Result<C::Answer, Error> {
         // A connection's answers keep their order, and the changes wait for statuses.
-        let user = if C::ROW.is_change { "mirror-steward" } else { "mirror-status" };
+        let user = if C::ROW.is_change { "mirror-coordinator" } else { "mirror-status" };
         let channel = self.cluster().channel_to(broker, Purpose::TopicRequests(user));
         let failed = |source| Error::Broker { broker, source };
         let channel = channel.ok_or_else(|| failed(ErrorCode::BrokerNotAvailable.into()))?;

@@ -53,7 +53,7 @@ impl ProduceHook for Mirrors {
                     Producer { id: header.producer_id(), epoch: header.producer_epoch() },
                 );
             }
-            return Err(Refused::for_now(TRANSACTIONAL));
+            return Err(Refused::retriable(TRANSACTIONAL));
         }
         Ok(Route::Forward)
     }

@@ -39,7 +39,7 @@ struct CheckedRoute {
 #[derive(Default)]
 struct Ids {
     expected: Option<Name>,
-    /// That of the last response.
+    /// The cluster id in the last Metadata response.
     found: Option<Name>,
 }
 

@@ -20,8 +20,8 @@ use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceRe
 
 use crate::source::{Source, TIMEOUT};
 
-pub(crate) const LIMIT: &str = "max.message.bytes";
-pub(crate) const CODEC: &str = "compression.type";
+pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+pub(crate) const COMPRESSION_TYPE: &str = "compression.type";
 /// The size of a batch with a transaction marker, which the fence admits.
 pub(crate) const MARKER_BYTES: u32 = 78;
 /// The most topics in one DescribeConfigs request.
@@ -64,16 +64,16 @@ pub(crate) async fn survey(
             .collect();
         // Servers ignore the list of keys, and old ones allow values that we do not.
         settings.retain(|key, value| find(Scope::Topic, key).is_some_and(|key| key.parse(value).is_ok()));
-        let limit: Option<u32> = settings.get(LIMIT).and_then(|limit| limit.trim().parse().ok());
+        let limit: Option<u32> = settings.get(MAX_MESSAGE_BYTES).and_then(|limit| limit.trim().parse().ok());
         if limit == Some(MARKER_BYTES) {
             // It is part of a cut-over's fence.
-            settings.remove(CODEC);
+            settings.remove(COMPRESSION_TYPE);
         }
         let is_read_only = limit.is_some_and(|limit| limit <= MARKER_BYTES);
         if is_read_only {
-            settings.remove(LIMIT);
+            settings.remove(MAX_MESSAGE_BYTES);
             let real = mirrored.and_then(|mirrored| mirrored.max_message_bytes);
-            settings.extend(real.map(|real| (LIMIT.to_owned(), real.to_string())));
+            settings.extend(real.map(|real| (MAX_MESSAGE_BYTES.to_owned(), real.to_string())));
         }
         let has_id_from_here =
             mirrored.and_then(|mirrored| mirrored.id_from_cluster.as_deref()) == Some(source.own_id());

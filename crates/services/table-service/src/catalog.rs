@@ -31,7 +31,7 @@ const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_secs(5), is_c
 /// How long an append may take until it is committed, and again until it is read back.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What the catalog has of a table.
+/// A table's record in `__tables`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Entry {
@@ -40,7 +40,7 @@ pub struct Entry {
     pub topic: String,
     pub(crate) topic_id: String,
     pub(crate) mode: String,
-    /// It is higher than that of every earlier table with the same name.
+    /// The creation time, raised if necessary above that of every earlier table with the same name.
     pub(crate) created_ms: i64,
     /// The URL of its folder.
     pub location: String,
@@ -63,9 +63,9 @@ pub(crate) struct Outside {
     pub(crate) name: Option<String>,
 }
 
-/// A partition of the catalog, in one epoch of its leader.
+/// This broker's leadership of a partition of `__tables`. Its epoch fences the appends of earlier committers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seat {
+pub(crate) struct Leadership {
     pub(crate) topic: TopicId,
     pub(crate) index: PartitionIndex,
     pub(crate) epoch: LeaderEpoch,
@@ -100,7 +100,7 @@ impl Entry {
         TopicId(Uuid::try_parse(&self.topic_id).unwrap_or_default())
     }
 
-    /// Returns its name where a later table has its topic's.
+    /// Returns the name that the table has once a newer table has taken its topic's name.
     pub(crate) fn suffixed_name(&self) -> String {
         format!("{}__{:.8}", table_name(&self.topic), self.id)
     }
@@ -236,16 +236,17 @@ impl Tables {
         Ok(reached.ok_or(ErrorCode::RequestTimedOut)?)
     }
 
-    fn led(&self, seat: Seat) -> Result<Arc<Partition>, ErrorCode> {
-        self.coordinators.replicas.led_by_id(&self.cluster.image(), seat.topic, seat.index)
+    fn led(&self, leadership: Leadership) -> Result<Arc<Partition>, ErrorCode> {
+        self.coordinators.replicas.led_by_id(&self.cluster.image(), leadership.topic, leadership.index)
     }
 
-    /// Waits until all that a partition's log has is committed and read, so that no earlier append is in doubt.
-    pub(crate) async fn settle(&self, seat: Seat) -> Result<(), Failure> {
-        let partition = self.led(seat)?;
-        let end = partition.offsets_in(seat.epoch)?.log_end;
+    /// Waits until the whole log of a partition is durable, committed and read, so that the outcome of every earlier
+    /// append is known.
+    pub(crate) async fn await_log_end(&self, leadership: Leadership) -> Result<(), Failure> {
+        let partition = self.led(leadership)?;
+        let end = partition.offsets_in(leadership.epoch)?.log_end;
         let durable = partition.make_durable(&self.cluster.env, false);
-        for wait in [durable, partition.when_committed(seat.epoch, end)?].into_iter().flatten() {
+        for wait in [durable, partition.when_committed(leadership.epoch, end)?].into_iter().flatten() {
             match self.cluster.wait_for(&wait, TIMEOUT).await {
                 ErrorCode::None => {}
                 code => return Err(code.into()),
@@ -253,30 +254,36 @@ impl Tables {
         }
         self.await_catalog(|| {
             let state = self.catalog.state.lock();
-            let followed =
-                state.partitions.get(seat.index.0 as usize).filter(|_| state.topic == Some(seat.topic))?;
+            let followed = state
+                .partitions
+                .get(leadership.index.0 as usize)
+                .filter(|_| state.topic == Some(leadership.topic))?;
             (followed.next >= end).then_some(())
         })
         .await
     }
 
     /// Stores or removes a table's entry. After an error it may take effect even so.
-    pub(crate) async fn record(
+    pub(crate) async fn store_entry(
         &self,
-        seat: Seat,
+        leadership: Leadership,
         topic_id: TopicId,
         entry: Option<&Entry>,
     ) -> Result<(), Failure> {
+        assert!(
+            entry.is_none_or(|entry| entry.topic_id() == topic_id),
+            "an entry is stored under its topic's id"
+        );
         let timestamp = self.env().now();
         let key = topic_id.0.simple().to_string();
         let value = entry.map(|entry| serde_json::to_vec(entry).expect("it has no maps"));
         let mut batch = BatchBuilder::new(Compression::None);
         batch.push(NewRecord { timestamp, key: Some(key.as_bytes()), value: value.as_deref(), headers: &[] });
-        let fence = Some(Fence { epoch: seat.epoch, end: None });
+        let fence = Some(Fence { epoch: leadership.epoch, end: None });
         let options = AppendOptions { fence, ..AppendOptions::of_client(true) };
-        self.led(seat)?
+        self.led(leadership)?
             .append(&mut batch.build_validated(), options, timestamp)
             .map_err(|refusal| refusal.code())?;
-        self.settle(seat).await
+        self.await_log_end(leadership).await
     }
 }

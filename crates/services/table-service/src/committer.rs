@@ -64,8 +64,8 @@ impl Task for Handle {
             loop {
                 let Err(failure) = Box::pin(lead(tables, &self, &context.tasks)).await else { continue };
                 if self.monitor.keeps_failing() {
-                    if self.state.lock().wants_verdict {
-                        self.note_verdict(Err(failure.clone()), tables.env().elapsed());
+                    if self.state.lock().wants_verification {
+                        self.finish_verification(Err(failure.clone()), tables.env().elapsed());
                     }
                     tables.measure_lag(&self).await;
                 }
@@ -75,11 +75,11 @@ impl Task for Handle {
     }
 }
 
-/// Returns once the table is dropped or is to be.
+/// Creates or loads the table and commits to it. Returns when a drop is requested, and when it is complete.
 async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) -> Result<(), Failure> {
-    tables.settle(handle.seat).await?;
+    tables.await_log_end(handle.leadership).await?;
     let entry = match tables.catalog.entry(handle.topic_id) {
-        Some(entry) if entry.is_dropping || handle.is_to_drop(&entry) => {
+        Some(entry) if entry.is_dropping || handle.is_drop_requested(&entry) => {
             return tables.remove(handle, &entry).await;
         }
         Some(entry) => Entry::clone(&entry),
@@ -94,7 +94,8 @@ async fn lead(tables: &Arc<Tables>, handle: &Arc<Handle>, tasks: &Arc<Tasks>) ->
     };
     let named = entry.clone();
     let work = async { Committer::load(tables, handle, tasks, entry).await?.run().await };
-    match unless(work, until(|| handle.woken.next(), || handle.is_to_drop(&named).then_some(()))).await {
+    match unless(work, until(|| handle.woken.next(), || handle.is_drop_requested(&named).then_some(()))).await
+    {
         Some(Err(failure)) => Err(failure),
         None => Ok(()),
     }
@@ -139,7 +140,7 @@ impl<'a> Committer<'a> {
             job: None,
             round: None,
         };
-        committer.record().await?;
+        committer.store_entry().await?;
         Ok(committer)
     }
 
@@ -156,7 +157,7 @@ impl<'a> Committer<'a> {
                 table: &self.table,
                 config: &config,
                 is_active,
-                wants_verification: self.handle.state.lock().wants_verdict,
+                wants_verification: self.handle.state.lock().wants_verification,
                 elapsed: tables.env().elapsed(),
                 now: tables.cluster.clocks.now(tables.env()),
             };
@@ -336,8 +337,10 @@ impl<'a> Committer<'a> {
                 Job::Merge(groups) => tables.merge(&table, &groups).await.map(JobResult::Changed),
                 Job::Sweep => tables.sweep(&table, &entry).await.map(|()| JobResult::Succeeded),
                 Job::Verify => {
-                    handle
-                        .note_verdict(tables.verify(&table, &entry, &progress).await, tables.env().elapsed());
+                    handle.finish_verification(
+                        tables.verify(&table, &entry, &progress).await,
+                        tables.env().elapsed(),
+                    );
                     Ok(JobResult::Succeeded)
                 }
             });
@@ -374,7 +377,7 @@ impl<'a> Committer<'a> {
         Ok(())
     }
 
-    /// Has the table's catalog take `updates`, after which the table has these manifests.
+    /// Commits `updates` in the table's catalog. `manifests` are the table's manifests afterwards.
     async fn publish(&mut self, updates: Vec<Update>, manifests: Vec<Arc<Manifest>>) -> Result<(), Failure> {
         let tables = &**self.tables;
         let before = Arc::clone(&self.table);
@@ -407,14 +410,14 @@ impl<'a> Committer<'a> {
         }
         table.manifests = manifests;
         self.table = Arc::new(table);
-        match self.record().await {
+        match self.store_entry().await {
             Err(_) if chronik_types::planted!(AssumeTableCommit) => Ok(()),
             recorded => recorded,
         }
     }
 
     /// Brings the table's entry up to date. For the built-in catalog that is the commit.
-    async fn record(&mut self) -> Result<(), Failure> {
+    async fn store_entry(&mut self) -> Result<(), Failure> {
         let sums = self.table.sums();
         let metadata = &self.table.metadata;
         self.entry.next_offsets = self.progress.next_offsets();
@@ -434,6 +437,6 @@ impl<'a> Committer<'a> {
         if self.tables.catalog.entry(self.handle.topic_id).is_some_and(|known| *known == self.entry) {
             return Ok(());
         }
-        self.tables.record(self.handle.seat, self.handle.topic_id, Some(&self.entry)).await
+        self.tables.store_entry(self.handle.leadership, self.handle.topic_id, Some(&self.entry)).await
     }
 }

@@ -59,7 +59,7 @@ impl Tables {
             outside,
             ..Entry::default()
         };
-        self.record(handle.seat, handle.topic_id, Some(&entry)).await?;
+        self.store_entry(handle.leadership, handle.topic_id, Some(&entry)).await?;
         tracing::info!(topic = %handle.topic, location = entry.location, "the topic has got a table");
         Ok(entry)
     }
@@ -120,8 +120,12 @@ impl Tables {
     /// Deletes a table from its catalog, then its files, then its entry.
     pub(crate) async fn remove(&self, handle: &Handle, entry: &Entry) -> Result<(), Failure> {
         if !entry.is_dropping {
-            self.record(handle.seat, handle.topic_id, Some(&Entry { is_dropping: true, ..entry.clone() }))
-                .await?;
+            self.store_entry(
+                handle.leadership,
+                handle.topic_id,
+                Some(&Entry { is_dropping: true, ..entry.clone() }),
+            )
+            .await?;
             handle.changed.notify();
         }
         // A catalog that has lost the table may have given a folder of its own choice to another.
@@ -146,18 +150,18 @@ impl Tables {
                 "the folder of a dropped table stays"
             );
         }
-        self.record(handle.seat, handle.topic_id, None).await?;
+        self.store_entry(handle.leadership, handle.topic_id, None).await?;
         tracing::info!(topic = entry.topic, location = entry.location, "the table is dropped");
         Ok(())
     }
 
-    async fn delete_files(&self, entry: &Entry, is_doomed: fn(&str) -> bool) -> Result<(), Failure> {
+    async fn delete_files(&self, entry: &Entry, should_delete: fn(&str) -> bool) -> Result<(), Failure> {
         // No file was written where a catalog has put a table outside of the store.
         if self.files.key(&entry.location).is_err() {
             return Ok(());
         }
         let mut objects = self.files.list(&entry.location).await?;
-        objects.retain(|object| is_doomed(&object.key));
+        objects.retain(|object| should_delete(&object.key));
         self.files.delete(&objects).await
     }
 

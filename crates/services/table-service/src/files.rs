@@ -25,13 +25,13 @@ use parking_lot::Mutex;
 use crate::{Entry, Failure, Tables};
 
 /// How many requests of one table the store gets at a time.
-pub(crate) const PARALLEL: usize = 8;
+pub(crate) const CONCURRENT_REQUESTS: usize = 8;
 /// How much of a Parquet file's end is read first. A small file takes no other request.
 const TAIL_BYTES: u64 = 256 << 10;
-/// How much memory the rows of a file take that are only looked at.
+/// The memory for one batch of rows of a scan that writes nothing.
 pub(crate) const SCAN_BYTES: usize = 1 << 20;
 /// How many sizes of files, and how many secrets, are remembered for readers.
-const REMEMBERED_MAX: usize = 4096;
+const CACHED_MAX: usize = 4096;
 
 pub(crate) struct Files {
     env: Arc<dyn Env>,
@@ -66,9 +66,9 @@ fn malformed(path: &str, problem: String) -> Failure {
     unreadable(path)(chronik_table::Error::Malformed(problem))
 }
 
-fn remember<T>(known: &Mutex<BTreeMap<String, T>>, name: &str, value: T) {
+fn insert_bounded<T>(known: &Mutex<BTreeMap<String, T>>, name: &str, value: T) {
     let mut known = known.lock();
-    if known.len() == REMEMBERED_MAX {
+    if known.len() == CACHED_MAX {
         known.clear();
     }
     known.insert(name.to_owned(), value);
@@ -121,7 +121,7 @@ impl Files {
         key.ok_or_else(|| Failure::OtherStore { url: url.to_owned(), store: self.native_root.clone() })
     }
 
-    /// Whether the checksums of a file are checked. Those of other engines have none.
+    /// Whether a file's checksums are verified. Files of other engines have none.
     fn is_checked(url: &str) -> bool {
         names::version(url).is_some() && !chronik_types::planted!(TrustTableFiles)
     }
@@ -167,7 +167,7 @@ impl Files {
     }
 
     pub(crate) async fn delete(&self, objects: &[Object]) -> Result<(), Failure> {
-        for some in objects.chunks(PARALLEL) {
+        for some in objects.chunks(CONCURRENT_REQUESTS) {
             try_join_all(some.iter().map(|object| self.store.delete(&object.key))).await?;
         }
         Ok(())
@@ -199,7 +199,7 @@ impl Files {
         let table = Arc::new(Table::new(metadata, mode)?);
         let mut manifests = Vec::new();
         if let Some(snapshot) = table.metadata.current() {
-            for some in self.manifest_list(&snapshot.manifest_list).await?.chunks(PARALLEL) {
+            for some in self.manifest_list(&snapshot.manifest_list).await?.chunks(CONCURRENT_REQUESTS) {
                 manifests.extend(
                     try_join_all(some.iter().map(|listed| self.manifest(&table, listed.clone()))).await?,
                 );
@@ -217,6 +217,7 @@ impl Files {
         wanted: &Arc<Columns>,
         deleted: Vec<u64>,
     ) -> Result<Scan<'a>, Failure> {
+        assert!(deleted.is_sorted_by(|a, b| a < b), "deleted positions ascend");
         let is_checked = Self::is_checked(&file.path);
         let mut length = TAIL_BYTES.min(file.size_bytes);
         loop {
@@ -331,34 +332,48 @@ impl Scan<'_> {
 /// What the readers of the built-in catalog are served. The callers authorize them.
 impl Tables {
     /// Returns the current `metadata.json` of a table that [`Tables::list`] has returned.
+    ///
+    /// # Errors
+    /// The store fails, or the file is damaged.
     pub async fn metadata(&self, entry: &Entry) -> Result<Bytes, Failure> {
         self.files.get(entry.metadata.as_deref().unwrap_or_default()).await
     }
 
     /// Returns the secret from which the keys of a table's readers are derived.
+    ///
+    /// # Errors
+    /// The store fails, or the file is damaged.
     pub async fn secret(&self, entry: &Entry) -> Result<Bytes, Failure> {
         let url = entry.secret.as_deref().unwrap_or_default();
         if let Some(known) = self.files.secrets.lock().get(url) {
             return Ok(known.clone());
         }
-        self.files.get(url).await.inspect(|secret| remember(&self.files.secrets, url, secret.clone()))
+        self.files.get(url).await.inspect(|secret| insert_bounded(&self.files.secrets, url, secret.clone()))
     }
 
     /// Returns the size of the file at `url`, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The store fails, or the URL is outside of it.
     pub async fn file_size(&self, url: &str) -> Result<Option<u64>, Failure> {
         if let Some(known) = self.files.sizes.lock().get(url) {
             return Ok(Some(*known));
         }
-        // The beginning of many names would list them all.
+        // The size comes from a listing by prefix, so only a complete file name is accepted.
         if names::version(url).is_none() {
             return Ok(None);
         }
         let key = self.files.key(url)?;
         let found = self.files.store.list(key).await?.into_iter().find(|object| object.key == key);
-        Ok(found.map(|object| object.size_bytes).inspect(|size| remember(&self.files.sizes, url, *size)))
+        Ok(found
+            .map(|object| object.size_bytes)
+            .inspect(|size| insert_bounded(&self.files.sizes, url, *size)))
     }
 
     /// Reads a range, which is not empty, of the file at `url`.
+    ///
+    /// # Errors
+    /// The store fails, the URL is outside of it, or the file ends before the range does.
     pub async fn read_file(&self, url: &str, range: Range<u64>) -> Result<Bytes, Failure> {
         self.files.get_range(url, range).await
     }

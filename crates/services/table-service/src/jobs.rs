@@ -14,7 +14,7 @@ use chronik_table::table::{Change, Deletes, Table};
 use chronik_table::{maintenance, names};
 use futures_util::future::try_join_all;
 
-use crate::files::PARALLEL;
+use crate::files::CONCURRENT_REQUESTS;
 use crate::ingest::SERVICE;
 use crate::output::Output;
 use crate::{Failure, Tables};
@@ -34,6 +34,7 @@ impl Tables {
             let partition = group[0].file.partition;
             let mut rows = Rows::default();
             for entry in group {
+                assert_eq!(entry.file.partition, partition, "a merged file has the rows of one partition");
                 let own = if chronik_types::planted!(MergeWithoutDeletes) {
                     Vec::new()
                 } else {
@@ -62,8 +63,8 @@ impl Tables {
         Ok(Change { added, removed, keeps_rows: true, ..Change::default() })
     }
 
-    /// Returns the objects in a table's folder that none of its snapshots names, nor `entry`.
-    pub(crate) async fn unnamed(
+    /// Returns the objects in a table's folder to which neither a snapshot nor `entry` refers.
+    pub(crate) async fn unreferenced(
         &self,
         table: &Arc<Table>,
         entry: &crate::Entry,
@@ -76,13 +77,13 @@ impl Tables {
         let manifests = table.manifests.iter().map(|manifest| manifest.listed.path.as_str());
         let live = table.entries().map(|entry| entry.file.path.as_str());
         let mut named: BTreeSet<_> = own.chain(lists).chain(manifests).chain(live).map(name).collect();
-        for snapshots in metadata.snapshots.chunks(PARALLEL) {
+        for snapshots in metadata.snapshots.chunks(CONCURRENT_REQUESTS) {
             let lists =
                 try_join_all(snapshots.iter().map(|one| self.files.manifest_list(&one.manifest_list)))
                     .await?;
             let unread: Vec<_> =
                 lists.into_iter().flatten().filter(|listed| named.insert(name(&listed.path))).collect();
-            for some in unread.chunks(PARALLEL) {
+            for some in unread.chunks(CONCURRENT_REQUESTS) {
                 let manifests =
                     try_join_all(some.iter().map(|listed| self.files.manifest(table, listed.clone())))
                         .await?;
@@ -92,15 +93,17 @@ impl Tables {
             }
         }
         // An outside catalog looks after its own metadata.
-        let is_theirs = |key: &str| entry.outside.is_some() && names::is_metadata(key);
-        objects.retain(|object| !named.contains(names::file_name(&object.key)) && !is_theirs(&object.key));
+        let is_catalog_metadata = |key: &str| entry.outside.is_some() && names::is_metadata(key);
+        objects.retain(|object| {
+            !named.contains(names::file_name(&object.key)) && !is_catalog_metadata(&object.key)
+        });
         Ok(objects)
     }
 
     /// Deletes the files of expired snapshots, and those of commits that have failed.
     pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<(), Failure> {
         let version = if chronik_types::planted!(SweepUndecidedFiles) { u64::MAX } else { table.version() };
-        let mut objects = self.unnamed(table, entry).await?;
+        let mut objects = self.unreferenced(table, entry).await?;
         objects.retain(|object| {
             maintenance::is_garbage(&object.key, object.modified, version, self.env().now())
         });

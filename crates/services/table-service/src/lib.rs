@@ -94,7 +94,7 @@ pub struct Tables {
     topics_changed: Changes,
     rounds: Semaphore,
     jobs: Semaphore,
-    /// What the keys of upsert tables take.
+    /// The size of the key caches of all upsert tables.
     cached_bytes: Arc<AtomicU64>,
 }
 
@@ -196,17 +196,17 @@ impl Tables {
         topics.extend(
             self.catalog.entries().iter().map(|entry| (entry.topic_id(), entry.topic.as_str().into())),
         );
-        let seat = |name: &str| {
+        let leadership = |name: &str| {
             let index = CoordinatorTopic::TABLES.partition(state, &table_name(name))?.partition;
             let topic = state.topic_named(TABLES_TOPIC)?;
             let led = topic.partition(index).filter(|one| one.leader == self.cluster.node_id())?;
-            Some(catalog::Seat { topic: topic.id, index, epoch: led.leader_epoch })
+            Some(catalog::Leadership { topic: topic.id, index, epoch: led.leader_epoch })
         };
         plan.review(COMMITTER);
         for (topic_id, topic) in topics {
-            let Some(seat) = seat(&topic) else { continue };
-            plan.want(committer_id(&topic, topic_id), seat, |monitor| {
-                Handle::new(self, monitor, topic_id, topic, seat)
+            let Some(leadership) = leadership(&topic) else { continue };
+            plan.want(committer_id(&topic, topic_id), leadership, |monitor| {
+                Handle::new(self, monitor, topic_id, topic, leadership)
             });
         }
     }

@@ -11,7 +11,7 @@ use chronik_table::rows::Rows;
 use chronik_table::table::Table;
 use futures_util::future::try_join_all;
 
-use crate::files::{Files, PARALLEL};
+use crate::files::{CONCURRENT_REQUESTS, Files};
 use crate::{Failure, Tables};
 
 /// A file of this size gets no further row group.
@@ -102,7 +102,7 @@ impl<'a> Output<'a> {
         upload.write(bytes).await?;
         self.sending.push(upload.finish());
         self.written.push(DataFile::new(self.content, path, partition, &written, self.timestamps));
-        if written.size_bytes > SMALL_BYTES || self.sending.len() == PARALLEL {
+        if written.size_bytes > SMALL_BYTES || self.sending.len() == CONCURRENT_REQUESTS {
             try_join_all(std::mem::take(&mut self.sending)).await?;
         }
         Ok(())

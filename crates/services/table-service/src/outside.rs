@@ -20,7 +20,7 @@ const CONFLICT: u16 = 409;
 /// The statuses of a token that is no longer valid.
 const EXPIRED: [u16; 2] = [401, 419];
 
-/// What the catalog has told this broker.
+/// The result of logging in to the catalog and reading its configuration.
 #[derive(Clone)]
 pub(crate) struct Session {
     /// What the URLs of namespaces begin with.

@@ -12,13 +12,13 @@ use chronik_runtime::wait::{Changes, unless, until};
 use chronik_types::{ErrorCode, Name, Offset, TopicId};
 use parking_lot::Mutex;
 
-use crate::catalog::Seat;
+use crate::catalog::Leadership;
 use crate::{Entry, Failure, Tables, committer_id, config_of, table_name};
 
 /// How long a query waits for the committer.
 const QUERY_WAIT: Duration = Duration::from_secs(10);
-/// For how long a verdict waits to be fetched.
-const VERDICT_KEPT: Duration = Duration::from_secs(10);
+/// How long the result of a verification is kept for its client.
+const VERDICT_EXPIRY: Duration = Duration::from_secs(10);
 
 /// The areas of a committer's problems.
 const RECORDS: &str = "records";
@@ -29,7 +29,7 @@ pub(crate) struct Handle {
     pub(crate) tables: Arc<Tables>,
     pub(crate) topic_id: TopicId,
     pub(crate) topic: Name,
-    pub(crate) seat: Seat,
+    pub(crate) leadership: Leadership,
     pub(crate) monitor: Arc<Monitor>,
     /// Wakes the committer.
     pub(crate) woken: Changes,
@@ -42,12 +42,12 @@ pub(crate) struct Handle {
 pub(crate) struct Shared {
     /// The last stable offsets, when they were last asked for.
     pub(crate) ends: Vec<Offset>,
-    /// The table has all that was stable at this elapsed time, or the committer has started then.
+    /// The last time at which the table had all stable records; at first, the committer's start.
     current_at: Duration,
     /// The id of a table that is to be dropped.
-    to_drop: Option<String>,
-    pub(crate) wants_verdict: bool,
-    /// With the elapsed time at which it was reached.
+    drop_requested: Option<String>,
+    pub(crate) wants_verification: bool,
+    /// The result of the last verification, and when that ended.
     verdict: Option<(Result<Verdict, Failure>, Duration)>,
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct Shared {
 pub(crate) struct Round {
     /// In elapsed time.
     pub(crate) began: Duration,
-    /// Whether its limits have left nothing for the next one.
+    /// False if the round has stopped at a limit, so that the next one is due at once.
     pub(crate) is_complete: bool,
     pub(crate) problem: Option<String>,
 }
@@ -66,13 +66,13 @@ impl Handle {
         monitor: Arc<Monitor>,
         topic_id: TopicId,
         topic: Name,
-        seat: Seat,
+        leadership: Leadership,
     ) -> Handle {
         let state = Mutex::new(Shared { current_at: tables.env().elapsed(), ..Shared::default() });
         Handle {
             topic_id,
             topic,
-            seat,
+            leadership,
             tables: Arc::clone(tables),
             monitor,
             woken: Changes::default(),
@@ -81,8 +81,8 @@ impl Handle {
         }
     }
 
-    pub(crate) fn is_to_drop(&self, entry: &Entry) -> bool {
-        self.state.lock().to_drop.as_ref() == Some(&entry.id)
+    pub(crate) fn is_drop_requested(&self, entry: &Entry) -> bool {
+        self.state.lock().drop_requested.as_ref() == Some(&entry.id)
     }
 
     /// Reports why records do not reach the table, or that they do again.
@@ -109,9 +109,9 @@ impl Handle {
         self.report(round.problem);
     }
 
-    pub(crate) fn note_verdict(&self, verdict: Result<Verdict, Failure>, at: Duration) {
+    pub(crate) fn finish_verification(&self, verdict: Result<Verdict, Failure>, at: Duration) {
         let mut state = self.state.lock();
-        state.wants_verdict = false;
+        state.wants_verification = false;
         state.verdict = Some((verdict, at));
         drop(state);
         self.changed.notify();
@@ -132,9 +132,9 @@ impl Tables {
         let image = self.cluster.image();
         let config = config_of(&image.state, handle.topic_id);
         let mode = config.mode.map_or("", |mode| mode.name());
-        let unborn =
+        let not_created =
             || (table_name(&handle.topic), Arc::new(Entry { mode: mode.to_owned(), ..Entry::default() }));
-        let (name, entry) = named.cloned().unwrap_or_else(unborn);
+        let (name, entry) = named.cloned().unwrap_or_else(not_created);
         let state = match image.state.topic(handle.topic_id) {
             _ if entry.is_dropping => State::Dropping,
             None => State::Orphaned,
@@ -184,8 +184,8 @@ impl Tables {
         let handle = self.committer_of(id, topic)?;
         let take = || {
             let mut state = handle.state.lock();
-            let fresh = state.verdict.take().filter(|(_, at)| self.env().elapsed() < *at + VERDICT_KEPT);
-            if fresh.is_none() && !std::mem::replace(&mut state.wants_verdict, true) {
+            let fresh = state.verdict.take().filter(|(_, at)| self.env().elapsed() < *at + VERDICT_EXPIRY);
+            if fresh.is_none() && !std::mem::replace(&mut state.wants_verification, true) {
                 handle.woken.notify();
             }
             fresh.map(|(verdict, _)| verdict)
@@ -207,7 +207,7 @@ impl Tables {
                 format!("{} would get a new table at once: first set its chronik.table to off", handle.topic);
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
-        handle.state.lock().to_drop = Some(id.to_owned());
+        handle.state.lock().drop_requested = Some(id.to_owned());
         handle.woken.notify();
         let is_decided = || self.find(id).is_none_or(|entry| entry.is_dropping).then_some(());
         let decided =

@@ -17,7 +17,7 @@ use chronik_types::PartitionIndex;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
-use crate::files::PARALLEL;
+use crate::files::CONCURRENT_REQUESTS;
 use crate::ingest::SERVICE;
 use crate::output::Output;
 use crate::{Failure, Tables};
@@ -119,7 +119,15 @@ impl Upsert<'_> {
             }
             new.extend(((dead.len() as u64) < file.rows).then_some((file, dead)));
         }
-        for some in new.chunks(PARALLEL) {
+        for (partition, own) in &replacements {
+            let written = starts.get(partition).copied().unwrap_or(0);
+            assert_eq!(
+                written,
+                own.keys.len() as u64,
+                "each new row has one key, or deletes would hit other rows"
+            );
+        }
+        for some in new.chunks(CONCURRENT_REQUESTS) {
             let written =
                 try_join_all(some.iter().map(|(file, dead)| self.write_deletes(file, dead))).await?;
             change.added.extend(written.into_iter().flatten());
@@ -131,7 +139,7 @@ impl Upsert<'_> {
             .filter_map(|entry| Some((entry, replacements.get(&entry.file.partition)?)));
         let old: Vec<_> =
             old.filter(|(_, own)| own.has_keys() && !chronik_types::planted!(KeepReplacedRows)).collect();
-        for some in old.chunks(PARALLEL) {
+        for some in old.chunks(CONCURRENT_REQUESTS) {
             for outcome in
                 try_join_all(some.iter().map(|(entry, own)| self.replace(entry, own, &deletes))).await?
             {

@@ -59,7 +59,7 @@ impl Tables {
         let mut comparison =
             Comparison { partitions: BTreeMap::new(), is_compacted, verdict: Verdict::default() };
         if topic.is_some() {
-            self.expect(&mut comparison, (table, &config), (entry, progress), hasher).await?;
+            self.read_expected(&mut comparison, (table, &config), (entry, progress), hasher).await?;
         }
         let deletes = table.deletes()?;
         let partition = table.columns.own(columns::PARTITION)?;
@@ -84,16 +84,16 @@ impl Tables {
                 differ(&mut verdict, *index, *offset, "has no row");
             }
         }
-        let unnamed = self.unnamed(table, entry).await?;
+        let unreferenced = self.unreferenced(table, entry).await?;
         let now = self.env().now();
-        let orphans = unnamed
+        let orphans = unreferenced
             .iter()
             .filter(|one| maintenance::is_garbage(&one.key, one.modified, table.version(), now));
         Ok(Verdict { files: table.entries().count() as u64, orphans: orphans.count() as u64, ..verdict })
     }
 
     /// Reads the newest records below the table's next offsets, and notes which of them should have a row.
-    async fn expect(
+    async fn read_expected(
         &self,
         comparison: &mut Comparison,
         (table, config): (&Table, &TableConfig),

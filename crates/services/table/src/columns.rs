@@ -41,7 +41,7 @@ pub struct ColumnId(pub i32);
 pub struct Column {
     pub id: ColumnId,
     pub name: String,
-    /// Only the keys of maps are, and the columns of delete files.
+    /// True only for the keys of maps, and for the columns of delete files.
     pub is_required: bool,
     pub ty: Type,
     pub doc: Option<String>,
@@ -94,7 +94,7 @@ impl Column {
         self.children().iter().for_each(|child| child.visit(each));
     }
 
-    /// Returns how many primitive columns it has or is.
+    /// Returns the number of leaf columns: 1 for a primitive type.
     pub(crate) fn width(&self) -> usize {
         self.children().iter().map(Column::width).sum::<usize>().max(1)
     }
@@ -218,6 +218,9 @@ impl Columns {
     }
 
     /// Returns the id of one of the columns that every table has.
+    ///
+    /// # Errors
+    /// [`Error::Incompatible`] if another engine has dropped the column.
     pub fn own(&self, name: &str) -> Result<ColumnId, Error> {
         let found = self.fields.iter().find(|field| field.name == name);
         found.map(|field| field.id).ok_or_else(|| {

@@ -19,7 +19,7 @@ use crate::rows::{RowSink, Rows, Slot};
 
 /// The most plans that are kept.
 const PLANS_MAX: usize = 256;
-/// A header of two bytes takes a hundred until it is written.
+/// The limit on a record's headers: in memory, a header of two bytes takes about a hundred.
 const HEADERS_MAX: usize = 10_000;
 const ERROR_CHARS_MAX: usize = 1000;
 /// The years 1 to 9999, in ms since 1970. Some readers fail on a table with a partition beyond them.
@@ -165,6 +165,9 @@ impl Converter {
     }
 
     /// Adds a record's row to `rows`, if it has one. With `damage` the record counts as bad for that reason.
+    ///
+    /// # Errors
+    /// The record's schema is not known yet, or the record is bad and the table is to stop. No row is added.
     pub fn convert(
         &mut self,
         rows: &mut Rows,

@@ -30,7 +30,7 @@ const RESERVED: [&str; 10] = [
     "_spec_id",
 ];
 
-/// Who has named the top-level fields.
+/// Whether top-level fields come from a user's schema, or are Chronik's own.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Names {
     Writer,
@@ -56,7 +56,7 @@ pub(crate) fn bind(
     let mut binder = Binder { shape, slots, last_id: columns.last_id };
     binder.fields(&mut top, fields, Parent::Row, names);
     let is_wider = binder.last_id != columns.last_id;
-    // What a bad record needs is added however wide the table is.
+    // The columns for bad records are added even if the table is at its limit.
     let is_bounded = names == Names::Writer || fields.len() == 1;
     if is_bounded && is_wider && top.iter().map(Column::width).sum::<usize>() > WIDTH_MAX {
         return too_wide();
@@ -86,7 +86,8 @@ impl Binder<'_> {
                 && column.name.starts_with(OWN_PREFIX)
                 && !column.name.ends_with(char::is_numeric)
         };
-        // A number counts more than a name, and a name more than an alias. Each column holds one field of a schema.
+        // Fields match columns first by Protobuf number, then by name, then by alias. A column holds one field of a
+        // schema.
         let mut chosen: Vec<Option<ColumnId>> = vec![None; fields.len()];
         for rank in 0..3 {
             for (at, field) in fields.iter().enumerate() {

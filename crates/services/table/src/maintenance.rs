@@ -12,7 +12,7 @@ use crate::table::{Deletes, Table};
 use crate::{Error, names};
 
 const DAY_MS: i64 = 86_400_000;
-/// So many files of one size class are merged. Each class holds files that are this much larger than the last one's.
+/// The number of files of one size class that triggers a merge. It is also the factor between two classes.
 const FAN_IN: usize = 10;
 /// The same for the files of a past day, of any class.
 const FAN_IN_PAST: usize = 4;

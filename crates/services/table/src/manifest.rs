@@ -239,7 +239,8 @@ impl Spec {
         record("manifest_entry", entry).to_string()
     }
 
-    /// Encodes a manifest of the snapshot in `listed`, and completes that but for its path. `schema` is the table's.
+    /// Encodes a manifest for the snapshot in `listed`, and fills in all fields of `listed` except the path. `schema`
+    /// is the table's schema.
     pub(crate) fn encode(
         &self,
         listed: &mut Listed,
@@ -368,6 +369,9 @@ pub(crate) fn encode_list(manifests: &[Arc<Manifest>]) -> Vec<u8> {
 }
 
 /// Reads the list of a snapshot's manifests.
+///
+/// # Errors
+/// [`Error::Malformed`] unless the bytes are a complete manifest list.
 pub fn decode_list(bytes: &[u8]) -> Result<Vec<Listed>, Error> {
     let mut all = Vec::new();
     avro::read(bytes, &mut |record| {

@@ -106,6 +106,8 @@ impl Metadata {
         }
     }
 
+    /// # Errors
+    /// [`Error::Malformed`] unless the bytes are the JSON of a table's metadata.
     pub fn parse(bytes: &[u8]) -> Result<Metadata, Error> {
         serde_json::from_slice(bytes).map_err(Error::malformed)
     }

@@ -11,7 +11,7 @@ const METADATA: &str = ".metadata.json";
 /// Names the files of one commit.
 #[derive(Clone, Debug)]
 pub struct Namer {
-    /// The table's.
+    /// The table's location.
     location: String,
     version: u64,
     next: u64,
@@ -75,6 +75,9 @@ pub fn version(path: &str) -> Option<u64> {
 }
 
 /// Compares a file with the checksum in its name, if it has one.
+///
+/// # Errors
+/// [`Error::Checksum`] if they differ.
 pub fn check(path: &str, bytes: &[u8]) -> Result<(), Error> {
     match parse(path) {
         Some((_, Some(sum))) if sum != checksum(bytes) => Err(Error::Checksum),

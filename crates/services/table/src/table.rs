@@ -57,14 +57,14 @@ pub struct Prepared {
     /// The manifests and their list, by location. They must be stored before the updates are committed.
     pub objects: Vec<(String, Vec<u8>)>,
     pub updates: Vec<Update>,
-    /// Those of the table after the commit.
+    /// The table's manifests after the commit.
     pub manifests: Vec<Arc<Manifest>>,
 }
 
 /// The delete files of a table, by the data files that they apply to.
 pub struct Deletes {
     own: BTreeMap<String, Vec<Arc<Entry>>>,
-    /// Those of other engines that may apply to several.
+    /// Delete files of other engines, which may apply to several data files of a partition.
     shared: BTreeMap<PartitionValue, Vec<Arc<Entry>>>,
 }
 
@@ -150,6 +150,9 @@ impl Table {
     }
 
     /// Reads one of the table's manifests.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`] if the manifest is damaged, or has other entries than `listed` counts.
     pub fn decode(&self, listed: Listed, bytes: &[u8]) -> Result<Manifest, Error> {
         self.spec.decode(listed, bytes, self.timestamps)
     }
@@ -159,7 +162,7 @@ impl Table {
         self.metadata.properties.get(VERSION).and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 
-    /// Returns what names the files of the next commit.
+    /// Returns the generator of file names for the next commit.
     pub fn namer(&self, random: u128) -> Namer {
         Namer::new(self.metadata.location.trim_end_matches('/'), self.version() + 1, random)
     }

@@ -37,12 +37,12 @@ pub struct Replacements {
     pub dead: Vec<u64>,
     /// Sorted.
     changed: Vec<Key>,
-    /// One bit for each changed key. Most keys are not, and this says so without a search.
+    /// A Bloom filter of the changed keys, which saves the binary search for most other keys.
     filter: Vec<u64>,
 }
 
 impl Key {
-    /// That of a record without a key. It replaces nothing, and is never replaced.
+    /// The hash for a record without a key. It replaces nothing, and is never replaced.
     pub const NONE: Key = Key([0; 2]);
 
     fn bit(self, words: usize) -> (usize, u64) {

@@ -40,12 +40,12 @@ macro_rules! actions {
 
 actions! {
     StartMirrorTopics { survey, from_ms, is_failback } => Action::Start { survey, from_ms, is_failback };
-    SetMirrorState { topics, state } => Action::Set { topics, state: parse(&state)?, steward: None };
+    SetMirrorState { topics, state } => Action::Set { topics, state: parse(&state)?, coordinator: None };
     AcceptMirrorGaps { topics } => Action::AcceptGaps(topics);
     StartMatchingTopics { survey } => Action::StartMatching(survey);
     FollowSourceTopics { topics } => Action::Follow(topics);
     AdvanceMirrorState { topics, state, broker } =>
-        Action::Set { topics, state: parse(&state)?, steward: Some(broker.0) };
+        Action::Set { topics, state: parse(&state)?, coordinator: Some(broker.0) };
     CopyMirrorAcls { created, removed } => Action::Acls { created, removed };
 }
 

@@ -64,8 +64,8 @@ fn start(cluster: &mut Cluster, is_failback: bool) -> String {
     change(cluster, Action::Start { survey, from_ms: None, is_failback })
 }
 
-fn set(cluster: &mut Cluster, state: MirrorState, steward: Option<i32>) -> String {
-    change(cluster, Action::Set { topics: vec!["orders".to_owned()], state, steward })
+fn set(cluster: &mut Cluster, state: MirrorState, coordinator: Option<i32>) -> String {
+    change(cluster, Action::Set { topics: vec!["orders".to_owned()], state, coordinator })
 }
 
 fn limit(cluster: &Cluster) -> String {
@@ -151,7 +151,7 @@ fn a_stored_login_is_not_sent_to_another_address() {
 }
 
 #[test]
-fn only_the_steward_completes_a_cutover() {
+fn only_the_coordinator_completes_a_cutover() {
     let mut cluster = mirroring();
     assert_eq!(set(&mut cluster, MirrorState::Stopping, None), "");
     assert!(set(&mut cluster, MirrorState::Fencing, None).contains("cannot be fencing"));

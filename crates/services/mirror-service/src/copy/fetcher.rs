@@ -20,7 +20,7 @@ use chronik_wire::messages::fetch_response::PartitionData;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
 use futures_util::future::{BoxFuture, join_all};
 
-use super::position::{Doubt, Gaps, Position, Setback};
+use super::position::{CopyError, Gaps, Mismatch, Position};
 use super::prepare::Assigned;
 use crate::mirror::Mirror;
 use crate::source::{TIMEOUT, explain};
@@ -191,7 +191,7 @@ pub(super) struct Applied {
 }
 
 /// A setback, with the highest epoch in the source's batches if that is its cause.
-pub(super) type NotApplied = (Setback, Option<LeaderEpoch>);
+pub(super) type NotApplied = (CopyError, Option<LeaderEpoch>);
 
 /// Appends the records of a response, and starts their sync. Returns a result for each partition. Blocks.
 pub(super) fn apply(mirror: &Mirror, all: Vec<Received>) -> Vec<Result<Applied, NotApplied>> {
@@ -207,14 +207,14 @@ fn apply_one(
     unsynced: &mut Vec<Arc<partition::Partition>>,
 ) -> Result<Applied, NotApplied> {
     let Assigned { partition, epoch, of } = &assigned;
-    let here = |code: ErrorCode| (Setback::Error(format!("the partition here answers {code}")), None);
+    let here = |code: ErrorCode| (CopyError::Retriable(format!("the partition here answers {code}")), None);
     match data.error_code {
         ErrorCode::None if data.diverging_epoch.end_offset >= Offset::ZERO => {
-            return Err((Setback::Doubt(Doubt::Epoch), None));
+            return Err((CopyError::Mismatch(Mismatch::Epoch), None));
         }
         ErrorCode::None => {}
-        ErrorCode::OffsetOutOfRange => return Err((Setback::Doubt(Doubt::Range), None)),
-        code => return Err((Setback::Error(explain(&code.into())), None)),
+        ErrorCode::OffsetOutOfRange => return Err((CopyError::Mismatch(Mismatch::Range), None)),
+        code => return Err((CopyError::Retriable(explain(&code.into())), None)),
     }
     let end = position.end;
     let gaps =
@@ -223,7 +223,7 @@ fn apply_one(
         position.end = position.next;
     }
     let records = data.records.unwrap_or_default();
-    let mut runs = position.accept(records, data.high_watermark, gaps).map_err(|setback| (setback, None))?;
+    let mut runs = position.accept(records, data.high_watermark, gaps).map_err(|error| (error, None))?;
     if !of.state.copies() {
         // A recovery only compares.
         runs.clear();
@@ -237,12 +237,15 @@ fn apply_one(
     let is_above = assigned.is_above(applied.position.epoch) || chronik_types::planted!(KeepLowLeaderEpoch);
     if !is_above {
         return Err((
-            Setback::Error("its leader epoch has to be raised".to_owned()),
+            CopyError::Retriable("its leader epoch has to be raised".to_owned()),
             Some(applied.position.epoch),
         ));
     }
     if partition.offsets_in(*epoch).map_err(here)?.high_watermark < end {
-        return Err((Setback::Error("what was copied before is not yet committed here".to_owned()), None));
+        return Err((
+            CopyError::Retriable("what was copied before is not yet committed here".to_owned()),
+            None,
+        ));
     }
     let appended = partition.append_mirrored(*epoch, end, &runs, mirror.env().now());
     if !matches!(appended, Ok(false)) {
@@ -250,7 +253,7 @@ fn apply_one(
     }
     appended.map_err(|refusal| match refusal {
         Refusal::Append(error @ chronik_log::AppendError::TooLarge { .. }) => {
-            (Setback::failure(Remedy::Other, format!("{error}; raise the topic's segment.bytes")), None)
+            (CopyError::failure(Remedy::Other, format!("{error}; raise the topic's segment.bytes")), None)
         }
         other => here(other.code()),
     })?;

@@ -1,9 +1,9 @@
 //! Copies the mirrored partitions that this broker leads. It fetches as a consumer that reads uncommitted records, and
 //! appends as a follower does.
 //!
-//! A partition waits, is [prepared](prepare), and is then fetched until something goes wrong. Every setback sends it back
-//! to the beginning, where its log is compared with the source's again. So a failure is never stored: each leader finds it
-//! anew, and it ends by itself if the source gets its records back.
+//! A partition waits, is [prepared](prepare), and is then fetched until an error occurs. After every error it is
+//! prepared again, which compares its log with the source's. So a failure is never stored: each leader detects it anew,
+//! and it ends by itself if the source gets its records back.
 
 mod fetcher;
 mod lag;
@@ -33,18 +33,18 @@ use futures_util::stream::FuturesUnordered;
 use crate::mirror::{Mirror, View};
 use fetcher::{Applied, Fetched, Fetcher, FetcherId, NotApplied, Received};
 use lag::Lag;
-use position::{Gaps, Position, Setback};
+use position::{CopyError, Gaps, Position};
 pub(crate) use prepare::batch_at;
 use prepare::{Assigned, History, Prepared};
 
 const BACKOFF: Backoff = Backoff::from_millis(20, 1000);
 /// How often a failed partition is compared with the source again.
-const RECHECK: Duration = Duration::from_secs(10);
-/// The least time between two rounds of preparations, and between two looks at the logs' starts.
+const FAILURE_RECHECK: Duration = Duration::from_secs(10);
+/// The least time between two rounds of preparations, and between two updates of the log start offsets.
 const TICK: Duration = Duration::from_millis(20);
 /// A partition that is more offsets than this behind is a backlog.
-const BACKLOG: i64 = 100_000;
-/// The longest that a source's wish for a pause is granted.
+const BACKLOG_OFFSETS: i64 = 100_000;
+/// The longest throttle time of a source that is honoured.
 const THROTTLE_MAX: Duration = Duration::from_mins(1);
 
 /// The copies of one mirror on this broker.
@@ -54,22 +54,23 @@ pub(crate) struct Copies {
     /// Each topic as it was when its partitions were assigned; `None` if that is to be repeated.
     topics: BTreeMap<TopicId, (Arc<Topic>, Option<MirroredTopic>)>,
     fetchers: BTreeMap<FetcherId, Fetcher>,
-    /// The copies that wait, by when they are due. An entry with an old ticket is skipped.
+    /// The copies that wait, by when they are due. An entry of an old generation is skipped.
     waiting: BTreeSet<(Duration, Ticket)>,
     /// The copies whose log start is to rise when enough is committed.
     raising: BTreeSet<Key>,
     next_tick: Duration,
     /// The elapsed time before which the mirror's own limit allows no fetch.
     throttled_until: Duration,
-    tickets: u64,
+    last_generation: u64,
 }
 
-/// Names a copy in one of its steps, so that the result of an earlier step is not taken for this one's.
+/// A partition and its generation, which rises with every restart of its copy. Results of older generations are
+/// dropped.
 type Ticket = (Key, u64);
 
 struct Copy {
     assigned: Assigned,
-    ticket: u64,
+    generation: u64,
     step: Step,
     history: History,
     failures: u32,
@@ -102,7 +103,7 @@ enum Step {
 }
 
 enum Event {
-    Prepared(Vec<Ticket>, Vec<Result<Prepared, Setback>>),
+    Prepared(Vec<Ticket>, Vec<Result<Prepared, CopyError>>),
     Fetched(FetcherId, Fetched),
     Applied(FetcherId, Millis, Vec<Ticket>, Vec<Result<Applied, NotApplied>>),
     Nothing,
@@ -205,7 +206,7 @@ impl Copies {
     }
 
     /// Whether a partition is being copied, and has not failed.
-    pub(crate) fn is_sound(&self, key: Key) -> bool {
+    pub(crate) fn is_healthy(&self, key: Key) -> bool {
         self.copies.get(&key).is_some_and(|copy| copy.failure.is_none())
     }
 
@@ -224,7 +225,7 @@ impl Copies {
             topic.partitions.keys().for_each(|index| self.remove((id, *index)));
         }
         if self.copies.is_empty() {
-            mirror.note("source", None);
+            mirror.report("source", None);
         }
     }
 
@@ -242,7 +243,7 @@ impl Copies {
                 continue;
             };
             let assigned = Assigned { partition, epoch: registered.leader_epoch, of: of.clone() };
-            let history = History { doubt: None, source_epoch: LeaderEpoch::NONE, truncates: false };
+            let history = History { mismatch: None, source_epoch: LeaderEpoch::NONE, truncates: false };
             if let Some(copy) = self.copies.get_mut(&key) {
                 let before = std::mem::replace(&mut copy.assigned, assigned.clone());
                 let is_same_leader =
@@ -267,7 +268,7 @@ impl Copies {
             } else {
                 let copy = Copy {
                     assigned,
-                    ticket: 0,
+                    generation: 0,
                     step: Step::Waiting,
                     history,
                     failures: 0,
@@ -301,40 +302,40 @@ impl Copies {
         {
             fetcher.session.forget(key);
         }
-        self.tickets += 1;
-        copy.ticket = self.tickets;
-        self.waiting.extend(due.map(|due| (due, (key, copy.ticket))));
+        self.last_generation += 1;
+        copy.generation = self.last_generation;
+        self.waiting.extend(due.map(|due| (due, (key, copy.generation))));
     }
 
-    fn holder(&mut self, (key, ticket): Ticket) -> Option<&mut Copy> {
-        self.copies.get_mut(&key).filter(|copy| copy.ticket == ticket)
+    fn current_copy(&mut self, (key, generation): Ticket) -> Option<&mut Copy> {
+        self.copies.get_mut(&key).filter(|copy| copy.generation == generation)
     }
 
-    fn set_back(&mut self, mirror: &Mirror, ticket: Ticket, setback: Setback) {
-        let Some(copy) = self.holder(ticket) else { return };
+    fn restart(&mut self, mirror: &Mirror, ticket: Ticket, error: CopyError) {
+        let Some(copy) = self.current_copy(ticket) else { return };
         let mut pause = BACKOFF.after(copy.failures);
         copy.failures = copy.failures.saturating_add(1);
         let may_truncate = copy.assigned.of.state == MirrorState::Recovering
             || chronik_types::planted!(TruncateMirrorUnasked);
         let was_truncating = std::mem::take(&mut copy.history.truncates);
-        match setback {
-            Setback::Error(error) => {
-                copy.history.doubt.take_if(|_| was_truncating);
+        match error {
+            CopyError::Retriable(error) => {
+                copy.history.mismatch.take_if(|_| was_truncating);
                 copy.error = Some(error);
             }
-            Setback::Doubt(doubt) => copy.history.doubt = Some(doubt),
-            Setback::Failure(failure) if failure.remedy == Remedy::Truncate && may_truncate => {
+            CopyError::Mismatch(mismatch) => copy.history.mismatch = Some(mismatch),
+            CopyError::Failure(failure) if failure.remedy == Remedy::Truncate && may_truncate => {
                 copy.history.truncates = true;
             }
-            Setback::Failure(failure) => {
+            CopyError::Failure(failure) => {
                 if copy.failure.is_none() {
                     let partition = &copy.assigned.partition.name;
                     tracing::error!(mirror = %mirror.name, %partition, "the partition is no longer copied: {}", failure.reason);
                 }
-                copy.history.doubt = None;
+                copy.history.mismatch = None;
                 copy.error = None;
                 copy.failure = Some(failure);
-                pause = RECHECK;
+                pause = FAILURE_RECHECK;
             }
         }
         self.wait(ticket.0, Some(mirror.env().elapsed() + pause));
@@ -348,9 +349,10 @@ impl Copies {
         running: &Running<'a>,
     ) -> Option<Duration> {
         let now = mirror.env().elapsed();
-        let is_cut_off = |_: &FetcherId, fetcher: &mut Fetcher| !fetcher.is_busy && fetcher.is_disconnected();
-        for (id, _) in self.fetchers.extract_if(.., is_cut_off).collect::<Vec<_>>() {
-            self.set_back_all(mirror, id, "the source has closed the connection");
+        let is_disconnected =
+            |_: &FetcherId, fetcher: &mut Fetcher| !fetcher.is_busy && fetcher.is_disconnected();
+        for (id, _) in self.fetchers.extract_if(.., is_disconnected).collect::<Vec<_>>() {
+            self.restart_all(mirror, id, "the source has closed the connection");
         }
         if now >= self.next_tick
             && (!self.raising.is_empty() || self.waiting.first().is_some_and(|(due, _)| *due <= now))
@@ -387,17 +389,17 @@ impl Copies {
     }
 
     fn start_preparations<'a>(&mut self, mirror: &'a Mirror, now: Duration, running: &Running<'a>) {
-        // Those that need more than Metadata from the source must not delay the others.
+        // Partitions that need more than Metadata from the source must not delay the others.
         let mut groups = [(Vec::new(), Vec::new()), (Vec::new(), Vec::new())];
         while let Some(&(due, ticket)) = self.waiting.first().filter(|(due, _)| *due <= now) {
             self.waiting.remove(&(due, ticket));
-            let Some(copy) = self.holder(ticket) else { continue };
+            let Some(copy) = self.current_copy(ticket) else { continue };
             // A log that was closed may have been opened again.
             if let Some(open) = mirror.coordinators.replicas.partitions.get(ticket.0.0, ticket.0.1) {
                 copy.assigned.partition = open;
             }
             let is_slow =
-                copy.history.doubt.is_some() || copy.history.truncates || copy.committed() <= Offset::ZERO;
+                copy.history.mismatch.is_some() || copy.history.truncates || copy.committed() <= Offset::ZERO;
             let (tickets, all) = &mut groups[usize::from(is_slow)];
             tickets.push(ticket);
             all.push((copy.assigned.clone(), copy.history));
@@ -438,16 +440,16 @@ impl Copies {
         }
     }
 
-    fn prepared(&mut self, mirror: &Mirror, tickets: Vec<Ticket>, results: Vec<Result<Prepared, Setback>>) {
+    fn prepared(&mut self, mirror: &Mirror, tickets: Vec<Ticket>, results: Vec<Result<Prepared, CopyError>>) {
         for (ticket, result) in tickets.into_iter().zip(results) {
             let Prepared { leader, position, is_empty, filled } = match result {
                 Ok(prepared) => prepared,
-                Err(setback) => {
-                    self.set_back(mirror, ticket, setback);
+                Err(error) => {
+                    self.restart(mirror, ticket, error);
                     continue;
                 }
             };
-            let Some(copy) = self.holder(ticket) else { continue };
+            let Some(copy) = self.current_copy(ticket) else { continue };
             let last =
                 position.anchor.as_ref().map(|last| last.view().max_timestamp()).filter(|time| time.0 >= 0);
             let may_be_truncated = copy.assigned.of.state == MirrorState::Recovering;
@@ -457,7 +459,8 @@ impl Copies {
             if position.next > position.end {
                 copy.start = position.next;
             }
-            let is_backlog = copy.lag.source_end().is_some_and(|end| end.0 - position.end.0 > BACKLOG);
+            let is_backlog =
+                copy.lag.source_end().is_some_and(|end| end.0 - position.end.0 > BACKLOG_OFFSETS);
             self.add_to_fetcher(mirror, ticket, &leader, position, is_backlog);
         }
     }
@@ -475,11 +478,11 @@ impl Copies {
         if !fetcher.learn(ticket.0.0, &leader.partition) {
             // The fetcher ends when it has no partitions left.
             let error = "a topic was made again, so the fetch session is renewed";
-            self.set_back_all(mirror, id, error);
-            return self.set_back(mirror, ticket, Setback::Error(error.to_owned()));
+            self.restart_all(mirror, id, error);
+            return self.restart(mirror, ticket, CopyError::Retriable(error.to_owned()));
         }
         fetcher.due.push(ticket.0);
-        if let Some(copy) = self.holder(ticket) {
+        if let Some(copy) = self.current_copy(ticket) {
             copy.step = Step::Fetching {
                 fetcher: id,
                 source_epoch: leader.partition.leader_epoch,
@@ -489,16 +492,16 @@ impl Copies {
         }
     }
 
-    fn set_back_all(&mut self, mirror: &Mirror, id: FetcherId, error: &str) {
+    fn restart_all(&mut self, mirror: &Mirror, id: FetcherId, error: &str) {
         let of_fetcher = |copy: &Copy| matches!(&copy.step, Step::Fetching { fetcher, .. } if *fetcher == id);
         let tickets: Vec<_> = self
             .copies
             .iter()
             .filter(|(_, copy)| of_fetcher(copy))
-            .map(|(key, copy)| (key, copy.ticket))
+            .map(|(key, copy)| (key, copy.generation))
             .collect();
         for ticket in tickets {
-            self.set_back(mirror, ticket, Setback::Error(error.to_owned()));
+            self.restart(mirror, ticket, CopyError::Retriable(error.to_owned()));
         }
     }
 
@@ -530,7 +533,7 @@ impl Copies {
         });
         let Ok(Some(topics)) = answered else {
             fetcher.is_busy = false;
-            answered.err().inspect(|error| self.set_back_all(mirror, id, error));
+            answered.err().inspect(|error| self.restart_all(mirror, id, error));
             return None;
         };
         let mut parts = Vec::new();
@@ -550,7 +553,7 @@ impl Copies {
             let Step::Fetching { position, .. } = &copy.step else { return None };
             let gaps = copy.gaps(&self.fetchers, mirror.env().now());
             Some((
-                (key, copy.ticket),
+                (key, copy.generation),
                 Received { assigned: copy.assigned.clone(), position: position.clone(), gaps, data },
             ))
         };
@@ -575,11 +578,11 @@ impl Copies {
         for (ticket, result) in tickets.into_iter().zip(results) {
             match result {
                 Ok(applied) => self.advance(view, ticket, sent, applied),
-                Err((setback, source_epoch)) => {
-                    if let Some((copy, epoch)) = self.holder(ticket).zip(source_epoch) {
+                Err((error, source_epoch)) => {
+                    if let Some((copy, epoch)) = self.current_copy(ticket).zip(source_epoch) {
                         copy.history.source_epoch = epoch;
                     }
-                    self.set_back(mirror, ticket, setback);
+                    self.restart(mirror, ticket, error);
                 }
             }
         }
@@ -589,8 +592,10 @@ impl Copies {
         }
     }
 
-    fn advance(&mut self, view: &View, (key, ticket): Ticket, sent: Millis, applied: Applied) {
-        let Some(copy) = self.copies.get_mut(&key).filter(|copy| copy.ticket == ticket) else { return };
+    fn advance(&mut self, view: &View, (key, generation): Ticket, sent: Millis, applied: Applied) {
+        let Some(copy) = self.copies.get_mut(&key).filter(|copy| copy.generation == generation) else {
+            return;
+        };
         let committed = copy.committed();
         copy.lag.settle(committed, copy.unchanged(&self.fetchers));
         let Step::Fetching { fetcher: id, position, is_answered, .. } = &mut copy.step else { return };
@@ -606,7 +611,7 @@ impl Copies {
         }
         *is_answered = true;
         copy.lag.note(applied.source_end, sent, committed);
-        copy.history.doubt = None;
+        copy.history.mismatch = None;
         copy.failures = 0;
         copy.error = None;
         copy.failure = None;
@@ -628,7 +633,7 @@ impl Copies {
             self.raising.insert(key);
         }
         let behind = applied.source_end.0 - position.end.0;
-        if if id.is_backlog { behind <= 0 } else { behind > BACKLOG } {
+        if if id.is_backlog { behind <= 0 } else { behind > BACKLOG_OFFSETS } {
             self.wait(key, Some(Duration::ZERO));
         }
     }

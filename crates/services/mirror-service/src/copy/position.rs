@@ -18,9 +18,9 @@ const GAP_MAX: i64 = 1 << 40;
 /// The most that the old messages of one response are decompressed to.
 const UPGRADED_BYTES_MAX: usize = 64 << 20;
 
-/// A reason to look at the source's log again before the copy goes on.
+/// A disagreement with the source, which must be checked before the copy goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Doubt {
+pub(super) enum Mismatch {
     /// The source's log may start after the copy's end, or end before it.
     Range,
     /// The source says that the copy's last epoch ends earlier.
@@ -29,16 +29,16 @@ pub(super) enum Doubt {
 
 /// Why a response was not appended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Setback {
+pub(super) enum CopyError {
     /// Another attempt may succeed.
-    Error(String),
-    Doubt(Doubt),
+    Retriable(String),
+    Mismatch(Mismatch),
     Failure(Failure),
 }
 
-impl Setback {
-    pub(super) fn failure(remedy: Remedy, reason: String) -> Setback {
-        Setback::Failure(Failure { remedy, reason })
+impl CopyError {
+    pub(super) fn failure(remedy: Remedy, reason: String) -> CopyError {
+        CopyError::Failure(Failure { remedy, reason })
     }
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Position {
     pub(super) sends_epoch: bool,
     /// The log's last batch, until the source has shown it.
     pub(super) anchor: Option<OwnedHeader>,
-    pub(super) doubt: Option<Doubt>,
+    pub(super) mismatch: Option<Mismatch>,
     /// Whether the last response has shown that the source continues the log.
     pub(super) is_confirmed: bool,
 }
@@ -74,8 +74,8 @@ pub(super) fn is_filler(batch: Header<'_>) -> bool {
     batch.record_count() == 0 && !batch.has_producer()
 }
 
-fn differs(offset: Offset) -> Setback {
-    Setback::failure(
+fn differs(offset: Offset) -> CopyError {
+    CopyError::failure(
         Remedy::Truncate,
         format!("the source no longer has the records that were copied up to offset {offset}"),
     )
@@ -92,24 +92,24 @@ impl Position {
         if is_sent { self.epoch } else { LeaderEpoch::NONE }
     }
 
-    /// Takes the source's `start` and high watermark into account, after [`Doubt::Range`]. `is_empty` says that the log
-    /// here has neither records nor open transactions, so that nothing depends on what is skipped.
+    /// Takes the source's `start` and high watermark into account, after [`Mismatch::Range`]. `is_empty` says that the
+    /// log here has neither records nor open transactions, so that nothing depends on what is skipped.
     pub(super) fn locate(
         &mut self,
         start: Offset,
         high_watermark: Offset,
         is_empty: bool,
-    ) -> Result<(), Setback> {
+    ) -> Result<(), CopyError> {
         let end = self.end;
         if high_watermark < end {
             let reason = format!("the source's log ends at offset {high_watermark}, and the copy at {end}");
-            return Err(Setback::failure(Remedy::Truncate, reason));
+            return Err(CopyError::failure(Remedy::Truncate, reason));
         }
         if start > end && !is_empty {
             let reason = format!(
                 "the source has deleted the records from offset {end} to {start} before they were copied"
             );
-            return Err(Setback::failure(Remedy::CopyAnew, reason));
+            return Err(CopyError::failure(Remedy::CopyAnew, reason));
         }
         // A source that knows no such epoch answers as if the offset were out of range.
         self.sends_epoch = false;
@@ -124,20 +124,21 @@ impl Position {
         records: Bytes,
         high_watermark: Offset,
         gaps: Gaps,
-    ) -> Result<Vec<Verified>, Setback> {
+    ) -> Result<Vec<Verified>, CopyError> {
         let damaged =
-            |error| Setback::failure(Remedy::Other, format!("the source sends a damaged batch: {error}"));
+            |error| CopyError::failure(Remedy::Other, format!("the source sends a damaged batch: {error}"));
         let mut runs = Runs::default();
         self.is_confirmed = self.anchor.is_none();
         let Some(fetched) = verify(records).map_err(damaged)? else {
             if self.anchor.is_some() && high_watermark < self.end {
-                return Err(Setback::Doubt(Doubt::Range));
+                return Err(CopyError::Mismatch(Mismatch::Range));
             }
             if self.next == high_watermark {
                 self.fill(self.next, &mut runs)?;
             }
             return runs.finish().map_err(damaged);
         };
+        assert!(self.end <= self.next, "a copy wants no offset that its log has");
         let before = self.end;
         let mut unchanged = Some(0..0);
         let mut upgraded_bytes = 0;
@@ -194,19 +195,19 @@ impl Position {
 
     /// Compares the anchor with the first batch that the source returns for it. Returns false if compaction has removed
     /// it there: the next fetch then asks with the epoch.
-    fn confirm(&mut self, theirs: Header<'_>, gaps: Gaps) -> Result<bool, Setback> {
+    fn confirm(&mut self, theirs: Header<'_>, gaps: Gaps) -> Result<bool, CopyError> {
         let Some(anchor) = self.anchor.take() else { return Ok(true) };
         let is_compacted = gaps != Gaps::Filled;
-        let doubt = self.doubt.take();
+        let mismatch = self.mismatch.take();
         if is_same(anchor.view(), theirs, is_compacted) {
-            self.sends_epoch &= doubt.is_none();
+            self.sends_epoch &= mismatch.is_none();
             return Ok(true);
         }
         let is_gone = is_compacted && theirs.base_offset() >= self.end;
-        if is_gone && doubt != Some(Doubt::Epoch) { Ok(false) } else { Err(differs(self.end)) }
+        if is_gone && mismatch != Some(Mismatch::Epoch) { Ok(false) } else { Err(differs(self.end)) }
     }
 
-    fn check_continues(&self, batch: Header<'_>, gaps: Gaps) -> Result<(), Setback> {
+    fn check_continues(&self, batch: Header<'_>, gaps: Gaps) -> Result<(), CopyError> {
         let end = self.end;
         if batch.base_offset() < end {
             return Err(differs(end));
@@ -217,19 +218,19 @@ impl Position {
                 "the copy was behind for longer than delete.retention.ms, and the source has compacted the records \
                  from offset {end} on, so tombstones or transaction markers may be missing"
             );
-            return Err(Setback::failure(Remedy::AcceptGaps, reason));
+            return Err(CopyError::failure(Remedy::AcceptGaps, reason));
         }
         if batch.next_offset().0.saturating_sub(end.0) > GAP_MAX {
             let reason = format!("the source's offsets jump from {end} to {}", batch.base_offset());
-            return Err(Setback::failure(Remedy::Other, reason));
+            return Err(CopyError::failure(Remedy::Other, reason));
         }
         Ok(())
     }
 
     /// Adds empty batches up to `until`.
-    fn fill(&mut self, until: Offset, runs: &mut Runs) -> Result<(), Setback> {
+    fn fill(&mut self, until: Offset, runs: &mut Runs) -> Result<(), CopyError> {
         if until.0.saturating_sub(self.end.0) > GAP_MAX {
-            return Err(Setback::failure(
+            return Err(CopyError::failure(
                 Remedy::Other,
                 format!("the source's log starts at offset {until}"),
             ));
@@ -316,7 +317,7 @@ mod tests {
             epoch: LeaderEpoch(2),
             sends_epoch: true,
             anchor,
-            doubt: None,
+            mismatch: None,
             is_confirmed: false,
         }
     }
@@ -328,8 +329,8 @@ mod tests {
         gaps: Gaps,
     ) -> Result<Vec<(i64, i64, i32)>, Remedy> {
         let runs =
-            position.accept(batches.concat().into(), Offset(9), gaps).map_err(|setback| match setback {
-                Setback::Failure(failure) => failure.remedy,
+            position.accept(batches.concat().into(), Offset(9), gaps).map_err(|error| match error {
+                CopyError::Failure(failure) => failure.remedy,
                 other => panic!("{other:?}"),
             })?;
         let headers = runs.iter().flat_map(Verified::entries).map(|(header, _)| header);
@@ -358,13 +359,13 @@ mod tests {
         let mut position = anchored();
         assert_eq!(accept(&mut position, &[batch(7, 3, "b")], Gaps::Kept), Ok(vec![]));
         assert_eq!((position.fetch_offset(), position.last_epoch()), (Offset(5), LeaderEpoch(2)));
-        let mut doubted = Position { doubt: Some(Doubt::Epoch), ..anchored() };
-        assert_eq!(accept(&mut doubted, &[batch(7, 3, "b")], Gaps::Kept), Err(Remedy::Truncate));
+        let mut mismatched = Position { mismatch: Some(Mismatch::Epoch), ..anchored() };
+        assert_eq!(accept(&mut mismatched, &[batch(7, 3, "b")], Gaps::Kept), Err(Remedy::Truncate));
     }
 
     #[test]
     fn epochs_that_contradict_the_batches_are_not_sent_again() {
-        let mut position = Position { doubt: Some(Doubt::Epoch), ..anchored() };
+        let mut position = Position { mismatch: Some(Mismatch::Epoch), ..anchored() };
         assert_eq!(accept(&mut position, &[batch(4, 2, "a")], Gaps::Filled), Ok(vec![]));
         assert_eq!(position.last_epoch(), LeaderEpoch::NONE);
     }
@@ -400,7 +401,7 @@ mod tests {
     #[test]
     fn a_source_that_has_lost_records_fails_the_copy() {
         let remedy = |start, end, is_empty| match anchored().locate(Offset(start), Offset(end), is_empty) {
-            Err(Setback::Failure(failure)) => Some(failure.remedy),
+            Err(CopyError::Failure(failure)) => Some(failure.remedy),
             _ => None,
         };
         assert_eq!(remedy(0, 4, false), Some(Remedy::Truncate));

@@ -1,5 +1,5 @@
-//! What precedes the fetches of a partition, at first and after every setback: its leader at the source is looked up,
-//! and its position is read from the log. Nothing is remembered from before but the reason to doubt it.
+//! Prepares a partition for fetching, at first and after every error: looks up its leader at the source, and reads its
+//! position from the log. Only the [`History`] is kept from earlier attempts.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -17,7 +17,7 @@ use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_types::{LeaderEpoch, Offset, TopicId};
 
-use super::position::{Doubt, Position, Setback, is_filler};
+use super::position::{CopyError, Mismatch, Position, is_filler};
 use super::recover;
 use crate::mirror::Mirror;
 use crate::source::explain;
@@ -36,7 +36,7 @@ pub(super) struct Assigned {
 /// What an attempt knows of the ones before it.
 #[derive(Clone, Copy)]
 pub(super) struct History {
-    pub(super) doubt: Option<Doubt>,
+    pub(super) mismatch: Option<Mismatch>,
     /// The highest epoch in a batch of the source.
     pub(super) source_epoch: LeaderEpoch,
     /// Whether the log differs from the source's, and is to be truncated.
@@ -67,19 +67,19 @@ impl Assigned {
 pub(super) async fn prepare(
     mirror: &Mirror,
     all: Vec<(Assigned, History)>,
-) -> Vec<Result<Prepared, Setback>> {
+) -> Vec<Result<Prepared, CopyError>> {
     let topics: BTreeSet<_> = all.iter().map(|(one, _)| Arc::clone(&one.partition.name.topic)).collect();
     let refreshed = mirror.source.refresh(topics).await.map_err(|error| explain(&error));
-    mirror.note("source", refreshed.clone().err());
+    mirror.report("source", refreshed.clone().err());
     if let Err(error) = refreshed {
-        return all.iter().map(|_| Err(Setback::Error(error.clone()))).collect();
+        return all.iter().map(|_| Err(CopyError::Retriable(error.clone()))).collect();
     }
     let mut leaders: Vec<_> = all.iter().map(|(one, _)| leader(mirror, one)).collect();
     raise_epochs(mirror, &all, &mut leaders).await;
     recover::truncate(mirror, &all, &mut leaders).await;
     let assigned = all.clone();
     let read = move || {
-        let prepare = |((one, history), leader): (&(Assigned, History), Result<Leader, Setback>)| {
+        let prepare = |((one, history), leader): (&(Assigned, History), Result<Leader, CopyError>)| {
             read_position(one, *history, leader?)
         };
         assigned.iter().zip(leaders).map(prepare).collect()
@@ -93,30 +93,34 @@ pub(super) async fn prepare(
     prepared
 }
 
-fn leader(mirror: &Mirror, one: &Assigned) -> Result<Leader, Setback> {
+fn leader(mirror: &Mirror, one: &Assigned) -> Result<Leader, CopyError> {
     let leader = mirror.source.leader(&one.at_source()).map_err(|error| match error {
-        chronik_client::Error::Missing => Setback::failure(
+        chronik_client::Error::Missing => CopyError::failure(
             Remedy::Other,
             "the source no longer has this partition; `chronik mirror stop` makes the topic an ordinary one"
                 .to_owned(),
         ),
-        other => Setback::Error(explain(&other)),
+        other => CopyError::Retriable(explain(&other)),
     })?;
     let ids = [one.of.source_id, leader.partition.topic_id];
     let ids = if chronik_types::planted!(FollowRecreatedTopic) { [TopicId::ZERO; 2] } else { ids };
     if ids[0] != ids[1] && !ids.contains(&TopicId::ZERO) {
         let reason =
             format!("the source's topic was deleted and made again: its id is {}, not {}", ids[1], ids[0]);
-        return Err(Setback::failure(Remedy::CopyAnew, reason));
+        return Err(CopyError::failure(Remedy::CopyAnew, reason));
     }
     if !one.partition.is_ready_to_mirror(one.epoch) {
-        return Err(Setback::Error("it waits for the followers here".to_owned()));
+        return Err(CopyError::Retriable("it waits for the followers here".to_owned()));
     }
     Ok(leader)
 }
 
 /// Has the controller raise the leader epochs that are too near the source's. Those partitions are then assigned anew.
-async fn raise_epochs(mirror: &Mirror, all: &[(Assigned, History)], leaders: &mut [Result<Leader, Setback>]) {
+async fn raise_epochs(
+    mirror: &Mirror,
+    all: &[(Assigned, History)],
+    leaders: &mut [Result<Leader, CopyError>],
+) {
     let mut topics = Vec::new();
     for ((one, history), leader) in all.iter().zip(leaders) {
         let Ok(Leader { partition, .. }) = leader else { continue };
@@ -132,7 +136,7 @@ async fn raise_epochs(mirror: &Mirror, all: &[(Assigned, History)], leaders: &mu
                 leader_epoch: epoch.0,
                 ..SourceTopic::default()
             });
-            *leader = Err(Setback::Error(format!(
+            *leader = Err(CopyError::Retriable(format!(
                 "its leader epoch is not yet raised above the source's, {epoch}"
             )));
         }
@@ -160,45 +164,52 @@ pub(crate) fn batch_at(
     Ok(Entries::new(&bytes).next().and_then(Result::ok).map(chronik_records::batch::Entry::describe))
 }
 
-fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Prepared, Setback> {
+fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Prepared, CopyError> {
     let log = one.partition.with_log(|log, _| {
         let is_empty = log.start_offset() == log.end_offset() && !log.has_unstable_records();
         (log.start_offset()..log.end_offset(), log.latest_epoch(), is_empty)
     });
     let (Range { start, end }, epoch, is_empty) =
-        log.ok_or_else(|| Setback::Error("the log is closed".to_owned()))?;
-    let last = batch_at(&one.partition, one.epoch, end.plus(-1)).map_err(Setback::Error)?;
+        log.ok_or_else(|| CopyError::Retriable("the log is closed".to_owned()))?;
+    let last = batch_at(&one.partition, one.epoch, end.plus(-1)).map_err(CopyError::Retriable)?;
     let ends_in_filler = last.as_ref().is_some_and(|last| is_filler(last.view()));
     let anchor = last.filter(|last| !ends_in_filler && last.view().next_offset() == end);
-    if history.doubt == Some(Doubt::Epoch) && anchor.is_none() {
+    if history.mismatch == Some(Mismatch::Epoch) && anchor.is_none() {
         let reason = format!("the source's epochs differ from the copy's before offset {end}");
-        return Err(Setback::failure(Remedy::Truncate, reason));
+        return Err(CopyError::failure(Remedy::Truncate, reason));
     }
     let sends_epoch = epoch.is_some() && !is_empty && !ends_in_filler;
     let epoch = epoch.unwrap_or(LeaderEpoch(0));
-    let position =
-        Position { end, next: end, epoch, sends_epoch, anchor, doubt: history.doubt, is_confirmed: false };
+    let position = Position {
+        end,
+        next: end,
+        epoch,
+        sends_epoch,
+        anchor,
+        mismatch: history.mismatch,
+        is_confirmed: false,
+    };
     let first = one.of.from.and_then(|_| batch_at(&one.partition, one.epoch, start).ok()?);
     let filled = first.filter(|first| is_filler(first.view())).map(|first| first.view().next_offset());
     Ok(Prepared { leader, position, is_empty, filled })
 }
 
 /// Asks the source for the offsets of the partitions that are new, or may be out of its range.
-async fn locate(mirror: &Mirror, all: &[(Assigned, History)], prepared: &mut [Result<Prepared, Setback>]) {
+async fn locate(mirror: &Mirror, all: &[(Assigned, History)], prepared: &mut [Result<Prepared, CopyError>]) {
     let is_new = |one: &Prepared| one.position.end == Offset::ZERO;
-    let needs = |one: &Prepared| is_new(one) || one.position.doubt == Some(Doubt::Range);
+    let needs = |one: &Prepared| is_new(one) || one.position.mismatch == Some(Mismatch::Range);
     let asked: Vec<usize> = (0..all.len()).filter(|&at| prepared[at].as_ref().is_ok_and(needs)).collect();
     let look_up = async |places: &[usize], lookup: Lookup| {
         let partitions: Vec<_> = places.iter().map(|&at| all[at].0.at_source()).collect();
         let retry = Retry { timeout: Some(LOOKUP_TIMEOUT), abandons_calls: true, ..Retry::NEVER };
         let offsets = mirror.source.client.offsets(&partitions, lookup, retry).await;
-        offsets.into_iter().map(|offset| offset.map_err(|error| Setback::Error(explain(&error))))
+        offsets.into_iter().map(|offset| offset.map_err(|error| CopyError::Retriable(explain(&error))))
     };
     let bounds = look_up(&asked, Lookup::at(EARLIEST)).await.zip(look_up(&asked, Lookup::at(LATEST)).await);
     for (&at, (start, end)) in asked.iter().zip(bounds) {
         let Ok(one) = &mut prepared[at] else { continue };
-        if let Err(setback) = start.and_then(|start| one.position.locate(start, end?, one.is_empty)) {
-            prepared[at] = Err(setback);
+        if let Err(error) = start.and_then(|start| one.position.locate(start, end?, one.is_empty)) {
+            prepared[at] = Err(error);
         }
     }
     let from = |at: usize| all[at].0.of.from.filter(|_| prepared[at].as_ref().is_ok_and(is_new));
@@ -215,7 +226,7 @@ async fn locate(mirror: &Mirror, all: &[(Assigned, History)], prepared: &mut [Re
             match (first, &mut prepared[at]) {
                 (Ok(first), Ok(one)) => one.position.next = one.position.next.max(first),
                 (Ok(_), Err(_)) => {}
-                (Err(setback), slot) => *slot = Err(setback),
+                (Err(error), slot) => *slot = Err(error),
             }
         }
     }

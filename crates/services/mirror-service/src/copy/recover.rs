@@ -24,16 +24,17 @@ use chronik_wire::messages::offset_for_leader_epoch_request::{
 };
 use futures_util::future::join_all;
 
-use super::position::Setback;
+use super::position::CopyError;
 use super::prepare::{Assigned, History};
 use crate::mirror::Mirror;
 use crate::source::{TIMEOUT, explain};
 
-/// Truncates the logs whose history asks for it. One that is truncated, or cannot be, gets a setback for its leader.
+/// Truncates the logs that are marked for it. Their entries in `leaders` become errors, so that they are prepared
+/// again.
 pub(super) async fn truncate(
     mirror: &Mirror,
     all: &[(Assigned, History)],
-    leaders: &mut [Result<Leader, Setback>],
+    leaders: &mut [Result<Leader, CopyError>],
 ) {
     let wanted = all.iter().zip(&*leaders).enumerate().filter(|(_, ((_, history), _))| history.truncates);
     let searches = wanted.filter_map(|(at, ((one, _), leader))| {
@@ -50,17 +51,17 @@ pub(super) async fn truncate(
                 let reason = format!(
                     "the copy differs from its source from offset {to} on, and is compacted beyond that"
                 );
-                Setback::failure(Remedy::CopyAnew, reason)
+                CopyError::failure(Remedy::CopyAnew, reason)
             }
             Ok(Some(to)) => {
                 let reason = "the mirror's source differs from here on";
                 let pending =
                     PendingTruncation { epoch: *epoch, leader: mirror.cluster().node_id(), to, reason };
                 truncations.push((Arc::clone(partition), pending));
-                Setback::Error("it has been truncated, and is compared again".to_owned())
+                CopyError::Retriable("it has been truncated, and is compared again".to_owned())
             }
-            Err(error) if error.code().is_retriable() => Setback::Error(explain(&error)),
-            Ok(None) | Err(_) => Setback::failure(
+            Err(error) if error.code().is_retriable() => CopyError::Retriable(explain(&error)),
+            Ok(None) | Err(_) => CopyError::failure(
                 Remedy::CopyAnew,
                 "the source's records differ from the copy's, and its epochs do not show from where"
                     .to_owned(),

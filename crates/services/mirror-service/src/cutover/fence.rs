@@ -18,7 +18,7 @@ use super::offsets;
 use crate::error::Error;
 use crate::mirror::Mirror;
 use crate::source::{Source, TIMEOUT};
-use crate::survey::{self, CODEC, LIMIT, MARKER_BYTES};
+use crate::survey::{self, COMPRESSION_TYPE, MARKER_BYTES, MAX_MESSAGE_BYTES};
 
 /// A topic's `max.message.bytes` and `compression.type`, in this order.
 type Settings = [(&'static str, String); 2];
@@ -26,7 +26,7 @@ type Settings = [(&'static str, String); 2];
 /// The settings of a fenced topic. The limit holds after compression too, which makes even the smallest batch larger
 /// than a marker. Markers are never compressed.
 fn fenced(_topic: &Name) -> Settings {
-    [(LIMIT, MARKER_BYTES.to_string()), (CODEC, "gzip".to_owned())]
+    [(MAX_MESSAGE_BYTES, MARKER_BYTES.to_string()), (COMPRESSION_TYPE, "gzip".to_owned())]
 }
 
 pub(super) async fn validate(source: &Source, topics: &[Name]) -> Result<(), Error> {
@@ -42,9 +42,14 @@ pub(super) async fn lift(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> 
     let image = mirror.view().image;
     let original = |topic: &Name| {
         let limit = mirror.cluster().topic_config(&image, topic).max_message_bytes;
-        let codec =
-            image.state.config(&ConfigResource::topic(topic.clone())).and_then(|keys| keys.get(CODEC));
-        [(LIMIT, limit.to_string()), (CODEC, codec.map_or("producer", |codec| codec).to_owned())]
+        let codec = image
+            .state
+            .config(&ConfigResource::topic(topic.clone()))
+            .and_then(|keys| keys.get(COMPRESSION_TYPE));
+        [
+            (MAX_MESSAGE_BYTES, limit.to_string()),
+            (COMPRESSION_TYPE, codec.map_or("producer", |codec| codec).to_owned()),
+        ]
     };
     apply(mirror, topics, original).await
 }
@@ -58,9 +63,12 @@ async fn apply(mirror: &Mirror, topics: &[Name], settings: impl Fn(&Name) -> Set
         partitions.filter_map(|at| Some(source.leader(&offsets::by_name(&at)).ok()?.broker.id)).collect();
     let is_set = |topic: &DescribeConfigsResult| {
         let [(_, wanted), _] = settings(&topic.resource_name);
-        topic.configs.iter().all(|entry| &*entry.name != LIMIT || entry.value.as_deref() == Some(&wanted))
+        topic
+            .configs
+            .iter()
+            .all(|entry| &*entry.name != MAX_MESSAGE_BYTES || entry.value.as_deref() == Some(&wanted))
     };
-    let request = || survey::describe_request(topics, Some(&[LIMIT.into()]));
+    let request = || survey::describe_request(topics, Some(&[MAX_MESSAGE_BYTES.into()]));
     for channel in leaders.into_iter().filter_map(|leader| source.brokers().channel_to(leader)) {
         while !channel.request(i16::MAX, TIMEOUT, request()).await?.results.iter().all(is_set) {
             mirror.env().sleep(POLL_INTERVAL).await;

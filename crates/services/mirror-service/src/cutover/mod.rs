@@ -47,7 +47,7 @@ async fn drive(mirror: &Mirror, final_ends: &Mutex<Offsets>) {
         let next = |view: &View| {
             // A failure stays reported for as long as its topics are forwarding.
             if view.topics.values().all(|of| !of.state.forwards() && !of.state.holds()) {
-                mirror.note("cutover", None);
+                mirror.report("cutover", None);
             }
             let due = due(view);
             if due.is_none() {
@@ -57,7 +57,7 @@ async fn drive(mirror: &Mirror, final_ends: &Mutex<Offsets>) {
         };
         let (state, topics) = mirror.until(next).await;
         if state == MirrorState::Stopping && failures == 0 {
-            mirror.note("cutover", None);
+            mirror.report("cutover", None);
         }
         // An operator may stop the topics, or call the cut-over off.
         let changed = mirror.until(|view| (due(view) != Some((state, topics.clone()))).then_some(()));
@@ -66,12 +66,12 @@ async fn drive(mirror: &Mirror, final_ends: &Mutex<Offsets>) {
         };
         let Outcome { next, failure, ends, .. } = outcome;
         if failure.is_some() || next == MirrorState::Moved {
-            mirror.note("cutover", failure.map(|failure| format!("the cut-over has failed: {failure}")));
+            mirror.report("cutover", failure.map(|failure| format!("the cut-over has failed: {failure}")));
         }
         final_ends.lock().extend(ends);
         // A failure counts even if the controller's answer is lost.
         failures = failures.max(outcome.failures);
-        if next != state && mirror.step(&topics, next).await.is_ok() {
+        if next != state && mirror.set_state_and_wait(&topics, next).await.is_ok() {
             tracing::info!(mirror = %mirror.name, topics = topics.len(), "cut-over: the topics are {next}");
             failures = outcome.failures;
         } else {
@@ -105,7 +105,7 @@ async fn perform(mirror: &Mirror, topics: &[Name], request: Request) -> Result<R
     match request {
         Request::ValidateFence => fence::validate(source, topics).await?,
         Request::PrepareCoordinators => crate::follow::prepare(mirror).await,
-        Request::Confirm(state) => mirror.set(topics, state).await?,
+        Request::Confirm(state) => mirror.set_state(topics, state).await?,
         Request::Fence => fence::set(mirror, topics).await?,
         Request::Unfence => fence::lift(mirror, topics).await?,
         Request::CopyCoordinatorState => {

@@ -26,7 +26,7 @@ pub(super) async fn run(mirror: &Mirror, final_ends: &Mutex<Offsets>) {
             view.topics.iter().filter(|(_, of)| is_watched(of)).map(|(name, _)| name.clone()).collect()
         };
         if watched(&mirror.view()).is_empty() {
-            mirror.note("writes", None);
+            mirror.report("writes", None);
         }
         let topics = mirror.until(|view| Some(watched(view)).filter(|topics| !topics.is_empty())).await;
         // The source may have been shut down.
@@ -44,7 +44,7 @@ pub(super) async fn run(mirror: &Mirror, final_ends: &Mutex<Offsets>) {
                 )
             });
             final_ends.lock().extend(known);
-            mirror.note("writes", problem);
+            mirror.report("writes", problem);
         }
         mirror.env().sleep(INTERVAL).await;
     }
@@ -62,7 +62,7 @@ async fn stop_failed_back(mirror: &Mirror, topics: &[Name]) -> Result<bool, Erro
     });
     let failed_back: Vec<Name> = failed_back.collect();
     if !failed_back.is_empty() {
-        mirror.step(&failed_back, MirrorState::Stopped).await?;
+        mirror.set_state_and_wait(&failed_back, MirrorState::Stopped).await?;
     }
     Ok(!failed_back.is_empty())
 }

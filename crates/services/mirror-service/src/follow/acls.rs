@@ -1,4 +1,5 @@
-//! Copies the source's ACLs for read-only topics, followed groups and transactional ids. It runs on the steward.
+//! Copies the source's ACLs for read-only topics, followed groups and transactional ids. It runs on the mirror
+//! coordinator.
 //!
 //! No copy opens or closes a topic that is not mirrored: an ACL for all topics, or for a prefix of them, becomes one for each
 //! mirrored topic. The mirror removes only ACLs that it has created, and none of a topic that has become writable.
@@ -30,10 +31,10 @@ pub(crate) async fn run(mirror: &Mirror) {
     let has_work = |view: &View| view.config.follows_acls && view.has(MirrorState::is_read_only);
     loop {
         if !has_work(&mirror.view()) {
-            mirror.note("acls", None);
+            mirror.report("acls", None);
         }
         let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
-        mirror.note("acls", copy(mirror).await.err().map(|error| error.to_string()));
+        mirror.report("acls", copy(mirror).await.err().map(|error| error.to_string()));
         unless(mirror.env().sleep(INTERVAL), mirror.until(|now| now.differs_from(&view).then_some(()))).await;
     }
 }
@@ -43,7 +44,7 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
         return Err(Error::NoAuthorizer);
     }
     let unreadable = |error| Error::at_source("the source's ACLs cannot be read", &error);
-    mirror.reach().await.map_err(unreadable)?;
+    mirror.probe_source().await.map_err(unreadable)?;
     let source = remote::acls(&mirror.source).await.map_err(unreadable)?;
     let literal = |resource, name| (resource, PatternType::Literal, name);
     let mut known = BTreeSet::new();

@@ -12,8 +12,8 @@ use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{ErrorCode, Name};
 use futures_util::future::BoxFuture;
 
-use super::barrier::{Ends, Occasion};
-use super::groups::{self, Read, Reading};
+use super::barrier::{Ends, Trigger};
+use super::groups::{self, Snapshot, SourceGroup};
 use super::remote::{self, KeyType, Position};
 use super::{LOOKUPS_MAX, RETRY_PAUSE, follows_group, is_followed};
 use crate::Mirrors;
@@ -21,10 +21,10 @@ use crate::followed::{Arrival, Client};
 use crate::mirror::{Mirror, View};
 
 /// How long a request is parked. A member is then told to try again, and any other client gets the offsets as they are.
-const PARKED_MAX: Duration = Duration::from_secs(2);
+const PARK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A copy that no request has waited for in this time is given up, and its group goes on following.
-const ABANDONED: Duration = Duration::from_secs(10);
+const ARRIVAL_EXPIRY: Duration = Duration::from_secs(10);
 
 impl Mirrors {
     /// Returns a future to await first, if the request needs offsets that still follow a source.
@@ -71,8 +71,8 @@ fn waiting_client(view: &View, groups: &Groups, name: &str, request: &GroupReque
         GroupRequest::ConsumerHeartbeat(request) => request.member_epoch == 0,
         GroupRequest::StreamsHeartbeat(request) => request.member_epoch == 0,
         GroupRequest::ShareHeartbeat(request) => {
-            let is_concerned = request.subscribed_topic_names.iter().flatten().any(is_mirrored);
-            let waits = request.member_epoch == 0 && is_concerned && groups.share_group_follows(name);
+            let uses_mirrored_topics = request.subscribed_topic_names.iter().flatten().any(is_mirrored);
+            let waits = request.member_epoch == 0 && uses_mirrored_topics && groups.share_group_follows(name);
             return waits.then_some(Client::ShareMember);
         }
         GroupRequest::OffsetFetch(request) => {
@@ -109,7 +109,7 @@ impl Mirror {
             self.tasks.spawn(Arc::clone(&self).serve_arrival(key));
         }
         let parked =
-            if client == Client::Other { (began + PARKED_MAX).saturating_sub(now) } else { PARKED_MAX };
+            if client == Client::Other { (began + PARK_TIMEOUT).saturating_sub(now) } else { PARK_TIMEOUT };
         Box::pin(async move {
             // A wait wakes only one task, and all members of the group share this one.
             let over = async {
@@ -129,9 +129,9 @@ impl Mirror {
 
     async fn serve_arrival(self: Arc<Self>, key: (Name, Client)) {
         let abandoned = async {
-            let is_recent = |arrival: &Arrival| self.env().elapsed() < arrival.asked + ABANDONED;
+            let is_recent = |arrival: &Arrival| self.env().elapsed() < arrival.asked + ARRIVAL_EXPIRY;
             while self.followed.lock().arrivals.get(&key).is_some_and(is_recent) {
-                self.env().sleep(PARKED_MAX).await;
+                self.env().sleep(PARK_TIMEOUT).await;
             }
         };
         let stopped = self.until(|view| (!view.has(is_followed)).then_some(()));
@@ -142,13 +142,17 @@ impl Mirror {
     }
 
     async fn copy_for(&self, name: &Name, client: Client) -> ErrorCode {
-        let occasion = if client == Client::Other { Occasion::Fetch } else { Occasion::Arrival };
+        let trigger = if client == Client::Other { Trigger::Fetch } else { Trigger::Arrival };
         let is_share = client == Client::ShareMember;
-        let mut reading = Reading::begin(self);
+        let mut snapshot = Snapshot::begin(self);
         let position = self.ask_for_client(|| self.position(name, client)).await;
         let is_read = position.is_some();
-        reading.groups.push(Read { name: name.clone(), is_share, position: position.unwrap_or_default() });
-        let copy = unless(groups::copy(self, &reading, &occasion), self.source_gone());
+        snapshot.groups.push(SourceGroup {
+            name: name.clone(),
+            is_share,
+            position: position.unwrap_or_default(),
+        });
+        let copy = unless(groups::copy(self, &snapshot, &trigger), self.source_gone());
         let copied = match if is_read { copy.await } else { None } {
             Some(Err(_)) if self.is_source_gone() => None,
             copied => copied,
@@ -159,7 +163,7 @@ impl Mirror {
             None => {
                 tracing::info!(mirror = %self.name, group = %name,
                     "the source does not answer for a group, which goes on from the offsets that were copied last");
-                groups::write(self, &reading, &reading.groups[0], &Ends::new(), &occasion).await
+                groups::write(self, &snapshot, &snapshot.groups[0], &Ends::new(), &trigger).await
             }
         };
         if outcome.is_err() {

@@ -1,4 +1,4 @@
-//! Holds a reading of offsets back until the copy has passed the ends that the source had after it.
+//! Commits a group's offsets only when the mirror has reached the source's high watermarks, read after those offsets.
 //!
 //! It waits for all topics, since any of them may have the output that was committed with an offset. A partition that is
 //! paused, failed or gone from the source is not waited for, and its own offsets stay as they are.
@@ -21,20 +21,20 @@ use crate::mirror::Mirror;
 
 const BACKOFF: Backoff = Backoff::from_millis(10, 1000);
 /// How long the source's leaders are asked for their ends.
-const LOOKUP_MAX: Duration = Duration::from_secs(5);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a round waits for the markers of the transactions that are open at the source.
-const MARKERS_MAX: Duration = Duration::from_secs(2);
+const MARKERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a copy is waited for before the source is asked whether it still has the records.
-const DOUBT: Duration = Duration::from_secs(2);
+const SOURCE_RECHECK: Duration = Duration::from_secs(2);
 /// How long an arriving group waits for topics in which it has no offsets. After that, any wait is reported.
-const PATIENCE: Duration = Duration::from_secs(30);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why offsets are copied.
-pub(super) enum Occasion {
-    Round,
-    /// A client without a membership asks for them.
+pub(super) enum Trigger {
+    Periodic,
+    /// A client that is no member of the group sends OffsetFetch.
     Fetch,
-    /// The group's first member has come, so this is the last copy.
+    /// The group's first member joins here, so this is the last copy.
     Arrival,
     /// These topics are about to take writes, and all their batches have been copied.
     Cutover(BTreeSet<Name>),
@@ -44,34 +44,31 @@ pub(super) enum Occasion {
 pub(super) type Ends = BTreeMap<TopicPartition, Offset>;
 
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    Passed,
+enum CatchUp {
+    Reached,
     Behind,
-    /// It will not pass before an operator has acted.
+    /// The partition will not catch up until an operator acts.
     Stalled,
 }
 
-/// Judges a read-only partition whose source ended at `end`. With `is_essential`, a pause is waited for.
-fn judge(state: MirrorState, status: Option<&PartitionStatus>, end: Offset, is_essential: bool) -> Verdict {
+/// Compares a read-only partition with the source's high watermark `end`. With `is_essential`, a paused partition
+/// counts as behind, so that the caller waits for it.
+fn compare(state: MirrorState, status: Option<&PartitionStatus>, end: Offset, is_essential: bool) -> CatchUp {
     match status {
-        _ if !state.copies() && is_essential && state.is_read_only() => Verdict::Behind,
-        _ if !state.copies() => Verdict::Stalled,
-        Some(status) if status.failure.is_some() => Verdict::Stalled,
-        Some(status) if status.is_verified && status.end >= end.0 => Verdict::Passed,
-        _ => Verdict::Behind,
+        _ if !state.copies() && is_essential && state.is_read_only() => CatchUp::Behind,
+        _ if !state.copies() => CatchUp::Stalled,
+        Some(status) if status.failure.is_some() => CatchUp::Stalled,
+        Some(status) if status.is_verified && status.end >= end.0 => CatchUp::Reached,
+        _ => CatchUp::Behind,
     }
 }
 
 /// Waits for the copy. Returns the highest offset that each partition may get. `needed` has the topics whose offsets
 /// have changed.
-pub(super) async fn pass(
-    mirror: &Mirror,
-    needed: &BTreeSet<Name>,
-    occasion: &Occasion,
-) -> Result<Ends, Error> {
+pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Trigger) -> Result<Ends, Error> {
     let view = mirror.view();
-    let mut topics = match occasion {
-        Occasion::Cutover(topics) => topics.clone(),
+    let mut topics = match trigger {
+        Trigger::Cutover(topics) => topics.clone(),
         _ => view.topics_in(MirrorState::copies).into_iter().collect(),
     };
     topics.extend(needed.iter().cloned());
@@ -82,13 +79,13 @@ pub(super) async fn pass(
         topic.partitions.keys().map(|&partition| TopicPartition { topic: topic.name.clone(), partition })
     })
     .partition(|one| view.state_of(&one.topic) == Some(MirrorState::Moved));
-    let is_arrival = matches!(occasion, Occasion::Arrival);
+    let is_arrival = matches!(trigger, Trigger::Arrival);
     let began = mirror.env().elapsed();
     // A partition that stays offline at the source must not keep a group from moving here.
     let mut pending = loop {
         match known_ends(mirror, copied.clone(), false).await {
             (_, Some(problem)) if !is_arrival => return Err(problem),
-            (_, Some(_)) if mirror.env().elapsed() < began + PATIENCE => {
+            (_, Some(_)) if mirror.env().elapsed() < began + ARRIVAL_TIMEOUT => {
                 mirror.env().sleep(RETRY_PAUSE).await;
             }
             (ends, _) => break ends,
@@ -97,21 +94,21 @@ pub(super) async fn pass(
     if chronik_types::planted!(CopyOffsetsAhead) {
         return Ok(pending);
     }
-    if matches!(occasion, Occasion::Round) {
+    if matches!(trigger, Trigger::Periodic) {
         include_markers(mirror, &mut pending).await?;
     }
     let mut passed = Ends::new();
     let mut backoff = BACKOFF;
     let mut asked = mirror.env().elapsed();
     loop {
-        if mirror.env().elapsed() > asked + DOUBT {
+        if mirror.env().elapsed() > asked + SOURCE_RECHECK {
             check_still_at_source(mirror, &pending).await?;
             asked = mirror.env().elapsed();
         }
         let view = mirror.view();
         let names: BTreeSet<Name> = pending.keys().map(|one| one.topic.clone()).collect();
         let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
-        let is_overdue = mirror.env().elapsed() > began + PATIENCE;
+        let is_overdue = mirror.env().elapsed() > began + ARRIVAL_TIMEOUT;
         pending.retain(|one, end| {
             let state = view.state_of(&one.topic).unwrap_or(MirrorState::Stopped);
             if state == MirrorState::Moved {
@@ -120,15 +117,15 @@ pub(super) async fn pass(
             }
             let status = statuses.get(&one.topic).and_then(|all| all.get(one.partition.0 as usize)?.as_ref());
             let is_needed = needed.contains(&one.topic);
-            let verdict = judge(state, status, *end, is_arrival && is_needed);
-            if verdict == Verdict::Passed {
+            let catch_up = compare(state, status, *end, is_arrival && is_needed);
+            if catch_up == CatchUp::Reached {
                 passed.insert(one.clone(), *end);
             }
-            verdict == Verdict::Behind && (is_needed || !is_arrival || !is_overdue)
+            catch_up == CatchUp::Behind && (is_needed || !is_arrival || !is_overdue)
         });
         let Some((behind, end)) = pending.first_key_value() else { break };
         if is_overdue {
-            mirror.note(
+            mirror.report(
                 "groups",
                 Some(format!("offsets wait until {behind} has been copied up to offset {end}")),
             );
@@ -136,12 +133,12 @@ pub(super) async fn pass(
         backoff.sleep(mirror.env()).await;
     }
     moved.retain(|one| needed.contains(&one.topic));
-    passed.extend(cuts(mirror, moved).await?);
+    passed.extend(final_offsets(mirror, moved).await?);
     Ok(passed)
 }
 
 /// Fails if the source no longer reaches one of `ends`: it has lost records, or its topic was made again. The copy might
-/// never get there, and the reading is out of date.
+/// never get there, and the snapshot is out of date.
 async fn check_still_at_source(mirror: &Mirror, ends: &Ends) -> Result<(), Error> {
     let (now, _) = known_ends(mirror, ends.keys().cloned().collect(), false).await;
     now.iter().find(|(one, end)| **end < ends[*one]).map_or(Ok(()), |(one, end)| {
@@ -159,7 +156,7 @@ async fn source_ends(
     problem.map_or(Ok(ends), Err)
 }
 
-/// Like [`source_ends`], but returns the ends that are known beside the first failure that may pass.
+/// Like [`source_ends`], but returns the ends that are known together with the first retriable error.
 async fn known_ends(
     mirror: &Mirror,
     partitions: Vec<TopicPartition>,
@@ -175,7 +172,7 @@ async fn known_ends(
     let refreshed = mirror.source.refresh(unknown).await;
     let mut problem =
         refreshed.err().map(|error| Error::at_source("the partitions cannot be listed", &error));
-    let retry = Retry { when: is_transient, ..Retry::within(LOOKUP_MAX) };
+    let retry = Retry { when: is_transient, ..Retry::within(LOOKUP_TIMEOUT) };
     let found =
         mirror.source.client.offsets(&named, Lookup { is_committed, ..Lookup::at(LATEST) }, retry).await;
     let mut ends = Ends::new();
@@ -194,7 +191,7 @@ async fn known_ends(
 /// Moves `ends` past the markers of the transactions that are open below them. A transaction's offsets can be read before
 /// its other markers are written, and a failover without those would abort its output.
 async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Error> {
-    let deadline = mirror.env().elapsed() + MARKERS_MAX;
+    let deadline = mirror.env().elapsed() + MARKERS_TIMEOUT;
     let mut backoff = BACKOFF;
     let mut open: Vec<_> = ends.keys().cloned().collect();
     loop {
@@ -211,7 +208,7 @@ async fn include_markers(mirror: &Mirror, ends: &mut Ends) -> Result<(), Error> 
 
 /// Returns where the copies of moved partitions have ended. The source's logs go on with the markers of the transactions
 /// that meet its fence, and the offsets of those belong to other records here.
-async fn cuts(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Error> {
+async fn final_offsets(mirror: &Mirror, partitions: Vec<TopicPartition>) -> Result<Ends, Error> {
     let names: BTreeSet<Name> = partitions.iter().map(|one| one.topic.clone()).collect();
     let statuses = mirror.partitions(&Vec::from_iter(names)).await.unwrap_or_default();
     let cut = |one: TopicPartition| match statuses
@@ -235,19 +232,19 @@ mod tests {
         use MirrorState::{Mirroring, Paused, Stopped};
         let at = |end| PartitionStatus { end, is_verified: true, ..Default::default() };
         let failure = Some(Failure { remedy: Remedy::Truncate, reason: String::new() });
-        for (state, status, is_essential, verdict) in [
-            (Mirroring, Some(at(10)), false, Verdict::Passed),
-            (Mirroring, Some(at(9)), false, Verdict::Behind),
-            (Mirroring, Some(PartitionStatus { is_verified: false, ..at(10) }), false, Verdict::Behind),
-            (Mirroring, None, false, Verdict::Behind),
-            (Mirroring, Some(PartitionStatus { failure, ..at(10) }), true, Verdict::Stalled),
-            (Paused, Some(at(10)), false, Verdict::Stalled),
-            (Paused, Some(at(10)), true, Verdict::Behind),
-            (Stopped, None, true, Verdict::Stalled),
+        for (state, status, is_essential, catch_up) in [
+            (Mirroring, Some(at(10)), false, CatchUp::Reached),
+            (Mirroring, Some(at(9)), false, CatchUp::Behind),
+            (Mirroring, Some(PartitionStatus { is_verified: false, ..at(10) }), false, CatchUp::Behind),
+            (Mirroring, None, false, CatchUp::Behind),
+            (Mirroring, Some(PartitionStatus { failure, ..at(10) }), true, CatchUp::Stalled),
+            (Paused, Some(at(10)), false, CatchUp::Stalled),
+            (Paused, Some(at(10)), true, CatchUp::Behind),
+            (Stopped, None, true, CatchUp::Stalled),
         ] {
             assert_eq!(
-                judge(state, status.as_ref(), Offset(10), is_essential),
-                verdict,
+                compare(state, status.as_ref(), Offset(10), is_essential),
+                catch_up,
                 "{state} {status:?}"
             );
         }

@@ -18,7 +18,7 @@ use chronik_wire::messages::alter_share_group_offsets_request::{
 use chronik_wire::messages::list_groups_response::ListedGroup;
 use futures_util::future::{join, join_all};
 
-use super::barrier::{self, Ends, Occasion};
+use super::barrier::{self, Ends, Trigger};
 use super::remote::{self, KeyType, Position};
 use super::{follows_group, is_followed};
 use crate::error::Error;
@@ -26,34 +26,34 @@ use crate::followed::Group;
 use crate::mirror::{Mirror, View};
 
 /// How long a coordinator here may take to commit.
-pub(super) const COMMIT_MAX: Duration = Duration::from_secs(10);
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const GROUPS: CoordinatorTopic = CoordinatorTopic::GROUPS;
 
 type Offsets = BTreeMap<TopicPartition, CopiedOffset>;
 type Changes = BTreeMap<TopicPartition, Option<CopiedOffset>>;
 
-/// Positions at the source, each from after `began`.
-pub(super) struct Reading {
+/// The offsets of some groups at the source, all read after `began`.
+pub(super) struct Snapshot {
     number: u64,
     began: Duration,
-    pub(super) groups: Vec<Read>,
+    pub(super) groups: Vec<SourceGroup>,
 }
 
-pub(super) struct Read {
+pub(super) struct SourceGroup {
     pub(super) name: Name,
     pub(super) is_share: bool,
     pub(super) position: Position,
 }
 
-impl Reading {
-    pub(super) fn begin(mirror: &Mirror) -> Reading {
+impl Snapshot {
+    pub(super) fn begin(mirror: &Mirror) -> Snapshot {
         let followed = &mut *mirror.followed.lock();
-        followed.readings += 1;
-        Reading { number: followed.readings, began: mirror.env().elapsed(), groups: Vec::new() }
+        followed.last_snapshot += 1;
+        Snapshot { number: followed.last_snapshot, began: mirror.env().elapsed(), groups: Vec::new() }
     }
 }
 
-/// What a partition here allows of a copied offset.
+/// The bounds that the local partition puts on a copied offset.
 #[derive(Clone, Copy)]
 struct Limit {
     end: Offset,
@@ -88,7 +88,7 @@ struct Local {
 }
 
 impl Local {
-    fn of(mirror: &Mirror, read: &Read) -> Result<Local, ErrorCode> {
+    fn of(mirror: &Mirror, read: &SourceGroup) -> Result<Local, ErrorCode> {
         let name = &read.name;
         let shard = mirror.coordinators.group_shard(name)?;
         let loading = ErrorCode::CoordinatorLoadInProgress;
@@ -106,7 +106,7 @@ impl Local {
     }
 
     /// Returns the group's changes within `ends`, or as if every partition had passed the barrier.
-    fn changes(&self, view: &View, read: &Read, ends: Option<&Ends>) -> Changes {
+    fn changes(&self, view: &View, read: &SourceGroup, ends: Option<&Ends>) -> Changes {
         changes(&self.copied, &read.position, |at| {
             let state = view
                 .state_of(&at.topic)
@@ -121,11 +121,11 @@ impl Local {
 }
 
 /// Copies the offsets of all groups that match the mirror's patterns.
-pub(super) async fn copy_all(mirror: &Mirror, occasion: &Occasion) -> Result<(), Error> {
-    let mut reading = Reading::begin(mirror);
+pub(super) async fn copy_all(mirror: &Mirror, trigger: &Trigger) -> Result<(), Error> {
+    let mut snapshot = Snapshot::begin(mirror);
     let view = mirror.view();
     let mut unlisted = known_here(mirror, &view);
-    mirror.reach().await.map_err(|error| Error::at_source("the groups cannot be listed", &error))?;
+    mirror.probe_source().await.map_err(|error| Error::at_source("the groups cannot be listed", &error))?;
     let brokers = remote::brokers(&mirror.source);
     let mut problems = Vec::new();
     let mut found = Vec::new();
@@ -155,7 +155,8 @@ pub(super) async fn copy_all(mirror: &Mirror, occasion: &Occasion) -> Result<(),
     if problems.is_empty() {
         let names: BTreeSet<_> =
             found.iter().flat_map(|(_, listed)| listed).map(|one| &one.group_id).collect();
-        let is_kept = |name: &Name, group: &mut Group| names.contains(name) || group.reading > reading.number;
+        let is_kept =
+            |name: &Name, group: &mut Group| names.contains(name) || group.snapshot > snapshot.number;
         mirror.followed.lock().groups.retain(is_kept);
     }
     for read in join_all(found.iter().map(|(broker, listed)| read(mirror, broker, listed)))
@@ -164,11 +165,11 @@ pub(super) async fn copy_all(mirror: &Mirror, occasion: &Occasion) -> Result<(),
         .flatten()
     {
         match read {
-            Ok(read) => reading.groups.push(read),
+            Ok(read) => snapshot.groups.push(read),
             Err(problem) => problems.push(problem),
         }
     }
-    problems.extend(copy(mirror, &reading, occasion).await.err());
+    problems.extend(copy(mirror, &snapshot, trigger).await.err());
     Error::first_of(problems)
 }
 
@@ -191,7 +192,11 @@ fn known_here(mirror: &Mirror, view: &View) -> BTreeSet<Name> {
 }
 
 /// Reads the positions of one source broker's groups, and notes which have members.
-async fn read(mirror: &Mirror, broker: &Arc<Channel>, listed: &[ListedGroup]) -> Vec<Result<Read, Error>> {
+async fn read(
+    mirror: &Mirror,
+    broker: &Arc<Channel>,
+    listed: &[ListedGroup],
+) -> Vec<Result<SourceGroup, Error>> {
     let names = |is_share: bool| -> Vec<Name> {
         let of_kind = listed.iter().filter(|group| (&*group.protocol_type == "share") == is_share);
         of_kind.map(|group| group.group_id.clone()).collect()
@@ -215,27 +220,27 @@ async fn read(mirror: &Mirror, broker: &Arc<Channel>, listed: &[ListedGroup]) ->
     let consumers = consumers.into_iter().zip(offsets).map(|(name, position)| (name, false, position));
     let all = consumers.chain(shares.into_iter().zip(starts).map(|(name, position)| (name, true, position)));
     all.map(|(name, is_share, position)| match position {
-        Ok(position) => Ok(Read { name, is_share, position }),
+        Ok(position) => Ok(SourceGroup { name, is_share, position }),
         Err(error) => Err(Error::at_source(&format!("group {name}"), &error)),
     })
     .collect()
 }
 
-/// Writes a reading, once the copy has passed it.
-pub(super) async fn copy(mirror: &Mirror, reading: &Reading, occasion: &Occasion) -> Result<(), Error> {
+/// Commits the offsets of a snapshot, once the mirror has the records that they refer to.
+pub(super) async fn copy(mirror: &Mirror, snapshot: &Snapshot, trigger: &Trigger) -> Result<(), Error> {
     let view = mirror.view();
     let mut needed = BTreeSet::new();
     let mut changed = Vec::new();
     let mut writes = Vec::new();
-    for read in &reading.groups {
+    for read in &snapshot.groups {
         let changes =
             Local::of(mirror, read).map(|local| local.changes(&view, read, None)).unwrap_or_default();
         let mut topics: BTreeSet<Name> = changes.into_keys().map(|at| at.topic).collect();
-        if let Occasion::Cutover(moving) = occasion {
+        if let Trigger::Cutover(moving) = trigger {
             topics.retain(|topic| moving.contains(topic));
         }
         if topics.is_empty() {
-            writes.push(write(mirror, reading, read, &Ends::new(), occasion));
+            writes.push(write(mirror, snapshot, read, &Ends::new(), trigger));
         } else {
             needed.append(&mut topics);
             changed.push(read);
@@ -243,9 +248,9 @@ pub(super) async fn copy(mirror: &Mirror, reading: &Reading, occasion: &Occasion
     }
     let mut problems = Vec::new();
     if !changed.is_empty() {
-        match barrier::pass(mirror, &needed, occasion).await {
+        match barrier::wait(mirror, &needed, trigger).await {
             Ok(ends) => {
-                writes.extend(changed.into_iter().map(|read| write(mirror, reading, read, &ends, occasion)));
+                writes.extend(changed.into_iter().map(|read| write(mirror, snapshot, read, &ends, trigger)));
             }
             Err(problem) => problems.push(problem),
         }
@@ -257,33 +262,34 @@ pub(super) async fn copy(mirror: &Mirror, reading: &Reading, occasion: &Occasion
 /// Submits a group's changes within `ends` at once. The future waits for their commit.
 pub(super) fn write<'a>(
     mirror: &'a Mirror,
-    reading: &Reading,
-    read: &'a Read,
+    snapshot: &Snapshot,
+    read: &'a SourceGroup,
     ends: &Ends,
-    occasion: &Occasion,
+    trigger: &Trigger,
 ) -> impl Future<Output = Result<(), Error>> + use<'a> {
     let name = &read.name;
-    let is_last = matches!(occasion, Occasion::Arrival);
+    let is_last = matches!(trigger, Trigger::Arrival);
     let submitted = Local::of(mirror, read).and_then(|local| {
         let view = mirror.view();
         let is_mirrored = |topic: &Name| view.topics.contains_key(topic);
         let mut offsets = local.changes(&view, read, Some(ends));
         let lacking = local.changes(&view, read, None);
         let agrees = lacking.keys().all(|at| ends.contains_key(at));
-        // The lock keeps the writes in the order of their readings.
+        // The lock keeps the commits in the order of their snapshots.
         let followed = &mut *mirror.followed.lock();
         let group = followed.groups.entry(name.clone()).or_default();
-        // The coordinator ignores a round for a topic that has subscribers, so none can stand in for the last copy.
-        if reading.number <= followed.rewound || reading.number <= group.reading && !is_last {
+        // The coordinator ignores periodic copies for a topic that has subscribers, so the last copy is written even if
+        // a newer snapshot was.
+        if snapshot.number <= followed.rewound || snapshot.number <= group.snapshot && !is_last {
             offsets.clear();
         } else if agrees || !ends.is_empty() {
-            group.reading = group.reading.max(reading.number);
-            group.agreed = agrees.then_some(reading.began).or(group.agreed);
+            group.snapshot = group.snapshot.max(snapshot.number);
+            group.in_sync_at = agrees.then_some(snapshot.began).or(group.in_sync_at);
         }
         let mut known = local.copied.keys().chain(read.position.offsets.keys());
         let has_offsets = known.any(|at| is_mirrored(&at.topic));
         group.has_moved = is_last && has_offsets || local.own.iter().any(is_mirrored);
-        group.is_concerned = has_offsets || group.has_moved;
+        group.uses_mirrored_topics = has_offsets || group.has_moved;
         if is_last && !read.is_share {
             for (at, offset) in local.copied.into_iter().filter(|(at, _)| is_mirrored(&at.topic)) {
                 offsets.entry(at).or_insert(Some(offset));
@@ -299,7 +305,7 @@ pub(super) fn write<'a>(
             CopyOffsets { group_id: name.clone(), offsets, is_last }.into()
         };
         let coordinators = &*mirror.coordinators;
-        coordinators.group_shard(name)?.submit(coordinators, request, Some(COMMIT_MAX)).map(Some)
+        coordinators.group_shard(name)?.submit(coordinators, request, Some(COMMIT_TIMEOUT)).map(Some)
     });
     async move {
         let reply = match submitted {
@@ -311,7 +317,7 @@ pub(super) fn write<'a>(
             Ok(GroupReply::CopyShareOffsets(ErrorCode::None | ErrorCode::NonEmptyGroup)) => Ok(()),
             Ok(GroupReply::CopyShareOffsets(code)) | Err(code) => {
                 if let Some(group) = mirror.followed.lock().groups.get_mut(name) {
-                    (group.agreed, group.starts) = (None, Offsets::new());
+                    (group.in_sync_at, group.starts) = (None, Offsets::new());
                 }
                 Err(Error::at_coordinator(&format!("group {name}"), code))
             }
@@ -348,7 +354,7 @@ pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name]) -> Result<(), Error
     }
     {
         let followed = &mut *mirror.followed.lock();
-        followed.rewound = followed.readings;
+        followed.rewound = followed.last_snapshot;
         followed.groups.clear();
     }
     let request = RewindOffsets(Arc::new(ends));
@@ -364,7 +370,7 @@ pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name]) -> Result<(), Error
                 .shards::<Groups>()
                 .get(index)
                 .ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-            shard.submit(coordinators, request, Some(COMMIT_MAX))?.get().await.map(drop)
+            shard.submit(coordinators, request, Some(COMMIT_TIMEOUT))?.get().await.map(drop)
         }
     });
     let outcomes = join_all(rewinds.collect::<Vec<_>>()).await;

@@ -18,7 +18,7 @@ use super::{LOOKUPS_MAX, is_moving};
 use crate::Mirrors;
 use crate::mirror::Mirror;
 
-/// The least time between two looks at a held producer's transaction.
+/// The least time between two attempts to abort a held producer's transaction.
 const INTERRUPTION_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Mirrors {
@@ -38,9 +38,9 @@ impl Mirrors {
             return Ok(None);
         }
         let wait = ErrorCode::CoordinatorLoadInProgress;
-        let mirror = self.awaited().ok_or(wait)?;
+        let mirror = self.awaiting_cutover().ok_or(wait)?;
         let end = async {
-            mirror.reach().await?;
+            mirror.probe_source().await?;
             let broker = remote::coordinator(&mirror.source, KeyType::Transaction, id).await?;
             remote::end_transaction(&broker, id, producer, Ending { commit, raises_epoch }).await
         };
@@ -49,7 +49,7 @@ impl Mirrors {
 
     /// Has the source abort the open transaction of a producer that waits here for the cut-over. It never waits.
     pub fn interrupt_producer(&self, id: &Name, producer: Producer) {
-        let Some(mirror) = self.awaited() else { return };
+        let Some(mirror) = self.awaiting_cutover() else { return };
         {
             let interrupted = &mut mirror.followed.lock().interrupted;
             if interrupted.len() >= LOOKUPS_MAX || !interrupted.insert(id.clone()) {
@@ -67,7 +67,7 @@ impl Mirrors {
     }
 
     /// Returns the mirror that awaits a cut-over, unless another one copies too: a producer does not name its source.
-    fn awaited(&self) -> Option<Arc<Mirror>> {
+    fn awaiting_cutover(&self) -> Option<Arc<Mirror>> {
         let mut copying = self.in_use();
         copying.retain(|mirror| mirror.view().has(MirrorState::is_read_only));
         copying.pop().filter(|mirror| copying.is_empty() && mirror.view().has(is_moving))
@@ -76,7 +76,7 @@ impl Mirrors {
 
 impl Mirror {
     async fn interrupt(&self, id: &Name, producer: Producer) -> Result<(), Error> {
-        self.reach().await?;
+        self.probe_source().await?;
         let broker = remote::coordinator(&self.source, KeyType::Transaction, id).await?;
         let found = remote::transactions(&broker, std::slice::from_ref(id), Millis::NONE).await?;
         match found.iter().find(|one| one.producer == producer && one.status == Status::Ongoing) {

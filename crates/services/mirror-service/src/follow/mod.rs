@@ -1,8 +1,8 @@
 //! What follows a source besides its batches (docs/design/mirror-following.md).
 //!
-//! Each broker copies what it coordinates: the offsets of [`groups`], which first pass the [`barrier`], and
-//! [`transactions`]. A group's [`arrival`] ends its copy, and a [`held`] producer its transaction at the source. The
-//! steward copies [`acls`]. [`remote`] has the requests.
+//! Each broker copies the state that it coordinates: the offsets of [`groups`], delayed by the [`barrier`], and the ids
+//! of [`transactions`]. [`arrival`] makes the last copy when a group joins here, and [`held`] ends the open transaction
+//! of a producer that has moved here early. The mirror coordinator copies [`acls`]. [`remote`] has the requests.
 
 pub(crate) mod acls;
 mod arrival;
@@ -24,7 +24,7 @@ use futures_util::future::{join3, try_join};
 
 use crate::error::{Error, is_retriable};
 use crate::mirror::{Mirror, View};
-use barrier::Occasion;
+use barrier::Trigger;
 pub(crate) use groups::rewind;
 
 /// The time between two rounds, and what each group or partition adds to it.
@@ -33,13 +33,13 @@ const INTERVAL_PER_ITEM: Duration = Duration::from_micros(500);
 /// The pause before a failed attempt is repeated while somebody waits.
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// How long the last copy of a cut-over is tried.
-const FINISH_MAX: Duration = Duration::from_secs(3);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A source that has not answered for this long counts as gone, so that clients do not wait for it.
-const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// How long a source that counts as gone has to answer after all.
-const LAST_CHANCE: Duration = Duration::from_millis(500);
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a source that counts as gone is probed, and how long the first probe is waited for.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a client waits for a coordinator of a source that answers otherwise.
-const COORDINATOR_MAX: Duration = Duration::from_mins(1);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_mins(1);
 /// The most groups, and the most transactional ids, that are looked up for clients at a time.
 const LOOKUPS_MAX: usize = 10_000;
 
@@ -97,13 +97,13 @@ async fn end_stopped_recoveries(mirror: &Mirror) {
 async fn follow_groups(mirror: &Mirror) {
     loop {
         if !mirror.view().has(is_followed) {
-            mirror.note("groups", None);
+            mirror.report("groups", None);
         }
         let view = mirror.until(|view| view.has(is_followed).then(|| view.clone())).await;
-        let problem = groups::copy_all(mirror, &Occasion::Round).await.err();
+        let problem = groups::copy_all(mirror, &Trigger::Periodic).await.err();
         // After a cut-over the source may be shut down.
         let is_needed = mirror.view().has(MirrorState::is_read_only);
-        mirror.note("groups", problem.filter(|_| is_needed).map(|problem| problem.to_string()));
+        mirror.report("groups", problem.filter(|_| is_needed).map(|problem| problem.to_string()));
         let topics = view.topics.keys().filter_map(|name| view.image.state.topic_named(name));
         let items =
             topics.map(|topic| topic.partitions.len()).sum::<usize>() + mirror.followed.lock().groups.len();
@@ -114,22 +114,23 @@ async fn follow_groups(mirror: &Mirror) {
 
 /// Creates the coordinators' topics that [`finish`] will need. A failure shows there.
 pub(crate) async fn prepare(mirror: &Mirror) {
-    let _ = unless(transactions::import_all(mirror), mirror.env().sleep(FINISH_MAX)).await;
+    let _ = unless(transactions::import_all(mirror), mirror.env().sleep(FINISH_TIMEOUT)).await;
 }
 
 /// The last step of a cut-over: copies the offsets in `topics`, and the transactional ids.
 pub(crate) async fn finish(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
-    let occasion = Occasion::Cutover(topics.iter().cloned().collect());
-    let offsets = insist(mirror, || groups::copy_all(mirror, &occasion));
-    try_join(offsets, insist(mirror, || transactions::import_all(mirror))).await.map(drop)
+    let trigger = Trigger::Cutover(topics.iter().cloned().collect());
+    let offsets = retry_briefly(mirror, || groups::copy_all(mirror, &trigger));
+    try_join(offsets, retry_briefly(mirror, || transactions::import_all(mirror))).await.map(drop)
 }
 
-/// Repeats `attempt` for a short while. What the source lacks or forbids is done without, as `check` has announced.
-async fn insist<F>(mirror: &Mirror, attempt: impl Fn() -> F) -> Result<(), Error>
+/// Retries `attempt` for a short while. An error that is not retriable is ignored: the source lacks or forbids the
+/// request, which `chronik mirror check` reports.
+async fn retry_briefly<F>(mirror: &Mirror, attempt: impl Fn() -> F) -> Result<(), Error>
 where
     F: Future<Output = Result<(), Error>>,
 {
-    let deadline = mirror.env().elapsed() + FINISH_MAX;
+    let deadline = mirror.env().elapsed() + FINISH_TIMEOUT;
     loop {
         match attempt().await {
             Err(problem) if problem.is_retriable() && mirror.env().elapsed() >= deadline => {
@@ -143,7 +144,7 @@ where
 
 impl Mirror {
     /// Looks up the source's brokers, and notes whether it answers.
-    async fn reach(&self) -> Result<(), ClientError> {
+    async fn probe_source(&self) -> Result<(), ClientError> {
         self.followed.lock().silent_since.get_or_insert(self.env().elapsed());
         self.source.metadata(Some(&[])).await?;
         self.followed.lock().silent_since = None;
@@ -151,21 +152,21 @@ impl Mirror {
     }
 
     fn is_source_gone(&self) -> bool {
-        self.followed.lock().silent_since.is_some_and(|since| self.env().elapsed() >= since + SILENCE_MAX)
+        self.followed.lock().silent_since.is_some_and(|since| self.env().elapsed() >= since + SOURCE_TIMEOUT)
     }
 
     /// Completes when the source counts as gone.
     async fn source_gone(&self) {
         let probe = async {
             loop {
-                self.env().sleep(LAST_CHANCE).await;
-                let _ = self.reach().await;
+                self.env().sleep(PROBE_INTERVAL).await;
+                let _ = self.probe_source().await;
             }
         };
         let watch = async {
-            self.env().sleep(LAST_CHANCE).await;
+            self.env().sleep(PROBE_INTERVAL).await;
             while !self.is_source_gone() {
-                self.env().sleep(LAST_CHANCE).await;
+                self.env().sleep(PROBE_INTERVAL).await;
             }
         };
         unless(watch, probe).await;
@@ -178,7 +179,7 @@ impl Mirror {
     {
         let attempts = async {
             loop {
-                match self.reach().await {
+                match self.probe_source().await {
                     Err(_) if self.is_source_gone() => return None,
                     Err(_) => {}
                     Ok(()) => match attempt().await {
@@ -189,7 +190,7 @@ impl Mirror {
                 self.env().sleep(4 * RETRY_PAUSE).await;
             }
         };
-        let limit = unless(self.env().sleep(COORDINATOR_MAX), self.source_gone());
+        let limit = unless(self.env().sleep(COORDINATOR_TIMEOUT), self.source_gone());
         unless(attempts, limit).await.flatten()
     }
 

@@ -14,7 +14,7 @@ use chronik_runtime::wait::unless;
 use chronik_types::{ErrorCode, Millis, Name, TopicPartition};
 use futures_util::future::join_all;
 
-use super::groups::COMMIT_MAX;
+use super::groups::COMMIT_TIMEOUT;
 use super::remote::{self, KeyType};
 use super::{INTERVAL, LOOKUPS_MAX, RETRY_PAUSE, is_moving};
 use crate::Mirrors;
@@ -22,12 +22,12 @@ use crate::error::Error;
 use crate::mirror::{Mirror, View};
 
 const TRANSACTIONS: CoordinatorTopic = CoordinatorTopic::TRANSACTIONS;
-/// For how long a lookup counts. Its producer tries again much sooner.
-const LOOKUP_LIFE: Duration = Duration::from_secs(10);
+/// How long the result of a lookup is cached. Its producer retries much sooner.
+const LOOKUP_EXPIRY: Duration = Duration::from_secs(10);
 /// How often a request pauses for a lookup. Other brokers' requests for other producers may be waiting behind it.
 const LOOKUP_PAUSES: u32 = 6;
-/// No id that a producer has used here is older than this.
-const ALWAYS: Millis = Millis(i64::MIN);
+/// As `unused_since`, this lets an import replace no id that a producer has used here.
+const EARLIEST_TIME: Millis = Millis(i64::MIN);
 
 /// What the coordinator has under the transactional id of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Mirror {
     /// Whether the id has just been looked up. If not, that is begun.
     fn has_looked_up(self: &Arc<Self>, id: &Name, producer: Producer) -> bool {
         let now = self.env().elapsed();
-        let is_fresh = |ended: &Option<Duration>| ended.is_none_or(|ended| now < ended + LOOKUP_LIFE);
+        let is_fresh = |ended: &Option<Duration>| ended.is_none_or(|ended| now < ended + LOOKUP_EXPIRY);
         let mut followed = self.followed.lock();
         if let Some(ended) = followed.lookups.get(id).filter(|ended| is_fresh(ended)) {
             return ended.is_some();
@@ -186,7 +186,7 @@ impl Mirror {
     async fn look_up(&self, id: &Name, producer: Producer) -> Result<(), ErrorCode> {
         let describe = || async {
             let broker = remote::coordinator(&self.source, KeyType::Transaction, id).await?;
-            remote::transactions(&broker, std::slice::from_ref(id), ALWAYS).await
+            remote::transactions(&broker, std::slice::from_ref(id), EARLIEST_TIME).await
         };
         let import = if let Some(found) = self.ask_for_client(describe).await {
             found.into_iter().find(|one| one.id == *id && one.producer.id == producer.id)
@@ -195,18 +195,18 @@ impl Mirror {
             let may_have_written = self.view().has(MirrorState::is_read_only);
             let known =
                 self.coordinators.transaction_shard(id)?.inspect(|shard| shard.state().get(id).cloned());
-            let is_doubtful = |known: &Transaction| {
+            let may_be_open = |known: &Transaction| {
                 known.producer.id == producer.id
                     && (producer.epoch > known.producer.epoch
                         || producer == known.producer && may_have_written)
             };
-            known.ok_or(ErrorCode::CoordinatorLoadInProgress)?.filter(is_doubtful).map(|known| Import {
+            known.ok_or(ErrorCode::CoordinatorLoadInProgress)?.filter(may_be_open).map(|known| Import {
                 id: id.clone(),
                 producer,
                 status: Status::Ongoing,
                 timeout_ms: known.timeout_ms,
                 started: Millis::NONE,
-                unused_since: ALWAYS,
+                unused_since: EARLIEST_TIME,
             })
         };
         match import {
@@ -219,7 +219,7 @@ impl Mirror {
         let coordinators = &*self.coordinators;
         let shard = coordinators.transaction_shard(&import.id)?;
         shard
-            .submit(coordinators, import.into(), Some(COMMIT_MAX))?
+            .submit(coordinators, import.into(), Some(COMMIT_TIMEOUT))?
             .get()
             .await
             .and_then(Import::reply)
@@ -262,8 +262,8 @@ pub(super) async fn import_all(mirror: &Mirror) -> Result<(), Error> {
     let began = |is_wanted: fn(MirrorState) -> bool| {
         view.topics.values().filter(|of| is_wanted(of.state)).map(|of| of.failback.unwrap_or(of.since)).min()
     };
-    let unused_since = began(is_moving).or_else(|| began(MirrorState::is_read_only)).unwrap_or(ALWAYS);
-    mirror.reach().await.map_err(at_source)?;
+    let unused_since = began(is_moving).or_else(|| began(MirrorState::is_read_only)).unwrap_or(EARLIEST_TIME);
+    mirror.probe_source().await.map_err(at_source)?;
     let import_from = |broker| async move {
         let mut ids = remote::list_transactions(&broker).await.map_err(at_source)?;
         if ids.is_empty() {

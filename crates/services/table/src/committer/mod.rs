@@ -1,7 +1,8 @@
 //! Decides what the committer of a table does next, as a state machine without I/O.
 //!
 //! The caller performs one [`Action`] at a time and answers it with an [`Event`]. A *pass* commits the result of a
-//! finished job, ingests a round of records if one is due, applies retention, expires snapshots, starts a job, and waits.
+//! finished job, ingests a round of records if one is due, applies retention, expires snapshots, starts a job, and
+//! waits.
 //!
 //! A failed commit may have taken effect, so no action is retried: the caller drops the machine and loads the table
 //! again. [`Machine::step`] asserts which actions may overlap with which background [`Job`].

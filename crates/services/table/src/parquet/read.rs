@@ -24,7 +24,7 @@ use crate::{Error, checksum};
 /// How many rows are read at a time.
 const BATCH_ROWS: usize = 2048;
 
-/// What the end of a file tells.
+/// The result of parsing the last bytes of a file.
 pub enum Tail {
     /// This many of its last bytes are needed.
     TooShort(u64),
@@ -34,7 +34,7 @@ pub enum Tail {
 /// The footer of a file, and those of its columns that are to be read.
 pub struct Footer {
     metadata: ParquetMetaData,
-    /// Of each chunk; empty if they are not checked.
+    /// The checksum of each column chunk; empty if they are not verified.
     checksums: Vec<u32>,
     leaves: Vec<Leaf>,
 }
@@ -42,7 +42,7 @@ pub struct Footer {
 /// A primitive column of the file.
 #[derive(Clone)]
 struct Leaf {
-    /// Its position among them all.
+    /// Its index among the file's leaf columns.
     index: usize,
     /// The structs, lists and items that lead to it, and last the column itself.
     path: Vec<Step>,
@@ -78,6 +78,9 @@ fn guarded<T>(read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
 impl Footer {
     /// Reads the last bytes of a file, for those of its columns that are among `wanted`. A file that `is_checked` must
     /// have the right checksums.
+    ///
+    /// # Errors
+    /// The footer is damaged, or a wanted column is stored in a form that the table's column cannot hold.
     pub fn parse(tail: &[u8], wanted: &Columns, is_checked: bool) -> Result<Tail, Error> {
         let Some((rest, [length @ .., b'P', b'A', b'R', b'1'])) = tail.split_last_chunk::<TRAILER_BYTES>()
         else {
@@ -115,6 +118,9 @@ impl Footer {
     }
 
     /// Returns the bytes of the file that [`Footer::open`] needs.
+    ///
+    /// # Errors
+    /// The footer's offsets are malformed.
     pub fn range(&self, group: usize) -> Result<Range<u64>, Error> {
         let chunks = self.metadata.row_group(group).columns();
         guarded(|| {
@@ -125,6 +131,9 @@ impl Footer {
     }
 
     /// Begins to read a row group from the bytes of its [`Footer::range`].
+    ///
+    /// # Errors
+    /// A column chunk is malformed, or its checksum is wrong.
     pub fn open(&self, group: usize, bytes: Bytes) -> Result<GroupReader, Error> {
         let window = Arc::new(Window { start: self.range(group)?.start, bytes });
         let metadata = self.metadata.row_group(group);
@@ -227,6 +236,9 @@ fn holds(ty: &Type, physical: Physical, is_decimal: bool) -> bool {
 impl GroupReader {
     /// Adds those of the next rows to `rows` that `keep` accepts, which it asks once for each. Returns how many it has
     /// read: 0 at the end. After an error, `rows` is of no further use.
+    ///
+    /// # Errors
+    /// A page cannot be decoded, or a column has fewer rows than its row group.
     pub fn read(&mut self, rows: &mut Rows, keep: &mut dyn FnMut() -> bool) -> Result<usize, Error> {
         let count = self.rows_left.min(BATCH_ROWS);
         self.rows_left -= count;

@@ -22,7 +22,8 @@ use crate::{Error, checksum};
 
 /// The default of 3 is slower, and makes columns of counters and of random ids larger: it takes short matches by chance.
 const ZSTD_LEVEL: i32 = 1;
-/// Below 256 KiB zstd takes even fewer such matches. A page may exceed this by a thousand values.
+/// The target size of a page, below 256 KiB, where zstd takes fewer accidental matches. A page may exceed it by a
+/// thousand values.
 const PAGE_BYTES: usize = 192 << 10;
 /// How many of the value's columns have metrics in manifests.
 const MEASURED_MAX: usize = 100;
@@ -60,6 +61,9 @@ const MISSING: u32 = u32::MAX;
 
 impl FileWriter {
     /// Begins a file with these columns. `first` are its first rows, by which the encodings are chosen.
+    ///
+    /// # Errors
+    /// [`Error::Parquet`] if the columns are no valid Parquet schema.
     pub fn new(columns: &Arc<Columns>, first: &Rows) -> Result<FileWriter, Error> {
         let mut properties = WriterProperties::builder()
             .set_compression(Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?))
@@ -95,6 +99,9 @@ impl FileWriter {
     }
 
     /// Adds a row group, and returns the next bytes of the file.
+    ///
+    /// # Errors
+    /// [`Error::Parquet`] if the rows cannot be encoded. The file is unusable then.
     pub fn write(&mut self, mut rows: Rows) -> Result<Bytes, Error> {
         self.rows += rows.count() as u64;
         self.collectors.iter_mut().for_each(|(id, collector)| collector.add(rows.buffer(*id)));
@@ -117,6 +124,9 @@ impl FileWriter {
     }
 
     /// Returns the last bytes of the file.
+    ///
+    /// # Errors
+    /// [`Error::Parquet`] if the footer cannot be encoded.
     pub fn finish(mut self) -> Result<(Bytes, Written), Error> {
         let mut bytes = self.writer.into_inner()?;
         let end = bytes.len() - TRAILER_BYTES;

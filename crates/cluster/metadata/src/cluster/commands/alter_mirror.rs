@@ -86,14 +86,14 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
             Ok(vec![state_record(&topic.name, &MirroredTopic { accepts_gaps_until, ..mirrored })])
         }),
         Action::Acls { created, removed } => planner.acls(&created, &removed),
-        Action::Set { steward: Some(id), .. }
-            if mirror::steward(context.state).is_none_or(|own| own.0 != id) =>
+        Action::Set { coordinator: Some(id), .. }
+            if mirror::coordinator(context.state).is_none_or(|own| own.0 != id) =>
         {
             whole(format!("Broker {id} no longer drives the mirrors."))
         }
-        Action::Set { topics, state, steward } => {
+        Action::Set { topics, state, coordinator } => {
             let topics = topics.iter().map(|name| (&**name, name));
-            let mut decision = each(topics, |name| planner.set(name, state, steward.is_some()));
+            let mut decision = each(topics, |name| planner.set(name, state, coordinator.is_some()));
             if !decision.reply.is_empty() {
                 decision.changes.clear();
             }
@@ -120,9 +120,9 @@ fn each<'a, T>(
     decision
 }
 
-/// Whether an operator, or else the steward, may change a topic's state like this.
-fn may_change(from: MirrorState, to: MirrorState, is_steward: bool) -> bool {
-    if is_steward {
+/// Whether an operator, or else the mirror coordinator, may change a topic's state like this.
+fn may_change(from: MirrorState, to: MirrorState, is_coordinator: bool) -> bool {
+    if is_coordinator {
         return matches!(
             (from, to),
             (Recovering, Mirroring)
@@ -397,10 +397,10 @@ impl<'a> Planner<'a> {
         Ok(changes)
     }
 
-    fn set(&self, name: &str, to: MirrorState, is_steward: bool) -> Result<Vec<Change>, CommandError> {
+    fn set(&self, name: &str, to: MirrorState, is_coordinator: bool) -> Result<Vec<Change>, CommandError> {
         let (topic, mut mirrored) = self.own(name)?;
         let from = std::mem::replace(&mut mirrored.state, to);
-        if !may_change(from, to, is_steward) {
+        if !may_change(from, to, is_coordinator) {
             return refused(format!("It is {from}, so it cannot be {to} next."));
         }
         if from == to {
