@@ -6,7 +6,7 @@ pub use chronik_calls::mirror::*;
 use chronik_config::stored::{DeletedCopies, Stored};
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
-use chronik_types::{Name, NodeId, TopicId};
+use chronik_types::{Name, NodeId};
 
 use crate::acl::Acl;
 use crate::cluster::{ClusterState, ConfigResource, ResourceKind};

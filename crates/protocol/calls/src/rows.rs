@@ -135,7 +135,8 @@ crate::call::calls! {
     RewindMirrorOffsets { mirror: String, topics: Vec<String> } -> (),
         versions 0.., by EachBroker, needs [ClusterAction on Cluster], changes (mirror, topics);
 
-    /// Returns the stored state of each topic, by key, or nothing for a topic that does not exist.
+    /// Returns the stored state of each topic, by key, or nothing for a topic that does not exist. Topics without the
+    /// right are left out.
     DescribeTopicState { topics: Vec<String> } -> BTreeMap<String, Option<BTreeMap<String, String>>>,
         versions 0.., by AnyBroker, needs [DescribeConfigs on Topic];
 
@@ -152,7 +153,6 @@ crate::call::calls! {
         versions 0.., by Controller, needs [AlterConfigs on Cluster], changes (topic_id, is_recalled);
 
     /// Creates a topic whose table begins as a copy of the table in the folder `table_origin`, which may be anybody's.
-    /// It also needs the right to create the topic.
     CreateRestoredTopic {
         topic: String,
         partitions: i32,
@@ -160,7 +160,7 @@ crate::call::calls! {
         settings: BTreeMap<String, String>,
         table_origin: String,
     } -> (),
-        versions 0.., by Controller, needs [Alter on Cluster], changes (topic, table_origin);
+        versions 0.., by Controller, needs [Alter on Cluster, Create on Cluster], changes (topic, table_origin);
 
     /// Has a topic's next table begin as a copy of the table in `folder`, which may be anybody's.
     SetTableOrigin { topic: String, folder: String } -> (),

@@ -9,7 +9,7 @@ use chronik_calls::{
     AdvanceMirrorState, DescribeMirrors, FollowSourceTopics, RewindMirrorOffsets, StartMatchingTopics,
 };
 use chronik_config::MirrorState;
-use chronik_metadata::mirror::{self, PartitionStatus, Refusal, SourceTopic, Survey};
+use chronik_metadata::mirror::{self, PartitionStatus, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
 use chronik_types::{Name, NodeId};
 use futures_util::future::{join_all, join4};

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use chronik_broker_core::supervisor::{Context, Run, Task};
 use chronik_calls::table::Totals;
 use chronik_config::{GrantKind, TableConfig, TableMode, Writer};
-use chronik_runtime::backoff::Backoff;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
 use chronik_table::committer::{Action, Catalog, Event, Input, Job, JobResult, Machine, Partitions};

@@ -36,7 +36,8 @@ pub enum Failure {
     )]
     Unencrypted,
     #[error(
-        "cannot copy the table in {folder}: {source}; after `chronik table drop`, a new table is filled from the topic alone"
+        "cannot copy the table in {folder}: {source}; after `chronik table drop`, a new table is filled \
+         from the topic alone"
     )]
     Origin { folder: String, source: Box<Failure> },
     #[error("the catalog of remote segments is not loaded yet")]

@@ -8,7 +8,6 @@ use chronik_calls::{
     Refusal, SetTableOrigin, SetTopicRecall,
 };
 use chronik_config::stored::{self, TableOrigin};
-use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{
     AlterStoredState, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
 };
@@ -62,10 +61,6 @@ async fn create_restored_topic(
     call: CreateRestoredTopic,
 ) -> Result<(), Refusal> {
     let CreateRestoredTopic { topic, partitions, replication_factor, settings, table_origin } = call;
-    let may_create = |resource, name| caller.may(Operation::Create, resource, name);
-    if !may_create(ResourceType::Cluster, CLUSTER_NAME) && !may_create(ResourceType::Topic, &topic) {
-        return Err(ErrorCode::TopicAuthorizationFailed.into());
-    }
     // A topic with a table is no schedule, whose target CreateTopics would have to authorize.
     if chronik_config::TableMode::of(&settings).is_none() {
         return Err(Refusal::new(

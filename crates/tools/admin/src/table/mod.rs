@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_calls::{Call, DescribeTables, DropTable, VerifyTable};
-use chronik_config::{TableConfig, TableMode};
+use chronik_config::TableMode;
 use chronik_metadata::cluster::TABLES_TOPIC;
 use chronik_types::{ErrorCode, NodeId};
 

@@ -15,7 +15,6 @@ use crate::journal;
 use crate::world::CLIENTS;
 
 const TOPIC_RESOURCE: i8 = 2;
-const BROKER_RESOURCE: i8 = 4;
 const TIMEOUT_MS: i32 = 1000;
 
 impl Clients {
