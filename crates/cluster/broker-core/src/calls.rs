@@ -18,6 +18,9 @@ pub trait Caller: Any + Send + Sync {
 
     /// Returns the client's principal, such as `User:alice`.
     fn principal(&self) -> String;
+
+    /// Returns the address from which the client has connected.
+    fn address(&self) -> std::net::IpAddr;
 }
 
 impl dyn Caller {

@@ -8,6 +8,7 @@ use chronik_calls::{
     Refusal, SetTableOrigin, SetTopicRecall,
 };
 use chronik_config::stored::{self, TableOrigin};
+use chronik_config::{Grant, GrantKind, TableMode};
 use chronik_metadata::cluster::{
     AlterStoredState, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
 };
@@ -60,13 +61,21 @@ async fn create_restored_topic(
     caller: Arc<dyn Caller>,
     call: CreateRestoredTopic,
 ) -> Result<(), Refusal> {
-    let CreateRestoredTopic { topic, partitions, replication_factor, settings, table_origin } = call;
+    let CreateRestoredTopic { topic, partitions, replication_factor, mut settings, table_origin } = call;
     // A topic with a table is no schedule, whose target CreateTopics would have to authorize.
-    if chronik_config::TableMode::of(&settings).is_none() {
+    if TableMode::of(&settings).is_none() {
         return Err(Refusal::new(
             ErrorCode::InvalidRequest,
             format!("{topic} has no table: use CreateTopics"),
         ));
+    }
+    if let Some(key) = settings.keys().find(|key| Grant::is_key(key)) {
+        return Err(Refusal::new(ErrorCode::InvalidConfig, format!("Only the controller changes {key}.")));
+    }
+    if cluster.options.authorizer.is_some() {
+        let needs_read = caller.may(Operation::Read, ResourceType::Topic, &topic);
+        let owner = Grant { principal: &caller.principal(), address: caller.address(), needs_read };
+        settings.insert(GrantKind::Table.key().to_owned(), owner.to_string());
     }
     let configs = settings.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
     let command = AlterStoredState::CreateRestoredTopic {

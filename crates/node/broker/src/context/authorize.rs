@@ -52,6 +52,10 @@ impl Caller for RequestContext {
         RequestContext::may(self, operation, resource, name)
     }
 
+    fn address(&self) -> std::net::IpAddr {
+        self.address
+    }
+
     fn principal(&self) -> String {
         self.principal.to_string()
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_broker::Node;
-use chronik_calls::{AnsweredBy, CALLS, Layouts, Refusal, Right, Row};
+use chronik_calls::{AnsweredBy, CALLS, DescribeTopicState, Layouts, Refusal, Right, Row};
 use chronik_fakes::disk::MemoryDisk;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -112,8 +112,8 @@ fn each_call_needs_all_of_its_rights_and_no_other() {
             if lacking.operation != Operation::Describe {
                 grant(&address, Right { operation: Operation::Describe, ..*lacking });
             }
-            // Only a later right of a listing may be left to its handler.
-            if host == 1 || name.is_some() || row.is_change {
+            // Only a later right of a listing may be left to its handler. DescribeTopicState has the next test.
+            if host == 1 && row.name != DescribeTopicState::API || name.is_some() || row.is_change {
                 let (code, lines) = world.call(host, &request);
                 assert!(is_denial(code), "{} without {lacking:?}: {code}", row.name);
                 assert_eq!(lines, [format!("refused {}", row.name)]);
@@ -124,6 +124,17 @@ fn each_call_needs_all_of_its_rights_and_no_other() {
         assert!(!is_denial(code), "{}", row.name);
         assert_eq!(lines, permitted_lines(row));
     }
+}
+
+#[test]
+fn the_state_of_topics_is_authorized_topic_by_topic() {
+    let world = World::new(&[AUTHORIZER, ("allow.everyone.if.no.acl.found", "true")]);
+    let mut client = Client::with_tasks(&world.node, Listener::Broker, &world.env);
+    for (topic, operation) in [("shown", Operation::DescribeConfigs), ("hidden", Operation::Describe)] {
+        allow(&mut client, "127.0.0.1", (ResourceType::Topic.code(), topic), operation.code());
+    }
+    let call = DescribeTopicState { topics: vec!["shown".to_owned(), "hidden".to_owned()] };
+    assert_eq!(client.call(VERSION, &call).result, Ok([("shown".to_owned(), None)].into()));
 }
 
 #[test]
