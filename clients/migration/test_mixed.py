@@ -10,6 +10,7 @@ from harness import client, shares, workers
 from harness.brokers import NODES, REPLICATED
 from harness.client import unique
 from harness.proc import eventually, wait_until
+from harness.tools import chronik
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.with_kafka]
 TURNS_MAX = 6
@@ -49,6 +50,18 @@ def check_decisions(cluster):
     eventually(lambda: assert_agreement("features describe"))
 
 
+def check_calls(cluster):
+    """A command tells the kinds apart, and sends Kafka no call."""
+    node = next(node for node in cluster.nodes.values() if node.kind == "chronik")
+    status = chronik("tier", "status", "-b", node.bootstrap)
+    for id_, one in cluster.nodes.items():
+        note = "it is Kafka" if one.kind == "kafka" else "has no object store"
+        assert re.search(rf"(?m)^\s*{id_}\s.*{note}", status)
+        if one.kind == "kafka":
+            check = chronik("mirror", "check", "--source", node.bootstrap, "-b", one.bootstrap, expect=1)
+            assert "CheckMirror needs Chronik" in check
+
+
 def replace_leader(cluster, id_):
     """Restarts the leader so that a node of the other kind succeeds it."""
     old = cluster.nodes[id_]
@@ -77,6 +90,7 @@ def test_each_kind_leads(servers, kinds, must_lead):
         if cluster.nodes[id_].kind not in have_led:
             have_led.add(cluster.nodes[id_].kind)
             check_decisions(cluster)
+            check_calls(cluster)
         if have_led >= must_lead:
             return
         replace_leader(cluster, id_)
