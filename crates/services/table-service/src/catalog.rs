@@ -4,7 +4,7 @@
 //! Only the leader of a partition appends to it, fenced by its epoch. For a table of this catalog that append is the
 //! commit, so the store needs no conditional write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,10 +31,14 @@ const READ: Read = Read { bytes_max: 1 << 20, wait: Duration::from_secs(5), is_c
 /// How long an append may take until it is committed, and again until it is read back.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The version of an [`Entry`]'s format. It rises when older brokers must not ignore, or drop, a member.
+const FORMAT: u32 = 0;
+
 /// A table's record in `__tables`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Entry {
+    pub(crate) format: Format,
     /// 32 hexadecimal digits.
     pub id: String,
     pub topic: String,
@@ -52,6 +56,16 @@ pub struct Entry {
     pub(crate) is_dropping: bool,
     pub(crate) next_offsets: Vec<i64>,
     pub(crate) totals: Totals,
+}
+
+/// The version in an entry. That of a new entry is [`FORMAT`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Format(u32);
+
+impl Default for Format {
+    fn default() -> Format {
+        Format(FORMAT)
+    }
 }
 
 /// Where a table is in an outside catalog.
@@ -93,6 +107,8 @@ struct Followed {
     /// Whether it has been read to its end once.
     is_loaded: bool,
     entries: BTreeMap<TopicId, Arc<Entry>>,
+    /// The topics whose entries have a newer format. They are not in `entries`, and must not be written.
+    newer: BTreeSet<TopicId>,
 }
 
 impl Entry {
@@ -104,6 +120,15 @@ impl Entry {
     pub(crate) fn suffixed_name(&self) -> String {
         format!("{}__{:.8}", table_name(&self.topic), self.id)
     }
+}
+
+/// Whether a record's value has a newer format, of which only the version can be read.
+fn is_newer(value: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Head {
+        format: u32,
+    }
+    serde_json::from_slice::<Head>(value).is_ok_and(|head| head.format > FORMAT)
 }
 
 impl Catalog {
@@ -139,8 +164,9 @@ impl Catalog {
         let mut records = Vec::new();
         let read = fetched.for_each_record(|record| {
             let key = record.key.and_then(|key| Uuid::try_parse_ascii(key).ok());
-            match (key, record.value.map(serde_json::from_slice::<Entry>).transpose()) {
-                (Some(key), Ok(entry)) => records.push((TopicId(key), entry)),
+            let is_newer = record.value.is_some_and(is_newer);
+            match (key, record.value.filter(|_| !is_newer).map(serde_json::from_slice::<Entry>).transpose()) {
+                (Some(key), Ok(entry)) => records.push((TopicId(key), entry, is_newer)),
                 _ => tracing::warn!(offset = %record.offset, "{TABLES_TOPIC} has an unreadable record"),
             }
         });
@@ -150,7 +176,12 @@ impl Catalog {
         let mut state = self.state.lock();
         let followed = &mut state.partitions[fetched.index.0 as usize];
         let mut has_listed = false;
-        for (topic_id, entry) in records {
+        for (topic_id, entry, is_newer) in records {
+            if is_newer {
+                followed.newer.insert(topic_id);
+            } else {
+                followed.newer.remove(&topic_id);
+            }
             has_listed |= match entry {
                 Some(entry) => followed.entries.insert(topic_id, Arc::new(entry)).is_none(),
                 None => followed.entries.remove(&topic_id).is_some(),
@@ -274,6 +305,9 @@ impl Tables {
             entry.is_none_or(|entry| entry.topic_id() == topic_id),
             "an entry is stored under its topic's id"
         );
+        if self.catalog.state.lock().partitions.iter().any(|one| one.newer.contains(&topic_id)) {
+            return Err(Failure::NewerEntry);
+        }
         let timestamp = self.env().now();
         let key = topic_id.0.simple().to_string();
         let value = entry.map(|entry| serde_json::to_vec(entry).expect("it has no maps"));
@@ -285,5 +319,17 @@ impl Tables {
             .append(&mut batch.build_validated(), options, timestamp)
             .map_err(|refusal| refusal.code())?;
         self.await_log_end(leadership).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_newer_entry_is_recognized_whatever_its_members() {
+        let own = serde_json::to_vec(&Entry::default()).unwrap();
+        assert!(own.starts_with(br#"{"format":0,"#) && !is_newer(&own));
+        assert!(is_newer(br#"{"id":7,"format":1}"#));
     }
 }

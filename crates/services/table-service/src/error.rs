@@ -29,6 +29,8 @@ pub enum Failure {
     Denied(GrantError),
     #[error("the table has the unknown mode {0}")]
     UnknownMode(String),
+    #[error("its entry in {TABLES_TOPIC} has a newer format; run the newer Chronik that wrote it")]
+    NewerEntry,
     #[error("the topic still has its {} table; `chronik table drop` lets a new one begin", .0.name())]
     OtherMode(TableMode),
     #[error(

@@ -18,6 +18,8 @@ use crate::names::Namer;
 
 /// The property with the version of the last commit. See [`crate::names`].
 const VERSION: &str = "chronik.version";
+/// The property with the format version of all `chronik.*` properties, and the version that this release knows.
+const FORMAT: (&str, &str) = ("chronik.format-version", "0");
 /// The property with the fields that the columns hold.
 const SOURCES: &str = "chronik.columns";
 
@@ -121,6 +123,12 @@ impl Table {
                 metadata.format_version
             )));
         }
+        if let Some(format) = metadata.properties.get(FORMAT.0).filter(|format| *format != FORMAT.1) {
+            return Err(Error::Incompatible(format!(
+                "the table has {} {format}; run the newer Chronik that wrote it",
+                FORMAT.0
+            )));
+        }
         let schema = metadata.schemas.iter().find(|schema| schema["schema-id"] == metadata.current_schema_id);
         let sources = metadata.properties.get(SOURCES).and_then(|text| serde_json::from_str(text).ok());
         let columns = Columns::parse(
@@ -169,7 +177,10 @@ impl Table {
 
     /// Returns the update that makes a commit the next version.
     pub fn next_version(&self) -> Update {
-        Update::Properties(Properties::from([(VERSION.to_owned(), (self.version() + 1).to_string())]))
+        Update::Properties(Properties::from([
+            (VERSION.to_owned(), (self.version() + 1).to_string()),
+            (FORMAT.0.to_owned(), FORMAT.1.to_owned()),
+        ]))
     }
 
     pub fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {

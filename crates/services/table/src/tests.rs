@@ -408,6 +408,16 @@ fn maintenance_bounds_the_files_and_the_snapshots() {
 }
 
 #[test]
+fn a_table_of_a_newer_release_is_not_written() {
+    let newer = Properties::from([("chronik.format-version".to_owned(), "1".to_owned())]);
+    let metadata = Metadata::new("id".into(), "s3://b/t".into(), TableMode::Append, newer, Millis(0));
+    assert!(
+        Table::new(metadata, TableMode::Append)
+            .is_err_and(|error| error.to_string().contains("newer Chronik"))
+    );
+}
+
+#[test]
 fn late_records_are_merged_without_the_large_file_of_their_day() {
     let metadata =
         Metadata::new("id".into(), "s3://b/t".into(), TableMode::Append, Properties::new(), Millis(0));
