@@ -41,7 +41,10 @@ pub struct Translation {
 }
 
 impl Translation {
-    /// Translates a Java pattern. The error names the construct that is invalid or has no equivalent.
+    /// Translates a Java pattern.
+    ///
+    /// # Errors
+    /// Names the construct that is invalid or has no equivalent.
     pub fn of(java: &str) -> Result<Translation, String> {
         let mut parser = Parser { rest: &unquote(java), ignores_case: false, folds_unlike_java: false };
         let pattern = parser.alternatives(0)?;

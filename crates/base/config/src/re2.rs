@@ -51,11 +51,17 @@ pub struct Pattern {
 
 impl Pattern {
     /// Compiles a pattern in RE2's syntax, which must match a whole text.
+    ///
+    /// # Errors
+    /// `Invalid` if it is not in that syntax, `TooComplex` if it exceeds a limit.
     pub fn new(pattern: &str) -> Result<Pattern, PatternError> {
         Pattern::compile("", pattern, r"\z")
     }
 
     /// Compiles a pattern in RE2's syntax, which may match any part of a text.
+    ///
+    /// # Errors
+    /// `Invalid` if it is not in that syntax, `TooComplex` if it exceeds a limit.
     pub fn anywhere(pattern: &str) -> Result<Pattern, PatternError> {
         Pattern::compile("(?s:.*)", pattern, "")
     }
@@ -86,7 +92,8 @@ impl Pattern {
 
     /// Whether the text matches.
     ///
-    /// Errors: the texts so far have needed too many states.
+    /// # Errors
+    /// The texts so far have needed too many states.
     pub fn is_match(&mut self, text: &str) -> Result<bool, PatternError> {
         let found = self
             .dfa

@@ -27,6 +27,8 @@ impl FileSystem {
         None
     }
 
+    /// # Errors
+    /// None on this system.
     pub fn sync(&self) -> io::Result<()> {
         match *self {}
     }
@@ -36,10 +38,14 @@ pub fn unfit_file_system(_path: &Path) -> Option<UnfitFileSystem> {
     None
 }
 
+/// # Errors
+/// That of `open`.
 pub fn without_atime<T>(open: impl Fn(OFlags) -> io::Result<T>) -> io::Result<T> {
     open(OFlags::empty())
 }
 
+/// # Errors
+/// The directory cannot be read, or `visit` fails.
 pub fn for_each_entry(
     dir: BorrowedFd<'_>,
     mut visit: impl FnMut(&CStr, FileType) -> io::Result<()>,
@@ -51,6 +57,8 @@ pub fn for_each_entry(
     Ok(())
 }
 
+/// # Errors
+/// A write fails, as on a full disk.
 pub fn allocate(file: &File, len: u64) -> io::Result<()> {
     let zeros = vec![0; CHUNK_BYTES];
     (0..len)
@@ -58,6 +66,8 @@ pub fn allocate(file: &File, len: u64) -> io::Result<()> {
         .try_for_each(|at| file.write_all_at(&zeros[..(len - at).min(CHUNK_BYTES as u64) as usize], at))
 }
 
+/// # Errors
+/// The rename fails.
 pub fn exchange(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)
 }
@@ -72,6 +82,8 @@ pub fn evict(_file: BorrowedFd<'_>, _at: u64) -> bool {
 
 pub fn advise_unneeded(_file: BorrowedFd<'_>, _at: u64, _len: u64) {}
 
+/// # Errors
+/// The read or the write fails; `WouldBlock` if the socket is full.
 pub fn send_file(socket: BorrowedFd<'_>, file: BorrowedFd<'_>, at: u64, len: usize) -> io::Result<usize> {
     let mut chunk = vec![0; len.min(CHUNK_BYTES)];
     let read = rustix::io::pread(file, &mut chunk[..], at)?;
@@ -87,6 +99,8 @@ pub fn set_receive_low_water(_socket: BorrowedFd<'_>, _bytes: c_int) -> bool {
     false
 }
 
+/// # Errors
+/// None on this system.
 pub fn set_unacknowledged_timeout(_socket: BorrowedFd<'_>, _timeout: Duration) -> io::Result<()> {
     Ok(())
 }
@@ -100,6 +114,8 @@ pub fn process_usage(_pid: Option<Pid>) -> ProcessUsage {
     ProcessUsage::default()
 }
 
+/// # Errors
+/// Always `Unsupported`.
 pub fn limit_descriptors(_pid: Pid, _limit: Option<u64>) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }

@@ -38,6 +38,9 @@ impl<R> PendingReply<R> {
     }
 
     /// Takes the reply, given the `outcome` of the completed wait. May be called only once.
+    ///
+    /// # Errors
+    /// `outcome`, unless it is `NONE`.
     pub fn take(&self, outcome: ErrorCode) -> Result<R, ErrorCode> {
         match outcome {
             ErrorCode::None => Ok(self
@@ -54,7 +57,10 @@ impl<R> PendingReply<R> {
         self.wait.poll(cx).map(|outcome| self.take(outcome))
     }
 
-    /// Waits for the reply, or for the error code with which it was refused.
+    /// Waits for the reply.
+    ///
+    /// # Errors
+    /// The code with which the request was refused.
     pub async fn get(self: Arc<Self>) -> Result<R, ErrorCode> {
         poll_fn(|cx| self.poll(cx)).await
     }

@@ -252,6 +252,9 @@ impl Cluster {
 
     /// Like [`Cluster::ask`], but also waits until this node has loaded the change, so that the client can use it at
     /// once.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
     pub async fn ask_and_load<A: Ask>(&self, command: A) -> Result<A::Answer, ErrorCode> {
         let answer = self.ask(command).await?;
         self.images.reached(self.image().end).await;
@@ -260,6 +263,9 @@ impl Cluster {
 
     /// Like [`Cluster::ask_and_load`], but also waits briefly for all live brokers to learn that the change is
     /// committed, so that the client can normally use it through any of them. A timeout of that wait is not an error.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`].
     pub async fn ask_and_await_brokers<A: Ask>(&self, command: A) -> Result<A::Answer, ErrorCode> {
         let answer = self.ask_and_load(command).await?;
         self.quorum.wait_for_brokers(self.image().end, AWAIT_BROKERS_MAX).await;

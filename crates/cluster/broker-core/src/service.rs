@@ -46,6 +46,9 @@ pub trait Service: Send + Sync {
 /// Checks records against their schemas, for a service that appends them with the broker's own rights.
 pub trait SchemaValidator: Send + Sync {
     /// Passes a batch for a topic that does not ask for validation. `user` names the service.
+    ///
+    /// # Errors
+    /// The topic asks for validation, and the batch does not pass it.
     fn validate_own(
         self: Arc<Self>,
         user: &'static str,

@@ -30,6 +30,9 @@ pub enum Error {
 
 impl Error {
     /// Turns the error code and the message of a response into a result.
+    ///
+    /// # Errors
+    /// `Refused`, for any code but `NONE`.
     pub fn check(code: ErrorCode, message: Option<&Name>) -> Result<(), Error> {
         if code.is_none() { Ok(()) } else { Err(Error::Refused { code, message: message.cloned() }) }
     }

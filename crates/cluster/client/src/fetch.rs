@@ -198,6 +198,9 @@ impl Fetched {
     }
 
     /// Fails if damage keeps the reader from advancing.
+    ///
+    /// # Errors
+    /// `Refused` with `CORRUPT_MESSAGE`.
     pub fn unless_stuck(self) -> Result<Fetched, Error> {
         match &self.damage {
             Some(damage) if self.next == self.from => {

@@ -72,6 +72,9 @@ impl Lookup {
     }
 
     /// Like [`Lookup::ask`], for one partition.
+    ///
+    /// # Errors
+    /// The broker does not respond, or answers with an error for the partition.
     pub fn ask_one(
         self,
         channel: &Arc<Channel>,

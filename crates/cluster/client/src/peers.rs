@@ -271,6 +271,9 @@ impl Channel {
     }
 
     /// Like [`Channel::ask`], for a request that fits all versions up to `version_max`. Its error names the peer.
+    ///
+    /// # Errors
+    /// No response arrived, or it cannot be decoded. Error codes inside a response are left to the caller.
     pub fn request<R: RequestMessage + Send + 'static>(
         self: &Arc<Self>,
         version_max: i16,

@@ -50,12 +50,18 @@ pub struct Leader {
 /// A client's knowledge of a cluster.
 pub trait Route: Send + Sync + 'static {
     /// Returns a partition's leader, as far as it is known now.
+    ///
+    /// # Errors
+    /// `Missing` for an unknown partition, `NoLeader`, or the reason why the route cannot be used.
     fn leader(&self, partition: &PartitionRef) -> Result<Leader, Error>;
 
     /// Completes with the next change. Call it before [`Route::leader`], or a change may be missed.
     fn changed(&self) -> Arc<Wait>;
 
     /// Looks up topics again after a request about them has failed. A route that is told of every change does nothing.
+    ///
+    /// # Errors
+    /// The metadata cannot be fetched.
     fn refresh(&self, _topics: Vec<TopicRef>) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(std::future::ready(Ok(())))
     }

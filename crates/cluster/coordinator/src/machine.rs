@@ -45,7 +45,8 @@ pub trait State: Default + Send + 'static {
 
     /// Reads a record; `None` for an unknown kind.
     ///
-    /// Errors: a value of a version that is not known, or damage.
+    /// # Errors
+    /// A value of a version that is not known, or damage.
     fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self::Change>, DecodeError>;
 }
 
@@ -120,7 +121,8 @@ impl<S: State> Machine<S> {
 
     /// Applies a record of the log; `transaction` is the producer of a transactional batch.
     ///
-    /// Errors: as [`State::decode`]; the record changed nothing.
+    /// # Errors
+    /// As [`State::decode`]; the record changed nothing.
     pub fn replay(
         &mut self,
         transaction: Option<Producer>,

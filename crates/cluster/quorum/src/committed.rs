@@ -108,7 +108,8 @@ impl Quorum {
     /// stop before `end`, but reads at least one batch if any is committed in that range. Damage that a snapshot covers
     /// is skipped, with the records up to that snapshot.
     ///
-    /// Errors: the log cannot be read.
+    /// # Errors
+    /// The log cannot be read.
     pub fn committed_from(&self, from: Offset, end: Offset) -> Result<(Vec<Committed>, Offset), LogError> {
         let state = self.state.lock();
         let from = from.max(state.log.start_offset());

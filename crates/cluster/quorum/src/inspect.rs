@@ -42,7 +42,8 @@ impl Quorum {
 
     /// Returns the metadata log's batches from the one containing `from`, or from raft's log start if that is later.
     ///
-    /// Errors: the log cannot be read.
+    /// # Errors
+    /// The log cannot be read.
     pub fn batches(&self, from: Offset) -> Result<Vec<MetadataBatch>, LogError> {
         let state = self.state.lock();
         let mut at = from.max(state.raft.inspect().log_start);

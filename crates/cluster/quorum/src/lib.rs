@@ -154,7 +154,8 @@ pub struct Leadership {
 impl Quorum {
     /// Starts the quorum from the state on disk.
     ///
-    /// Errors: the metadata log, its snapshot or `quorum-state` cannot be read or are damaged.
+    /// # Errors
+    /// The metadata log, its snapshot or `quorum-state` cannot be read or are damaged.
     pub fn start(
         env: Arc<dyn Env>,
         tasks: Arc<Tasks>,

@@ -85,7 +85,8 @@ impl Quorum {
 
     /// Raises `kraft.version` (UpdateFeatures, KIP-853).
     ///
-    /// Errors: raft's error code and message.
+    /// # Errors
+    /// Raft's error code and message.
     pub async fn upgrade_kraft_version(
         self: &Arc<Self>,
         version: i16,

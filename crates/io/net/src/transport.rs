@@ -38,6 +38,9 @@ pub trait Transport {
 
     /// Writes as much as the socket accepts, and returns the number of bytes written. If data remains, the task is
     /// woken when the socket is writable again.
+    ///
+    /// # Errors
+    /// The connection has failed, and must be closed.
     fn write(&mut self, outgoing: &mut Outbox, cx: &mut Context<'_>) -> io::Result<usize>;
 
     /// Returns the underlying socket.

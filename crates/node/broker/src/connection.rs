@@ -220,7 +220,8 @@ impl Connection {
 
     /// Queues the request in `frame` (without its size prefix), and starts it if the earlier requests allow that.
     ///
-    /// Errors: the connection must be closed; responses to earlier requests are lost.
+    /// # Errors
+    /// The connection must be closed; responses to earlier requests are lost.
     pub fn start(&mut self, frame: Bytes, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         let bytes = frame.len();
         let is_expensive = cost::is_expensive(&frame);

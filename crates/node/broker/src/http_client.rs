@@ -67,6 +67,9 @@ impl Schemas {
     }
 
     /// Parses the version that `find` picks. This may take milliseconds.
+    ///
+    /// # Errors
+    /// The user may not read that version, or it cannot be parsed.
     pub fn pick(
         &self,
         find: impl FnOnce(&State) -> Option<&Arc<Version>>,
@@ -194,6 +197,9 @@ impl HttpClient {
     }
 
     /// Answers a request of the registry's API.
+    ///
+    /// # Errors
+    /// This node has no registry, or the registry refuses or fails the request.
     pub async fn ask_registry(&self, request: Arc<Request>) -> Result<RegistryAnswer, Error> {
         let answer = self.registry()?.ask(Arc::new(self.context.clone()), request).await;
         self.throttle().await;
@@ -201,6 +207,9 @@ impl HttpClient {
     }
 
     /// Returns the registry's schemas: with `is_current`, all that were registered before this call.
+    ///
+    /// # Errors
+    /// This node has no registry, or cannot read the registry's topic in time.
     pub async fn schemas(&self, is_current: bool) -> Result<Schemas, Error> {
         let registry = Arc::clone(self.registry()?);
         let snapshot = if is_current { registry.catch_up().await? } else { registry.loaded().await? };

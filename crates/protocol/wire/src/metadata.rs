@@ -87,7 +87,8 @@ impl EncodedTopics {
 
     /// Encodes `response` with these topics in place of its own.
     ///
-    /// Errors: a string is too long, or the response is too large for a frame.
+    /// # Errors
+    /// A string is too long, or the response is too large for a frame.
     pub fn respond(
         self,
         header: &RequestHeader,

@@ -184,6 +184,9 @@ impl Registry {
     }
 
     /// Waits until the topic has been read once.
+    ///
+    /// # Errors
+    /// The wait times out.
     pub async fn loaded(&self) -> Result<Arc<Snapshot>, Error> {
         self.until(|_| true).await
     }
@@ -194,6 +197,9 @@ impl Registry {
     }
 
     /// Returns a snapshot with every write that was acknowledged before this call, by any node.
+    ///
+    /// # Errors
+    /// The topic's end offset is unknown at the moment, or is not reached in time.
     pub async fn catch_up(&self) -> Result<Arc<Snapshot>, Error> {
         let name = &self.config.topic;
         let unknown = |code: ErrorCode| {

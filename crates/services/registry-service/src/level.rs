@@ -14,6 +14,9 @@ use super::{PARTITION, Registry, TIMEOUT};
 
 impl Registry {
     /// Asks the other registry's leader with `get`, which takes a URL. Returns whether there is such a leader.
+    ///
+    /// # Errors
+    /// That leader is not among the configured ones or reports no level, or the topic cannot be read or written.
     pub async fn keep_foreign_level<F>(&self, get: impl FnOnce(String) -> F) -> Result<bool, Error>
     where
         F: Future<Output = Result<Response, Error>>,

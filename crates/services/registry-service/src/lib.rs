@@ -56,7 +56,10 @@ pub trait Requester: Access + Compute + Send + Sync {
     fn charge(&self, busy: Duration);
 
     /// Charges records that are about to be written to the client's produce quota, and holds back its response for at
-    /// most `wait_max`. Fails with the client's debt if that is longer already.
+    /// most `wait_max`.
+    ///
+    /// # Errors
+    /// The client's current throttle time, if that already exceeds `wait_max`.
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
 }
 
@@ -144,6 +147,9 @@ impl Registry {
     }
 
     /// Answers a request of the REST API.
+    ///
+    /// # Errors
+    /// The API's error response: the request is invalid or forbidden, or the topic cannot be read or written in time.
     pub fn ask(
         &self,
         requester: Arc<dyn Requester>,
@@ -230,6 +236,9 @@ impl Registry {
     }
 
     /// Returns the parsed schema of a version. It may take milliseconds.
+    ///
+    /// # Errors
+    /// The schema is invalid, or one of its references cannot be resolved.
     pub fn parse(&self, state: &State, version: &Version) -> Result<Arc<Schema>, Error> {
         if let Some(schema) = self.parsed.lock().get(version) {
             return Ok(schema);

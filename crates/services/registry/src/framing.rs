@@ -152,6 +152,9 @@ impl<'a> Framed<'a> {
     }
 
     /// Decodes the payload.
+    ///
+    /// # Errors
+    /// The payload does not match the schema.
     pub fn decode(&self, schema: &Schema, notation: Notation) -> Result<Reading, InvalidPayload> {
         self.read_with(schema, |schema, message, payload| {
             let data = schema.decode_as(message, payload, notation)?;
@@ -167,6 +170,9 @@ impl<'a> Framed<'a> {
     ///
     /// KafkaJS's serializer writes no indexes, so a Protobuf payload that fails is tried again as the first
     /// message without them.
+    ///
+    /// # Errors
+    /// The message indexes are malformed, or `read` fails. After a second attempt, the error is that of the first.
     pub fn read_with<T>(
         &self,
         schema: &Schema,

@@ -23,6 +23,9 @@ struct Resolved<'a> {
 
 impl State {
     /// Parses a stored version.
+    ///
+    /// # Errors
+    /// The schema is invalid, or one of its references cannot be resolved.
     pub fn parse(&self, version: &Version) -> Result<Schema, Error> {
         self.parse_content(version.context(), &version.content, Checks::Stored)
     }

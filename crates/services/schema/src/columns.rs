@@ -92,9 +92,17 @@ impl TooLarge {
 /// Takes the parts of a value. Each belongs to the struct, or to the item of a list or a map, that began last.
 pub trait Sink {
     /// Begins a struct, a list or a map.
+    ///
+    /// # Errors
+    /// The sink takes no more of this payload.
     fn open(&mut self, node: NodeId) -> Result<(), TooLarge>;
     /// Begins the next item of a list or a map.
+    ///
+    /// # Errors
+    /// The sink takes no more of this payload.
     fn item(&mut self, node: NodeId) -> Result<(), TooLarge>;
+    /// # Errors
+    /// The sink takes no more of this payload.
     fn value(&mut self, node: NodeId, value: Value<'_>) -> Result<(), TooLarge>;
 }
 

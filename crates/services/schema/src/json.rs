@@ -50,10 +50,15 @@ pub struct Leniency {
 
 impl Json {
     /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts.
+    ///
+    /// # Errors
+    /// The text is not exactly one JSON value, or is nested too deeply.
     pub fn parse(text: &str) -> Result<Json, SyntaxError> {
         Json::parse_with(text, Leniency::default())
     }
 
+    /// # Errors
+    /// As [`Json::parse`], except for what `leniency` allows.
     pub fn parse_with(text: &str, leniency: Leniency) -> Result<Json, SyntaxError> {
         let mut parser = Parser { text, leniency, ..Parser::default() };
         let value = parser.value(0)?;
@@ -65,6 +70,9 @@ impl Json {
     }
 
     /// Parses the value at the start of `text`, and returns it with what follows it.
+    ///
+    /// # Errors
+    /// The text does not start with a JSON value, or that is nested too deeply.
     pub fn parse_first(text: &str) -> Result<(Json, &str), SyntaxError> {
         let mut parser = Parser { text, ..Parser::default() };
         Ok((parser.value(0)?, parser.rest()))

@@ -187,6 +187,9 @@ macro_rules! both {
 impl Schema {
     /// Parses a schema. `dependencies` has every schema that it refers to, directly or not, each once and
     /// after those that it depends on itself. Protobuf may be text, or a descriptor in base64.
+    ///
+    /// # Errors
+    /// The text or a dependency is invalid in this format, or fails `checks`.
     pub fn parse(
         format: Format,
         text: &str,
@@ -214,11 +217,17 @@ impl Schema {
     }
 
     /// Returns the text that the registry stores with `normalize=true`.
+    ///
+    /// # Errors
+    /// An Avro or Protobuf schema has no valid normalized form.
     pub fn normalized(&self) -> Result<String, InvalidSchema> {
         each!(self, schema => schema.normalized())
     }
 
     /// Returns another form of the text, or `None` if this format has no such form.
+    ///
+    /// # Errors
+    /// The resolved form of an Avro schema cannot be printed.
     pub fn render(&self, rendering: Rendering) -> Result<Option<String>, InvalidSchema> {
         each!(self, schema => schema.render(rendering))
     }
@@ -254,7 +263,10 @@ impl Schema {
         each!(self, schema => schema.tags())
     }
 
-    /// Returns the text with tags added and removed. Fails if an entity does not exist.
+    /// Returns the text with tags added and removed.
+    ///
+    /// # Errors
+    /// A tagged entity does not exist.
     pub fn with_tags(&self, add: &[Tagged], remove: &[Tagged]) -> Result<String, InvalidSchema> {
         each!(self, schema => schema.with_tags(add, remove))
     }
@@ -271,12 +283,18 @@ impl Schema {
     /// Checks that `payload` is exactly one value of this schema, without building the value.
     ///
     /// `message` is the position of a Protobuf message in its file. Other formats ignore it.
+    ///
+    /// # Errors
+    /// The payload does not match the schema.
     pub fn validate(&self, message: &[u32], payload: &[u8]) -> Result<(), InvalidPayload> {
         each!(self, schema => schema.validate(message, payload))
     }
 
     /// Like [`Schema::validate`], for one of several payloads that share a limit on the work. Only JSON Schema needs
     /// one: the work of the others follows from the payload's size.
+    ///
+    /// # Errors
+    /// The payload does not match the schema, or `allowance` is used up.
     pub fn validate_within(
         &self,
         message: &[u32],
@@ -290,11 +308,17 @@ impl Schema {
     }
 
     /// Decodes a payload into its format's JSON encoding.
+    ///
+    /// # Errors
+    /// The payload does not match the schema.
     pub fn decode(&self, message: &[u32], payload: &[u8]) -> Result<Json, InvalidPayload> {
         each!(self, schema => schema.decode(message, payload))
     }
 
     /// Like [`Schema::decode`], in either notation.
+    ///
+    /// # Errors
+    /// The payload does not match the schema.
     pub fn decode_as(
         &self,
         message: &[u32],
@@ -308,6 +332,9 @@ impl Schema {
     }
 
     /// Decodes the Avro value at the start of `bytes` as [`Schema::decode`] does, and advances past it.
+    ///
+    /// # Errors
+    /// The bytes do not match the schema, or it is not an Avro schema.
     pub fn decode_next(&self, bytes: &mut &[u8]) -> Result<Json, InvalidPayload> {
         let Parsed::Avro(schema) = &self.0 else {
             let problem = format!("a value of a {} schema does not show where it ends", self.format());
@@ -317,6 +344,9 @@ impl Schema {
     }
 
     /// Returns the number for [`Schema::plan`] of the message that a Protobuf payload is; 0 for other formats.
+    ///
+    /// # Errors
+    /// The Protobuf schema has no such message.
     pub fn message_of(&self, message: &[u32], payload: &[u8]) -> Result<usize, InvalidPayload> {
         match &self.0 {
             Parsed::Protobuf(schema) => schema.message_of(message, payload),
@@ -325,6 +355,9 @@ impl Schema {
     }
 
     /// Compiles the plan for payloads of which [`Schema::message_of`] has returned `message`.
+    ///
+    /// # Errors
+    /// The schema has too many fields for columns.
     pub fn plan(&self, message: usize) -> Result<Plan, TooWide> {
         match &self.0 {
             Parsed::Avro(schema) => {
@@ -339,6 +372,9 @@ impl Schema {
     }
 
     /// Reads a payload by one of this schema's plans. After an error, the sink has a part of it.
+    ///
+    /// # Errors
+    /// The payload does not match the schema, or is too large for the sink.
     pub fn read_columns(
         &self,
         plan: &Plan,
@@ -368,11 +404,17 @@ impl Schema {
     }
 
     /// Appends the payload for a value in either [`Notation`] to `out`.
+    ///
+    /// # Errors
+    /// The value does not match the schema.
     pub fn encode(&self, message: &[u32], value: &Json, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         self.encode_with(message, value, UnknownMembers::Refuse, out)
     }
 
     /// Like [`Schema::encode`]. `unknown` applies to Avro.
+    ///
+    /// # Errors
+    /// The value does not match the schema.
     pub fn encode_with(
         &self,
         message: &[u32],

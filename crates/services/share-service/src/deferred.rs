@@ -25,7 +25,8 @@ impl Shares {
 
     /// Returns a share partition that is in memory, with a state that is still the stored one.
     ///
-    /// Errors: the partition is unknown or led by another broker, or no member has fetched from this leader.
+    /// # Errors
+    /// The partition is unknown or led by another broker, or no member has fetched from this leader.
     pub async fn loaded(&self, group: &str, topic: &str, partition: i32) -> Result<Arc<Queue>, Refusal> {
         let image = self.cluster().image();
         let topic = image.state.topic_named(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
@@ -63,7 +64,8 @@ impl Queue {
 
     /// Delivers or cancels these records, or all that are paused before a retry. Returns how many it has changed.
     ///
-    /// Errors: the share partition has closed, or a cancellation is not durable and may or may not take effect.
+    /// # Errors
+    /// The share partition has closed, or a cancellation is not durable and may or may not take effect.
     pub async fn act(&self, action: Action, offsets: Option<Vec<i64>>) -> Result<u64, Refusal> {
         let offsets: Option<Vec<Offset>> = offsets.map(|offsets| offsets.into_iter().map(Offset).collect());
         let cluster = &self.coordinators.cluster;

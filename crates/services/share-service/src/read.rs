@@ -55,7 +55,8 @@ impl Drop for Reading<'_> {
 impl Queue {
     /// Acquires records for a session. If there is nothing more for it, the session is put in line.
     ///
-    /// Errors: this broker does not lead the partition, or cannot read it.
+    /// # Errors
+    /// This broker does not lead the partition, or cannot read it.
     pub async fn fetch(
         self: &Arc<Self>,
         owner: &Owner,

@@ -96,7 +96,8 @@ impl Registry {
 impl Sessions {
     /// Opens a session in place of the member's present one.
     ///
-    /// Errors: `SHARE_SESSION_LIMIT_REACHED`.
+    /// # Errors
+    /// `SHARE_SESSION_LIMIT_REACHED`.
     pub fn open(
         &self,
         group: Name,
@@ -145,7 +146,8 @@ impl Sessions {
 
     /// Returns the member's session for a request with `epoch`, and raises its epoch.
     ///
-    /// Errors: `SHARE_SESSION_NOT_FOUND`, `INVALID_SHARE_SESSION_EPOCH`.
+    /// # Errors
+    /// `SHARE_SESSION_NOT_FOUND`, `INVALID_SHARE_SESSION_EPOCH`.
     pub fn resume(&self, key: &(Name, Name), epoch: i32) -> Result<Arc<Session>, ErrorCode> {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -165,7 +167,8 @@ impl Sessions {
     /// Adds partitions to a session, then removes the `forgotten` ones. The member keeps the records that it holds.
     /// Returns the partitions that are new.
     ///
-    /// Errors: `SHARE_SESSION_LIMIT_REACHED`; the session is closed.
+    /// # Errors
+    /// `SHARE_SESSION_LIMIT_REACHED`; the session is closed.
     pub fn update(
         &self,
         session: &Session,
@@ -268,7 +271,8 @@ impl Session {
     /// Returns the share partition of one of the session's partitions, and subscribes to it at the first visit. `None`
     /// if the session no longer has the partition.
     ///
-    /// Errors: why the share partition has closed, once; why it cannot be opened.
+    /// # Errors
+    /// Why the share partition has closed, once; why it cannot be opened.
     pub fn queue(&self, shares: &Arc<Shares>, id: PartitionId) -> Result<Option<Arc<Queue>>, Refusal> {
         let mut state = self.state.lock();
         let Some(entry) = state.partitions.get_mut(&id) else {

@@ -55,7 +55,8 @@ pub struct Pending {
 impl Pending {
     /// Waits until the acknowledgements are durable.
     ///
-    /// Errors: `COORDINATOR_NOT_AVAILABLE`, `NOT_LEADER_OR_FOLLOWER`; they may or may not take effect.
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE`, `NOT_LEADER_OR_FOLLOWER`; they may or may not take effect.
     pub async fn durable(self) -> Result<(), ErrorCode> {
         let outcome = poll_fn(|cx| {
             if self.has_begun_write {
@@ -90,7 +91,8 @@ impl Pending {
 impl Queue {
     /// Applies a member's acknowledgements while the request is being started. Renewals need no write.
     ///
-    /// Errors: those of [`chronik_replica::share::SharePartition::acknowledge`].
+    /// # Errors
+    /// Those of [`chronik_replica::share::SharePartition::acknowledge`].
     pub fn acknowledge(
         self: Arc<Self>,
         writes: &Writes,

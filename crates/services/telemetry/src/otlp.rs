@@ -75,6 +75,9 @@ pub enum Number {
 
 impl<'a> Payload<'a> {
     /// Reads the metrics whose names are `wanted`.
+    ///
+    /// # Errors
+    /// The bytes are not valid OTLP metrics.
     pub fn decode(bytes: &'a [u8], wanted: impl Fn(&str) -> bool) -> Result<Payload<'a>, Malformed> {
         let mut payload = Payload::default();
         read_repeated(bytes, 1, |resource_metrics| {

@@ -39,7 +39,8 @@ struct LocalStart {
 
 /// Checks that a topic's tiering can be switched off. Any topic that is not tiered passes.
 ///
-/// Errors: `POLICY_VIOLATION` if a replica lacks records, or cannot tell whether it does.
+/// # Errors
+/// `POLICY_VIOLATION` if a replica lacks records, or cannot tell whether it does.
 pub fn check<'a>(replicas: &'a Replicas, name: &'a Name) -> BoxFuture<'a, Result<(), CommandError>> {
     Box::pin(survey(replicas, name))
 }

@@ -165,7 +165,8 @@ impl LogBounds {
     /// Records a log's bounds and syncs them, so that a truncation is not mistaken for data loss and deleted records do
     /// not reappear.
     ///
-    /// Errors: `Io`, `DiskFull`.
+    /// # Errors
+    /// `Io`, `DiskFull`.
     pub fn keep(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) -> Result<(), LogError> {
         self.slots.lock().write(self, (topic, partition), bounds).context("write", &self.path)?;
         self.sync()
@@ -174,11 +175,17 @@ impl LogBounds {
     /// Like [`LogBounds::keep`], for a log that is about to be truncated and cannot wait for disk space. Does nothing
     /// if the log has no recorded bounds. On a full disk all bounds are discarded: a loss may then go undetected, but
     /// there are no false alarms.
+    ///
+    /// # Errors
+    /// The file of bounds cannot be written or synced. A full disk is not an error.
     pub fn lower(&self, topic: TopicId, partition: PartitionIndex, bounds: Bounds) -> Result<(), LogError> {
         self.lower_all([(topic, partition, bounds)])
     }
 
     /// Like [`LogBounds::lower`], for many logs with one sync.
+    ///
+    /// # Errors
+    /// The file of bounds cannot be written or synced. A full disk is not an error.
     pub fn lower_all(
         &self,
         logs: impl IntoIterator<Item = (TopicId, PartitionIndex, Bounds)>,
@@ -200,6 +207,9 @@ impl LogBounds {
     }
 
     /// Discards all bounds and deletes the file, for when another program may change the logs undetected.
+    ///
+    /// # Errors
+    /// The file cannot be removed, or its directory cannot be synced.
     pub fn forget_all(&self) -> Result<(), LogError> {
         {
             let mut slots = self.slots.lock();
@@ -212,6 +222,9 @@ impl LogBounds {
     }
 
     /// Makes all recorded bounds durable. Does no I/O if they are.
+    ///
+    /// # Errors
+    /// The file cannot be synced.
     pub fn sync(&self) -> Result<(), LogError> {
         let (file, writes) = {
             let mut slots = self.slots.lock();
@@ -237,7 +250,8 @@ impl LogBounds {
 
     /// Records that the broker serves in this epoch from now on.
     ///
-    /// Errors: `Io`, `DiskFull`.
+    /// # Errors
+    /// `Io`, `DiskFull`.
     pub fn begin(&self, epoch: BrokerEpoch) -> Result<(), LogError> {
         let is_lossless = self.is_lossless.lock();
         let phase = if *is_lossless { Phase::OpenAndDurable } else { Phase::Open };
@@ -247,7 +261,8 @@ impl LogBounds {
     /// Records that a log is about to acknowledge records before they are on disk (`flush.messages` above 1). For the
     /// rest of this run, a crash counts as a possible loss. The first call blocks on a sync.
     ///
-    /// Errors: `Io`; the log must then not acknowledge unsynced records.
+    /// # Errors
+    /// `Io`; the log must then not acknowledge unsynced records.
     pub fn allow_unsynced_acks(&self) -> Result<(), LogError> {
         let mut is_lossless = self.is_lossless.lock();
         if *is_lossless {
@@ -300,6 +315,9 @@ impl LogBounds {
 
     /// Records a clean shutdown in `epoch`. Called after all logs are closed and before the clean shutdown marker is
     /// written.
+    ///
+    /// # Errors
+    /// The file cannot be written or synced.
     pub fn close(&self, epoch: BrokerEpoch) -> Result<(), LogError> {
         self.keep_dir_state(DirState { phase: Phase::Closed, broker_epoch: epoch })
     }

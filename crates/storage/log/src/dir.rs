@@ -112,7 +112,8 @@ pub struct FoundLog {
 impl LogDir {
     /// Creates the directory if necessary and locks it (`.lock`).
     ///
-    /// Errors: `Io` with `WouldBlock` when another process holds the lock.
+    /// # Errors
+    /// `Io` with `WouldBlock` when another process holds the lock.
     pub fn open(files: &Arc<Files>, path: &Path) -> Result<LogDir, LogError> {
         let disk = files.disk();
         // A directory's name is durable when the directory above it has been synced.
@@ -159,8 +160,9 @@ impl LogDir {
     /// Replays the journal that a crash left behind into the logs, which must all be closed. Returns `None` if there is
     /// no journal.
     ///
-    /// Errors: `Io`, `DiskFull`; `Corrupt` if the journal has an unknown format. On error the entries that were not
-    /// written are kept, and nothing is lost.
+    /// # Errors
+    /// `Io`, `DiskFull`; `Corrupt` if the journal has an unknown format. On error the entries that were not written
+    /// are kept, and nothing is lost.
     pub fn replay_journal(&self) -> Result<Option<Replayed>, LogError> {
         let replayed = journal::replay(&**self.files.disk(), &self.path, &self.bounds, None)?;
         self.deferred.load()?;
@@ -172,7 +174,8 @@ impl LogDir {
 
     /// Must be called before a log is opened.
     ///
-    /// Errors: the journal has entries for this log that [`LogDir::scan`] could not write: `DiskFull`, or an
+    /// # Errors
+    /// The journal has entries for this log that [`LogDir::scan`] could not write: `DiskFull`, or an
     /// [obstruction](LogError::is_obstruction).
     pub fn check_replayed(&self, topic_partition: &TopicPartition) -> Result<(), LogError> {
         if self.deferred.is_empty() {
@@ -182,6 +185,9 @@ impl LogDir {
     }
 
     /// Writes the journal entries that [`LogDir::scan`] could not, if there is room for them now. Blocks.
+    ///
+    /// # Errors
+    /// The entries cannot be read, or written to their logs.
     pub fn retry_replay(&self) -> Result<(), LogError> {
         self.deferred.retry()
     }
@@ -218,6 +224,9 @@ impl LogDir {
 
     /// Replays or resumes the journal, and scans the directory. The clean shutdown marker is read and removed, so that
     /// a later crash is detected as one.
+    ///
+    /// # Errors
+    /// The journal cannot be replayed, or the directory or one of its files cannot be read or synced.
     pub fn scan(&self) -> Result<Found, LogError> {
         let summaries = self.summaries.load();
         let (replayed, mut resumed) = self.resume_journal(&summaries)?;
@@ -352,7 +361,8 @@ impl LogDir {
 
     /// `meta.properties`, if there is one.
     ///
-    /// Errors: `Corrupt` if it cannot be parsed.
+    /// # Errors
+    /// `Corrupt` if it cannot be parsed.
     pub fn meta(&self) -> Result<Option<MetaProperties>, LogError> {
         let path = self.path.join(properties::NAME);
         let parse =
@@ -361,17 +371,26 @@ impl LogDir {
     }
 
     /// Writes `meta.properties`.
+    ///
+    /// # Errors
+    /// The file cannot be written or synced.
     pub fn write_meta(&self, meta: &MetaProperties) -> Result<(), LogError> {
         self.replace(properties::NAME, &meta.format())
     }
 
     /// Replaces one of the checkpoint files.
+    ///
+    /// # Errors
+    /// The file cannot be written or synced.
     pub fn write_checkpoint(&self, text: &CheckpointText) -> Result<(), LogError> {
         self.replace(text.file.name(), &text.text)
     }
 
     /// Durably removes `recovery-point-offset-checkpoint`, so that after a crash every log is recovered from its start.
     /// Used when a recovery point must be lowered but the disk has no space for a new file.
+    ///
+    /// # Errors
+    /// The file cannot be removed, or its directory cannot be synced.
     pub fn forget_recovery_points(&self) -> Result<(), LogError> {
         let path = self.path.join(CheckpointFile::RecoveryPoints.name());
         remove_if_there(&**self.files.disk(), &path).context("remove", &path)?;
@@ -380,6 +399,9 @@ impl LogDir {
 
     /// Removes a log's not-in-checkpoints marker ([`crate::Log::is_unlisted`]) once the checkpoints include the log.
     /// Returns whether there was one. [`LogDir::sync_logs`] makes the removal durable.
+    ///
+    /// # Errors
+    /// The marker exists and cannot be removed.
     pub fn set_listed(&self, topic_partition: &TopicPartition) -> Result<bool, LogError> {
         let path = self.log_path(topic_partition).join(UNLISTED);
         match self.files.disk().remove_file(&path) {
@@ -389,6 +411,9 @@ impl LogDir {
     }
 
     /// Syncs the folders of these logs, as far as they exist.
+    ///
+    /// # Errors
+    /// A sync fails.
     pub fn sync_logs(&self, logs: &[TopicPartition], whole: Option<&dyn FileSystem>) -> Result<(), LogError> {
         let sync = |log: &TopicPartition| match self.files.disk().sync_dir(&self.log_path(log)) {
             Err(error) if is_no_folder(&error) => Ok(()),
@@ -400,6 +425,9 @@ impl LogDir {
 
     /// Leaves the marker of a clean shutdown (`.kafka_cleanshutdown`). Only after every log and the journal have been
     /// closed, and the recovery points have been written.
+    ///
+    /// # Errors
+    /// The file cannot be written or synced.
     pub fn write_clean_shutdown(&self, broker_epoch: BrokerEpoch) -> Result<(), LogError> {
         self.replace(clean_shutdown::NAME, &clean_shutdown::format(broker_epoch))
     }
@@ -407,6 +435,9 @@ impl LogDir {
     /// Durably renames a log's directory to `<topic>-<partition>.<unique>-delete` and returns the new path, for
     /// [`LogDir::remove`]. `unique` is any fresh id. Returns `None` if there is no such directory (nothing was ever
     /// appended).
+    ///
+    /// # Errors
+    /// The log cannot be released from the journal, or the rename or the sync fails.
     pub fn mark_deleted(
         &self,
         topic_partition: &TopicPartition,
@@ -416,7 +447,10 @@ impl LogDir {
     }
 
     /// Like [`LogDir::mark_deleted`], for many logs with one directory sync. Returns the new paths of those that
-    /// existed. On error some may already be renamed, but not durably.
+    /// existed.
+    ///
+    /// # Errors
+    /// As [`LogDir::mark_deleted`]. Some logs may already be renamed, but not durably.
     pub fn mark_all_deleted(
         &self,
         logs: impl IntoIterator<Item = (TopicPartition, Uuid)>,
@@ -430,6 +464,9 @@ impl LogDir {
     /// Like [`LogDir::mark_all_deleted`], for when that has failed because the disk is too full to take the logs out of
     /// the journal. Their write buffers are dropped. The names must not be used again before
     /// [`LogDir::mark_all_deleted`] has succeeded for them, since a replay would write to the new logs.
+    ///
+    /// # Errors
+    /// A file operation or the sync of the directory fails.
     pub fn mark_all_deleted_without_room(
         &self,
         logs: impl IntoIterator<Item = (TopicPartition, Uuid)>,
@@ -455,6 +492,9 @@ impl LogDir {
 
     /// As [`LogDir::mark_deleted`], for a log that was not deleted by a request:
     /// `<topic>-<partition>.<unique>-stray` stays until an operator decides.
+    ///
+    /// # Errors
+    /// As [`LogDir::mark_deleted`]; also while the log has journal entries that are not replayed.
     pub fn set_stray(
         &self,
         topic_partition: &TopicPartition,
@@ -470,6 +510,9 @@ impl LogDir {
     }
 
     /// Whether the partition's log here is a copy whose move was interrupted before the original was deleted.
+    ///
+    /// # Errors
+    /// The marker of a copy cannot be looked up.
     pub fn is_copy(&self, topic_partition: &TopicPartition) -> Result<bool, LogError> {
         let marker = self.log_path(topic_partition).join(COPY_MARKER);
         self.files.disk().exists(&marker).context("stat", &marker)
@@ -477,6 +520,9 @@ impl LogDir {
 
     /// Whether the partition's log here is a copy of the one in `original`. It is not if that one begins after the
     /// copy's last segment: it may have been created empty while this directory was missing.
+    ///
+    /// # Errors
+    /// One of the two folders cannot be read.
     pub fn is_copy_of(&self, original: &LogDir, topic_partition: &TopicPartition) -> Result<bool, LogError> {
         if !self.is_copy(topic_partition)? || original.is_copy(topic_partition)? {
             return Ok(false);
@@ -493,6 +539,9 @@ impl LogDir {
     }
 
     /// Durably makes such a copy a future log again. `unique` is any fresh id.
+    ///
+    /// # Errors
+    /// As [`LogDir::mark_deleted`].
     pub fn demote(&self, topic_partition: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
         self.leave_journal([topic_partition])?;
         self.rename(topic_partition, DirKind::Future, unique)?;
@@ -516,6 +565,9 @@ impl LogDir {
     }
 
     /// Takes logs out of the journal together ([`Journal::release`]). Blocks.
+    ///
+    /// # Errors
+    /// As [`Journal::release`].
     pub fn leave_journal<'a>(
         &self,
         logs: impl IntoIterator<Item = &'a TopicPartition>,
@@ -530,6 +582,9 @@ impl LogDir {
     }
 
     /// Removes a directory or a file that was marked as deleted. Blocks, and takes longer for large files.
+    ///
+    /// # Errors
+    /// The removal fails.
     pub fn remove(&self, path: &Path) -> Result<(), LogError> {
         let disk = self.files.disk();
         match disk.remove_dir_all(path) {
@@ -555,6 +610,9 @@ impl LogDir {
     }
 
     /// Returns the available and total disk space.
+    ///
+    /// # Errors
+    /// The file system cannot be queried.
     pub fn space(&self) -> Result<Space, LogError> {
         self.files.disk().space(&self.path).context("get the size of", &self.path)
     }

@@ -249,6 +249,9 @@ impl ReadError {
 /// Adds the operation and the path to an I/O error.
 pub trait Context<T> {
     /// `what` is the verb for `path`, such as "read".
+    ///
+    /// # Errors
+    /// The I/O error, classified by [`LogError::io`].
     fn context(self, what: &'static str, path: &Path) -> Result<T, LogError>;
 }
 

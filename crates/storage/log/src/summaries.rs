@@ -197,6 +197,9 @@ impl Summaries {
     }
 
     /// Durably deletes the file and takes no more summaries, so that the next start verifies every bare log. Blocks.
+    ///
+    /// # Errors
+    /// The file cannot be removed, or its directory cannot be synced.
     pub fn disable(&self) -> Result<(), LogError> {
         let state = &mut *self.state.lock();
         state.is_disabled = true;

@@ -6,6 +6,7 @@
 //! ends each round. The same code drives the simulation and real processes, each behind the trait [`Site`].
 //!
 //! docs/design/operator.md has the model, and says how to add a feature.
+#![allow(clippy::missing_errors_doc, reason = "only tests call this crate")]
 
 mod act;
 mod check;

@@ -5,6 +5,7 @@
 //! store. [`node`] is one node across restarts, [`cluster`] is several, and [`faults`] injects failures. [`clients`]
 //! send requests and record the responses, [`invariants`] are checked after every step, and [`scenarios`] combine all
 //! of this. The same seed gives the same run, step for step.
+#![allow(clippy::missing_errors_doc, reason = "only tests call this crate")]
 
 mod cases;
 pub mod client;

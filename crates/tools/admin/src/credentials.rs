@@ -29,6 +29,9 @@ pub fn shown(hash: Hash) -> &'static str {
 }
 
 /// Describes all users, or only `name`. Returns `None` if that user does not exist.
+///
+/// # Errors
+/// No broker answers, or the cluster refuses the request.
 pub fn find(client: &mut Client, name: Option<&str>) -> Result<Option<Vec<User>>, Error> {
     client.retry(|client| {
         let users = name.map(|name| vec![UserName { name: name.into() }]);
@@ -52,6 +55,9 @@ pub fn find(client: &mut Client, name: Option<&str>) -> Result<Option<Vec<User>>
 }
 
 /// Creates or replaces one of a user's credentials.
+///
+/// # Errors
+/// No broker answers, or the cluster refuses the change as invalid or unauthorized.
 pub fn set(client: &mut Client, name: &str, hash: Hash, salted: &Salted) -> Result<(), Error> {
     let upsertion = ScramCredentialUpsertion {
         name: name.into(),
@@ -74,6 +80,9 @@ fn remove(client: &mut Client, name: &str, hash: Hash) -> Result<(), Error> {
 }
 
 /// Deletes all credentials of a user. Returns whether the user existed.
+///
+/// # Errors
+/// No broker answers, or the cluster refuses the change as invalid or unauthorized.
 pub fn delete(client: &mut Client, name: &str) -> Result<bool, Error> {
     let Some(users) = find(client, Some(name))? else { return Ok(false) };
     for (hash, _) in users.iter().flat_map(|user| &user.credentials) {

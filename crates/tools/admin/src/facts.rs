@@ -84,6 +84,9 @@ pub struct Load {
 impl Facts {
     /// Fetches the cluster state. `quorum_client` has a short timeout and is used for the quorum only: brokers and
     /// partitions come from the broker's own metadata, and matter most when no controller responds.
+    ///
+    /// # Errors
+    /// As [`Facts::without_disks`]. A broker that does not report its storage is noted in the result.
     pub fn ask(client: &mut Client, quorum_client: Client) -> Result<Facts, Error> {
         let mut facts = Facts::without_disks(client, quorum_client)?;
         for (id, _) in facts.brokers.iter().filter(|(_, broker)| !broker.fenced) {
@@ -99,6 +102,9 @@ impl Facts {
     }
 
     /// Like [`Facts::ask`], but leaves out what each broker reports, so that one broker's answers are enough.
+    ///
+    /// # Errors
+    /// The brokers or topics cannot be listed. A quorum that is unavailable or hidden from the user is not an error.
     pub fn without_disks(client: &mut Client, mut quorum_client: Client) -> Result<Facts, Error> {
         let Brokers { cluster, all: brokers, is_all_allowed } = client.retry(brokers)?;
         let quorum = match describe(&mut quorum_client) {
@@ -175,6 +181,9 @@ impl Facts {
 const HIDDEN_TOPICS: &str = "Only topics that you may describe are shown; there may be more.";
 
 /// Fetches the list of all brokers from any broker.
+///
+/// # Errors
+/// No broker answers, or the cluster refuses the request.
 pub fn brokers(client: &mut Client) -> Result<Brokers, Error> {
     let response = client.call_any(VERSION_MAX, |version| {
         let request =

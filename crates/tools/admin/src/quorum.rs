@@ -66,6 +66,9 @@ impl Quorum {
 }
 
 /// Describes the quorum, retrying while it has no leader.
+///
+/// # Errors
+/// The request is refused, or no leader answers within the client's timeout.
 pub fn describe(client: &mut Client) -> Result<Quorum, Error> {
     client.retry(|client| {
         let response = client.call_any(VERSION_MAX, |_| {

@@ -35,6 +35,9 @@ pub fn is_restored(settings: &[Setting], mirrored: Option<&MirroredTopic>) -> bo
 }
 
 /// Returns the tiered ones among `topics`.
+///
+/// # Errors
+/// The configs of the topics cannot be described.
 pub fn tiered(client: &mut Client, topics: &[Topic]) -> Result<Vec<TieredTopic>, Error> {
     let topics: Vec<&Topic> =
         topics.iter().filter(|topic| !topic.is_internal && topic.error.is_none()).collect();
@@ -83,6 +86,9 @@ pub struct Status {
 
 impl Status {
     /// Asks each broker about itself, and about the partitions of `topics` that it leads.
+    ///
+    /// # Errors
+    /// The brokers cannot be listed. The failure of a single broker is noted in the result.
     pub fn ask(client: &mut Client, topics: &[Topic]) -> Result<Status, Error> {
         let led = led_partitions(topics);
         let mut status = Status::default();

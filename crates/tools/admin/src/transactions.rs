@@ -38,6 +38,9 @@ impl Open {
 }
 
 /// Lists the transactional ids of all brokers, sorted.
+///
+/// # Errors
+/// One of the brokers does not answer, or refuses the request.
 pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
     let mut all = Vec::new();
     for node in client.brokers()? {
@@ -55,6 +58,9 @@ pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
 }
 
 /// Describes the transaction of one id, with retries.
+///
+/// # Errors
+/// The id is unknown, or its coordinator cannot be reached or refuses the request.
 pub fn describe(client: &mut Client, id: &str) -> Result<TransactionState, Error> {
     client.retry(|client| {
         let node = client.coordinator(CoordinatorType::TransactionalId, id)?;
@@ -65,6 +71,9 @@ pub fn describe(client: &mut Client, id: &str) -> Result<TransactionState, Error
 }
 
 /// Describes the transactions of ids that share a coordinator. Each state has its own error code.
+///
+/// # Errors
+/// The coordinator does not answer.
 pub fn describe_at(client: &mut Client, node: NodeId, ids: &[&str]) -> Result<Vec<TransactionState>, Error> {
     let request =
         DescribeTransactionsRequest { transactional_ids: ids.iter().map(|id| (*id).into()).collect() };
@@ -84,6 +93,9 @@ pub fn partitions(state: &TransactionState) -> Vec<String> {
 ///
 /// The partitions are queried both before and after the coordinators, so that a transaction that ends in between is not
 /// mistaken for a hanging one.
+///
+/// # Errors
+/// A leader or a coordinator is offline, or refuses a request.
 pub fn open(client: &mut Client, topics: &[Topic]) -> Result<Vec<Open>, Error> {
     let mut found = in_partitions(client, topics)?;
     if found.is_empty() {

@@ -26,6 +26,8 @@ pub fn answer(command: fn() -> clap::Command) {
     CompleteEnv::with_factory(command).var(VARIABLE).complete();
 }
 
+/// # Errors
+/// The shell is unknown, or the output cannot be written.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let shells = Shells::builtins();
     let name = arguments.shell.to_string();

@@ -61,6 +61,8 @@ macro_rules! subcommands {
             $($(#[$help])* $name { #[command(flatten)] own: $arguments, #[command(flatten)] shared: $shared },)*
         }
 
+        /// # Errors
+        /// Those of the subcommand.
         pub fn run(arguments: &Arguments, printer: &mut $crate::Printer) -> anyhow::Result<()> {
             match &arguments.command {
                 $(Command::$name { own, shared } => $run(own, shared, printer),)*
@@ -79,6 +81,8 @@ macro_rules! subcommands {
             $($(#[$help])* $name($arguments),)*
         }
 
+        /// # Errors
+        /// Those of the subcommand.
         pub fn run(arguments: &Arguments, printer: &mut $crate::Printer) -> anyhow::Result<()> {
             match &arguments.command {
                 $(Command::$name(arguments) => $run(arguments, printer),)*

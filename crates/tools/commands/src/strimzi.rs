@@ -20,6 +20,8 @@ pub struct Arguments {
     script: PathBuf,
 }
 
+/// # Errors
+/// The script is not one of Strimzi's, the node cannot be started, or the probe fails.
 pub fn run(Arguments { script }: &Arguments) -> Result<()> {
     match script.file_name().and_then(|name| name.to_str()) {
         Some("kafka_run.sh") => start(&script.with_file_name("custom-config")),

@@ -49,6 +49,9 @@ pub trait LocalNode: Send + Sync {
     fn metadata_end(&self) -> Offset;
 
     /// Opens a connection that the node treats as coming from `address` to `listener`.
+    ///
+    /// # Errors
+    /// The connection cannot be set up.
     fn connect(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream>;
 
     /// Returns the schema registry, as such a client may see it.
@@ -70,5 +73,8 @@ pub trait LocalSchemas {
     fn of_record(&self, topic: &str, part: Part, identifier: Identifier) -> Option<ParsedVersion>;
 
     /// Parses the version that `find` chooses.
+    ///
+    /// # Errors
+    /// The user may not read that version, or it cannot be parsed.
     fn pick(&self, find: Find<'_>) -> Result<Option<ParsedVersion>, Error>;
 }

@@ -24,6 +24,9 @@ pub fn outcome<T>(result: &Result<T, CommandError>) -> (ErrorCode, Option<Name>)
 }
 
 /// Returns a command's answer, or the code of its refusal or of the failure to decide it.
+///
+/// # Errors
+/// The controller refused the command, or could not decide it.
 pub fn code_of<T>(answer: Result<Result<T, CommandError>, ErrorCode>) -> Result<T, ErrorCode> {
     answer?.map_err(|refused| refused.code)
 }

@@ -27,19 +27,28 @@ impl Hosted for Groups {
     }
 }
 
-/// Fails with `UNSUPPORTED_VERSION` unless both `group.version` and `group.coordinator.rebalance.protocols` enable the
+/// Checks that both `group.version` and `group.coordinator.rebalance.protocols` enable the
 /// consumer group protocol (KIP-848).
+///
+/// # Errors
+/// `UNSUPPORTED_VERSION` otherwise.
 pub fn check_consumer_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
     check_enabled(cluster, GROUP_VERSION, cluster.config.load().groups.serves_consumer_protocol)
 }
 
-/// Fails with `UNSUPPORTED_VERSION` unless `share.version` enables share groups (KIP-932).
+/// Checks that `share.version` enables share groups (KIP-932).
+///
+/// # Errors
+/// `UNSUPPORTED_VERSION` otherwise.
 pub fn check_share_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
     check_enabled(cluster, SHARE_VERSION, true)
 }
 
-/// Fails with `UNSUPPORTED_VERSION` unless both `streams.version` and `group.coordinator.rebalance.protocols` enable
+/// Checks that both `streams.version` and `group.coordinator.rebalance.protocols` enable
 /// streams groups (KIP-1071).
+///
+/// # Errors
+/// `UNSUPPORTED_VERSION` otherwise.
 pub fn check_streams_groups_enabled(cluster: &Cluster) -> Result<(), ErrorCode> {
     check_enabled(cluster, STREAMS_VERSION, cluster.config.load().groups.serves_streams_protocol)
 }
@@ -52,7 +61,8 @@ fn check_enabled(cluster: &Cluster, feature: &str, is_configured: bool) -> Resul
 impl Coordinators {
     /// Submits a request to the group's shard at once. The future resolves when the result is committed.
     ///
-    /// Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
+    /// # Errors
+    /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
     pub fn ask_group(
         self: &Arc<Coordinators>,
         writes: &Writes,

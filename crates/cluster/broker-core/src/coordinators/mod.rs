@@ -118,12 +118,18 @@ impl Coordinators {
         }
     }
 
-    /// Returns the shard of a group. Errors: as for any request to it.
+    /// Returns the shard of a group.
+    ///
+    /// # Errors
+    /// As for any request to it.
     pub fn group_shard(&self, group: &str) -> Result<Arc<Shard<Groups>>, ErrorCode> {
         self.shard_of(group)
     }
 
-    /// Returns the shard of a transactional id. Errors: as for any request to it.
+    /// Returns the shard of a transactional id.
+    ///
+    /// # Errors
+    /// As for any request to it.
     pub fn transaction_shard(&self, id: &str) -> Result<Arc<Shard<TransactionShard>>, ErrorCode> {
         self.shard_of(id)
     }

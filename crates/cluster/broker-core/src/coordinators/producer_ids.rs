@@ -36,7 +36,8 @@ impl Coordinators {
     /// Returns an unused producer id, fetching a new block if needed. If two requests fetch at the same time, one block
     /// is discarded, which only skips ids.
     ///
-    /// Errors: `COORDINATOR_LOAD_IN_PROGRESS` while no controller is available, so that the client retries.
+    /// # Errors
+    /// `COORDINATOR_LOAD_IN_PROGRESS` while no controller is available, so that the client retries.
     pub async fn next_producer_id(&self) -> Result<ProducerId, ErrorCode> {
         loop {
             let lowest = self.cluster.config.load().transactions.producer_id_min;

@@ -170,12 +170,16 @@ impl CoordinatorTopics {
 
     /// Creates the topic if it does not exist, and waits until this broker has loaded it.
     ///
-    /// Errors: `COORDINATOR_NOT_AVAILABLE` if that fails, for example with fewer brokers than the replication factor.
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` if that fails, for example with fewer brokers than the replication factor.
     pub async fn ensure(&self, topic: CoordinatorTopic) -> Result<(), ErrorCode> {
         self.ensure_named(topic, topic.name).await
     }
 
     /// Like [`CoordinatorTopics::ensure`], under another name.
+    ///
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` if the topic cannot be created, or does not reach the image in time.
     pub async fn ensure_named(&self, topic: CoordinatorTopic, name: &str) -> Result<(), ErrorCode> {
         if self.cluster.image().state.topic_named(name).is_some() {
             return Ok(());

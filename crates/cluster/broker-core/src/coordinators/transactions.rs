@@ -33,7 +33,8 @@ impl Coordinators {
     /// Submits a request to the local shard of a transactional id. That happens on the first poll, which keeps requests
     /// in order.
     ///
-    /// Errors: `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
+    /// # Errors
+    /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
     pub async fn ask_transaction<C: TransactionCall>(
         &self,
         writes: &Writes,
@@ -64,7 +65,8 @@ impl Coordinators {
     /// Submits a request that returns a producer id and epoch. If the shard needs a new producer id, allocates one and
     /// resubmits.
     ///
-    /// Errors: those of [`Coordinators::ask_transaction`], and the coordinator's own error for the request.
+    /// # Errors
+    /// Those of [`Coordinators::ask_transaction`], and the coordinator's own error for the request.
     pub async fn ask_producer<C: TransactionCall<Reply = Option<Producer>>>(
         self: &Arc<Coordinators>,
         writes: &Writes,

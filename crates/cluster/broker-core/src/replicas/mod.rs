@@ -172,7 +172,8 @@ impl Replicas {
 
     /// Returns the local replica of a partition by topic id. Does not check leadership.
     ///
-    /// Errors: `UNKNOWN_TOPIC_ID`, and those of [`Replicas::led_partition`].
+    /// # Errors
+    /// `UNKNOWN_TOPIC_ID`, and those of [`Replicas::led_partition`].
     pub fn led_by_id(
         &self,
         image: &MetadataImage,
@@ -188,7 +189,8 @@ impl Replicas {
 
     /// Returns the local replica of a partition by topic name. Does not check leadership.
     ///
-    /// Errors: `UNKNOWN_TOPIC_OR_PARTITION`, `NOT_LEADER_OR_FOLLOWER`, `KAFKA_STORAGE_ERROR` if its log is offline.
+    /// # Errors
+    /// `UNKNOWN_TOPIC_OR_PARTITION`, `NOT_LEADER_OR_FOLLOWER`, `KAFKA_STORAGE_ERROR` if its log is offline.
     pub fn led_partition(
         &self,
         image: &MetadataImage,

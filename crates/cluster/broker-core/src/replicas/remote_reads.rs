@@ -44,7 +44,8 @@ fn remote_part(log: &Log) -> Option<(Lineage, Offset)> {
 impl Replicas {
     /// Returns what reads the remote part of a partition.
     ///
-    /// Errors: `KAFKA_STORAGE_ERROR` if this broker has no object store.
+    /// # Errors
+    /// `KAFKA_STORAGE_ERROR` if this broker has no object store.
     pub fn remote_log(
         &self,
         partition: &Arc<Partition>,
@@ -58,7 +59,8 @@ impl Replicas {
 
     /// Calls `read` with the partition's remote segments.
     ///
-    /// Errors: `REPLICA_NOT_AVAILABLE` while they are not loaded.
+    /// # Errors
+    /// `REPLICA_NOT_AVAILABLE` while they are not loaded.
     pub fn remote_segments<T>(
         &self,
         partition: &Partition,
@@ -71,6 +73,10 @@ impl Replicas {
 
     /// Finds a record by its time, or the one with the largest, in the whole log. The result may lie beyond the high
     /// watermark. `epoch` is the partition's leader epoch.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` if the log is closed, `REPLICA_NOT_AVAILABLE` while the catalog is behind, or the code
+    /// of a failed local or remote read.
     pub async fn search_by_time(
         &self,
         partition: &Arc<Partition>,

@@ -42,6 +42,9 @@ pub fn lock(files: &Arc<Files>, path: &Path) -> Result<LogDir, StorageError> {
 }
 
 /// Checks that a formatted directory belongs to this node and cluster.
+///
+/// # Errors
+/// `OtherNode` or `OtherCluster`.
 pub fn check(path: &Path, meta: &MetaProperties, config: &NodeConfig) -> Result<(), StorageError> {
     if let Some(stored) = meta.node_id.filter(|stored| *stored != config.node_id) {
         return Err(StorageError::OtherNode { path: path.to_owned(), stored, configured: config.node_id });

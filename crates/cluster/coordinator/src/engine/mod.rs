@@ -75,7 +75,8 @@ pub trait Coordinator: Send + Sized + 'static {
     fn may_write(request: &Self::Request) -> bool;
     /// Checks the partition just before a request is decided, under the same lock.
     ///
-    /// Errors: the code with which to refuse the request.
+    /// # Errors
+    /// The code with which to refuse the request.
     fn admit(_partition: &Partition, _request: &Self::Request) -> Result<(), ErrorCode> {
         Ok(())
     }

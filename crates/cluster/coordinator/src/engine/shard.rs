@@ -165,8 +165,9 @@ impl<C: Coordinator> Shard<C> {
     /// Decides a request, or parks it. `timeout` limits the wait for the reply; all callers that set it must use the
     /// same value.
     ///
-    /// Errors: `COORDINATOR_LOAD_IN_PROGRESS`, `NOT_COORDINATOR`, `COORDINATOR_NOT_AVAILABLE` if the partition cannot
-    /// commit, or the error of [`Coordinator::admit`].
+    /// # Errors
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, `NOT_COORDINATOR`, `COORDINATOR_NOT_AVAILABLE` if the partition cannot commit,
+    /// or the error of [`Coordinator::admit`].
     pub fn handle<B: Broker>(
         &self,
         broker: &B,
@@ -204,7 +205,8 @@ impl<C: Coordinator> Shard<C> {
 
     /// Handles a request from this broker itself: syncs whatever it appends and waits for the reply.
     ///
-    /// Errors: as [`Shard::handle`], or the error with which the pending reply was failed.
+    /// # Errors
+    /// As [`Shard::handle`], or the error with which the pending reply was failed.
     pub async fn ask<B: Broker>(&self, broker: &B, request: C::Request) -> Result<C::Reply, ErrorCode> {
         let Submission { pending, wants_sync } = self.handle(broker, request, None)?;
         if wants_sync {
@@ -216,7 +218,8 @@ impl<C: Coordinator> Shard<C> {
 
     /// Like [`Shard::handle`], for a caller that cannot sync: the shard's own task does, without delay.
     ///
-    /// Errors: as [`Shard::handle`].
+    /// # Errors
+    /// As [`Shard::handle`].
     pub fn submit<B: Broker>(
         &self,
         broker: &B,

@@ -25,7 +25,10 @@ pub trait GroupCall: Into<GroupRequest> {
     /// What the shard replies.
     type Reply;
 
-    /// Extracts the reply, or the error code if the shard refused the request as a whole.
+    /// Extracts the reply.
+    ///
+    /// # Errors
+    /// The shard refused the request as a whole.
     fn reply(reply: GroupReply) -> Result<Self::Reply, ErrorCode>;
 }
 

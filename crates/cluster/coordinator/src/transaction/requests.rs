@@ -123,7 +123,8 @@ pub enum TransactionReply {
 pub trait TransactionCall: Into<TransactionRequest> {
     type Reply;
 
-    /// Errors: the shard has refused the request as a whole.
+    /// # Errors
+    /// The shard has refused the request as a whole.
     fn reply(reply: TransactionReply) -> Result<Self::Reply, ErrorCode>;
 }
 

@@ -179,7 +179,10 @@ impl Change {
         to.into_record()
     }
 
-    /// Decodes the value of a log record. Trailing bytes are an error.
+    /// Decodes the value of a log record.
+    ///
+    /// # Errors
+    /// The frame version, record type or version is unknown, or the bytes are malformed.
     pub fn decode(value: &Bytes) -> Result<Change, RecordError> {
         let mut from = Reader::of_record(value.clone());
         let frame = from.varint("frame version")?;

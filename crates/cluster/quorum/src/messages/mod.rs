@@ -41,7 +41,8 @@ pub trait Served: Sized {
 
     /// Converts the wire request into a request for raft.
     ///
-    /// Errors: the response to send instead, if the request is invalid or names anything but the metadata partition.
+    /// # Errors
+    /// The response to send instead, if the request is invalid or names anything but the metadata partition.
     fn inbound(self) -> Result<Inbound, Self::Response>;
 
     /// Converts raft's response into the wire response. `read` holds the data read from disk: whole batches for a

@@ -131,7 +131,8 @@ impl FetchSessions {
 
     /// Resolves a request to the partitions it asks for.
     ///
-    /// Errors: `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, `FETCH_SESSION_TOPIC_ID_ERROR`.
+    /// # Errors
+    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, `FETCH_SESSION_TOPIC_ID_ERROR`.
     pub fn open(
         &self,
         request: SessionRequest,

@@ -129,6 +129,9 @@ impl Partition {
     }
 
     /// Applies a fetch response from the leader of `epoch`.
+    ///
+    /// # Errors
+    /// The response is stale, does not continue the log, or cannot be appended; see [`CopyError`].
     pub fn copy(&self, epoch: LeaderEpoch, fetched: &Fetched, now: Millis) -> Result<CopyOutcome, CopyError> {
         let mut state = self.state.lock();
         let state = &mut *state;

@@ -196,7 +196,8 @@ impl Partition {
 
     /// Appends a batch as the leader. The conditions in the options are checked under the same lock.
     ///
-    /// Errors: `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match; `NOT_ENOUGH_REPLICAS`;
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match; `NOT_ENOUGH_REPLICAS`;
     /// `KAFKA_STORAGE_ERROR`; `INVALID_TXN_STATE` for an unverified transaction; `INVALID_PRODUCER_EPOCH` for a late
     /// marker; `OUT_OF_ORDER_SEQUENCE_NUMBER`; and the log's append errors.
     pub fn append(
@@ -294,7 +295,8 @@ impl Partition {
 
     /// Checks that this replica leads in `epoch` and that the ISR is large enough for an append with acks=all.
     ///
-    /// Errors: `KAFKA_STORAGE_ERROR`, `NOT_ENOUGH_REPLICAS`, and those of [`Partition::check_leads`].
+    /// # Errors
+    /// `KAFKA_STORAGE_ERROR`, `NOT_ENOUGH_REPLICAS`, and those of [`Partition::check_leads`].
     pub fn check_can_commit(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         let mut state = self.open_state()?;
         let state = &mut *state;
@@ -309,7 +311,8 @@ impl Partition {
 
     /// Returns a wait that completes once the high watermark reaches `until`, or `None` if it already has.
     ///
-    /// Errors: as [`Partition::check_leads`].
+    /// # Errors
+    /// As [`Partition::check_leads`].
     pub fn when_committed(&self, epoch: LeaderEpoch, until: Offset) -> Result<Option<Arc<Wait>>, ErrorCode> {
         let mut state = self.state.lock();
         state.leading(epoch)?;
@@ -317,6 +320,9 @@ impl Partition {
     }
 
     /// Completes `wait` once every live replica's log start offset has reached `start`.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER`; `wait` is then not completed.
     pub fn await_deletion(&self, start: Offset, wait: &Arc<Wait>) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let low = state.low_watermark().ok_or(ErrorCode::NotLeaderOrFollower)?;

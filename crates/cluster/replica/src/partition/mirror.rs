@@ -35,8 +35,9 @@ impl Appender {
 impl Partition {
     /// Appends runs of the source's batches to a log that ends at `end`. Returns whether a sync is wanted.
     ///
-    /// Errors: those of [`Partition::check_leads`] and of the log. `NOT_LEADER_OR_FOLLOWER` also if the topic is not
-    /// copied now, or the log has changed. Some runs may have been appended.
+    /// # Errors
+    /// Those of [`Partition::check_leads`] and of the log. `NOT_LEADER_OR_FOLLOWER` also if the topic is not copied
+    /// now, or the log has changed. Some runs may have been appended.
     pub fn append_mirrored(
         &self,
         epoch: LeaderEpoch,
@@ -127,7 +128,8 @@ impl Partition {
     /// Returns where an epoch ends, for a consumer. While applications move here, a mirror's last epoch goes on at
     /// the source, where the consumer may have read further. At other times a recovery may have truncated it.
     ///
-    /// Errors: as [`Partition::check_leads`], for the request's `current` epoch.
+    /// # Errors
+    /// As [`Partition::check_leads`], for the request's `current` epoch.
     pub fn epoch_end(&self, current: LeaderEpoch, epoch: LeaderEpoch) -> Result<Option<EpochEnd>, ErrorCode> {
         let mut state = self.state.lock();
         state.leading(current)?;

@@ -261,14 +261,16 @@ impl Partition {
 
     /// Returns the partition's offsets, if this replica leads it.
     ///
-    /// Errors: as [`Partition::check_leads`].
+    /// # Errors
+    /// As [`Partition::check_leads`].
     pub fn offsets(&self) -> Result<Offsets, ErrorCode> {
         self.state.lock().offsets()
     }
 
     /// Like [`Partition::offsets`], but first checks the request's leader `epoch`.
     ///
-    /// Errors: as [`Partition::check_leads`].
+    /// # Errors
+    /// As [`Partition::check_leads`].
     pub fn offsets_in(&self, epoch: LeaderEpoch) -> Result<Offsets, ErrorCode> {
         let mut state = self.state.lock();
         state.leading(epoch)?;
@@ -278,7 +280,8 @@ impl Partition {
     /// Refuses a request with another leader epoch (-1 is always accepted), or to a replica that does
     /// not lead.
     ///
-    /// Errors: `FENCED_LEADER_EPOCH`, `UNKNOWN_LEADER_EPOCH`, `NOT_LEADER_OR_FOLLOWER`.
+    /// # Errors
+    /// `FENCED_LEADER_EPOCH`, `UNKNOWN_LEADER_EPOCH`, `NOT_LEADER_OR_FOLLOWER`.
     pub fn check_leads(&self, epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         self.state.lock().leading(epoch).map(drop)
     }
@@ -369,6 +372,9 @@ impl Partition {
     }
 
     /// Closes the log, whose checkpoint is kept; does nothing if it is closed. Blocks.
+    ///
+    /// # Errors
+    /// The log is poisoned, or its files cannot be written or synced.
     pub fn close_cleanly(&self) -> Result<(), LogError> {
         let Some(mut log) = self.begin_close(&self.dir.load_full()) else { return Ok(()) };
         log.keep_bare(false);
@@ -415,6 +421,9 @@ impl Partition {
 
     /// Marks the log as listed after `checkpoint` was written, unless it has been truncated since. The callback removes
     /// the marker file, so that recovery uses the checkpoint entries. Returns whether it found one.
+    ///
+    /// # Errors
+    /// That of `remove_marker`; the log then stays unlisted.
     pub fn set_listed(
         &self,
         checkpoint: &LogCheckpoint,

@@ -77,6 +77,10 @@ pub struct Readable {
 
 impl Partition {
     /// Plans a read at the `wanted` position, limited to the offsets that the reader may see.
+    ///
+    /// # Errors
+    /// The partition's error code for the fetch: this broker has the wrong role or leader epoch, the offset is out of
+    /// range, or the log is offline.
     pub fn read(&self, wanted: &PartitionFetch, reader: Reader<'_>) -> Result<Readable, ErrorCode> {
         let mut state = self.open_state()?;
         let state = &mut *state;
@@ -174,7 +178,8 @@ impl Partition {
 
     /// Loads a slice that was planned in `epoch`. Blocks.
     ///
-    /// Errors: those of [`Partition::unreadable`], which also reports a damaged log.
+    /// # Errors
+    /// Those of [`Partition::unreadable`], which also reports a damaged log.
     pub fn load(&self, epoch: LeaderEpoch, slice: &ReadSlice) -> Result<Vec<u8>, ErrorCode> {
         let mut bytes = Vec::new();
         slice.load_into(&mut bytes).map_err(|error| self.read_failed(epoch, slice.from(), error))?;
@@ -184,8 +189,9 @@ impl Partition {
     /// The aborted transactions with records in what was loaded from `slice`, which ends at `end`. Blocks if
     /// [`Partition::has_aborted_in_files`].
     ///
-    /// Errors: `NOT_LEADER_OR_FOLLOWER` if the log no longer has those records, so that the client fetches again;
-    /// those of [`Partition::unreadable`].
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` if the log no longer has those records, so that the client fetches again; those of
+    /// [`Partition::unreadable`].
     pub fn aborted_in(
         &self,
         epoch: LeaderEpoch,
@@ -210,7 +216,8 @@ impl Partition {
 
     /// Returns this replica's offsets, whether it leads or follows, after checking the request's leader `epoch`.
     ///
-    /// Errors: those of [`Partition::check_leads`], except that a follower is not refused.
+    /// # Errors
+    /// Those of [`Partition::check_leads`], except that a follower is not refused.
     pub fn replica_offsets(&self, epoch: LeaderEpoch) -> Result<Offsets, ErrorCode> {
         let mut state = self.state.lock();
         state.check_epoch(epoch)?;

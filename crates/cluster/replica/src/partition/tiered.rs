@@ -13,8 +13,9 @@ impl Partition {
     /// Verifies an exported segment and returns its indexes, with a rebuilt producer snapshot if that is missing.
     /// Blocks.
     ///
-    /// Errors: `NOT_LEADER_OR_FOLLOWER` if the log has changed under the export; those of [`Partition::unreadable`],
-    /// which also reports a damaged log.
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` if the log has changed under the export; those of [`Partition::unreadable`], which
+    /// also reports a damaged log.
     pub fn export_indexes(&self, export: &SegmentExport) -> Result<SegmentIndexes, ErrorCode> {
         const STALE: ErrorCode = ErrorCode::NotLeaderOrFollower;
         let epoch = self.leader_epoch();
@@ -42,7 +43,8 @@ impl Partition {
     /// Durably raises the log start offset to `to`, or to the high watermark if that is lower. Returns the start.
     /// Blocks.
     ///
-    /// Errors: as [`Partition::check_leads`]; `KAFKA_STORAGE_ERROR`.
+    /// # Errors
+    /// As [`Partition::check_leads`]; `KAFKA_STORAGE_ERROR`.
     pub fn raise_start(self: &Arc<Self>, epoch: LeaderEpoch, to: Offset) -> Result<Offset, ErrorCode> {
         let start = {
             let mut state = self.open_state()?;
@@ -64,7 +66,8 @@ impl Partition {
     /// ([`chronik_log::Log::can_start_behind`]). A leader does it only while it has no local records, and its high
     /// watermark follows when the in-sync replicas have done the same.
     ///
-    /// Errors: `Corrupt` if `remote` is not valid. Others have been reported to the log directory.
+    /// # Errors
+    /// `Corrupt` if `remote` is not valid. Others have been reported to the log directory.
     pub fn start_behind(
         &self,
         epoch: LeaderEpoch,

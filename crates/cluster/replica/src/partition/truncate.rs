@@ -64,6 +64,9 @@ impl State {
 impl Partition {
     /// Saves the batches that the truncation will remove, and caps the recovery point at the truncation offset. Writes
     /// nothing if there are none, or if this broker is not a follower in that epoch. Blocks.
+    ///
+    /// # Errors
+    /// The batches cannot be read or saved. A full disk is not an error.
     pub fn prepare_truncation(&self, pending: &PendingTruncation, now: Millis) -> Result<Saved, LogError> {
         let range = {
             let mut state = self.state.lock();
@@ -125,6 +128,9 @@ impl Partition {
 
     /// Truncates the log. The recovery points must have been written first. `is_kept` says whether the removed batches
     /// were saved. Returns what makes the truncation durable ([`chronik_log::Log::begin_truncation`]). Blocks.
+    ///
+    /// # Errors
+    /// As [`chronik_log::Log::begin_truncation`].
     pub fn cut(
         &self,
         pending: &PendingTruncation,
@@ -182,6 +188,9 @@ impl Partition {
 
     /// Prepares [`Partition::start_over`] at an offset below the log's end: holds the recovery point there, and lowers
     /// the log's bounds. Blocks; the recovery points are to be written next.
+    ///
+    /// # Errors
+    /// The file of bounds cannot be written or synced. A full disk is not an error.
     pub fn prepare_start_over(&self, epoch: LeaderEpoch, start: Offset) -> Result<(), LogError> {
         {
             let mut state = self.state.lock();
@@ -199,6 +208,9 @@ impl Partition {
 
     /// Removes everything and continues at `start`, where the log of the leader of `epoch` starts. If that is inside a
     /// batch, `first_batches` begins with that batch, and is appended. Blocks.
+    ///
+    /// # Errors
+    /// The log cannot be emptied, or `first_batches` cannot be appended or synced.
     pub fn start_over(
         &self,
         epoch: LeaderEpoch,

@@ -46,7 +46,8 @@ pub struct Acknowledgements(Vec<(Range<Offset>, AcknowledgeType)>);
 impl Acknowledgements {
     /// Adds an acknowledgement batch as it is on the wire: one type for all its offsets, or one for each.
     ///
-    /// Errors: `INVALID_REQUEST`.
+    /// # Errors
+    /// `INVALID_REQUEST`.
     pub fn push(
         &mut self,
         first: Offset,
@@ -84,7 +85,8 @@ impl Acknowledgements {
 impl SharePartition {
     /// Applies all of a member's acknowledgements, or none. Returns whether the response has to wait for the next write.
     ///
-    /// Errors: `INVALID_RECORD_STATE` if the member does not hold one of the offsets or may not renew its lock.
+    /// # Errors
+    /// `INVALID_RECORD_STATE` if the member does not hold one of the offsets or may not renew its lock.
     pub fn acknowledge(
         &mut self,
         member: &str,

@@ -108,8 +108,9 @@ impl SharePartition {
     ///
     /// The log cannot be read below `readable_from` at present. Retries that are due there hold up no later records.
     ///
-    /// Errors: what is needed to meet the demand; nothing has been acquired. Only if `may_need`: otherwise the fetch
-    /// gets what is at hand.
+    /// # Errors
+    /// What is needed to meet the demand; nothing has been acquired. Only if `may_need`: otherwise the fetch gets what
+    /// is at hand.
     pub fn acquire(
         &mut self,
         demand: &Demand,

@@ -88,6 +88,9 @@ pub trait Accounts {
     fn bearer(&self, token: &str) -> Option<Identity>;
 
     /// Validates the first message of GSSAPI, which has the ticket; see [`kerberos::Acceptor::accept`].
+    ///
+    /// # Errors
+    /// The acceptor's refusal, or `NoKeytab` if the listener has no acceptor.
     fn ticket(&self, _token: &[u8]) -> Result<kerberos::Accepted, kerberos::Refusal> {
         Err(kerberos::Refusal::NoKeytab)
     }

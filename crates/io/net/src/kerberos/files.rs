@@ -35,6 +35,9 @@ pub fn krb5_text() -> Result<String> {
 }
 
 /// Reads and parses `krb5.conf`; see [`krb5_text`].
+///
+/// # Errors
+/// As [`krb5_text`].
 pub fn krb5_conf() -> Result<Krb5Conf> {
     Ok(Krb5Conf::parse(&krb5_text()?))
 }
@@ -80,6 +83,9 @@ fn files_in(dir: &str) -> Result<Vec<PathBuf>> {
 }
 
 /// Reads a keytab.
+///
+/// # Errors
+/// The file cannot be read, or is not a keytab.
 pub fn keytab(path: &str) -> Result<Keytab> {
     read(Path::new(path))
         .and_then(|bytes| Ok(Keytab::parse(&bytes)?))

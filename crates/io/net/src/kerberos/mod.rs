@@ -80,6 +80,9 @@ impl OwnTickets {
     }
 
     /// Checks the settings and the keytab without asking a KDC. Returns the own principal, if the settings name it.
+    ///
+    /// # Errors
+    /// The settings are invalid or name no service, or the keytab is unreadable or has no key for the principal.
     pub fn check(sasl: &SaslConfig) -> Result<Option<Name>> {
         let (krb5, entry) = settings(sasl)?;
         ensure!(entry.service.is_some(), NO_SERVICE);
@@ -93,6 +96,9 @@ impl OwnTickets {
     }
 
     /// Gets the ticket-granting ticket. Blocks.
+    ///
+    /// # Errors
+    /// The settings or credentials are unusable, or no KDC grants the ticket.
     pub fn log_in(&self, sasl: &SaslConfig) -> Result<()> {
         let (krb5, entry) = settings(sasl)?;
         self.fetcher.lock().granting(sasl, &krb5, &entry).map(drop)
@@ -104,6 +110,9 @@ impl OwnTickets {
     }
 
     /// Returns a ticket for `target`, which it gets or replaces if necessary. Blocks.
+    ///
+    /// # Errors
+    /// No new ticket can be had, and none is held.
     pub fn get(&self, sasl: &SaslConfig, target: &str) -> Result<Ticket> {
         self.refresh(sasl, target).or_else(|error| self.held(target).ok_or(error))
     }
@@ -203,6 +212,9 @@ fn jaas(sasl: &SaslConfig) -> Option<&Secret> {
 }
 
 /// Returns `krb5.conf` and the Kerberos options of a listener or a client.
+///
+/// # Errors
+/// `krb5.conf` cannot be read, or the options are invalid.
 pub fn settings(sasl: &SaslConfig) -> Result<(Krb5Conf, Krb5Entry)> {
     let krb5 = files::krb5_conf()?;
     let entry = Krb5Entry::of(sasl, &krb5).map_err(Error::msg)?;

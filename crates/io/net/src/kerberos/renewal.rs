@@ -18,6 +18,9 @@ pub type Settings = Arc<dyn Fn() -> Option<Arc<ListenerSecurity>> + Send + Sync>
 
 impl OwnTickets {
     /// Starts the thread unless it runs. It ends when the tickets are dropped.
+    ///
+    /// # Errors
+    /// The thread cannot be started.
     pub fn keep_fresh(self: &Arc<Self>, settings: Settings) -> Result<()> {
         if self.is_kept_fresh.swap(true, Ordering::Relaxed) {
             return Ok(());

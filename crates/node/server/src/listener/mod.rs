@@ -131,6 +131,9 @@ fn bind_for(
 }
 
 /// Reserves a loopback port for a node that is about to start. Port 0 lets the system choose.
+///
+/// # Errors
+/// The port cannot be bound.
 pub fn hold(port: u16, network: &NetworkConfig) -> anyhow::Result<std::net::TcpListener> {
     Ok(listen(SocketAddr::from((Ipv4Addr::LOCALHOST, port)), network)?)
 }

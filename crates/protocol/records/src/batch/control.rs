@@ -48,7 +48,8 @@ impl ControlType {
 
     /// Reads a control record's key. `None` for a type that is not known, which readers skip.
     ///
-    /// Error: `Record` if the key is too short or its version negative.
+    /// # Errors
+    /// `Record` if the key is too short or its version negative.
     pub fn of(record: &Record<'_>) -> Result<Option<ControlType>, BatchError> {
         let key = record.key.unwrap_or_default();
         let malformed = BatchError::Record { index: 0, reason: "the key is not that of a control record" };
@@ -95,7 +96,8 @@ impl EndTxnMarker {
 
     /// Reads a marker; `None` if the record is another control record.
     ///
-    /// Error: `Record` if key or value are malformed.
+    /// # Errors
+    /// `Record` if key or value are malformed.
     pub fn of(record: &Record<'_>) -> Result<Option<EndTxnMarker>, BatchError> {
         let commit = match ControlType::of(record)? {
             Some(ControlType::Commit) => true,

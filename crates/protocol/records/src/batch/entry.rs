@@ -20,7 +20,8 @@ pub enum Entry<'a> {
 impl<'a> Entry<'a> {
     /// The entry at the start of `bytes`, which may go on after it.
     ///
-    /// Errors: those of [`Batch::parse`] and [`Message::parse`].
+    /// # Errors
+    /// Those of [`Batch::parse`] and [`Message::parse`].
     pub fn parse(bytes: &'a [u8]) -> Result<Entry<'a>, BatchError> {
         match Batch::parse(bytes) {
             Ok(batch) => Ok(Entry::Batch(batch)),
@@ -31,7 +32,8 @@ impl<'a> Entry<'a> {
 
     /// The size of the entry that `bytes` begins with. Its first [`HEADER_LEN`](super::HEADER_LEN) bytes are enough.
     ///
-    /// Errors: `Truncated`, `Magic`, `Length`.
+    /// # Errors
+    /// `Truncated`, `Magic`, `Length`.
     pub fn size_of(bytes: &[u8]) -> Result<usize, BatchError> {
         match Header::parse(bytes) {
             Err(BatchError::Magic { magic: 0 | 1 }) => Message::size_of(bytes),
@@ -63,7 +65,10 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Compares the stored CRC with that of the bytes. Error: `Crc`.
+    /// Compares the stored CRC with that of the bytes.
+    ///
+    /// # Errors
+    /// `Crc`.
     pub fn verify_crc(self) -> Result<(), BatchError> {
         match self {
             Entry::Batch(batch) => batch.verify_crc(),
@@ -90,6 +95,9 @@ impl<'a> Entry<'a> {
 
     /// Returns the entry as a batch, to read its records. A message is [upgraded](Message::upgrade) into `buffer`, with
     /// at most `bytes_max` bytes of decompression.
+    ///
+    /// # Errors
+    /// As [`Message::upgrade`].
     pub fn to_batch<'b>(self, buffer: &'b mut Bytes, bytes_max: usize) -> Result<Batch<'b>, BatchError>
     where
         'a: 'b,

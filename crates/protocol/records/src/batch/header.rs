@@ -49,7 +49,8 @@ pub struct Header<'a> {
 impl<'a> Header<'a> {
     /// Views the header at the start of `bytes`, which may go on or end anywhere after it.
     ///
-    /// Errors: `Truncated`, `Magic`, `Length`.
+    /// # Errors
+    /// `Truncated`, `Magic`, `Length`.
     pub fn parse(bytes: &'a [u8]) -> Result<Header<'a>, BatchError> {
         let truncated = BatchError::Truncated { needed: HEADER_LEN, available: bytes.len() };
         let Some(&[_, _, _, _, _, _, _, _, a, b, c, d]) = bytes.first_chunk() else {
@@ -126,7 +127,10 @@ impl<'a> Header<'a> {
         Attributes(i16::from_be_bytes(self.at(ATTRIBUTES_AT)))
     }
 
-    /// The codec. Error: `UnknownCodec`.
+    /// The codec.
+    ///
+    /// # Errors
+    /// `UnknownCodec`.
     pub fn codec(self) -> Result<Codec, BatchError> {
         let attributes = self.attributes();
         attributes.codec().ok_or(BatchError::UnknownCodec((attributes.0 & 0b111) as u8))
@@ -353,7 +357,10 @@ pub struct HeaderMut<'a> {
 }
 
 impl<'a> HeaderMut<'a> {
-    /// The header at the start of `bytes`. Errors as [`Header::parse`].
+    /// The header at the start of `bytes`.
+    ///
+    /// # Errors
+    /// As [`Header::parse`].
     pub fn parse(bytes: &'a mut [u8]) -> Result<HeaderMut<'a>, BatchError> {
         Header::parse(bytes)?;
         let available = bytes.len();
@@ -463,7 +470,8 @@ pub struct Batch<'a> {
 impl<'a> Batch<'a> {
     /// The batch at the start of `bytes`, which may go on after it.
     ///
-    /// Errors: `Truncated`, `Magic`, `Length`.
+    /// # Errors
+    /// `Truncated`, `Magic`, `Length`.
     pub fn parse(bytes: &'a [u8]) -> Result<Batch<'a>, BatchError> {
         let header = Header::parse(bytes)?;
         let needed = header.size();
@@ -486,7 +494,10 @@ impl<'a> Batch<'a> {
         &self.bytes[HEADER_LEN..]
     }
 
-    /// Compares the stored CRC with that of the bytes. Error: `Crc`.
+    /// Compares the stored CRC with that of the bytes.
+    ///
+    /// # Errors
+    /// `Crc`.
     pub fn verify_crc(self) -> Result<(), BatchError> {
         let stored = self.header.crc();
         let computed = crc32c(&self.bytes[ATTRIBUTES_AT..]);

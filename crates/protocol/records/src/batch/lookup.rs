@@ -17,6 +17,9 @@ pub struct TimestampedOffset {
 /// (`FileRecords.searchForTimestamp`).
 ///
 /// Reads the records only if the header says that there may be one. `bytes_max` caps decompression.
+///
+/// # Errors
+/// The records are malformed, or cannot be decompressed within `bytes_max`.
 pub fn first_at_or_after(
     batch: Batch<'_>,
     timestamp: Millis,
@@ -33,6 +36,9 @@ pub fn first_at_or_after(
 /// The first record that has the batch's max timestamp; `None` if the batch has no timestamps or no records
 /// (`RecordBatch.offsetOfMaxTimestamp`). Under `LogAppendTime` it is the batch's base offset.
 /// `bytes_max` caps decompression.
+///
+/// # Errors
+/// The records are malformed, or cannot be decompressed within `bytes_max`.
 pub fn max_timestamp_record(
     batch: Batch<'_>,
     bytes_max: usize,
@@ -49,6 +55,9 @@ pub fn max_timestamp_record(
 }
 
 /// The largest timestamp of the records from `offset_min` on, or -1 if there are none. `bytes_max` caps decompression.
+///
+/// # Errors
+/// The records are malformed, or cannot be decompressed within `bytes_max`.
 pub fn max_timestamp_from(
     batch: Batch<'_>,
     offset_min: Offset,

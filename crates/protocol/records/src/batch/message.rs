@@ -42,7 +42,8 @@ struct Content<'a> {
 impl<'a> Message<'a> {
     /// The message at the start of `bytes`, which may go on after it.
     ///
-    /// Errors: `Truncated`, `Length`, `Magic`, `Record`.
+    /// # Errors
+    /// `Truncated`, `Length`, `Magic`, `Record`.
     pub fn parse(bytes: &'a [u8]) -> Result<Message<'a>, BatchError> {
         let needed = Message::size_of(bytes)?;
         let bytes = bytes.get(..needed).ok_or(BatchError::Truncated { needed, available: bytes.len() })?;
@@ -85,13 +86,19 @@ impl<'a> Message<'a> {
         Offset(i64::from_be_bytes(self.at(0)))
     }
 
-    /// The codec. Error: `UnknownCodec`, also for zstd, which came with format 2.
+    /// The codec.
+    ///
+    /// # Errors
+    /// `UnknownCodec`, also for zstd, which came with format 2.
     pub fn codec(self) -> Result<Codec, BatchError> {
         let known = self.attributes().codec().filter(|codec| *codec != Codec::Zstd);
         known.ok_or(BatchError::UnknownCodec(self.bytes[MAGIC_AT + 1] & 0b111))
     }
 
-    /// Compares the stored CRC with that of the bytes. Error: `Crc`.
+    /// Compares the stored CRC with that of the bytes.
+    ///
+    /// # Errors
+    /// `Crc`.
     pub fn verify_crc(self) -> Result<(), BatchError> {
         let stored = self.crc();
         let computed = crc_fast::crc32_iso_hdlc(&self.bytes[MAGIC_AT..]);
@@ -121,7 +128,8 @@ impl<'a> Message<'a> {
     /// Returns a batch of format 2 with the message's records from offset `from` on, not compressed. Offsets, times and
     /// the timestamp type stay; format 0 gives the create time -1. `from` is at most the message's offset.
     ///
-    /// Errors: those of [`decompress`](super::decompress); `Record` if the content of a wrapper is malformed.
+    /// # Errors
+    /// Those of [`decompress`](super::decompress); `Record` if the content of a wrapper is malformed.
     pub fn upgrade(self, from: Offset, bytes_max: usize) -> Result<Bytes, BatchError> {
         if self.bytes.len() > UPGRADED_BYTES_MAX {
             return Err(BatchError::TooLarge { size: self.bytes.len(), size_max: UPGRADED_BYTES_MAX });

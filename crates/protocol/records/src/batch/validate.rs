@@ -97,6 +97,9 @@ impl ValidateOptions {
 /// (codec, log-append time). `bytes` is the partition's data of a produce request; it is shared, not copied.
 ///
 /// As in Kafka, a partial batch after the first is ignored, and the header's max timestamp is corrected.
+///
+/// # Errors
+/// The batch is malformed, fails its CRC, or breaks a rule in `options`.
 pub fn validate(bytes: Bytes, options: &ValidateOptions) -> Result<Validated, BatchError> {
     validate_single(&bytes, single(&bytes)?, options)
 }
@@ -148,6 +151,9 @@ fn validate_single(
 }
 
 /// Like [`validate`], but returns `None` if validation is expensive and should run on a background thread.
+///
+/// # Errors
+/// As [`validate`].
 pub fn validate_if_quick(bytes: &Bytes, options: &ValidateOptions) -> Result<Option<Validated>, BatchError> {
     let batch = single(bytes)?;
     let codec = batch.header().codec()?;

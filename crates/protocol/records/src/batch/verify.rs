@@ -63,7 +63,8 @@ impl Verified {
 /// Checks the records of a fetch response (`UnifiedLog.analyzeAndValidateRecords` for replication). Returns `Ok(None)`
 /// if they contain no complete batch. Compressed old messages are decompressed, to learn their first offsets.
 ///
-/// Errors: `Magic`, `Length`, `Record`, `Crc`, and `Header` if offsets do not increase.
+/// # Errors
+/// `Magic`, `Length`, `Record`, `Crc`, and `Header` if offsets do not increase.
 pub fn verify(bytes: Bytes) -> Result<Option<Verified>, BatchError> {
     const NOT_RISING: BatchError = BatchError::Header("offsets do not rise");
     let mut offsets: Option<(Offset, Offset)> = None;

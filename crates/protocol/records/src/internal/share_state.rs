@@ -38,6 +38,9 @@ impl Record {
     }
 
     /// Reads a record; `None` for an unknown kind.
+    ///
+    /// # Errors
+    /// The key or value is malformed, or the value's version is unknown.
     pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
         let mut from = Reader::of_record(key.clone());
         let kind = from.i16("record type")?;

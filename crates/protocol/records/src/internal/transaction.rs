@@ -90,6 +90,9 @@ impl Record {
     }
 
     /// Reads a record; `None` for an unknown kind.
+    ///
+    /// # Errors
+    /// The key or value is malformed, or the value's version is unknown.
     pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, DecodeError> {
         let mut from = Reader::of_record(key.clone());
         if from.i16("record type")? != KIND {
@@ -102,7 +105,10 @@ impl Record {
 }
 
 impl TransactionLogValue {
-    /// The transaction's state. Fails for an unknown one.
+    /// The transaction's state.
+    ///
+    /// # Errors
+    /// `Malformed` for an unknown state.
     pub fn status(&self) -> Result<Status, DecodeError> {
         let status = Status::ALL.into_iter().find(|status| *status as i8 == self.status);
         status.ok_or(DecodeError::Malformed { what: "transaction status", at: STATUS_AT })

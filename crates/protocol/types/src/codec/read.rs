@@ -129,6 +129,9 @@ impl Reader {
     }
 
     /// Checks that all bytes were read.
+    ///
+    /// # Errors
+    /// `Malformed` if bytes are left.
     pub fn end(&self) -> Result<(), DecodeError> {
         if self.at == self.bytes.len() { Ok(()) } else { Err(self.malformed("the end of the record")) }
     }
@@ -181,7 +184,10 @@ impl Reader {
         self.unless_failed(|from| (from.varint(what)? != 0).then(|| T::read(from, what)).transpose())
     }
 
-    /// Finishes a struct: returns it, or the first error in reading its fields.
+    /// Finishes a struct: returns it.
+    ///
+    /// # Errors
+    /// One of the fields could not be read.
     #[inline]
     pub fn done<T>(&mut self, read: T) -> Result<T, DecodeError> {
         match self.fault.take() {
@@ -286,52 +292,73 @@ impl Reader {
         }
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn i8(&mut self, what: &'static str) -> Result<i8, DecodeError> {
         self.fixed(what).map(i8::from_be_bytes)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn bool(&mut self, what: &'static str) -> Result<bool, DecodeError> {
         self.i8(what).map(|byte| byte != 0)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn i16(&mut self, what: &'static str) -> Result<i16, DecodeError> {
         self.fixed(what).map(i16::from_be_bytes)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn i32(&mut self, what: &'static str) -> Result<i32, DecodeError> {
         self.fixed(what).map(i32::from_be_bytes)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn i64(&mut self, what: &'static str) -> Result<i64, DecodeError> {
         self.fixed(what).map(i64::from_be_bytes)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn u16(&mut self, what: &'static str) -> Result<u16, DecodeError> {
         self.fixed(what).map(u16::from_be_bytes)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn u32(&mut self, what: &'static str) -> Result<u32, DecodeError> {
         self.fixed(what).map(u32::from_be_bytes)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn f64(&mut self, what: &'static str) -> Result<f64, DecodeError> {
         self.fixed(what).map(f64::from_be_bytes)
     }
 
+    /// # Errors
+    /// `Short` if too few bytes are left.
     #[inline]
     pub fn uuid(&mut self, what: &'static str) -> Result<Uuid, DecodeError> {
         self.fixed(what).map(Uuid::from_bytes)
     }
 
     /// An unsigned varint of at most five bytes, as `ByteUtils.readUnsignedVarint` limits it.
+    ///
+    /// # Errors
+    /// `Short` if the bytes end inside it, `Malformed` if it is longer.
     #[inline]
     pub fn varint(&mut self, what: &'static str) -> Result<u32, DecodeError> {
         let (value, len) = varint(&self.bytes[self.at..]).map_err(|fault| match fault {
@@ -378,6 +405,8 @@ impl Reader {
         Ok(())
     }
 
+    /// # Errors
+    /// The length is malformed, or points past the end.
     #[inline]
     pub fn nullable_bytes(&mut self, what: &'static str) -> Result<Option<Bytes>, DecodeError> {
         match self.length(what, false)? {
@@ -386,6 +415,8 @@ impl Reader {
         }
     }
 
+    /// # Errors
+    /// The string is cut short, too long or not UTF-8, or the request exceeds a limit.
     #[inline]
     pub fn nullable_string(&mut self, what: &'static str) -> Result<Option<Name>, DecodeError> {
         match self.length(what, true)? {
@@ -411,6 +442,8 @@ impl Reader {
         }
     }
 
+    /// # Errors
+    /// As [`Reader::nullable_string`]; `Malformed` for null.
     #[inline]
     pub fn string(&mut self, what: &'static str) -> Result<Name, DecodeError> {
         self.nullable_string(what)?.ok_or_else(|| self.malformed(what))
@@ -418,6 +451,9 @@ impl Reader {
 
     /// Reads a string leniently: null becomes empty, invalid UTF-8 is replaced, and the result is cut to
     /// [`STRING_BYTES_MAX`].
+    ///
+    /// # Errors
+    /// The length is malformed, or points past the end.
     pub fn lossy_string(&mut self, what: &'static str) -> Result<Name, DecodeError> {
         let Some(len) = self.length(what, true)? else { return Ok(Name::default()) };
         let range = self.advance(what, len)?;
@@ -452,6 +488,9 @@ impl Reader {
     }
 
     /// An array whose elements take `min` bytes each at least.
+    ///
+    /// # Errors
+    /// The count is malformed or too large, or `element` fails.
     pub fn array<A: Array>(
         &mut self,
         what: &'static str,
@@ -467,6 +506,9 @@ impl Reader {
     }
 
     /// As [`Reader::array`], into a `Vec`.
+    ///
+    /// # Errors
+    /// The count is malformed or too large, or `element` fails.
     pub fn vec<T>(
         &mut self,
         what: &'static str,
@@ -482,6 +524,9 @@ impl Reader {
     }
 
     /// Reads a nullable array of generated values.
+    ///
+    /// # Errors
+    /// The count is malformed or too large, or an element cannot be read.
     pub fn nullable_values<T: Value>(&mut self, what: &'static str) -> Result<Option<Vec<T>>, DecodeError> {
         let Some(count) = self.nullable_count(what, T::LEAST, size_of::<T>())? else { return Ok(None) };
         let mut elements = Vec::with_capacity(count);
@@ -493,6 +538,9 @@ impl Reader {
 
     /// Reads the tagged fields at the end of a flexible struct. `known` either reads the field and returns true, or
     /// returns false to have it skipped.
+    ///
+    /// # Errors
+    /// A field is cut short, or `known` fails or does not read exactly its field.
     pub fn tags(
         &mut self,
         mut known: impl FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
@@ -512,6 +560,8 @@ impl Reader {
         Ok(())
     }
 
+    /// # Errors
+    /// A tagged field is malformed or cut short.
     #[inline]
     pub fn skip_tags(&mut self) -> Result<(), DecodeError> {
         self.tags(|_, _| Ok(false))

@@ -13,6 +13,9 @@ pub trait Value: Sized {
     const LEAST: usize = 1;
 
     /// Reads a value; `what` names the field in errors.
+    ///
+    /// # Errors
+    /// The bytes are malformed or cut short, or exceed a limit of the reader.
     fn read(from: &mut Reader, what: &'static str) -> Result<Self, DecodeError>;
 
     /// Writes the value.
@@ -22,6 +25,9 @@ pub trait Value: Sized {
 /// A [`Value`] that can be null. A struct is prefixed with a presence byte; other types encode null in their length.
 pub trait Nullable: Value {
     /// Reads a value or null.
+    ///
+    /// # Errors
+    /// The bytes are malformed or cut short, or exceed a limit of the reader.
     fn read_nullable(from: &mut Reader, what: &'static str) -> Result<Option<Self>, DecodeError> {
         match from.i8(what)? {
             1 => Self::read(from, what).map(Some),

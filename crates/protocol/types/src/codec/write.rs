@@ -292,6 +292,9 @@ impl Writer {
     }
 
     /// Returns the encoded bytes of a message that has no size prefix.
+    ///
+    /// # Errors
+    /// A field could not be encoded.
     pub fn into_body(mut self) -> Result<Bytes, EncodeError> {
         if let Some(fault) = self.fault.take() {
             return Err(fault);
@@ -312,6 +315,9 @@ impl Writer {
     }
 
     /// Fills in the size prefix, for which the first four bytes were reserved, and returns the frame.
+    ///
+    /// # Errors
+    /// A field could not be encoded, or the frame is too large for its prefix.
     pub fn finish(mut self) -> Result<SmallVec<[Bytes; 3]>, EncodeError> {
         let total = self.done + self.buffer.len();
         let size = i32::try_from(total - 4).map_err(|_| EncodeError::TooLarge(total))?;

@@ -45,6 +45,9 @@ impl Level {
     }
 
     /// Parses a level in any case.
+    ///
+    /// # Errors
+    /// `InvalidLevel` for an unknown name.
     pub fn parse(name: &str) -> Result<Level, Error> {
         Level::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name)).ok_or_else(|| {
             let all = Level::ALL.map(Level::name).join(", ");

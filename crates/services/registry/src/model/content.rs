@@ -85,6 +85,9 @@ pub struct Content {
 
 impl Content {
     /// Reads the content of a request, a response or a record. The text is empty if there is none.
+    ///
+    /// # Errors
+    /// `json` is not an object, or one of its members is invalid.
     pub fn from_json(json: &Json) -> Result<Content, Error> {
         Content::read(Fields::of("the schema", json)?)
     }

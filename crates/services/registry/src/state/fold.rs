@@ -39,7 +39,10 @@ enum Value {
 }
 
 impl Decoded {
-    /// Parses the record at `offset`. An error means that its key makes no sense.
+    /// Parses the record at `offset`.
+    ///
+    /// # Errors
+    /// The key is malformed. A malformed value is reported when the record is applied.
     pub fn new(
         offset: i64,
         timestamp_ms: i64,
@@ -77,7 +80,10 @@ impl Value {
 }
 
 impl State {
-    /// Applies the next record. An error says why it was ignored.
+    /// Applies the next record.
+    ///
+    /// # Errors
+    /// Why the record was ignored.
     pub fn apply(&mut self, record: Decoded) -> Result<(), Error> {
         let Decoded { key, spelling, value, timestamp_ms } = record;
         if let Some(spelling) = spelling {

@@ -57,6 +57,8 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
+    /// # Errors
+    /// The tag is cut short, or has an invalid field number or wire type.
     #[inline]
     pub fn tag(&mut self) -> Result<(u32, WireType), Malformed> {
         let tag = u32::try_from(self.varint()?).map_err(|_| "a field number is too large")?;
@@ -73,6 +75,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the value that follows a tag.
+    ///
+    /// # Errors
+    /// The value is cut short, or a group is malformed.
     #[inline]
     pub fn value(&mut self, number: u32, wire_type: WireType) -> Result<Raw<'a>, Malformed> {
         Ok(match wire_type {
@@ -89,6 +94,9 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the next field, if there is one.
+    ///
+    /// # Errors
+    /// Its tag or value is malformed.
     pub fn field(&mut self) -> Result<Option<(u32, Raw<'a>)>, Malformed> {
         if self.is_empty() {
             return Ok(None);

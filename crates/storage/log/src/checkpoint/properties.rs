@@ -28,7 +28,10 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// Reads the text of the file. The error says what is wrong with it.
+    /// Reads the text of the file.
+    ///
+    /// # Errors
+    /// Says which entry is malformed or missing.
     pub fn parse(text: &str) -> Result<MetaProperties, String> {
         let entries = properties::parse(text.as_bytes()).map_err(|error| error.to_string())?;
         let mut all: BTreeMap<_, _> = entries.into_iter().map(|entry| (entry.key, entry.value)).collect();

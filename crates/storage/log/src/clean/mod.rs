@@ -138,8 +138,9 @@ impl Cleaning {
 
     /// Runs the job for about `bytes` of I/O. Blocks, and needs no lock.
     ///
-    /// Errors: `Corrupt` if a batch is invalid, in which case the log cannot be cleaned; `Io`; `DiskFull`. After an
-    /// error, call [`Cleaning::abandon`].
+    /// # Errors
+    /// `Corrupt` if a batch is invalid, in which case the log cannot be cleaned; `Io`; `DiskFull`. After an error,
+    /// call [`Cleaning::abandon`].
     pub fn step(&mut self, bytes: u64) -> Result<Step, LogError> {
         let until = self.io_bytes + bytes;
         if let Phase::Starting { at, base, aborted } = &self.phase {
@@ -165,6 +166,9 @@ impl Cleaning {
     }
 
     /// Aborts the job and deletes its unfinished output. Opening the log deletes such files too.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
     pub fn abandon(self) -> Result<(), LogError> {
         match self.phase {
             Phase::Copying { output: Some(output), .. } => output.discard(&self.files, &self.dir),

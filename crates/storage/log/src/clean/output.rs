@@ -202,6 +202,9 @@ impl Output {
 
 impl Cleaned {
     /// Deletes the cleaned files, for when the log has changed and they cannot be swapped in.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
     pub fn discard(self) -> Result<(), LogError> {
         let base = self.segment.base();
         KINDS.into_iter().try_for_each(|kind| remove(&*self.disk, &self.dir.join(kind.name(base) + CLEANED)))

@@ -52,6 +52,9 @@ impl RemoteCleaning {
     }
 
     /// Takes the transaction `index` of the next remote segment. Returns whether a later one can matter.
+    ///
+    /// # Errors
+    /// The index is malformed.
     pub fn add_aborted(&mut self, input: &Input, index: &[u8]) -> Result<bool, LogError> {
         let aborted = input.aborted(index)?;
         let upper = self.rules.upper;
@@ -60,6 +63,9 @@ impl RemoteCleaning {
     }
 
     /// Takes the next bytes of `feed`, and maps its keys. The first input is the one with the first dirty offset.
+    ///
+    /// # Errors
+    /// A batch is damaged, or the local transaction indexes cannot be read.
     pub fn map(&mut self, feed: &mut Feed, bytes: &[u8]) -> Result<(), LogError> {
         if let Some(local) = self.local.take() {
             self.aborted.extend(local.run().context("read the transaction indexes of", &self.area.dir)?);
@@ -95,6 +101,9 @@ impl RemoteCleaning {
     }
 
     /// Takes the next bytes of `feed`, and appends what the rules keep of its batches to `staging`.
+    ///
+    /// # Errors
+    /// A batch is damaged, or `staging` cannot be written.
     pub fn copy(&mut self, feed: &mut Feed, bytes: &[u8], staging: &mut Staging) -> Result<(), LogError> {
         let RemoteCleaning { transactions, rules, upgrade, map, .. } = self;
         let base = feed.input.bounds.start;

@@ -81,7 +81,8 @@ pub struct Recalled {
 impl StagingArea {
     /// Begins a segment of `offsets` that will have about `size_bytes`. `nonce` makes the names of its files unique.
     ///
-    /// Errors: `DiskFull` if that would leave too little room for appends; `Io`.
+    /// # Errors
+    /// `DiskFull` if that would leave too little room for appends; `Io`.
     pub fn begin(
         self,
         offsets: Range<Offset>,
@@ -103,7 +104,8 @@ impl StagingArea {
 impl Staging {
     /// Takes the next bytes of `feed`, and appends its batches as they are.
     ///
-    /// Errors: `Corrupt` names the remote segment; `DiskFull`; `Io`.
+    /// # Errors
+    /// `Corrupt` names the remote segment; `DiskFull`; `Io`.
     pub fn copy(&mut self, feed: &mut Feed, bytes: &[u8]) -> Result<(), LogError> {
         feed.push(bytes, |entry| {
             self.output.push(entry);
@@ -113,6 +115,9 @@ impl Staging {
     }
 
     /// Takes over the aborted transactions of an input that was copied, from its transaction `index`.
+    ///
+    /// # Errors
+    /// The index is malformed.
     pub fn copy_aborted(&mut self, input: &Input, index: &[u8]) -> Result<(), LogError> {
         input.aborted(index).map(|aborted| self.output.aborted(aborted))
     }
@@ -124,6 +129,9 @@ impl Staging {
 
     /// Finishes the segment for an upload, and replaces the offset, time and transaction index in `indexes` with its
     /// own. A remote segment cannot be empty, so an empty batch stands for the last one if compaction has left none.
+    ///
+    /// # Errors
+    /// The empty batch cannot be written.
     pub fn finish(mut self, indexes: &mut SegmentIndexes) -> Result<Staged, LogError> {
         if let Some(last) = self.last.as_ref().filter(|_| self.output.segment.size == 0) {
             let placeholder = BatchBuilder::placeholder(last.view());
@@ -141,6 +149,9 @@ impl Staging {
     }
 
     /// Finishes the segment for the local log. `snapshot` is the producer snapshot at its base offset, or empty.
+    ///
+    /// # Errors
+    /// The segment's files cannot be written or synced.
     pub fn sync(mut self, snapshot: &[u8]) -> Result<Recalled, LogError> {
         let StagingArea { files, dir, .. } = &self.scratch.area;
         let kinds = self.output.persist(files, dir, &self.scratch.suffix, snapshot)?;

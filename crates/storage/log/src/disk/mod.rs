@@ -24,37 +24,63 @@ use rustix::io::Errno;
 pub trait File: Send + Sync + Debug {
     /// Reads at most `len` bytes at `at` and appends them to `into`; fewer only at the end of the file. Returns how
     /// many were read. Nothing is zeroed first.
+    ///
+    /// # Errors
+    /// The read fails. The end of the file is not an error.
     fn read_append(&self, into: &mut Vec<u8>, at: u64, len: usize) -> io::Result<usize>;
 
     /// Fills `buf` from `at`; returns fewer than its length only at the end of the file.
+    ///
+    /// # Errors
+    /// The read fails. The end of the file is not an error.
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
 
-    /// Writes all parts, one after the other, at `at`. On an error any prefix of them may have been written.
+    /// Writes all parts, one after the other, at `at`.
+    ///
+    /// # Errors
+    /// The disk is full ([`is_full`]) or has failed. Any prefix of the parts may have been written.
     fn write_all_at(&self, parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()>;
 
-    /// Passes bytes that are buffered in this process to the operating system. Call this before a sync. If it fails
-    /// for lack of space ([`is_full`]), nothing is lost and it may be repeated.
+    /// Passes bytes that are buffered in this process to the operating system. Call this before a sync.
+    ///
+    /// # Errors
+    /// The write fails. If that is for lack of space ([`is_full`]), nothing is lost and the call may be repeated.
     fn flush(&self) -> io::Result<()> {
         Ok(())
     }
 
     /// Makes content and length durable (`fdatasync`).
+    ///
+    /// # Errors
+    /// The sync fails; what is on disk is then unknown.
     fn sync_data(&self) -> io::Result<()>;
 
     /// Truncates the file, or extends it with zeros.
+    ///
+    /// # Errors
+    /// The disk is full ([`is_full`]) or has failed.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
     /// Allocates disk space for the first `len` bytes and extends the file to that length. May overwrite them with
     /// zeros.
+    ///
+    /// # Errors
+    /// The disk is full ([`is_full`]) or has failed.
     fn allocate(&self, len: u64) -> io::Result<()> {
         let zeros = vec![0; usize::try_from(len).map_err(|_| io::ErrorKind::InvalidInput)?];
         self.write_all_at(&mut [IoSlice::new(&zeros)], 0)
     }
 
     /// Length in bytes.
+    ///
+    /// # Errors
+    /// The file's metadata cannot be read.
     fn len(&self) -> io::Result<u64>;
 
     /// Whether the file is empty.
+    ///
+    /// # Errors
+    /// The file's metadata cannot be read.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -108,30 +134,54 @@ pub trait Lock: Send + Sync + Debug {}
 
 /// A file system. Paths are absolute or relative to the process; methods block.
 pub trait Disk: Send + Sync + Debug {
-    /// Opens a file. Errors: `NotFound` and other I/O errors.
+    /// Opens a file.
+    ///
+    /// # Errors
+    /// `NotFound` and other I/O errors.
     fn open(&self, path: &Path, mode: Mode) -> io::Result<Arc<dyn File>>;
 
     /// Renames a file or directory, replacing a file that is there. Atomic, but durable only after [`Disk::sync_dir`].
+    ///
+    /// # Errors
+    /// `NotFound` if `from` does not exist, or another error of the file system.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Like [`Disk::rename`] for files, but where possible the replaced file gets the name `from` and keeps its blocks.
+    ///
+    /// # Errors
+    /// As [`Disk::rename`].
     fn exchange(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.rename(from, to)
     }
 
     /// Removes a file. Open handles stay valid.
+    ///
+    /// # Errors
+    /// `NotFound`, or another error of the file system.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
     /// Removes a directory recursively. Succeeds if it does not exist.
+    ///
+    /// # Errors
+    /// An entry cannot be removed; others may be gone already.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
     /// Creates a directory and its parents. Succeeds if it already exists.
+    ///
+    /// # Errors
+    /// A file is in the way, or the disk is full, not writable or has failed.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// The entries of a directory, sorted by name; names that are not UTF-8 are left out. Error: `NotFound`.
+    /// The entries of a directory, sorted by name; names that are not UTF-8 are left out.
+    ///
+    /// # Errors
+    /// `NotFound`.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
 
     /// Like [`Disk::list`], but cheaper: the lengths may be reported as 0.
+    ///
+    /// # Errors
+    /// As [`Disk::list`].
     fn names(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         self.list(dir)
     }
@@ -143,27 +193,45 @@ pub trait Disk: Send + Sync + Debug {
     }
 
     /// Returns a file's modification time, if the disk tracks it.
+    ///
+    /// # Errors
+    /// The file's metadata cannot be read.
     fn modified(&self, _path: &Path) -> io::Result<Option<Millis>> {
         Ok(None)
     }
 
     /// Sets a file's modification time, if the disk tracks it.
+    ///
+    /// # Errors
+    /// `NotFound`, or another error of the file system.
     fn set_modified(&self, _path: &Path, _time: Millis) -> io::Result<()> {
         Ok(())
     }
 
-    /// Returns the stamp of a file or directory. Errors: `NotFound`; `Unsupported` if it might miss a change.
+    /// Returns the stamp of a file or directory.
+    ///
+    /// # Errors
+    /// `NotFound`; `Unsupported` if it might miss a change.
     fn stamp(&self, path: &Path) -> io::Result<Stamp>;
 
     /// Whether a file's content can be reached by another path too, because of a hard or symbolic link.
+    ///
+    /// # Errors
+    /// The file's metadata cannot be read.
     fn is_linked(&self, _path: &Path) -> io::Result<bool> {
         Ok(false)
     }
 
     /// Whether a file or directory is there.
+    ///
+    /// # Errors
+    /// The lookup fails for another reason than a missing entry.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
     /// Makes creations, renames and removals within a directory durable.
+    ///
+    /// # Errors
+    /// The sync fails; what is on disk is then unknown.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Returns a handle to the file system that holds `path`, if it supports syncing as a whole. Call this before
@@ -173,10 +241,15 @@ pub trait Disk: Send + Sync + Debug {
     }
 
     /// Bytes that can still be written to the file system that holds `path`, and its size.
+    ///
+    /// # Errors
+    /// The file system cannot be queried.
     fn space(&self, path: &Path) -> io::Result<Space>;
 
-    /// Takes the exclusive lock on the file at `path` (created if need be). Error: `WouldBlock` when
-    /// another process holds it.
+    /// Takes the exclusive lock on the file at `path` (created if need be).
+    ///
+    /// # Errors
+    /// `WouldBlock` when another process holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
 }
 
@@ -184,6 +257,9 @@ pub trait Disk: Send + Sync + Debug {
 pub trait FileSystem: Send + Sync + Debug {
     /// Makes the files of `count` logs durable. If they are few it calls `each`, which syncs them one by one. Otherwise
     /// it syncs the whole file system, and fails if a write to any file has. A `count` of `usize::MAX` is never few.
+    ///
+    /// # Errors
+    /// The sync of the whole file system fails. `each` keeps its own errors.
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()>;
 }
 
@@ -303,7 +379,10 @@ pub(crate) fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     unless_missing(disk.remove_file(path)).map(drop)
 }
 
-/// Reads a whole file. Errors: `NotFound` and other I/O errors.
+/// Reads a whole file.
+///
+/// # Errors
+/// `NotFound` and other I/O errors.
 pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     let file = disk.open(path, Mode::Read)?;
     let len = file.len()? as usize;
@@ -314,11 +393,17 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
 
 /// Atomically and durably replaces a file: writes `<path>.tmp`, syncs it, renames it and syncs the directory. If the
 /// disk is full, the temporary file is removed.
+///
+/// # Errors
+/// One of these steps fails. The file then has either its old or its new content.
 pub fn replace_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace_file_in_pieces(disk, path, std::iter::once(bytes))
 }
 
 /// Like [`replace_file`], for content that is made while it is written.
+///
+/// # Errors
+/// As [`replace_file`].
 pub fn replace_file_in_pieces(
     disk: &dyn Disk,
     path: &Path,

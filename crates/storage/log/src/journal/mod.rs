@@ -255,7 +255,8 @@ impl Journal {
 
     /// Creates the files of the `count` logs that have waited longest for them. Blocks.
     ///
-    /// Errors: as [`Journal::maintain`].
+    /// # Errors
+    /// As [`Journal::maintain`].
     pub fn create_logs(&self, count: usize) -> Result<(), LogError> {
         self.buffers().flush_new(count).map_err(|error| self.unflushed(error))
     }
@@ -288,8 +289,9 @@ impl Journal {
 
     /// Does the background work that is due: creates the files of new logs, and syncs logs to make room. Blocks.
     ///
-    /// Errors: `Io`, after which the directory should go offline. `DiskFull` or `Exhausted` if a write buffer could not
-    /// be flushed; a disk that has no room for the journal itself is not an error.
+    /// # Errors
+    /// `Io`, after which the directory should go offline. `DiskFull` or `Exhausted` if a write buffer could not be
+    /// flushed; a disk that has no room for the journal itself is not an error.
     pub fn maintain(&self) -> Result<(), LogError> {
         while self.rotating(|rotation| self.step(rotation))? {}
         Ok(())
@@ -298,6 +300,9 @@ impl Journal {
     /// Call this after each [`Journal::TICK`]. Notes the time and the free disk space, and goes on like
     /// [`Journal::maintain`]. Returns true after a file has been emptied or was due to be, once background work is not
     /// postponed. Blocks.
+    ///
+    /// # Errors
+    /// As [`Journal::maintain`].
     pub fn tick(&self) -> Result<bool, LogError> {
         self.buffers().tick(self.files.disk().space(&self.dir).ok());
         {
@@ -320,12 +325,16 @@ impl Journal {
 
     /// Syncs all covered logs, and goes on with an empty file if the disk has room for one. Blocks.
     ///
-    /// Errors: as [`Journal::maintain`].
+    /// # Errors
+    /// As [`Journal::maintain`].
     pub fn make_room(&self) -> Result<(), LogError> {
         self.rotating(|rotation| self.rotate(rotation))
     }
 
     /// Like [`Journal::make_room`], but does nothing if the journal has no entries and no space to give back.
+    ///
+    /// # Errors
+    /// As [`Journal::maintain`].
     pub fn flush(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
             self.sync_previous(rotation, usize::MAX, true)?;
@@ -339,7 +348,8 @@ impl Journal {
 
     /// Syncs all covered logs, removes the journal's folder, and stops taking entries. Blocks.
     ///
-    /// Errors: `Io`.
+    /// # Errors
+    /// `Io`.
     pub fn close(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
             rotation.is_closed = true;

@@ -29,12 +29,16 @@ impl Journal {
     /// Ensures that neither a replay nor a flush can write what the log has appended so far to its segments that start
     /// below `below`. Blocks if there are entries or a write buffer for them.
     ///
-    /// Errors: as [`Journal::maintain`].
+    /// # Errors
+    /// As [`Journal::maintain`].
     pub fn release(&self, log: &str, below: Offset) -> Result<(), LogError> {
         self.release_all(&[log], below)
     }
 
     /// Like [`Journal::release`] for each log, with shared syncs.
+    ///
+    /// # Errors
+    /// As [`Journal::release`].
     pub fn release_all(&self, logs: &[impl AsRef<str>], below: Offset) -> Result<(), LogError> {
         let buffers = logs.iter().filter_map(|log| self.buffers().of(log.as_ref(), below)).collect();
         let flushed = map_parallel(&**self.files.disk(), buffers, |file| unless_abandoned(file.flush()));

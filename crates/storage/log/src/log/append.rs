@@ -51,7 +51,8 @@ impl Log {
     ///
     /// `origin` must be the one that the batch was validated with. `now` is used to roll segments without timestamps.
     ///
-    /// Errors: see [`AppendError`]; the log is then unchanged.
+    /// # Errors
+    /// See [`AppendError`]; the log is then unchanged.
     pub fn append(
         &mut self,
         batch: &mut Validated,
@@ -94,8 +95,9 @@ impl Log {
     /// Appends batches that already have offsets and epochs, as fetched by a follower or built for the metadata log.
     /// They must start at the log end offset, or after it if compaction has removed records.
     ///
-    /// Errors: see [`AppendError`]. If the batches span several segments, some may have been appended: check the log
-    /// end offset. Otherwise the log is unchanged.
+    /// # Errors
+    /// See [`AppendError`]. If the batches span several segments, some may have been appended: check the log end
+    /// offset. Otherwise the log is unchanged.
     pub fn append_as_follower(&mut self, batches: &Verified, now: Millis) -> Result<Appended, AppendError> {
         self.refuse_if_poisoned()?;
         if batches.first_offset() < self.end {

@@ -29,6 +29,9 @@ pub struct TruncatedFile {
 impl Log {
     /// Creates the file for batches from `from` on, truncated for a leader in `epoch`. A file with that name
     /// is from an attempt that a crash interrupted, and is written again.
+    ///
+    /// # Errors
+    /// The write buffer cannot be flushed, or the file cannot be created.
     pub fn create_truncated_file(&self, from: Offset, epoch: LeaderEpoch) -> Result<TruncatedFile, LogError> {
         self.flush_buffer()?;
         let path = self.dir.join(format!("{:020}-{epoch}.{SUFFIX}", from.0));
@@ -51,6 +54,9 @@ impl TruncatedFile {
     }
 
     /// Appends whole batches to the file.
+    ///
+    /// # Errors
+    /// The file cannot be written, as on a full disk.
     pub fn write(&mut self, batches: &[u8]) -> Result<(), LogError> {
         let written = self.file.write_all_at(&mut [IoSlice::new(batches)], self.bytes);
         written.context("write", &self.path)?;
@@ -60,6 +66,9 @@ impl TruncatedFile {
 
     /// Writes the JSON `report` next to the file. The log may be truncated only after the returned flush has run. On a
     /// full disk both files are removed.
+    ///
+    /// # Errors
+    /// The report cannot be written.
     pub fn finish(self, report: &str) -> Result<Flush, LogError> {
         let path = self.path.with_extension(format!("{SUFFIX}.json"));
         let mut flush = self.flush;
@@ -75,6 +84,9 @@ impl TruncatedFile {
     }
 
     /// Deletes the file, for when the batches did not all fit on the disk.
+    ///
+    /// # Errors
+    /// The removal fails.
     pub fn discard(self) -> Result<(), LogError> {
         self.flush.discard()
     }

@@ -221,6 +221,9 @@ impl Log {
     /// Returns `None` if nothing has changed. Call it periodically (`log.flush.offset.checkpoint.interval.ms`) and
     /// after a roll, one job at a time; then write [`Log::recovery_point`] of all logs
     /// ([`crate::LogDir::write_checkpoint`]).
+    ///
+    /// # Errors
+    /// The log is poisoned, or an index or a producer snapshot cannot be written.
     pub fn begin_checkpoint(&mut self) -> Result<Option<CheckpointJob>, LogError> {
         self.refuse_if_poisoned()?;
         if !self.needs_checkpoint() || self.lacks_folder() {
@@ -279,8 +282,10 @@ impl Log {
         Ok(())
     }
 
-    /// Applies the outcome of a checkpoint and returns the recovery point. If the job failed, returns its error and,
-    /// unless the job can be retried (as on a full disk), poisons the log.
+    /// Applies the outcome of a checkpoint and returns the recovery point.
+    ///
+    /// # Errors
+    /// The job's error. It poisons the log, unless the job can be retried (as on a full disk).
     pub fn finish_checkpoint(&mut self, checkpointed: Checkpointed) -> Result<Offset, LogError> {
         let what = "sync the indexes of";
         self.checkpoint.is_running = false;

@@ -60,7 +60,8 @@ impl Log {
     /// Returns the log's cleanable range and its size. The range stops before the last stable offset, the durable
     /// offset, the active segment, and records younger than `min.compaction.lag.ms`.
     ///
-    /// Errors: `Io` if a time index cannot be read.
+    /// # Errors
+    /// `Io` if a time index cannot be read.
     pub fn log_to_clean(&mut self, high_watermark: Offset, now: Millis) -> Result<LogToClean, LogError> {
         let from =
             self.rare.cleaned_to.filter(|to| (self.start..=self.end).contains(to)).unwrap_or(self.start);
@@ -186,7 +187,8 @@ impl Log {
     /// run. Returns `Ok(Err(..))`, with nothing changed, if the log has changed in the meantime; the caller then
     /// discards the group and abandons the job.
     ///
-    /// Errors: `Io`; the log is poisoned unless nothing was changed.
+    /// # Errors
+    /// `Io`; the log is poisoned unless nothing was changed.
     pub fn swap_in(&mut self, cleaned: Cleaned) -> Result<Result<RemovalJob, Cleaned>, LogError> {
         self.refuse_if_poisoned()?;
         let Some(at) = self.place_of_originals(&cleaned) else { return Ok(Err(cleaned)) };

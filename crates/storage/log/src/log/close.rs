@@ -14,6 +14,9 @@ type Closing = Result<Log, LogError>;
 impl Log {
     /// Closes the log cleanly: syncs all data and, unless it stays bare ([`Log::keep_bare`]), writes the indexes, the
     /// epochs and a producer snapshot. Returns the recovery point, which is then the end offset. Blocks.
+    ///
+    /// # Errors
+    /// The log is poisoned, or its files cannot be written or synced.
     pub fn close(self) -> Result<Offset, LogError> {
         Log::close_together(vec![self], None).pop().expect("each log has a result")
     }

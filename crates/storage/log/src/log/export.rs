@@ -102,6 +102,9 @@ pub struct SnapshotRebuild {
 
 impl Log {
     /// Describes at most `count_max` local segments, from the one that holds `from`. Reads a batch header of each.
+    ///
+    /// # Errors
+    /// A segment cannot be read.
     pub fn local_segments(&mut self, from: Offset, count_max: usize) -> Result<Vec<LocalSegment>, LogError> {
         (self.index_of(from)..self.segments.len()).take(count_max).map(|at| self.describe(at)).collect()
     }
@@ -131,6 +134,9 @@ impl Log {
 
     /// Returns the segment that holds `from`, or the first one if `from` is below the local start. Returns `None`
     /// unless it is closed and ends at or below both the last stable offset and the durable offset.
+    ///
+    /// # Errors
+    /// The log is poisoned, or a segment cannot be read.
     pub fn export(
         &mut self,
         from: Offset,
@@ -181,6 +187,9 @@ impl Log {
 
     /// Writes a rebuilt snapshot to its file, from which the next one is rebuilt. Returns false, without writing, in
     /// the cases in which [`Log::rebuild_snapshot`] returns `None`.
+    ///
+    /// # Errors
+    /// The file cannot be written, as on a full disk.
     pub fn keep_snapshot(&mut self, export: &SegmentExport, snapshot: &[u8]) -> Result<bool, LogError> {
         if self.place_of_export(export).is_none() {
             return Ok(false);
@@ -224,6 +233,9 @@ impl SegmentExport {
     }
 
     /// The producers whose transaction is open at the segment's end and was aborted later. Blocks.
+    ///
+    /// # Errors
+    /// A transaction index cannot be read.
     pub fn aborted_later(&self) -> io::Result<Vec<ProducerId>> {
         Ok(self.aborted_later.run()?.iter().map(|aborted| aborted.producer_id).collect())
     }
@@ -248,7 +260,8 @@ impl SegmentExport {
     /// Verifies the batches and returns the indexes. The producer snapshot is empty if its file is missing or damaged
     /// ([`Log::rebuild_snapshot`]). Blocks. The result means nothing if the export is stale afterwards.
     ///
-    /// Errors: `InvalidData` if the segment is damaged; I/O errors.
+    /// # Errors
+    /// `InvalidData` if the segment is damaged; I/O errors.
     pub fn indexes(&self) -> io::Result<SegmentIndexes> {
         let LocalSegment { start, end, size_bytes, .. } = self.segment;
         let path = self.source.path(Kind::Log);
@@ -313,6 +326,9 @@ impl std::fmt::Debug for SegmentReader {
 
 impl SnapshotRebuild {
     /// Replays the segments after the last intact snapshot, and returns the new one. Blocks.
+    ///
+    /// # Errors
+    /// A snapshot or a segment cannot be read.
     pub fn run(&self) -> io::Result<Bytes> {
         let mut producers = Producers::default();
         let mut first = 0;

@@ -27,6 +27,9 @@ pub struct Flush {
 
 impl Flush {
     /// Runs the syncs. Blocks, and needs no lock.
+    ///
+    /// # Errors
+    /// A file or the log's folder cannot be synced.
     pub fn run(&self) -> Result<(), LogError> {
         self.sync().context("sync", &self.dir)
     }
@@ -40,6 +43,9 @@ impl Flush {
     }
 
     /// Removes the files that are not segments, for when the disk turns out to have no room for them.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
     pub fn discard(self) -> Result<(), LogError> {
         self.others
             .iter()

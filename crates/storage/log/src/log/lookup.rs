@@ -72,7 +72,8 @@ struct Candidate {
 impl Lookup {
     /// Runs the lookup. Blocks and may decompress one batch; needs no lock. Returns `None` if no record matches.
     ///
-    /// Errors: `Corrupt` if a batch is invalid or the log was truncated meanwhile; `Io`.
+    /// # Errors
+    /// `Corrupt` if a batch is invalid or the log was truncated meanwhile; `Io`.
     pub fn run(&self) -> Result<Option<Located>, LogError> {
         let search = || match self.query {
             _ if self.known.is_some() => Ok(self.known),

@@ -65,7 +65,8 @@ pub(super) struct Opening {
 impl Log {
     /// Opens a log, or an empty one if there are no files. Blocks.
     ///
-    /// Errors: `Corrupt` if the directory belongs to another topic id or the files contradict each other beyond repair;
+    /// # Errors
+    /// `Corrupt` if the directory belongs to another topic id or the files contradict each other beyond repair;
     /// `Damaged` if durable data is lost and [`Open::on_damage`] does not allow continuing; `Io`.
     #[expect(clippy::needless_pass_by_value, reason = "callers build the parameters for this call")]
     pub fn open(files: &Arc<Files>, open: Open) -> Result<(Log, Recovery), LogError> {

@@ -12,6 +12,9 @@ use crate::files::Files;
 impl Log {
     /// Like [`Log::open`], with what is known of the folder. With [`Folder::Missing`] it does no I/O, unless the log
     /// should have records.
+    ///
+    /// # Errors
+    /// As [`Log::open`].
     pub fn open_in(files: &Arc<Files>, open: &Open, folder: &Folder) -> Result<(Log, Recovery), LogError> {
         let Opening { log, mut recovery, flush } = Log::begin_open(files, open, folder)?;
         flush.iter().try_for_each(|flush| flush.run())?;

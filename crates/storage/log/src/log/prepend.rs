@@ -28,7 +28,8 @@ impl Log {
     /// Makes `recalled` the first segment, durably. Blocks. Returns false, with nothing changed, if the segment does
     /// not fit there now.
     ///
-    /// Errors: `DiskFull`; `Io`, after which the log may be poisoned.
+    /// # Errors
+    /// `DiskFull`; `Io`, after which the log may be poisoned.
     pub fn prepend(&mut self, recalled: Recalled) -> Result<bool, LogError> {
         self.refuse_if_poisoned()?;
         let Recalled { segment, kinds, scratch } = recalled;

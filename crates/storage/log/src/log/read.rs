@@ -104,8 +104,10 @@ impl ReadSlice {
     /// Reads whole batches. The first one is the first that ends at or after the requested offset, and may start before
     /// it. Blocks; needs no lock.
     ///
-    /// Segments deleted since the read was planned can still be read. Reading the truncated part of a remaining segment
-    /// is an error.
+    /// Segments deleted since the read was planned can still be read.
+    ///
+    /// # Errors
+    /// The segment cannot be read or is damaged, or the batches have been truncated since the read was planned.
     pub fn load(&self) -> io::Result<Bytes> {
         let mut bytes = Vec::new();
         self.load_into(&mut bytes)?;
@@ -113,6 +115,9 @@ impl ReadSlice {
     }
 
     /// Like [`ReadSlice::load`], but appends to `into`. Returns the number of bytes read.
+    ///
+    /// # Errors
+    /// As [`ReadSlice::load`].
     pub fn load_into(&self, into: &mut Vec<u8>) -> io::Result<usize> {
         match &self.plan {
             Some(plan) => plan.load_into(into),
@@ -370,7 +375,10 @@ impl Log {
     /// the end for a follower), at most `max_bytes`; with `at_least_one` the first batch is read even if it is larger.
     /// Reading stops at the end of a segment: ask again for the rest.
     ///
-    /// No data is read. Error: `OffsetOutOfRange` outside of `[local start, end]`.
+    /// No data is read.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange` outside of `[local start, end]`.
     pub fn read(
         &self,
         from: Offset,

@@ -37,6 +37,9 @@ impl RemovalJob {
     }
 
     /// Makes the renames durable. Blocks; needs no lock.
+    ///
+    /// # Errors
+    /// The folder cannot be synced. A deleted or moved folder is not an error.
     pub fn make_durable(&self) -> Result<(), LogError> {
         match self.disk.sync_dir(&self.dir) {
             // The log has been deleted or moved meanwhile.
@@ -51,6 +54,9 @@ impl RemovalJob {
     }
 
     /// Removes the files. Blocks; needs no lock.
+    ///
+    /// # Errors
+    /// A file cannot be removed.
     pub fn run(self) -> Result<(), LogError> {
         for path in &self.paths {
             // The whole log may have been deleted meanwhile.
@@ -105,6 +111,9 @@ impl Log {
 
     /// If the first segment was last written more than `retention.ms` ago but cannot be deleted, returns the reason and
     /// the segment's age in milliseconds.
+    ///
+    /// # Errors
+    /// A segment cannot be read.
     pub fn retention_block(
         &mut self,
         now: Millis,
@@ -131,6 +140,9 @@ impl Log {
 
     /// Returns when time alone next gives [`Log::apply_retention`] or [`Log::retention_block`] something to do, or `None`
     /// if it never does. Segments go from the front, so only the first one counts.
+    ///
+    /// # Errors
+    /// A segment cannot be read.
     pub fn retention_deadline(
         &mut self,
         now: Millis,
@@ -158,6 +170,9 @@ impl Log {
 
     /// Returns an offset above the base offsets of the segments that [`Log::apply_retention`] would delete and of no
     /// others, or `None` if it would delete none.
+    ///
+    /// # Errors
+    /// The log is poisoned, or a segment cannot be read.
     pub fn expired_below(&mut self, now: Millis, high_watermark: Offset) -> Result<Option<Offset>, LogError> {
         self.refuse_if_poisoned()?;
         let count = self.expired_segments(now, high_watermark, !self.is_tiered())?;
@@ -167,6 +182,9 @@ impl Log {
     /// Applies `retention.ms`, `retention.bytes` and the log start offset. Only segments entirely below
     /// `high_watermark` are deleted. A fully expired active segment is deleted too and replaced by an empty one. May
     /// raise the log start offset. Returns `None` if nothing was deleted.
+    ///
+    /// # Errors
+    /// The log is poisoned, or a segment cannot be read, rolled, released from the journal or renamed.
     pub fn apply_retention(
         &mut self,
         now: Millis,
@@ -196,6 +214,9 @@ impl Log {
     /// Raises the start of a tiered log past the local segments that `retention.ms` or `retention.bytes` has expired,
     /// whether or not they were uploaded. Does nothing to other logs, nor while some records are only remote: those
     /// expire first, and may be younger.
+    ///
+    /// # Errors
+    /// The log is poisoned, or a segment cannot be read or rolled.
     pub fn expire_local(&mut self, now: Millis, high_watermark: Offset) -> Result<(), LogError> {
         if !self.is_tiered() || self.recall_end().is_some() {
             return Ok(());

@@ -18,6 +18,9 @@ use crate::segment::{Kind, MemoryIndex, Segment};
 
 impl Log {
     /// Rolls a new segment unless the active one is empty.
+    ///
+    /// # Errors
+    /// The log is poisoned, or the active segment cannot be sealed or the new one created.
     pub fn roll(&mut self, now: Millis) -> Result<(), LogError> {
         self.refuse_if_poisoned()?;
         if self.segments.last().is_none_or(|segment| segment.size == 0) {

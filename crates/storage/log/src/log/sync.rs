@@ -402,7 +402,8 @@ impl Log {
 
     /// Notes the end of a sync and returns the durable offset.
     ///
-    /// Errors: `DiskFull` or `Exhausted` if a write buffer could not be flushed, in which case another sync must follow.
+    /// # Errors
+    /// `DiskFull` or `Exhausted` if a write buffer could not be flushed, in which case another sync must follow.
     /// Otherwise the sync failed; the log is poisoned and the directory should go offline.
     pub fn finish_sync(&mut self, synced: Synced) -> Result<Offset, LogError> {
         match synced.result {
@@ -437,6 +438,9 @@ impl Log {
 
     /// Runs a sync job in place and returns the durable offset, for callers that can block. Does not wait for jobs that
     /// are already in progress.
+    ///
+    /// # Errors
+    /// As [`Log::finish_sync`]; `Poisoned` after an earlier failure.
     pub fn sync(&mut self) -> Result<Offset, LogError> {
         match self.begin_sync() {
             Some(job) => {

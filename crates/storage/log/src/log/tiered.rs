@@ -78,6 +78,9 @@ impl Log {
     /// Applies `local.retention.ms` and `local.retention.bytes` to the first segment, given that the store has all
     /// records from the local start to `covered`. Deletes nothing, but rolls an expired active segment, so that it gets
     /// uploaded.
+    ///
+    /// # Errors
+    /// The log is poisoned, or a segment cannot be read or rolled.
     pub fn plan_offload(
         &mut self,
         now: Millis,
@@ -126,6 +129,9 @@ impl Log {
     ///
     /// Call [`RemovalJob::make_durable`] before the next segment is deleted. Otherwise a crash could bring this one
     /// back without the next, and reads would skip the gap.
+    ///
+    /// # Errors
+    /// The log is poisoned, or a segment cannot be read, rolled, released from the journal or renamed.
     pub fn offload(
         &mut self,
         now: Millis,
@@ -156,7 +162,8 @@ impl Log {
     /// Durably removes all local records, and continues at the end of `remote`, which must be valid. The caller first
     /// lowers the log's bounds: a crash may leave an empty log that ends at its start.
     ///
-    /// Errors: `DiskFull`, after which the log may be such an empty one; `Io`, and the log is poisoned.
+    /// # Errors
+    /// `DiskFull`, after which the log may be such an empty one; `Io`, and the log is poisoned.
     pub fn start_behind(&mut self, remote: &RemotePart, now: Millis) -> Result<(), LogError> {
         assert!(
             remote.is_valid() && self.can_start_behind(remote),

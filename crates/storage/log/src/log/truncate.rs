@@ -37,7 +37,8 @@ impl Log {
     /// this log's capped at `end`. Otherwise recovery after a crash would trust the batches appended after the
     /// truncation without verifying them.
     ///
-    /// Errors: `Io`; the log is poisoned.
+    /// # Errors
+    /// `Io`; the log is poisoned.
     pub fn truncate_to(&mut self, end: Offset, now: Millis) -> Result<Option<Truncation>, LogError> {
         let Some((truncation, flush)) = self.begin_truncation(end, now)? else { return Ok(None) };
         self.finish_truncation(flush.run())?;
@@ -47,6 +48,9 @@ impl Log {
     /// Like [`Log::truncate_to`], but leaves the sync to the caller, who gives its result to
     /// [`Log::finish_truncation`]. Until then a crash may bring the truncated batches back. The log can be used
     /// meanwhile: a sync of later appends also makes the truncation durable.
+    ///
+    /// # Errors
+    /// As [`Log::truncate_to`].
     pub fn begin_truncation(
         &mut self,
         end: Offset,
@@ -76,7 +80,8 @@ impl Log {
 
     /// Notes the result of a truncation's [`Flush`].
     ///
-    /// Errors: `Io`; the log is poisoned.
+    /// # Errors
+    /// `Io`; the log is poisoned.
     pub fn finish_truncation(&mut self, flushed: Result<(), LogError>) -> Result<(), LogError> {
         flushed.map_err(|error| {
             self.sync.poisoned = true;
@@ -101,7 +106,8 @@ impl Log {
     /// A tiered log that would end in its remote part goes back to its start. The producer state at `end` is unknown,
     /// and an empty log that started at `end` would tell other replicas to delete the records before it.
     ///
-    /// Errors: `Io`, `Corrupt`.
+    /// # Errors
+    /// `Io`, `Corrupt`.
     pub fn truncation_point(&self, end: Offset) -> Result<Offset, LogError> {
         let after = self.segments.partition_point(|segment| segment.base() <= end);
         match after.checked_sub(1).filter(|_| end < self.end) {
@@ -126,7 +132,8 @@ impl Log {
     /// start offset, and by the metadata log after a snapshot. The caller must first write the recovery points, as for
     /// [`Log::truncate_to`].
     ///
-    /// Errors: `Io`; the log is poisoned.
+    /// # Errors
+    /// `Io`; the log is poisoned.
     pub fn truncate_fully_and_start_at(
         &mut self,
         start: Offset,

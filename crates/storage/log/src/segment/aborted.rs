@@ -114,7 +114,8 @@ impl AbortedSearch {
 
     /// Returns the transactions, ordered by last offset. Blocks if it has to read a file.
     ///
-    /// Errors: `Interrupted` if the log was truncated meanwhile; `InvalidData` if an index is damaged; I/O errors.
+    /// # Errors
+    /// `Interrupted` if the log was truncated meanwhile; `InvalidData` if an index is damaged; I/O errors.
     pub fn run(&self) -> io::Result<Vec<AbortedTxn>> {
         let mut found = Vec::new();
         for part in &self.parts {

@@ -27,6 +27,9 @@ impl OpenSegment {
 
 impl Batches {
     /// Returns the next entry, whose checksum is right and whose offsets ascend, or `None` at the segment's end.
+    ///
+    /// # Errors
+    /// `Damaged` if the entry fails these checks, or the error of the read from the store.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if self.position == self.segment.size_bytes() {
             return Ok(None);

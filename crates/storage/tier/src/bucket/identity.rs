@@ -31,11 +31,17 @@ fn exists<T>(read: Result<T, Error>) -> Result<bool, Error> {
 
 impl Bucket {
     /// Whether the store has this identity.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn has_identity(&self, id: StoreId) -> Result<bool, Error> {
         exists(self.get_object(&identity_object(id)).await)
     }
 
     /// Gives the store an identity. The object's content is only for people who come across it.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn add_identity(&self, id: StoreId, cluster_id: &str) -> Result<(), Error> {
         let text = format!(
             "The brokers of the cluster {cluster_id} use this store only while this object exists.\n"
@@ -44,16 +50,25 @@ impl Bucket {
     }
 
     /// Whether the store has the object with a segment's batches.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn has_segment(&self, segment: &RemoteSegment) -> Result<bool, Error> {
         exists(self.requests.get(&self.keys(segment)[0], Some(0..1)).await)
     }
 
     /// Writes a broker's probe. That also shows whether the store takes writes at all.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn put_probe(&self, metadata_topic: TopicId, broker: NodeId) -> Result<(), Error> {
         self.put_object(&format!("{}{broker}", probes(metadata_topic)), Bytes::from_static(b"\n")).await
     }
 
     /// Returns the brokers whose probes the store has.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn list_probes(&self, metadata_topic: TopicId) -> Result<BTreeSet<NodeId>, Error> {
         let folder = probes(metadata_topic);
         let objects = self.list_objects(&folder).await?;

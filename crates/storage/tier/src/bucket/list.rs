@@ -53,6 +53,9 @@ pub struct Described {
 
 impl Bucket {
     /// Lists everything under the prefix, or only the segments of the topics with one name.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn list(&self, topic: Option<&str>) -> Result<Listing, Error> {
         let prefix = &**self.prefix();
         let kind = self.options.layout.kind;
@@ -80,6 +83,9 @@ impl Bucket {
     }
 
     /// Describes a segment, from the store and not from the cache.
+    ///
+    /// # Errors
+    /// The store fails, or the objects that describe the segment are missing or damaged.
     pub async fn describe(&self, listed: &Listed) -> Result<Described, Error> {
         let kind = self.options.layout.kind;
         let stem =

@@ -79,6 +79,9 @@ pub struct Options {
 
 impl Options {
     /// Completes `layout` with its encryption keys. `read_file` returns a file's content, or an error that names it.
+    ///
+    /// # Errors
+    /// A key file cannot be read, or holds no valid key.
     pub fn load(
         layout: &LayoutConfig,
         read_file: impl FnMut(&str) -> Result<Vec<u8>, String>,
@@ -137,6 +140,9 @@ impl Bucket {
 
     /// Deletes those of a segment's objects that exist, unless they belong to another cluster. The manifest goes first,
     /// so that it never names objects that are gone.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses a request. Some objects may be gone; the call can be repeated.
     pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), Error> {
         if segment.origin.is_some() {
             return Ok(());
@@ -150,21 +156,33 @@ impl Bucket {
     }
 
     /// Reads an object that is no part of a segment. Here and below, names are keys without the prefix.
+    ///
+    /// # Errors
+    /// The object is `Missing`, or the store is unavailable or refuses the request.
     pub async fn get_object(&self, name: &str) -> Result<Bytes, Error> {
         self.requests.get(&format!("{}{name}", self.prefix()), None).await
     }
 
     /// Writes an object as it is, without compression or encryption.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn put_object(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         self.requests.put(&format!("{}{name}", self.prefix()), bytes).await
     }
 
     /// Deletes an object, if it exists.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn delete_object(&self, name: &str) -> Result<(), Error> {
         self.requests.delete(&format!("{}{name}", self.prefix())).await
     }
 
     /// Lists the objects whose names begin with `name_prefix`, in order. The results hold names in place of keys.
+    ///
+    /// # Errors
+    /// The store is unavailable, or refuses the request.
     pub async fn list_objects(&self, name_prefix: &str) -> Result<Vec<Object>, Error> {
         let objects = self.requests.list(&format!("{}{name_prefix}", self.prefix())).await?;
         let named = |object: Object| {

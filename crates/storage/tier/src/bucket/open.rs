@@ -31,6 +31,9 @@ pub struct OpenSegment {
 
 impl Bucket {
     /// Opens a segment. That takes one request for its manifest, unless it is cached or the layout has none.
+    ///
+    /// # Errors
+    /// The store fails, or the objects that describe the segment are missing or damaged.
     pub async fn open(&self, segment: &RemoteSegment) -> Result<OpenSegment, Error> {
         let (prefix, name) = names::of_segment(&self.options.layout, segment);
         let stem = format!("{prefix}{name}");
@@ -133,6 +136,9 @@ impl OpenSegment {
     }
 
     /// Compares the sizes of the segment's objects with what they must hold. Reads those that are not among `listed`.
+    ///
+    /// # Errors
+    /// An object is missing or has the wrong size, or the store fails.
     pub async fn check_sizes(&self, listed: &[Object]) -> Result<(), Error> {
         let stem = self.stem();
         let mut sizes = vec![(self.key.to_string(), self.stored_log_bytes())];
@@ -165,6 +171,9 @@ impl OpenSegment {
 
     /// Reads as much of a range of the original file as lies within it, with one request. The caller checks the
     /// batches.
+    ///
+    /// # Errors
+    /// An object is missing or damaged, or the store fails.
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, Error> {
         let range = range.start..range.end.min(self.size_bytes);
         let Some(manifest) = self.transformed().filter(|_| !range.is_empty()).cloned() else {
@@ -182,6 +191,9 @@ impl OpenSegment {
 
     /// Reads all indexes, with one request in Aiven's layout. Those of a restored segment have this cluster's leader
     /// epoch, and of the other cluster's producers only those with an open transaction.
+    ///
+    /// # Errors
+    /// An object is missing or damaged, or the store fails.
     pub async fn indexes(&self) -> Result<SegmentIndexes, Error> {
         let mut indexes = names::from_array(self.read_indexes(&IndexKind::ALL).await?);
         if let Some(end) = self.restored_end {
@@ -194,6 +206,9 @@ impl OpenSegment {
     }
 
     /// Reads one index, with at most one request. An absent one is empty.
+    ///
+    /// # Errors
+    /// An object is missing or damaged, or the store fails.
     pub async fn index(&self, kind: IndexKind) -> Result<Bytes, Error> {
         Ok(self.read_indexes(&[kind]).await?[kind as usize].take().unwrap_or_default())
     }

@@ -51,6 +51,9 @@ pub struct Uploaded {
 impl Bucket {
     /// Writes the objects of a segment, whose log has `segment.size_bytes`. After an error, or if the future is
     /// dropped, some of them may exist or appear later.
+    ///
+    /// # Errors
+    /// `Source` if the segment cannot be read or encoded; otherwise the store is unavailable or refuses a request.
     pub async fn upload(&self, segment: &RemoteSegment, content: Content) -> Result<Uploaded, Error> {
         assert!(segment.origin.is_none(), "another cluster's objects are never written");
         let Content { log, indexes, extra, throttle } = content;

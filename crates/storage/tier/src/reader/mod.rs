@@ -52,6 +52,9 @@ pub trait Source: fmt::Display + Send + Sync {
 
     /// Returns the aborted transactions that begin below `to` and whose markers are at or after `from`, or `None` if
     /// `from` is no longer local.
+    ///
+    /// # Errors
+    /// The local log is closed, or its transaction indexes cannot be read.
     fn local_aborted(
         &self,
         from: Offset,

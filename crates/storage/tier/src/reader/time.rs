@@ -28,6 +28,9 @@ pub struct Search<'a> {
 
 impl Search<'_> {
     /// Returns the first record in `spans`, which ascend, whose timestamp is at least `timestamp`.
+    ///
+    /// # Errors
+    /// The code for the client if a remote segment or its index cannot be read.
     pub async fn at_or_after(&self, spans: &[Span], timestamp: Millis) -> Result<Option<Located>, ErrorCode> {
         for span in spans.iter().filter(|span| span.segment.max_timestamp >= timestamp) {
             let readers = self.readers;
@@ -47,6 +50,9 @@ impl Search<'_> {
     }
 
     /// Returns the first record with the largest timestamp, of those in `spans` and `later`, which follows them.
+    ///
+    /// # Errors
+    /// The code for the client if a remote segment or its index cannot be read.
     pub async fn max_timestamp(
         &self,
         mut spans: Vec<Span>,

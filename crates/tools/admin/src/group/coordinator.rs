@@ -44,11 +44,17 @@ macro_rules! offsets_in {
 }
 
 /// Returns the id of the group's coordinator.
+///
+/// # Errors
+/// No broker answers, the coordinator is not available, or the user is not authorized.
 pub fn find(client: &mut Client, group: &str) -> Result<NodeId, Error> {
     client.coordinator(CoordinatorType::Group, group)
 }
 
 /// Lists the groups of all brokers, sorted by name.
+///
+/// # Errors
+/// One of the brokers does not answer, or refuses the request.
 pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
     let mut all = Vec::new();
     for node in client.brokers()? {
@@ -68,12 +74,18 @@ pub fn list(client: &mut Client) -> Result<Vec<Listed>, Error> {
 
 /// Commits offsets for a group without members, by topic and partition. Thousands of them take several requests, so a
 /// failure may leave only some of them committed.
+///
+/// # Errors
+/// The coordinator cannot be reached or refuses an offset, as it does while the group has members.
 pub fn commit(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
     let plain = |offset: &i64| Committed { offset: *offset, leader_epoch: -1, metadata: String::new() };
     commit_all(client, group, &offsets.iter().map(|(key, offset)| (key.clone(), plain(offset))).collect())
 }
 
 /// Like [`commit`], with leader epochs and metadata.
+///
+/// # Errors
+/// As [`commit`].
 pub fn commit_all(client: &mut Client, group: &str, offsets: &Offsets) -> Result<(), Error> {
     let longest = offsets.iter().map(|((topic, _), one)| topic.len() + one.metadata.len()).max().unwrap_or(0);
     let at_once = COMMIT_BYTES_MAX / (group.len() + longest + COMMITTED_BYTES);
@@ -115,6 +127,9 @@ fn commit_at_once(
 }
 
 /// Returns all committed offsets of a group.
+///
+/// # Errors
+/// The coordinator cannot be reached, or refuses the request.
 pub fn committed(client: &mut Client, group: &str) -> Result<Offsets, Error> {
     let node = find(client, group)?;
     // Stop at version 9: later versions name topics by id.

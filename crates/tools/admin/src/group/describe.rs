@@ -81,6 +81,9 @@ pub struct Member {
 
 /// Fails if the group has members. The coordinator would reject a non-member's commit anyway, but with a less helpful
 /// error.
+///
+/// # Errors
+/// The group has members, or cannot be described.
 pub fn check_empty(client: &mut Client, group: &str) -> Result<()> {
     let members = describe_if_exists(client, group)?.map_or(0, |described| described.members.len());
     if members > 0 {
@@ -91,7 +94,8 @@ pub fn check_empty(client: &mut Client, group: &str) -> Result<()> {
 
 /// Describes a group of any type.
 ///
-/// Errors: there is no such group.
+/// # Errors
+/// There is no such group.
 pub fn describe(client: &mut Client, group: &str) -> Result<Described, Error> {
     let node = coordinator::find(client, group)?;
     for describe in [describe_consumer, share::describe, streams::describe] {
@@ -108,6 +112,9 @@ pub fn describe(client: &mut Client, group: &str) -> Result<Described, Error> {
 }
 
 /// Like [`describe`], with retries. Returns `None` if there is no such group.
+///
+/// # Errors
+/// The coordinator cannot be reached, or refuses the request.
 pub fn describe_if_exists(client: &mut Client, group: &str) -> Result<Option<Described>, Error> {
     match client.retry(|client| describe(client, group)) {
         Err(Error::Refused { code: ErrorCode::GroupIdNotFound, .. }) => Ok(None),
@@ -152,6 +159,9 @@ pub fn member_counts(client: &mut Client, groups: &[Listed]) -> BTreeMap<String,
 
 /// Returns the settings that are set for the group itself, by name; `None` if the client may not see them, or the
 /// broker has no settings for groups.
+///
+/// # Errors
+/// No broker answers.
 pub fn own_settings(client: &mut Client, group: &str) -> Result<Option<BTreeMap<String, String>>, Error> {
     let settings = match client.settings(&Owner::Group(group.to_owned())) {
         Err(Error::Refused { .. }) => return Ok(None),

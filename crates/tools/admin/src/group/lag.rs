@@ -53,6 +53,9 @@ impl Row {
 
 /// Returns a row for every partition of the topics in which the group has a committed offset or an assignment.
 /// A share group has no committed offsets: see [`crate::queue::status`].
+///
+/// # Errors
+/// The group's offsets, or the metadata or end offsets of its topics, cannot be fetched.
 pub fn rows_of(client: &mut Client, described: &Described) -> Result<Vec<Row>, Error> {
     let group = &described.group;
     let mut committed = client.retry(|client| coordinator::committed(client, group))?;

@@ -77,6 +77,9 @@ pub(super) fn describe(client: &mut Client, node: NodeId, group: &str) -> Result
 
 /// Returns the stored state of the `wanted` partitions, or of all that the group has. An error for a partition fails
 /// the call only if the partition was named. A group that does not exist has no partitions.
+///
+/// # Errors
+/// The coordinator cannot be reached, or refuses the request.
 pub fn starts(client: &mut Client, group: &str, wanted: Option<&Wanted>) -> Result<Starts, Error> {
     client.retry(|client| {
         let node = coordinator::find(client, group)?;
@@ -99,6 +102,9 @@ pub fn starts(client: &mut Client, group: &str, wanted: Option<&Wanted>) -> Resu
 
 /// Asks the leaders of the `wanted` partitions for the state in their memory. Omits the partitions of leaders that do
 /// not answer, and of Kafka brokers.
+///
+/// # Errors
+/// The leaders cannot be looked up.
 pub fn starts_at_leaders(client: &mut Client, group: &str, wanted: &Wanted) -> Result<Starts, Error> {
     let mut all = Starts::new();
     for (leader, wanted) in client.leaders_of(wanted)? {
@@ -146,6 +152,9 @@ pub(super) fn starts_by(
 }
 
 /// Sets start offsets of a share group without members. A group that does not exist is created.
+///
+/// # Errors
+/// The coordinator cannot be reached or refuses an offset, as it does while the group has members.
 pub fn alter(client: &mut Client, group: &str, offsets: &BTreeMap<(String, i32), i64>) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
     for ((topic, partition), offset) in offsets {

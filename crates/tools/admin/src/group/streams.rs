@@ -63,6 +63,9 @@ impl Topology {
 
 /// Returns what keeps a streams group from working, under the names of Kafka's status codes. The coordinator sends its
 /// statuses only to members, so they are derived from the topology and the cluster's topics.
+///
+/// # Errors
+/// The metadata of the topics cannot be fetched.
 pub fn statuses(client: &mut Client, group: &Described) -> Result<Vec<String>, Error> {
     let Some(topology) = &group.topology else { return Ok(Vec::new()) };
     let sources: BTreeSet<String> =

@@ -33,6 +33,9 @@ pub struct SnapshotId {
 }
 
 /// Decodes the records of one batch and calls `each` for them. `snapshot` is set if the batch is from a snapshot.
+///
+/// # Errors
+/// A record cannot be decoded, or `each` fails.
 pub fn entries(batch: Batch<'_>, snapshot: Option<SnapshotId>, each: Each<'_>) -> Result<()> {
     let header = batch.header();
     let body = decompress(batch, DECOMPRESSED_BYTES_MAX)?;

@@ -21,6 +21,9 @@ struct Listing {
 
 /// Reads the log from offset 0 or, if its start was deleted, the oldest snapshot that covers the gap and then the log
 /// after it.
+///
+/// # Errors
+/// A file cannot be read or decoded, neither the log's start nor a snapshot is there, or `each` fails.
 pub fn read(dir: &Path, each: Each<'_>) -> Result<()> {
     let Listing { dir, segments, snapshots } = list(dir)?;
     let begin = segments.first().map_or(Offset(i64::MAX), |(base, _)| *base);

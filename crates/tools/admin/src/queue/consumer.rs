@@ -109,6 +109,9 @@ impl ShareConsumer {
 
     /// Acquires up to `records_max` records, waiting at most half a second for them. A broker without ShareFetch
     /// version 2 may acquire more.
+    ///
+    /// # Errors
+    /// A heartbeat or a fetch is refused, or keeps failing until the client's timeout.
     pub fn poll(&mut self, records_max: u64) -> Result<Vec<Acquired>, Error> {
         let records_max = records_max.min(RECORDS_MAX) as i32;
         self.client.retry(|client| self.member.poll(client, records_max))
@@ -141,6 +144,9 @@ impl ShareConsumer {
     }
 
     /// Releases the records that were not acknowledged, and leaves the group.
+    ///
+    /// # Errors
+    /// The coordinator cannot be told that the member leaves.
     pub fn close(mut self) -> Result<(), Error> {
         self.member.close_sessions(&mut self.client, |_| true);
         self.member.membership.leave(&mut self.client)
@@ -305,6 +311,9 @@ impl Acquired {
     }
 
     /// Calls `take` for every acquired record, with its delivery count, until it returns false.
+    ///
+    /// # Errors
+    /// A batch is damaged, or `take` fails.
     pub fn read(
         &mut self,
         mut take: impl FnMut(TimestampType, &Record<'_>, i16) -> Result<bool>,

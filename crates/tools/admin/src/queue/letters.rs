@@ -35,6 +35,9 @@ pub(super) struct Letters {
 }
 
 /// Returns the name of a group's dead-letter topic, if it has one.
+///
+/// # Errors
+/// The group's configs cannot be described.
 pub fn dead_letter_topic(client: &mut Client, group: &str) -> Result<Option<String>, Error> {
     client.setting(Owner::Group(group.to_owned()), TOPIC_KEY)
 }

@@ -70,6 +70,9 @@ struct Writer {
 
 impl Redrive {
     /// Begins a redrive from the dead-letter topic `topic`. A dry run writes neither records nor its progress.
+    ///
+    /// # Errors
+    /// The topic does not exist, or its offsets or those of the group cannot be fetched.
     pub fn begin(mut client: Client, group: &str, topic: &str, is_dry_run: bool) -> Result<Redrive> {
         let topic = client.topic(topic, false)?;
         let letters = Letters::open(&mut client, group, topic)?;
@@ -88,6 +91,10 @@ impl Redrive {
     }
 
     /// Handles the next letters, at most `letters_max` of them. Returns `None` when there are no more.
+    ///
+    /// # Errors
+    /// Records cannot be read or written, or the progress cannot be stored. The error says if the next run may repeat
+    /// records.
     pub fn round(&mut self, letters_max: usize) -> Result<Option<Vec<Redriven>>> {
         let mut letters: Vec<(i64, Origin, Owned)> = Vec::new();
         let visitor = self.client.visitor.clone();

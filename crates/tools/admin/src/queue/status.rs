@@ -113,6 +113,9 @@ impl Status {
 }
 
 /// Returns the state of every partition that a share group has read.
+///
+/// # Errors
+/// The group's offsets, or the metadata or end offsets of its topics, cannot be fetched.
 pub fn status(client: &mut Client, group: &str) -> Result<Status, Error> {
     let stored = share::starts(client, group, None)?;
     let wanted = share::partitions_of(&stored);

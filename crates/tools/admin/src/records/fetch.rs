@@ -32,6 +32,9 @@ pub struct Fetched {
 }
 
 /// Fetches once from the leaders of `positions`. Each waits up to `wait` if it has no records.
+///
+/// # Errors
+/// A partition does not exist, or its leader cannot be reached or refuses the request.
 pub fn fetch(
     client: &mut Client,
     topic: &Topic,
@@ -134,6 +137,9 @@ impl Fetched {
 
     /// Calls `each` for every record from `position.next` on, and advances the position past it. If `each` returns
     /// false, reading stops and the position stays at that record.
+    ///
+    /// # Errors
+    /// A batch is damaged, or `each` fails.
     pub fn read(
         &self,
         position: &mut Position,
@@ -143,6 +149,9 @@ impl Fetched {
     }
 
     /// Like [`Fetched::read`], but passes the header of each record's batch.
+    ///
+    /// # Errors
+    /// A batch is damaged, or `each` fails.
     pub fn read_with_headers(
         &self,
         position: &mut Position,

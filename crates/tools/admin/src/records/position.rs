@@ -62,6 +62,9 @@ pub struct Span<'a> {
 }
 
 /// Resolves `span` to a start and end offset for each partition.
+///
+/// # Errors
+/// A partition does not exist, or its leader cannot be reached or refuses the request.
 pub fn positions(
     client: &mut Client,
     topic: &Topic,

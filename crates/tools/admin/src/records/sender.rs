@@ -45,6 +45,9 @@ pub struct Sender {
 
 impl Sender {
     /// Creates a producer for a topic. A missing topic is created if the broker allows auto-creation.
+    ///
+    /// # Errors
+    /// The topic is missing and cannot be created, a partition has no leader, or no producer id is granted.
     pub fn open(mut client: Client, topic: &str, options: SenderOptions) -> Result<Self, Error> {
         let topic = match client.topic(topic, false) {
             Err(Error::MissingTopic { .. }) => {
@@ -75,6 +78,9 @@ impl Sender {
     }
 
     /// Sends all pending batches and waits for the responses.
+    ///
+    /// # Errors
+    /// The error of the last partition that failed. The batches of other partitions may have been written.
     pub fn flush(&mut self) -> Result<(), Error> {
         let batches = std::mem::take(&mut self.open);
         let name: Name = self.topic.name.as_str().into();

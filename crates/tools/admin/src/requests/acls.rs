@@ -15,6 +15,9 @@ const ANY: i8 = 1;
 
 impl Client {
     /// Returns all ACLs, except those with a type or operation that this client does not know.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the request.
     pub fn acls(&mut self) -> Result<Vec<Acl>, Error> {
         let response = self.retry(|client| {
             let request = DescribeAclsRequest {
@@ -38,6 +41,9 @@ impl Client {
     }
 
     /// Creates an ACL. Does nothing if it already exists.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the change as invalid or unauthorized.
     pub fn add_acl(&mut self, acl: &Acl) -> Result<(), Error> {
         self.retry(|client| {
             let creation = AclCreation {
@@ -57,6 +63,9 @@ impl Client {
     }
 
     /// Deletes an ACL. Returns whether it existed.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the change as invalid or unauthorized.
     pub fn delete_acl(&mut self, acl: &Acl) -> Result<bool, Error> {
         self.retry(|client| {
             let filter = DeleteAclsFilter {

@@ -117,6 +117,9 @@ type Values = BTreeMap<String, String>;
 
 impl Client {
     /// Returns all effective configs of a resource.
+    ///
+    /// # Errors
+    /// No broker answers, a resource does not exist, or the user may not describe its configs.
     pub fn settings(&mut self, owner: &Owner) -> Result<Vec<Setting>, Error> {
         let found = self.settings_of(std::slice::from_ref(owner), None)?;
         Ok(found.into_iter().flatten().collect())
@@ -124,6 +127,9 @@ impl Client {
 
     /// Returns the configs of each resource: those named in `keys`, or all. At most one of the resources may be a
     /// broker.
+    ///
+    /// # Errors
+    /// No broker answers, a resource does not exist, or the user may not describe its configs.
     pub fn settings_of(
         &mut self,
         owners: &[Owner],
@@ -211,6 +217,9 @@ impl Client {
     }
 
     /// Returns the value of one config; `None` if it is unset or empty, or the broker does not know it.
+    ///
+    /// # Errors
+    /// No broker answers, a resource does not exist, or the user may not describe its configs.
     pub fn setting(&mut self, owner: Owner, key: &'static str) -> Result<Option<String>, Error> {
         let mut found = self.settings_of(&[owner], Some(&[key]))?.into_iter().flatten();
         let value = found.find(|setting| setting.name == key).and_then(|setting| setting.value);
@@ -218,6 +227,9 @@ impl Client {
     }
 
     /// Like [`Client::setting`], just after `changes` were made, which the broker that is asked may not know yet.
+    ///
+    /// # Errors
+    /// No broker answers, a resource does not exist, or the user may not describe its configs.
     pub fn setting_after(
         &mut self,
         owner: Owner,
@@ -231,6 +243,9 @@ impl Client {
     }
 
     /// Returns the groups that have configs of their own, whether or not they exist (ListConfigResources).
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the request.
     pub fn configured_groups(&mut self) -> Result<Vec<String>, Error> {
         // Version 0 lists only subscriptions to client metrics.
         let response = self.call_any(1, |version| ListConfigResourcesRequest {
@@ -242,11 +257,17 @@ impl Client {
     }
 
     /// Alters configs. The changes to each resource are applied atomically.
+    ///
+    /// # Errors
+    /// No broker answers, or a change is refused. Other resources may have been changed.
     pub fn alter_settings(&mut self, owners: &[(Owner, Changes)]) -> Result<(), Error> {
         owners.chunks(OWNERS_MAX).try_for_each(|part| self.alter_configs(part, false))
     }
 
     /// Asks whether the cluster would accept these changes, without making them.
+    ///
+    /// # Errors
+    /// The cluster would refuse the change, or no broker answers.
     pub fn check_settings(&mut self, owner: Owner, changes: Changes) -> Result<(), Error> {
         self.alter_configs(&[(owner, changes)], true)
     }

@@ -12,6 +12,9 @@ const CONTROLLERS: i8 = 2;
 
 impl Client {
     /// Asks a controller for the address of the active controller.
+    ///
+    /// # Errors
+    /// The controller does not answer or refuses, or none is active within the client's timeout.
     pub fn active_controller(&mut self) -> Result<Address, Error> {
         self.retry(|client| {
             let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };

@@ -14,6 +14,9 @@ pub enum CoordinatorType {
 
 impl Client {
     /// Returns the id of the broker that coordinates `key`.
+    ///
+    /// # Errors
+    /// No broker answers, the coordinator is not available, or the user is not authorized.
     pub fn coordinator(&mut self, of: CoordinatorType, key: &str) -> Result<NodeId, Error> {
         let (code, what) = match of {
             CoordinatorType::Group => (0, "group"),

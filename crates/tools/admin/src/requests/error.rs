@@ -69,6 +69,9 @@ pub enum Error {
 
 impl Error {
     /// Converts a response's error code into a `Result`: `Ok` for `NONE`.
+    ///
+    /// # Errors
+    /// `Refused`, for any code but `NONE`.
     pub fn check(subject: impl Into<String>, code: ErrorCode, message: Option<&str>) -> Result<(), Error> {
         if code == ErrorCode::None {
             return Ok(());

@@ -27,6 +27,9 @@ pub struct Feature {
 
 impl Client {
     /// Returns all features that the broker supports, sorted by name.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the request.
     pub fn features(&mut self) -> Result<Vec<Feature>, Error> {
         self.retry(|client| {
             let response = client.call_any(VERSIONS_MAX, |_| api_versions_request())?;
@@ -49,6 +52,9 @@ impl Client {
 
     /// Updates feature levels atomically. `down` allows safe (lossless) downgrades. With `validate_only`, the cluster
     /// checks the update without applying it.
+    ///
+    /// # Errors
+    /// No broker answers, or the controller refuses the change.
     pub fn update_features(
         &mut self,
         levels: &[(String, i16)],

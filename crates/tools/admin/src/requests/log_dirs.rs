@@ -80,12 +80,18 @@ impl LogDir {
 
 impl Client {
     /// Returns a broker's log directories. The list is empty if the user is not authorized to describe the cluster.
+    ///
+    /// # Errors
+    /// The broker cannot be reached, or fails the request.
     pub fn log_dirs(&mut self, node: NodeId) -> Result<Vec<LogDir>, Error> {
         let answer = self.call_node(node, VERSION_MAX, |_| DescribeLogDirsRequest { topics: None })?;
         log_dirs(answer)
     }
 
     /// Like `log_dirs`, but lists only the replicas of the `wanted` partitions.
+    ///
+    /// # Errors
+    /// The broker cannot be reached, or fails the request.
     pub fn log_dirs_with(&mut self, node: NodeId, wanted: &Wanted) -> Result<Vec<LogDir>, Error> {
         let topics = wanted.iter().map(|(name, partitions)| DescribableLogDirTopic {
             topic: name.as_str().into(),
@@ -96,6 +102,9 @@ impl Client {
     }
 
     /// Starts moving a broker's replicas to its log directory `path`. Skips partitions that no longer exist.
+    ///
+    /// # Errors
+    /// The broker cannot be reached, or refuses a move. Other moves may have started.
     pub fn move_replicas(&mut self, node: NodeId, path: &str, wanted: &Wanted) -> Result<(), Error> {
         let topics = wanted.iter().map(|(name, partitions)| AlterReplicaLogDirTopic {
             name: name.as_str().into(),
@@ -116,6 +125,9 @@ impl Client {
 
     /// Returns the state of a broker's storage; with `None`, that of the bootstrap broker. It is empty if the user is not
     /// authorized to describe the cluster.
+    ///
+    /// # Errors
+    /// The broker cannot be reached, or fails the request.
     pub fn storage(&mut self, node: Option<NodeId>) -> Result<Storage, Error> {
         // An empty topic list returns the directories without their replicas.
         let request = |_| DescribeLogDirsRequest { topics: Some(Vec::new()) };

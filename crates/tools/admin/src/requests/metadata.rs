@@ -78,6 +78,9 @@ impl Client {
     }
 
     /// Fetches metadata for the named topics, or for all topics, and updates the cached broker addresses.
+    ///
+    /// # Errors
+    /// No broker answers. Each topic has its own error code.
     pub fn metadata(&mut self, topics: Option<&[&str]>, create_missing: bool) -> Result<Metadata, Error> {
         self.any()?;
         let named: Option<Vec<_>> =
@@ -90,6 +93,9 @@ impl Client {
     }
 
     /// Returns all topics, including the change feed, which the broker lists only when it is requested by name.
+    ///
+    /// # Errors
+    /// No broker answers. Each topic has its own error code.
     pub fn all_topics(&mut self) -> Result<Vec<Topic>, Error> {
         let mut topics = self.metadata(None, false)?.topics;
         if topics.iter().all(|topic| topic.name != META_TOPIC) {
@@ -133,12 +139,18 @@ impl Client {
     }
 
     /// Returns the ids of the cluster's live brokers.
+    ///
+    /// # Errors
+    /// No broker answers.
     pub fn brokers(&mut self) -> Result<Vec<NodeId>, Error> {
         self.metadata(Some(&[]), false)?;
         Ok(self.route.brokers().iter().map(|broker| broker.id).collect())
     }
 
     /// Returns a topic's metadata once all its partitions have leaders, retrying until the client's timeout.
+    ///
+    /// # Errors
+    /// The topic does not exist or may not be described, or the timeout passes.
     pub fn topic(&mut self, name: &str, create_missing: bool) -> Result<Topic, Error> {
         self.retry(|client| {
             let topic = client.topic_now(name, create_missing)?;

@@ -177,6 +177,10 @@ impl Client {
     }
 
     /// Sends a request to any broker. `build` receives the negotiated version, at most `version_max`.
+    ///
+    /// # Errors
+    /// The connection or the login fails, no version fits, or no valid response arrives. Error codes inside a response
+    /// are left to the caller.
     pub fn call_any<R: RequestMessage>(
         &mut self,
         version_max: i16,
@@ -186,6 +190,10 @@ impl Client {
     }
 
     /// Sends a request to one broker of the cluster.
+    ///
+    /// # Errors
+    /// The connection or the login fails, no version fits, or no valid response arrives. Error codes inside a response
+    /// are left to the caller.
     pub fn call_node<R: RequestMessage>(
         &mut self,
         node: NodeId,
@@ -196,6 +204,9 @@ impl Client {
     }
 
     /// Tries once to connect to a broker, so that the caller can skip it instead of retrying if it is down.
+    ///
+    /// # Errors
+    /// The broker is unknown, or the connection or the login fails.
     pub fn reach(&mut self, node: NodeId) -> Result<(), Error> {
         self.node(node).map(drop)
     }

@@ -54,6 +54,9 @@ impl At {
 
 impl Client {
     /// Looks up the offset of `at` in each of a topic's `partitions`. The result is sorted by partition.
+    ///
+    /// # Errors
+    /// A partition does not exist, or its leader cannot be reached or refuses the request.
     pub fn offsets(
         &mut self,
         topic: &Topic,
@@ -82,6 +85,9 @@ impl Client {
     }
 
     /// Like [`Client::end_offsets`], for any position.
+    ///
+    /// # Errors
+    /// As [`Client::end_offsets`].
     pub fn offsets_at(&mut self, wanted: &Wanted, at: At) -> Result<BTreeMap<(String, i32), i64>, Error> {
         let found = self.look_up(wanted, at, false)?;
         Ok(found.into_iter().filter_map(|(partition, offset)| Some((partition, offset?))).collect())

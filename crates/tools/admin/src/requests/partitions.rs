@@ -28,12 +28,18 @@ pub struct PartitionProducer {
 
 impl Client {
     /// Returns the open transactions in `topics`. Partitions without a leader are skipped.
+    ///
+    /// # Errors
+    /// A leader cannot be reached, or answers with an error for a partition.
     pub fn open_transactions(&mut self, topics: &[Topic]) -> Result<Vec<OpenTransaction>, Error> {
         self.producers(topics, |producer| producer.current_txn_start_offset >= Offset(0))
     }
 
     /// Returns the idempotent and transactional producers that each partition of `topics` remembers, and that `keep`
     /// accepts. Partitions without a leader are skipped.
+    ///
+    /// # Errors
+    /// A leader cannot be reached, or answers with an error for a partition.
     pub fn producers(
         &mut self,
         topics: &[Topic],
@@ -69,6 +75,9 @@ impl Client {
     }
 
     /// Ends a transaction in one partition, bypassing its coordinator.
+    ///
+    /// # Errors
+    /// The producer's epoch is out of range, or the leader cannot be reached or refuses the marker.
     pub fn write_marker(&mut self, open: &OpenTransaction, marker: EndTxnMarker) -> Result<(), Error> {
         let epoch = i16::try_from(open.producer.producer_epoch);
         let epoch =
@@ -95,6 +104,9 @@ impl Client {
 
     /// Raises the log start offsets of a topic's partitions. Thousands of them take several requests, so a failure may
     /// leave only some of them raised.
+    ///
+    /// # Errors
+    /// A partition does not exist, or its leader cannot be reached or refuses the request.
     pub fn delete_records(&mut self, topic: &Topic, starts: &BTreeMap<i32, Offset>) -> Result<(), Error> {
         const PARTITIONS_MAX: usize = 1000;
         let indexes: Vec<i32> = starts.keys().copied().collect();

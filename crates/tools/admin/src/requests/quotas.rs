@@ -23,6 +23,9 @@ pub struct Quota {
 
 impl Client {
     /// Returns all quotas.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the request.
     pub fn quotas(&mut self) -> Result<Vec<Quota>, Error> {
         self.retry(|client| {
             let response = client.call_any(VERSION_MAX, |_| DescribeClientQuotasRequest::default())?;
@@ -41,6 +44,9 @@ impl Client {
     }
 
     /// Atomically sets an entity's quotas, and removes those whose value is `None`.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the change as invalid or unauthorized.
     pub fn alter_quotas(&mut self, entity: &Entity, limits: &[(&str, Option<f64>)]) -> Result<(), Error> {
         let text = |text: &str| text.into();
         self.retry(|client| {

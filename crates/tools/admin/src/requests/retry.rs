@@ -12,7 +12,10 @@ const BACKOFF: Backoff = Backoff::from_millis(20, 500);
 
 impl Client {
     /// Calls `attempt` until it succeeds, fails with a non-retriable error, or the client's timeout has passed since
-    /// this call began. The last error is returned unchanged.
+    /// this call began.
+    ///
+    /// # Errors
+    /// That of the last attempt, unchanged.
     pub fn retry<T>(&mut self, mut attempt: impl FnMut(&mut Client) -> Result<T, Error>) -> Result<T, Error> {
         let mut retries = self.retries();
         loop {

@@ -40,6 +40,9 @@ pub struct Created {
 
 impl Client {
     /// Creates a topic. With `only_check`, the broker only validates the request.
+    ///
+    /// # Errors
+    /// No broker answers, or the topic is refused: it exists, is invalid, or is not allowed.
     pub fn create_topic(&mut self, topic: &NewTopic, only_check: bool) -> Result<Created, Error> {
         let timeout_ms = self.timeout_ms();
         self.retry(|client| {
@@ -71,6 +74,9 @@ impl Client {
 
     /// Returns the settings that a new topic with this name would get. It is not created. Returns none if the
     /// cluster's policy forbids such a topic.
+    ///
+    /// # Errors
+    /// No broker answers, or the cluster refuses the request.
     pub fn topic_defaults(&mut self, name: &str) -> Result<BTreeMap<String, String>, Error> {
         let topic = CreatableTopic {
             name: name.into(),
@@ -95,6 +101,9 @@ impl Client {
     }
 
     /// Deletes a topic and all its records.
+    ///
+    /// # Errors
+    /// `NothingToDelete` if there is no such topic. Otherwise no broker answers, or the deletion is refused.
     pub fn delete_topic(&mut self, name: &str) -> Result<(), Error> {
         self.retry(|client| {
             let response = client.send_deletion(&[name])?;
@@ -109,6 +118,9 @@ impl Client {
 
     /// Tries once to delete several topics, and returns those that were deleted. [`Client::delete_topic`] says why
     /// another one was not.
+    ///
+    /// # Errors
+    /// No broker answers.
     pub fn delete_topics(&mut self, names: &[&str]) -> Result<BTreeSet<String>, Error> {
         let results = self.send_deletion(names)?.responses.into_iter();
         let deleted = results.filter(|result| result.error_code.is_none());
@@ -130,11 +142,17 @@ impl Client {
     }
 
     /// Increases a topic's partition count to `count`.
+    ///
+    /// # Errors
+    /// No broker answers, or the controller refuses the change.
     pub fn add_partitions(&mut self, name: &str, count: i32) -> Result<(), Error> {
         self.create_partitions(name, count, false)
     }
 
     /// Asks whether the cluster would accept [`Client::add_partitions`].
+    ///
+    /// # Errors
+    /// The cluster would refuse the change, or no broker answers.
     pub fn check_partitions(&mut self, name: &str, count: i32) -> Result<(), Error> {
         self.create_partitions(name, count, true)
     }

@@ -287,6 +287,9 @@ async fn list(bucket: &Bucket, selection: &Selection) -> Result<Listing> {
 }
 
 /// Chooses a lineage, with the newest segment's leader epoch index if the manifests contradict each other.
+///
+/// # Errors
+/// That index is needed, and is unreadable or damaged.
 pub async fn choose(bucket: &Bucket, segments: &[RemoteSegment]) -> Result<Vec<RemoteSegment>> {
     let chosen = restore::choose(segments, &[]);
     let Some(newest) = restore::newest(segments).filter(|_| chosen.has_conflicts) else {

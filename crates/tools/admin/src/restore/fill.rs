@@ -45,6 +45,8 @@ fn table_origin(contents: &Contents, SourceTopic { saved, id, .. }: &SourceTopic
 }
 
 impl<'a> Target<'a> {
+    /// # Errors
+    /// The cluster's topic defaults cannot be fetched.
     pub fn new(mut client: Client, options: &'a Options) -> Result<Target<'a>> {
         let defaults = client.topic_defaults(&format!("restore-{}", client.env().random() as u64))?;
         Ok(Target { options, client, catalog: CatalogReader::default(), defaults, followed: BTreeMap::new() })

@@ -116,6 +116,9 @@ impl Report {
     }
 
     /// Fails if a topic was not restored.
+    ///
+    /// # Errors
+    /// Lists why each such topic failed.
     pub fn check(&self) -> Result<()> {
         let failures = self.outcomes.values().filter_map(|outcome| match outcome {
             Outcome::Failed(why) => Some(format!("\n  {why}")),

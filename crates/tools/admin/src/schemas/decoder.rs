@@ -32,6 +32,9 @@ pub struct Decoder {
 
 impl Decoder {
     /// Returns the schema with this identifier, if the registry has it.
+    ///
+    /// # Errors
+    /// The registry fails, or the schema cannot be parsed. Later calls return `None` for that identifier.
     pub fn schema(
         &mut self,
         registry: &mut Registry,

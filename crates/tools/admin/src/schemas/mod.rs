@@ -22,6 +22,9 @@ pub fn pretty(format: Format, text: &str) -> String {
 }
 
 /// Parses `NAME=SUBJECT` or `NAME=SUBJECT@VERSION`.
+///
+/// # Errors
+/// The text has no `=`.
 pub fn reference(text: &str) -> Result<Reference, String> {
     let (name, target) = text.split_once('=').ok_or("write it as NAME=SUBJECT or NAME=SUBJECT@VERSION")?;
     let numbered = target

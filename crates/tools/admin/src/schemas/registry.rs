@@ -54,6 +54,9 @@ pub struct Stored {
 
 impl Stored {
     /// Reads an answer, or a line of an export. Members that it lacks are empty or 0.
+    ///
+    /// # Errors
+    /// The members that describe the schema are invalid.
     pub fn new(json: Json) -> Result<Stored> {
         let number = |name| json.get(name).and_then(Json::as_i64).unwrap_or_default();
         Ok(Stored {
@@ -97,6 +100,9 @@ impl Registry {
     }
 
     /// Returns the URL of the cluster's own registry; `None` if no broker has `chronik.registry.listener`.
+    ///
+    /// # Errors
+    /// The brokers cannot be listed, or no registry was found and some broker's configs could not be read.
     pub fn url_of(client: &mut Client, protocol: SecurityProtocol) -> Result<Option<String>> {
         let mut failure = None;
         for broker in client.brokers()? {
@@ -153,11 +159,17 @@ impl Registry {
     }
 
     /// Sends a GET.
+    ///
+    /// # Errors
+    /// The registry cannot be reached, or answers with an error status or without JSON.
     pub fn get(&mut self, target: &str) -> Result<Json> {
         self.call("GET", target, None)
     }
 
     /// Like [`Registry::get`]; `None` stands for 404.
+    ///
+    /// # Errors
+    /// As [`Registry::get`], except for 404.
     pub fn find(&mut self, target: &str) -> Result<Option<Json>> {
         match self.get(target) {
             Err(error) if has_status(&error, 404) => Ok(None),
@@ -166,12 +178,18 @@ impl Registry {
     }
 
     /// Returns a version, even a soft-deleted one. `version` is a number or `latest`.
+    ///
+    /// # Errors
+    /// There is no such version, the request fails, or the answer is malformed.
     pub fn version(&mut self, subject: &str, version: &str) -> Result<Stored> {
         let target = format!("/subjects/{}/versions/{}?deleted=true", escape(subject), escape(version));
         Stored::new(self.get(&target)?)
     }
 
     /// Returns the schema that a record of `topic` names, if the registry has it.
+    ///
+    /// # Errors
+    /// A request to the registry fails, or its answer is malformed.
     pub fn of_record(&mut self, topic: &str, part: Part, identifier: Identifier) -> Result<Option<Stored>> {
         let target = match identifier {
             Identifier::Id(id) => format!("/schemas/ids/{id}?subject={}", escape(&part.subject(topic))),
@@ -181,6 +199,9 @@ impl Registry {
     }
 
     /// Lists the versions that `query` selects, from all pages.
+    ///
+    /// # Errors
+    /// A request to the registry fails, or its answer is malformed.
     pub fn list(&mut self, query: &str) -> Result<Vec<Stored>> {
         let mut all = Vec::new();
         let mut limit = PAGE;
@@ -202,6 +223,9 @@ impl Registry {
     }
 
     /// Parses a schema of `subject`, after fetching those that it refers to.
+    ///
+    /// # Errors
+    /// A reference cannot be fetched, or the schema is invalid.
     pub fn parse(&mut self, subject: &str, content: &Content) -> Result<Schema> {
         let mut texts = Vec::new();
         self.fetch_references(subject, content, 0, &mut texts)?;

@@ -16,6 +16,9 @@ pub fn framed<'a>(record: &Record<'a>, part: Part) -> Option<Framed<'a>> {
 }
 
 /// Calls `each` with the partition and each committed record of a topic, or with the `last` records of each partition.
+///
+/// # Errors
+/// The topic does not exist or cannot be read to its end, or `each` fails.
 pub fn scan(
     client: &mut Client,
     topic: &str,

@@ -8,6 +8,9 @@ use anyhow::Result;
 
 /// Parses `key=value`. The value of a setting in milliseconds or bytes may have a unit (`retention.ms=7d`,
 /// `segment.bytes=64MiB`), and is returned as the plain number that brokers take.
+///
+/// # Errors
+/// The text has no `=`, or no key before it.
 pub fn setting(text: &str) -> Result<(String, String), String> {
     let pair =
         text.split_once('=').map(|(key, value)| (key.trim(), value)).filter(|(key, _)| !key.is_empty());

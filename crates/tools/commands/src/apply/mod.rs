@@ -48,6 +48,8 @@ pub struct Arguments {
     connect: Connect,
 }
 
+/// # Errors
+/// The file is invalid, the cluster cannot be read, or a change fails. Earlier changes then stay in effect.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let declared = Declared::read(&arguments.file, &arguments.pruning.lists())?;
     let deadline = platform::elapsed() + arguments.wait.unwrap_or_default();

@@ -96,6 +96,8 @@ pub struct Arguments {
     connect: Connect,
 }
 
+/// # Errors
+/// A topic cannot be read, the group is in use or of the wrong kind, or the output cannot be written.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     let mut names = arguments.topics.clone();

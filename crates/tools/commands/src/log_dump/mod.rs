@@ -40,6 +40,8 @@ pub struct Arguments {
     entries: bool,
 }
 
+/// # Errors
+/// A path has no log files, or the output cannot be written. A damaged file fails the command only at its end.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut dumped = 0;
     let mut damaged = 0;

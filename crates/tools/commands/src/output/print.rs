@@ -57,15 +57,23 @@ impl Printer {
 
     /// Prints a line of the text output, keeping embedded line breaks and tabs. Pass untrusted names through
     /// [`printable`] first.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<()> {
         if self.is_json() { Ok(()) } else { self.write_line(text.as_ref()) }
     }
 
     /// Prints a line in either form of output.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn write_line(&mut self, text: &str) -> Result<()> {
         writeln!(self.out, "{}", printable_lines(text)).context(WRITE)
     }
 
+    /// # Errors
+    /// The output cannot be written.
     pub fn bytes(&mut self, bytes: &[u8]) -> Result<()> {
         self.out.write_all(bytes).context(WRITE)
     }
@@ -76,6 +84,9 @@ impl Printer {
     }
 
     /// Prints a command's single result as pretty JSON.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn document(&mut self, value: &impl Serialize) -> Result<()> {
         if self.is_streaming || !self.is_json() {
             return self.item(value);
@@ -84,30 +95,47 @@ impl Printer {
     }
 
     /// Prints one item of a stream as a line of JSON.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn item(&mut self, value: &impl Serialize) -> Result<()> {
         if self.is_json() { self.write_line(&serde_json::to_string(value).context(WRITE)?) } else { Ok(()) }
     }
 
     /// Prints a borderless table, whose columns are as wide as their contents, to the text output.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn table(&mut self, headings: &[&str], rows: Vec<Vec<String>>) -> Result<()> {
         if self.is_json() { Ok(()) } else { self.bytes(table(headings, rows).as_bytes()) }
     }
 
     /// Prints a view as a table of the text output.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn rows(&mut self, view: &Grid<'_>) -> Result<()> {
         if self.is_json() { Ok(()) } else { self.table(&headings(view), view.lines()) }
     }
 
     /// Prints a view that is a command's whole result: as a table, or as a JSON array.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn view(&mut self, view: &Grid<'_>) -> Result<()> {
         if self.is_json() { self.document(&Value::Array(view.objects())) } else { self.rows(view) }
     }
 
     /// Like [`Printer::view`], but prints `if_empty` in place of a table without rows.
+    ///
+    /// # Errors
+    /// The output cannot be written.
     pub fn list(&mut self, view: &Grid<'_>, if_empty: &str) -> Result<()> {
         if view.len == 0 && !self.is_json() { self.line(if_empty) } else { self.view(view) }
     }
 
+    /// # Errors
+    /// The output cannot be written.
     pub fn flush(&mut self) -> Result<()> {
         self.out.flush().context(WRITE)
     }

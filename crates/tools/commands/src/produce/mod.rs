@@ -110,6 +110,8 @@ fn codec(name: &str) -> Result<Compression, String> {
         .ok_or_else(|| "it must be one of none, gzip, snappy, lz4, zstd".into())
 }
 
+/// # Errors
+/// The input cannot be read or encoded, or a write fails. The error then says how many records were written.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if arguments.key_separator.as_ref().is_some_and(String::is_empty) {
         bail!("the key separator is empty; leave it out to write records without keys");

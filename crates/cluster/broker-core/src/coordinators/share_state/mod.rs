@@ -44,7 +44,8 @@ impl Coordinators {
     ///
     /// `writes` are those of the connection whose request is being started, if any: it syncs the write when it settles.
     ///
-    /// Errors: `COORDINATOR_NOT_AVAILABLE` after [`RETRY_MAX`], with the outcome unknown. `UNKNOWN_TOPIC_OR_PARTITION`,
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` after [`RETRY_MAX`], with the outcome unknown. `UNKNOWN_TOPIC_OR_PARTITION`,
     /// `FENCED_STATE_EPOCH`, `FENCED_LEADER_EPOCH`, or `INVALID_REQUEST` if the state is not initialized.
     pub fn ask_share_state<C: StateCall>(
         self: &Arc<Self>,

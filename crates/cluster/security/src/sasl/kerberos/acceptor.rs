@@ -71,6 +71,9 @@ impl Acceptor {
     }
 
     /// Checks the first token of a login, and remembers it in `replays`.
+    ///
+    /// # Errors
+    /// The token is malformed, forged, replayed, for another key or not valid at `now`, or its client is not accepted.
     pub fn accept(&self, token: &[u8], now: Millis, replays: &ReplayCache) -> Result<Accepted, Refusal> {
         let request = self.request(token)?;
         let etype = request.ticket.etype;

@@ -30,6 +30,9 @@ pub(super) struct KeytabKey {
 
 impl Keytab {
     /// Parses a keytab. Of keys that are not AES it keeps only the names.
+    ///
+    /// # Errors
+    /// `Foreign` if the file has another format, `Damaged` if it is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Keytab, FileError> {
         let mut file = Input(bytes.strip_prefix(&[5, 2]).ok_or(FileError::Foreign("keytab"))?);
         let mut entries = Vec::new();
@@ -84,6 +87,9 @@ impl Keytab {
 }
 
 /// Returns the newest ticket-granting ticket of the cache's principal, if it has one with an AES session key.
+///
+/// # Errors
+/// `Foreign` if the file has another format, `Damaged` if it is malformed.
 pub fn read_ticket_cache(bytes: &[u8]) -> Result<Option<Ticket>, FileError> {
     let [5, version @ (3 | 4), rest @ ..] = bytes else { return Err(FileError::Foreign("ticket cache")) };
     let mut file = Input(rest);

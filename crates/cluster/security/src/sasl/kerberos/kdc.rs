@@ -85,6 +85,9 @@ fn hint(code: i64) -> &'static str {
 /// What the exchanges need from their caller.
 pub trait Network {
     /// Sends a request to a KDC of `realm`, and returns its reply.
+    ///
+    /// # Errors
+    /// No KDC of the realm is known, or none answers.
     fn call(&mut self, realm: &str, request: &[u8]) -> Result<Vec<u8>, String>;
     fn now(&self) -> Millis;
     /// A fresh and unpredictable number.
@@ -108,11 +111,17 @@ enum Keys<'a> {
 type PaData<'a> = Vec<(i64, &'a [u8])>;
 
 /// Checks that a keytab has what [`log_in`] needs.
+///
+/// # Errors
+/// It has no usable key for `client`.
 pub fn check_keytab(client: &Name, keytab: &Keytab, krb5: &Krb5Conf) -> Result<(), String> {
     keytab.keys(client, krb5).map(drop)
 }
 
 /// Gets a ticket-granting ticket.
+///
+/// # Errors
+/// No KDC answers, it refuses the login, the key is wrong, or the reply is malformed or names another principal.
 pub fn log_in(
     network: &mut dyn Network,
     krb5: &Krb5Conf,
@@ -162,6 +171,9 @@ pub fn log_in(
 }
 
 /// Gets a ticket for `service` with a ticket-granting ticket, through other realms if it is not in the client's.
+///
+/// # Errors
+/// No KDC answers, one refuses, a reply is invalid, or there are too many referrals.
 pub fn service_ticket(
     network: &mut dyn Network,
     krb5: &Krb5Conf,
@@ -186,6 +198,9 @@ pub fn service_ticket(
 }
 
 /// Extends the lifetime of a renewable ticket-granting ticket, as `kinit -R` does.
+///
+/// # Errors
+/// No KDC answers, it refuses the renewal, or its reply is invalid.
 pub fn renew(network: &mut dyn Network, krb5: &Krb5Conf, granting: &Ticket) -> Result<Ticket, Error> {
     ask(network, krb5, granting, &granting.service, RENEW | RENEWABLE)
 }

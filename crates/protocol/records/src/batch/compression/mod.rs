@@ -76,12 +76,16 @@ const BUFFERED_BYTES_MAX: usize = 8 << 20;
 
 /// The uncompressed records of `batch`: borrowed if it is not compressed, else at most `bytes_max` bytes.
 ///
-/// Errors: `UnknownCodec`, `Compression`, `DecompressedTooLarge`.
+/// # Errors
+/// `UnknownCodec`, `Compression`, `DecompressedTooLarge`.
 pub fn decompress(batch: Batch<'_>, bytes_max: usize) -> Result<Cow<'_, [u8]>, BatchError> {
     decompress_body(batch.header().codec()?, batch.body(), bytes_max)
 }
 
 /// Like [`decompress`], for bytes that are compressed as the records of a batch are.
+///
+/// # Errors
+/// `Compression` if they are malformed, `DecompressedTooLarge` beyond `bytes_max`.
 pub fn decompress_body(codec: Codec, body: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, BatchError> {
     let plain = match codec {
         Codec::None => return Ok(Cow::Borrowed(body)),

@@ -73,7 +73,9 @@ macro_rules! changes {
             }
 
             /// Reads a record; `None` for an unknown kind, which Kafka skips with a warning.
-            /// Errors: a value of a version that is too new, or damage.
+            ///
+            /// # Errors
+            /// A value of a version that is too new, or damage.
             pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Change>, DecodeError> {
                 let mut from = Reader::of_record(key.clone());
                 let kind = from.i16("record type")?;

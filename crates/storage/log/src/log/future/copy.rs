@@ -155,6 +155,9 @@ impl FutureLog {
     }
 
     /// Removes from the copy what the log no longer has.
+    ///
+    /// # Errors
+    /// A file operation fails. The variant says in which of the two directories.
     pub fn align(&mut self, plan: &CopyPlan) -> Result<(), MoveError> {
         if !self.is_loaded {
             self.load()?;
@@ -178,6 +181,9 @@ impl FutureLog {
     }
 
     /// Copies at most `bytes_max` more bytes of batches, and the other files of the segments that this completes.
+    ///
+    /// # Errors
+    /// A file operation fails. The variant says in which of the two directories.
     pub fn copy(&mut self, plan: &CopyPlan, bytes_max: u64) -> Result<Copied, MoveError> {
         self.align(plan)?;
         let mut bytes = 0;
@@ -211,6 +217,9 @@ impl FutureLog {
 
     /// Makes all other files equal to the log's: those of unfinished segments, the leader epochs, and batches that were
     /// set aside. Only differences are written. Returns the number of bytes written.
+    ///
+    /// # Errors
+    /// A file operation fails. The variant says in which of the two directories.
     pub fn copy_other_files(&mut self, plan: &CopyPlan) -> Result<u64, MoveError> {
         let theirs = unless_missing(self.disk.list(&plan.dir))
             .context("list", &plan.dir)

@@ -64,8 +64,10 @@ impl FutureLog {
         FutureLog { disk, name, folder, is_renamed: false, is_loaded: false, segments: Vec::new() }
     }
 
-    /// Durably creates an empty future folder for each log, given by name, topic id and any fresh id. On error none is
-    /// left, as far as the disk allows.
+    /// Durably creates an empty future folder for each log, given by name, topic id and any fresh id.
+    ///
+    /// # Errors
+    /// A folder cannot be created or synced. None is then left, as far as the disk allows.
     pub fn create_all(
         dir: &LogDir,
         logs: &[(TopicPartition, TopicId, Uuid)],
@@ -107,12 +109,18 @@ impl FutureLog {
     }
 
     /// Whether whatever the folder holds was written by Kafka.
+    ///
+    /// # Errors
+    /// The marker of a copy cannot be looked up.
     pub fn is_kafkas(&self) -> Result<bool, LogError> {
         let marker = self.folder.join(COPY_MARKER);
         Ok(!self.disk.exists(&marker).context("stat", &marker)?)
     }
 
     /// Durably gives the folder the name of a current log.
+    ///
+    /// # Errors
+    /// The rename or the sync fails.
     pub fn promote(&mut self) -> Result<(), LogError> {
         let current = self.folder.with_file_name(self.name.to_string());
         self.disk.rename(&self.folder, &current).context("rename", &self.folder)?;
@@ -122,6 +130,9 @@ impl FutureLog {
 
     /// Durably renames the folder to a deleted one, and returns its path for [`LogDir::remove`]. `unique` is any fresh
     /// id.
+    ///
+    /// # Errors
+    /// The rename or the sync fails.
     pub fn discard(self, unique: Uuid) -> Result<PathBuf, LogError> {
         let deleted = self.folder.with_file_name(DirName::with_suffix(&self.name, DirKind::Deleted, unique));
         let renamed = match self.disk.rename(&self.folder, &deleted) {
@@ -136,6 +147,9 @@ impl FutureLog {
 
     /// Prepares the folder for a clean shutdown: the segments get a suffix for which Kafka deletes them, so that it
     /// copies the log from the start. Chronik takes them back and continues.
+    ///
+    /// # Errors
+    /// A file operation or the sync of the directory fails.
     pub fn park(self) -> Result<(), LogError> {
         if self.is_renamed {
             return Ok(());

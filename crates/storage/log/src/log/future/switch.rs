@@ -39,8 +39,9 @@ impl Log {
     /// Returns the path of the former folder in `from`, for [`LogDir::remove`], if the log had one. Call
     /// [`FutureLog::finish`] next.
     ///
-    /// On error the log stays in `from`. After [`MoveError::Source`] with `Io`, only the next start can tell which of
-    /// the two folders is the log: the log is poisoned, and the copy must be kept.
+    /// # Errors
+    /// A file operation fails, and the log stays in `from`. After [`MoveError::Source`] with `Io`, only the next start
+    /// can tell which of the two folders is the log: the log is poisoned, and the copy must be kept.
     pub fn switch_to(
         &mut self,
         future: &mut FutureLog,
@@ -87,6 +88,9 @@ impl Log {
 
 impl FutureLog {
     /// Durably removes the marker of a copy, after [`Log::switch_to`]. Needs no lock.
+    ///
+    /// # Errors
+    /// The marker cannot be removed, or the folder cannot be synced. A deleted folder is not an error.
     pub fn finish(self) -> Result<(), LogError> {
         assert!(self.is_renamed, "only a copy that has replaced its log loses its marker");
         let removed = self
