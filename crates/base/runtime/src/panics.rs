@@ -64,7 +64,8 @@ pub async fn catch_async<T>(env: &dyn Env, work: impl Future<Output = T>) -> Res
     .await
 }
 
-/// Makes the first task of one kind panic, and has each kind logged. Does nothing without debug assertions.
+/// For tests: makes the first task of `kind` panic, and logs each kind of task when it first starts. Has no effect
+/// without debug assertions.
 pub fn plant(kind: String) {
     PLANTED.get_or_init(|| (kind, Mutex::default()));
 }

@@ -1,5 +1,5 @@
 //! Measures the cost of cluster metadata with 10,000 topics of 3 partitions and 3 replicas: memory, cloning, one
-//! change, fencing a broker, and a snapshot. Run `cargo bench -p chronik-state --bench image [-- TOPICS]`.
+//! change, fencing a broker, and a snapshot. Run `cargo bench -p chronik-metadata --bench image [-- TOPICS]`.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a bench that cannot go on fails, and prints")]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
 

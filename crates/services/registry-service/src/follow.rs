@@ -1,4 +1,4 @@
-//! Reads the committed records of `_schemas` from its leader, wherever that is, and publishes their fold.
+//! Fetches the committed records of `_schemas` from its leader, applies them, and publishes snapshots of the state.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

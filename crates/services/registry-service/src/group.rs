@@ -1,8 +1,8 @@
 //! Finds the leader of another registry that uses the same topic.
 //!
-//! The instances of Confluent's registry and of Karapace elect one in a classic group with the protocol type
-//! `sr`, whose assignment names it. That leader does not expect other writers, so while the group has members
-//! we write nothing. The address in the assignment comes from a client, so it only selects one that the operator named.
+//! The instances of Confluent's registry and of Karapace elect their leader in a classic group with the protocol type
+//! `sr`, whose assignment has its address. That leader expects no other writers, so brokers register nothing while the
+//! group has members. Any client can write an assignment, so the address is used only if the operator has listed it.
 
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_client::peers::Purpose;

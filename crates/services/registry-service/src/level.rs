@@ -1,8 +1,8 @@
 //! Keeps the default compatibility level of the registry that is being taken over.
 //!
-//! That level is in the other registry's own file, so it would end with it. Every broker asks the other leader, and
-//! appends the answer to the topic. This is the only record that is written while another registry leads: it is the
-//! config of a subject that nobody uses, so no decision of that leader depends on it.
+//! That level is in the other registry's configuration file, and would be lost when that registry is shut down. So
+//! every broker asks its leader for the level, and appends it to the topic. No other record is written while another
+//! registry leads. This one is safe: it configures an unused subject, so it affects none of that leader's decisions.
 
 use chronik_registry::api::Response;
 use chronik_registry::model::Level;

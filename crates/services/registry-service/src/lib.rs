@@ -1,9 +1,9 @@
 //! The schema registry of a broker: it follows `_schemas`, answers from what it has read, and has writes
 //! decided by the leader of that partition.
 //!
-//! A request is first decided on this node's state. A success that needs no record is returned at once. For
-//! anything else the node catches up with the topic, so that no refusal comes from a stale state. Only a
-//! request that still needs records goes on to the leader (`write.rs`), which decides it again.
+//! A request is first evaluated against this node's state, and answered at once if it succeeds without a write.
+//! Otherwise the node catches up with the topic and tries again, so that stale state causes no error. A request that
+//! still needs a write is forwarded to the leader (`write.rs`), which evaluates it again.
 
 mod follow;
 mod group;

@@ -1,8 +1,8 @@
 //! Checks produced records against the registry, for topics that ask for it.
 //!
-//! Null keys and values pass, and so does what stands for them in a dead letter. A batch is checked on its connection's
-//! thread if that is cheap, and otherwise on another one. An id that this node does not know may just have been
-//! registered through another node, so the node catches up before it refuses.
+//! Null keys and values pass, and so do their placeholders in a dead letter. A cheap batch is checked on its
+//! connection's thread, and others in the background. An unknown schema id may just have been registered through
+//! another node, so this node catches up with `_schemas` before it rejects the batch.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,9 +31,9 @@ use super::Registry;
 const NO_REGISTRY: &str = "The topic validates records against their schemas, but this broker has no registry: set \
                            chronik.registry.listener on every broker.";
 /// The most invalid records that a response names. Checking stops there, unless they are only counted.
-const NAMED_MAX: usize = 20;
+const RECORD_ERRORS_MAX: usize = 20;
 /// The most schemas that are remembered while one batch is checked. They stay in memory, whatever the cache drops.
-const REMEMBERED_MAX: usize = 4;
+const PINNED_SCHEMAS_MAX: usize = 4;
 
 /// A batch that is to be checked.
 #[derive(Clone)]
@@ -116,7 +116,7 @@ impl Check<'_> {
                 Problem::Invalid(format!("names the unusable schema {identifier}: {error}"))
             })?)
         };
-        self.known.truncate(REMEMBERED_MAX - 1);
+        self.known.truncate(PINNED_SCHEMAS_MAX - 1);
         self.known.push((part, identifier, schema));
         Ok(self.known.len() - 1)
     }
@@ -185,7 +185,7 @@ impl Registry {
                 return None;
             };
             findings.count += 1;
-            if findings.errors.len() < NAMED_MAX {
+            if findings.errors.len() < RECORD_ERRORS_MAX {
                 let message = format!("The {} of record {index} in the batch {problem}.", part.name());
                 findings.errors.push(RecordError { batch_index: index as i32, message });
             } else if validation.rejects {

@@ -1,7 +1,7 @@
 //! Writes to `_schemas`. Only the leader of its partition decides and appends.
 //!
-//! The append is fenced by the leader epoch and by the log's end offset at the decision. So the records
-//! follow exactly the state that they were decided on, or are not appended at all, and no id is given twice.
+//! The append succeeds only if the leader epoch and the log end offset are unchanged since the request was evaluated.
+//! So no write is based on stale state, and no schema id is assigned twice.
 //!
 //! Another broker forwards the request in the call WriteRegistry, which carries the client's principal.
 

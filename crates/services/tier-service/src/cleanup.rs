@@ -1,8 +1,8 @@
 //! Deletes objects: those of segments whose deletion has begun, and all of a topic that is gone or no longer tiered.
 //!
-//! Each partition of the metadata topic has one broker that does this for all the segments in it, whether or not their
-//! partitions have a leader or any replica left. Nothing is listed, and nothing is deleted that the catalog does not
-//! name. If two brokers take it on for a moment, they only repeat each other.
+//! One broker per partition of `__remote_log_metadata` does this for all the segments recorded there, even if their own
+//! partitions have no leader or replica left. It never lists the bucket, and deletes only what the catalog names.
+//! Deletion is idempotent, so two brokers may overlap.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -20,7 +20,7 @@ use futures_util::{StreamExt, stream};
 use super::catalogs::RECORDS_MAX;
 use super::{Failure, Tiering, is_chronik, is_tiered};
 
-/// The most segments that are deleted between two looks at the cluster.
+/// The most segments that are deleted before the cluster's metadata is checked again.
 const ROUND_MAX: usize = 1024;
 /// A round ends after this many failures.
 const FAILURES_MAX: usize = 16;

@@ -1,7 +1,7 @@
 //! Tiered storage on a broker (KIP-405; docs/design/tiered-storage.md): everything that writes to the object store or
 //! to `__remote_log_metadata`. Reads, local retention and followers are in [`chronik_broker_core::replicas`].
 //!
-//! - [`catalogs`] follows and writes the metadata topic.
+//! - [`catalogs`] reads and writes that topic. The remote segments that it lists are the *catalog*.
 //! - [`schedule`] gives each tiered replica a [`job`] when it has something to do: a leader uploads, expires and
 //!   rewrites.
 //! - [`store`] decides whether the store is the cluster's, and whether it takes writes.
@@ -50,7 +50,7 @@ use chronik_types::{ErrorCode, Name, NodeId};
 use imbl::OrdMap;
 use parking_lot::Mutex;
 
-/// The longest time between two looks at what has changed.
+/// The longest interval between two checks for changes.
 const TICK_MAX: Duration = Duration::from_millis(500);
 
 const CATALOG: Kind = Kind::single("tier-catalog");

@@ -1,5 +1,6 @@
-//! The leader of a read-only topic, which `chronik tier restore` fills: its empty log continues behind the segments
-//! that the command has entered into the catalog (docs/design/tier-restore.md). Its followers then do the same.
+//! Handles a read-only topic that `chronik tier restore` fills (docs/design/tier-restore.md). The leader moves its
+//! empty local log to the end offset of the segments that the command has added to the catalog, and then its followers
+//! do.
 
 use std::sync::Arc;
 

@@ -26,9 +26,9 @@ use super::{Failure, Tiering};
 
 const JOB: Kind = Kind::per_topic("tier-job");
 /// The most jobs at a time that merge, compact or recall.
-const REWRITES_MAX: u32 = 4;
+const REWRITING_JOBS_MAX: u32 = 4;
 /// The most jobs at a time of topics whose uploads fail. Each may keep its place until a time-out.
-const RETRIES_MAX: u32 = 4;
+const RETRYING_JOBS_MAX: u32 = 4;
 
 pub(super) type Jobs = Scheduler<Notes, Box<Memory>>;
 
@@ -62,8 +62,8 @@ impl Policy for Tiering {
         let copies_max = self.setting(|tier| tier.copies_max);
         match lane {
             Lane::Ordinary => copies_max,
-            Lane::Retry => RETRIES_MAX.min(copies_max),
-            Lane::Long => REWRITES_MAX,
+            Lane::Retry => RETRYING_JOBS_MAX.min(copies_max),
+            Lane::Long => REWRITING_JOBS_MAX,
         }
     }
 

@@ -12,7 +12,7 @@ use chronik_types::{LeaderEpoch, Millis, Offset};
 use super::Tiering;
 
 /// Work that has failed this often in a row is reported. A recall's first failure is, since an operator waits for it.
-const FAILURES_REPORTED: u32 = 3;
+const FAILURES_BEFORE_REPORT: u32 = 3;
 
 /// What a partition adds to its topic's gauges.
 #[derive(Clone, Copy, Debug, Default)]
@@ -93,7 +93,7 @@ impl Tiering {
         for partition in partitions {
             let leads = partition.check_leads(LeaderEpoch::NONE).is_ok();
             let failures_min =
-                if partition.settings().topic.remote_copy_disabled { 1 } else { FAILURES_REPORTED };
+                if partition.settings().topic.remote_copy_disabled { 1 } else { FAILURES_BEFORE_REPORT };
             let (amounts, failure) =
                 self.last_seen((partition.topic_id, partition.name.partition), failures_min);
             partition.with_log(|log, high_watermark| {

@@ -1,10 +1,10 @@
 //! Whether this broker may write to its store: it must be the cluster's, and it must take writes.
 //!
-//! An address proves nothing, since an empty mount point or a mistyped prefix answers too. The catalog therefore names
-//! the store's identity, and a broker looks for it before and after each upload, and before it deletes or saves.
+//! An empty mount point or a mistyped prefix also looks like a working store. So the catalog records a store id, and a
+//! broker checks for the object with that id before and after each upload, and before it deletes or saves.
 //!
-//! A failed upload counts as an outage only if a probe fails too. Otherwise it is the trouble of its partition alone.
-//! During an outage no upload is announced, so the metadata topic does not grow, and only [`run`] asks the store.
+//! A failed upload counts as an outage only if a probe fails too; otherwise it affects only its partition. During an
+//! outage no upload starts, so `__remote_log_metadata` does not grow, and only [`run`] probes the store.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -23,10 +23,10 @@ use super::{Failure, Tiering, is_chronik};
 
 /// How many of the catalog's segments are looked for in a store without an identity.
 const SAMPLE_MAX: usize = 16;
-/// The other brokers get this many attempts' time to leave their probes, before their absence is reported.
-const QUIET_ATTEMPTS: u32 = 3;
+/// Missing probes of other brokers are reported only after this many attempts.
+const ATTEMPTS_BEFORE_REPORT: u32 = 3;
 /// How long a trial of the store may take.
-const TRIAL_TIME: Duration = Duration::from_secs(4);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What this broker knows of its store.
 #[derive(Default)]
@@ -57,7 +57,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, context: Context) -> Result<Infal
                 Err(Failure::Stale) => {}
                 Err(failure) => {
                     failures += 1;
-                    if failures > QUIET_ATTEMPTS || !matches!(failure, Failure::Unshared { .. }) {
+                    if failures > ATTEMPTS_BEFORE_REPORT || !matches!(failure, Failure::Unshared { .. }) {
                         tiering.suspend(&failure);
                         pause = tiering.backoff(failures);
                     }
@@ -100,8 +100,9 @@ impl Tiering {
             let deleted = bucket.delete_object(&name).await.map_err(failed("delete"));
             read.and(listed).and(deleted)
         };
-        let outcome = unless(trial, self.env().sleep(TRIAL_TIME)).await;
-        outcome.unwrap_or_else(|| Err(format!("it does not answer within {} seconds", TRIAL_TIME.as_secs())))
+        let outcome = unless(trial, self.env().sleep(TRIAL_TIMEOUT)).await;
+        outcome
+            .unwrap_or_else(|| Err(format!("it does not answer within {} seconds", TRIAL_TIMEOUT.as_secs())))
     }
 
     pub(super) fn is_store_usable(&self) -> bool {

@@ -1,9 +1,9 @@
 //! Refuses to switch a topic's tiering off while that would delete records which its local retention keeps on disk.
 //!
-//! Without the store, a log starts where its replica's files do, and followers take that start from whoever leads. So
-//! the highest local start wins in the end. A new replica has skipped all that was uploaded, however young, and would
-//! take those records from the others. The controller knows no files, so the broker that gets the request asks every
-//! replica first.
+//! Without tiering, a replica's log start offset is its local one, and followers adopt the leader's. After enough
+//! leader changes all have the highest. A new replica has not copied the uploaded records, however recent, so as leader
+//! it would make the others delete them. The controller does not know local start offsets, so the broker that gets the
+//! request first asks every replica.
 //!
 //! A schedule may lose no record at all, so each of its replicas must have recalled the log.
 

@@ -1,7 +1,7 @@
 //! Runs the tasks of all services, and keeps the one list of their problems (docs/design/services.md).
 //!
 //! - A service says in a [`Plan`] which tasks this broker should run.
-//! - A task runs only after its predecessor, and all that the predecessor has spawned, has ended.
+//! - A task that replaces another starts only after the old one, and everything that it spawned, has ended.
 //! - A task that fails or panics runs again after a backoff. Its [`Monitor`] keeps the reason and the remedy.
 
 mod describe;
@@ -56,23 +56,23 @@ pub struct TaskId {
 pub enum Part {
     Whole,
     Partition(PartitionIndex),
-    /// One of the topics that have had the subject's name.
+    /// Distinguishes a deleted topic from a new one with the same name.
     Topic(TopicId),
 }
 
 /// One run of a task, which goes on until it fails or is cancelled.
 pub type Run = BoxFuture<'static, Result<Infallible, Problem>>;
 
-/// Work that goes on for as long as it is wanted. The value outlasts restarts, and requests can look it up.
+/// A background task. The value survives restarts, and requests can look it up with [`Supervisor::task`].
 pub trait Task: Any + Send + Sync {
-    /// Returns the next run. The first is made during [`Plan::want`], so only the future may rely on the end of the
-    /// task's predecessor, and only its panic is caught.
+    /// Creates the future for one run. The first call comes from [`Plan::want`], while the task that this one replaces
+    /// may still be running. The future is polled only after that task has ended.
     fn run(self: Arc<Self>, context: Context) -> Run;
 }
 
 /// What a task has for one run.
 pub struct Context {
-    /// What is spawned here ends with the run, and its panic ends the run.
+    /// Subtasks. They are cancelled when the run ends, and a panic in one of them ends the run.
     pub tasks: Arc<Tasks>,
     pub monitor: Arc<Monitor>,
 }
@@ -154,7 +154,7 @@ impl Supervisor {
         })
     }
 
-    /// Has the services plan again, after a change that is not in the image.
+    /// Calls every service's `plan` again, after a change that is not in the metadata image.
     pub fn replan(&self) {
         self.replans.notify();
     }
@@ -171,7 +171,7 @@ impl Supervisor {
         of_kind.filter_map(|(_, entry)| entry.task()).collect()
     }
 
-    /// Runs work that a request or a scheduler has started, and will start again. Its panic is reported under `id`.
+    /// Runs work outside any plan, and reports its panic under `id`. The caller is responsible for restarting it.
     ///
     /// # Errors
     /// The work has panicked.

@@ -1,4 +1,4 @@
-//! The problems of one task. Their beginnings and ends are logged here, so tasks do not log them.
+//! The problems of one task. Each is logged here when it appears and when it clears, so tasks need not log them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl From<&Panic> for Problem {
 }
 
 impl Monitor {
-    /// The area of the problems with which runs end.
+    /// The area of an error that a run returns.
     pub const RUN: &str = "run";
     /// The area of a recent panic.
     pub const PANIC: &str = chronik_calls::task::PANIC;
@@ -84,7 +84,7 @@ impl Monitor {
         }
     }
 
-    /// Says that the task works. This ends the problem of its earlier runs, and resets their backoff.
+    /// Records that the task is healthy: clears the error of its earlier runs, and resets the restart backoff.
     pub fn note_progress(&self) {
         if std::mem::take(&mut self.state.lock().failures) > 0 {
             self.report(Monitor::RUN, None);
@@ -125,7 +125,7 @@ impl Monitor {
         pause
     }
 
-    /// Notes that a run has panicked. The next may not know of this one's problems, so it could never clear them.
+    /// Records a panic, and drops the problems that the run had reported, which the next run might never clear.
     pub(super) fn note_panic(&self) {
         let mut state = self.state.lock();
         state.problems.retain(|area, _| *area == Monitor::RUN);

@@ -1,7 +1,8 @@
-//! A revision of the tasks that a broker runs.
+//! Reconciles the tasks that a broker runs with those that its services want.
 //!
-//! A service puts up for review the tasks that a change may concern, and then names those that it wants. The other
-//! reviewed ones end. Tasks that are not reviewed go on, so the work follows the change and not the cluster's size.
+//! This is mark and sweep. A service marks the tasks that a change may affect ([`Plan::review`]), and then declares
+//! those that should run ([`Plan::want`]). The other marked tasks are cancelled. Unmarked tasks are not visited, so the
+//! cost depends on the size of the change, not of the cluster.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -52,8 +53,9 @@ impl Plan {
         self.unwanted.extend(entries.range(first..).map(|(id, _)| id.clone()).take_while(is_reviewed));
     }
 
-    /// Wants a task, and returns it. If it runs with an equal `epoch` it goes on; otherwise `create` makes its
-    /// successor. The epoch is whatever a task must not outlive, such as a topic id and a leader epoch.
+    /// Declares that a task should run, and returns it. A running task with an equal `epoch` is kept; otherwise
+    /// `create` makes a new one. The epoch is any value whose change must replace the task, such as a topic id and a
+    /// leader epoch.
     pub fn want<T: Task, E: PartialEq + Send + 'static>(
         &mut self,
         id: TaskId,

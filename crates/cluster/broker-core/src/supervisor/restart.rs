@@ -1,4 +1,4 @@
-//! Runs one task again and again, until it is cancelled.
+//! Restarts a task after each failure or panic, with a backoff, until it is cancelled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const PANIC_BACKOFF: Backoff = Backoff::from_millis(100, 60_000);
 /// A run that lasts this long resets that backoff.
 const STABLE_AFTER: Duration = Duration::from_mins(1);
 
-/// A task, with what outlasts its runs.
+/// A task, and the state that is kept across its restarts.
 pub(super) struct Supervised {
     pub(super) supervisor: Arc<Supervisor>,
     pub(super) task: Arc<dyn Task>,

@@ -1,4 +1,4 @@
-//! A pending record, or the tombstone of one, in the one encoding that memory, tables and rounds share.
+//! The encoding of a pending record or its tombstone, which is the same in the buffer, in tables and in the outbox.
 //!
 //! ```text
 //! length u32 | due i64 | offset i64 | 0 | id | refusal | key | value | (header's name | header's value)*
@@ -15,7 +15,7 @@ const FRAME_LEN: usize = 21;
 const NULL: u8 = 255;
 const LONG: u8 = 254;
 
-/// What a cancellation finds a record by: the hash of its id, or else of its position.
+/// A record's *name*, by which cancellations look it up: the hash of its id, or of its position if it has no id.
 pub(crate) type NameHash = u128;
 
 /// One encoded entry.
@@ -26,7 +26,7 @@ pub(crate) struct Entry<'a>(&'a [u8]);
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Content<'a> {
     pub(crate) id: Option<&'a [u8]>,
-    /// Why it is set aside.
+    /// The target's reason for rejecting the record, if it is set aside.
     pub(crate) refusal: Option<&'a [u8]>,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
@@ -127,8 +127,8 @@ impl<'a> Entry<'a> {
         self.0[FRAME_LEN - 1] == 1
     }
 
-    /// Returns the name under which a table indexes it. A record has one only if an id can replace it, which a record
-    /// that is set aside no longer can: its id may be in use again.
+    /// Returns the entry's key in a table's hash index. Only tombstones and records with an id are indexed, and not
+    /// those that are set aside, since a newer record may have reused the id.
     pub(crate) fn indexed_name(self) -> Option<NameHash> {
         let mut fields = &self.0[FRAME_LEN..];
         if self.is_tombstone() {

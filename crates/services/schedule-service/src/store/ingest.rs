@@ -17,7 +17,7 @@ const READ_BYTES: usize = 256 << 10;
 const DECODED_BYTES_MAX: usize = 1 << 20;
 /// What a decoded record takes besides its bytes.
 const RECORD_BYTES: usize = 32;
-/// So many uncompressed bytes are decoded on the calling thread.
+/// An uncompressed fetch of up to this size is decoded on the calling thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// What one record asks for.
@@ -31,7 +31,7 @@ enum Change {
     DeliverNow(Position, Millis),
 }
 
-/// A piece of the log.
+/// The changes that one fetch of the log contains.
 #[derive(Default)]
 struct Decoded {
     changes: Vec<(Offset, Change)>,
@@ -76,7 +76,7 @@ impl Decoded {
         decoded
     }
 
-    /// A record that asks for nothing was written before the topic became a schedule.
+    /// Skips a record without valid schedule headers, which was written before the topic became a schedule.
     fn add(&mut self, record: &Record<'_>) {
         let all = || record.headers.iter().map(|header| (header.key, header.value));
         let change = match headers::read(all(), record.timestamp) {
@@ -121,7 +121,7 @@ fn plan(fetched: &Fetched, until: Offset, bytes_max: usize) -> (Offset, usize) {
     (until, sum)
 }
 
-fn is_quick(fetched: &Fetched) -> bool {
+fn can_decode_inline(fetched: &Fetched) -> bool {
     let is_plain =
         |entry| matches!(entry, LogEntry::Batch(batch) if batch.header().codec() == Ok(Codec::None));
     fetched.records.len() <= INLINE_BYTES_MAX && fetched.entries().all(is_plain)
@@ -149,7 +149,7 @@ impl Store {
             return Ok(false);
         }
         log.claim(bytes + self.buffer_bytes.saturating_sub(self.limits.buffer))?;
-        let decoded = if is_quick(&fetched) {
+        let decoded = if can_decode_inline(&fetched) {
             Decoded::of(&fetched, until)
         } else {
             log.compute(move || Decoded::of(&fetched, until)).await
@@ -181,7 +181,7 @@ impl Store {
 
     fn add(&mut self, entry: Entry<'_>) {
         let position = entry.position();
-        // Only a new leader comes across records that are delivered already.
+        // A new leader replays the log, and must skip the records that are already delivered.
         if self.steps.iter().all(|step| position.offset >= step.ingested.0 || position > step.last) {
             *self.counts.of(position) += 1;
             self.insert(entry);
@@ -225,8 +225,8 @@ impl Store {
         let Some((content, headers)) = found.as_deref().and_then(Entry::first).map(Entry::content) else {
             return Ok(());
         };
-        // The copy must sort before the original. A new leader that ingests this request again and finds the original
-        // behind the progress makes no copy, which is right only if the copy has been delivered too.
+        // The copy must sort before the original. If a new leader replays this request and a step covers the original,
+        // it makes no copy. That is correct only if the copy has been delivered too.
         let due_ms = now.0.min(position.due_ms.saturating_sub(1));
         let content =
             Content { id: content.id.filter(|_| content.refusal.is_none()), refusal: None, ..content };
@@ -236,7 +236,7 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the entry that says whether a record of this name is pending.
+    /// Returns the latest entry with this name: a pending record, or a tombstone.
     pub(super) async fn latest(&mut self, log: &impl Log, name: NameHash) -> Result<Option<Named>, Fault> {
         if let Some(&position) = self.names.get(&name) {
             let entry = self.buffer.get(&position).and_then(|bytes| Entry::first(bytes));
@@ -251,7 +251,7 @@ impl Store {
                 break;
             }
             if self.tables[at].may_have(name) {
-                let held: usize = self.tables.iter().map(super::Table::filter_held).sum();
+                let held: usize = self.tables.iter().map(super::Table::cached_filter_bytes).sum();
                 let found = self.tables[at].find(log, name, self.limits.filters.saturating_sub(held)).await?;
                 best = best.into_iter().chain(found).max_by_key(|named| named.rank());
             }

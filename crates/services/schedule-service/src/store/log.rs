@@ -1,7 +1,7 @@
 //! The schedule's log as the store sees it, and the batches in which the leader keeps its state there.
 //!
-//! Such a batch has no producer, and its [`Kind`] in place of the producer's epoch. No producer may send such a
-//! batch. Its records have the header [`STATE`], by which consumers can tell them. To Kafka it is a batch like any other.
+//! A state batch has no producer id, and holds its [`Kind`] in the field of the producer epoch. Clients may not produce
+//! one. Consumers recognize its records by the header [`STATE`]. To Kafka it is an ordinary batch.
 
 use bytes::Bytes;
 use chronik_broker_core::produce::RESERVED_EPOCHS;
@@ -38,7 +38,7 @@ pub(crate) trait Log: Sync {
     /// Waits until the offsets below `until` are committed.
     fn commit(&self, until: Offset) -> impl Future<Output = Result<(), Fault>> + Send;
 
-    /// Runs `work` where it delays no client.
+    /// Runs CPU-bound `work` off the threads that serve requests.
     fn compute<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -64,10 +64,10 @@ pub(crate) enum Fault {
     Format(Offset),
 }
 
-/// What a batch of the leader holds.
+/// The type of a state batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The progress and the current round. A second record has the entries that are set aside with it.
+    /// The delivery progress and the outbox. An optional second record has the entries that are newly set aside.
     Checkpoint = 0x5c01,
     /// The list of tables.
     Manifest = 0x5c02,

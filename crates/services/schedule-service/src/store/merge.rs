@@ -19,17 +19,17 @@ pub(super) struct Merge<'a> {
     /// Where it begins in the buffer.
     pub(super) from: Position,
     pub(super) due_ms_max: i64,
-    /// The most positions that it passes, cancelled ones included.
+    /// The most entries to visit, including cancelled ones.
     pub(super) count_max: usize,
-    /// The memory for the tables' first blocks. Beyond it, a block is read again for each entry.
+    /// The memory for caching each table's current block. A block that does not fit is read again for each entry.
     pub(super) heads_bytes_max: usize,
-    /// The last position that it has passed.
+    /// The position of the last entry that was taken, or skipped as cancelled.
     pub(super) last: Option<Position>,
 }
 
 impl Merge<'_> {
-    /// Offers each pending record to `take`, and stops before the first that is refused. After an error, `last` still
-    /// says how far it came.
+    /// Calls `take` for each pending record, and stops before the first for which it returns false. `last` is valid
+    /// after an error too.
     pub(super) async fn run(
         &mut self,
         log: &impl Log,

@@ -1,13 +1,14 @@
-//! The pending records of one partition of a schedule: a log-structured merge tree whose only storage is that
-//! partition's log, so that replication, tiering, mirrors and restores carry it along.
+//! The pending records of one partition of a schedule, as a log-structured merge tree. Its only storage is that
+//! partition's log, so replication, tiering, mirrors and restores include it.
 //!
-//! Committed records are [ingested](ingest) into a sorted buffer. A full buffer is flushed as a [table]. Due records
-//! are [merged](merge) from both into the [outbox]. The store reaches the outside only through [`Log`], and is told the
-//! time.
+//! Committed records are [ingested](ingest) into a buffer (the memtable), sorted by *position*: due time, then offset.
+//! A full buffer is flushed as a [table] (an SSTable). Due records are [merged](merge) from both into the [outbox]. A
+//! record that the target rejects is *set aside*: it is kept with the due time [`NEVER`]. Compaction *carries* the
+//! oldest table's remaining records back into the buffer. All I/O goes through [`Log`], and the time is an argument.
 //!
 //! - A record is in one place: the buffer, a table or the outbox. A tombstone is newer than its record's table.
 //! - Of the records with one id, at most one is pending, and it has the highest offset.
-//! - The last checkpoint, with what it refers to, gives the store as it was then.
+//! - The store can be rebuilt from the last checkpoint, its manifest, and the log since that manifest's flush.
 
 mod entry;
 mod ingest;
@@ -35,12 +36,12 @@ use self::table::{Named, Table};
 const OVERHEAD_BYTES: usize = 64;
 /// So many bytes of records need no claim of working memory.
 pub(crate) const UNCLAIMED_BYTES_MAX: usize = 8 << 10;
-/// The most positions that one call passes or carries.
-const STRIDE: usize = 20_000;
-const CARRY_STRIDE: usize = 2000;
-/// The most steps in a checkpoint, and the number of tables that needs no merging.
+/// The most entries that one merge visits, and that one call of [`Store::carry`] moves.
+const MERGE_ENTRIES_MAX: usize = 20_000;
+const CARRY_ENTRIES_MAX: usize = 2000;
+/// The most [`Step`]s before a flush, and the number of tables that is tolerated however small they are.
 const STEPS_MAX: usize = 64;
-const TABLES_FEW: u64 = 32;
+const SMALL_TABLES_MAX: u64 = 32;
 const DAY_MS: u64 = 86_400_000;
 const FIRST: Position = Position { due_ms: i64::MIN, offset: i64::MIN };
 
@@ -50,7 +51,7 @@ pub(crate) struct Limits {
     buffer: usize,
     /// The size of a table's blocks.
     block: usize,
-    /// For the tables' first blocks, and for their filters.
+    /// The caches of each table's current block, and of the tables' Bloom filters.
     heads: usize,
     filters: usize,
 }
@@ -75,7 +76,7 @@ pub(crate) struct Counts {
     /// The records in the buffer and the tables that have a due time, and those that are set aside.
     pub(crate) pending: u64,
     pub(crate) aside: u64,
-    /// The bytes that have ever been produced or delivered. It stands still in an idle schedule.
+    /// The total bytes produced or delivered. It excludes the store's own writes, so an idle schedule writes nothing.
     traffic: u64,
 }
 
@@ -85,8 +86,8 @@ impl Counts {
     }
 }
 
-/// Progress: a record is delivered or cancelled if its offset is below `ingested` and its position is at most `last`.
-/// One step does not suffice, because a later record may be due earlier, and a clock may go back.
+/// A delivery watermark: a record is delivered or cancelled if its offset is below `ingested` and its position is at
+/// most `last`. Several are needed, because a later record may be due earlier, and the clock may go back.
 #[derive(Clone, Copy, Debug)]
 struct Step {
     ingested: Offset,
@@ -97,7 +98,7 @@ struct Step {
 #[derive(Clone, Copy, Debug)]
 struct Flushed {
     manifest: Offset,
-    /// What is pending of the records below this offset is in tables.
+    /// All pending records below this offset are in tables.
     until: Offset,
     at: Millis,
     traffic: u64,
@@ -108,7 +109,7 @@ struct Flushed {
 pub(crate) struct Store {
     pub(crate) limits: Limits,
     buffer: Buffer,
-    /// The position of the highest entry of each name that the buffer has had since the last flush.
+    /// For each name, the position of the latest entry that was buffered since the last flush.
     names: BTreeMap<NameHash, Position>,
     buffer_bytes: usize,
     /// Oldest first. None is exhausted.
@@ -166,13 +167,13 @@ impl Store {
         removed.inspect(|bytes| self.buffer_bytes -= bytes.len() + OVERHEAD_BYTES).is_some()
     }
 
-    /// Returns a time before which no record is due.
+    /// Returns a lower bound of the next due time, or `None` if no record has one.
     pub(crate) fn next_due(&self) -> Option<Millis> {
         let firsts = self.tables.iter().map(|table| &table.next).chain(self.buffer.keys().next());
         firsts.map(|position| position.due_ms).min().filter(|due_ms| *due_ms != NEVER).map(Millis)
     }
 
-    /// Returns the offsets of blocks that are needed next by the tables with a record that is due before `until`.
+    /// Returns the offsets of the blocks to prefetch, for the tables that have a record due before `until`.
     pub(crate) fn blocks_ahead(&mut self, until: Millis) -> Vec<Offset> {
         let near = self.tables.iter_mut().filter(|table| table.next.due_ms < until.0);
         near.flat_map(Table::blocks_ahead).collect()
@@ -183,8 +184,8 @@ impl Store {
         self.flushed.needed_from
     }
 
-    /// Moves the records that are due into the outbox, until that has `bytes_max`; the first may be larger. With 0,
-    /// it only passes what is cancelled, which makes [`Store::next_due`] exact if a record is due.
+    /// Moves due records into the outbox, up to `bytes_max`; the first record may exceed that. With 0 it only skips
+    /// cancelled records, which makes [`Store::next_due`] exact if a record is due.
     pub(crate) async fn take_due(
         &mut self,
         log: &impl Log,
@@ -202,7 +203,7 @@ impl Store {
             buffer,
             from: FIRST,
             due_ms_max: now.0.min(NEVER - 1),
-            count_max: STRIDE,
+            count_max: MERGE_ENTRIES_MAX,
             heads_bytes_max: limits.heads,
             last: None,
         };
@@ -246,11 +247,11 @@ impl Store {
             if heads + table.head_bytes > self.limits.heads {
                 table.unload();
             }
-            if filters + table.filter_held() > self.limits.filters {
+            if filters + table.cached_filter_bytes() > self.limits.filters {
                 table.unload_filter();
             }
             heads += table.head_bytes;
-            filters += table.filter_held();
+            filters += table.cached_filter_bytes();
         }
         let outgoing = self.outbox.entries.len() + self.outbox.aside.len();
         let fits = self.buffer_bytes <= self.limits.buffer + UNCLAIMED_BYTES_MAX
@@ -263,13 +264,13 @@ impl Store {
         (self.limits.buffer + UNCLAIMED_BYTES_MAX).saturating_sub(self.buffer_bytes)
     }
 
-    /// Whether the buffer is full, or a new leader would take too long to fill it again.
+    /// Whether to flush: the buffer is full, or a new leader would have too much of the log to replay.
     pub(crate) fn is_full(&self) -> bool {
         let is_long = self.unflushed_bytes >= 4 * self.limits.buffer as u64 || self.steps.len() >= STEPS_MAX;
         self.buffer_bytes >= self.limits.buffer || is_long && self.counts.traffic != self.flushed.traffic
     }
 
-    /// Returns when a flush is needed to let retention go on.
+    /// Returns when to flush, so that retention can delete the part of the log that the buffer came from.
     pub(crate) fn flush_time(&self, retention: Retention) -> Option<Millis> {
         let traffic = self.counts.traffic.saturating_sub(self.flushed.traffic);
         if self.has_carried || retention.bytes.is_some_and(|bytes| traffic > bytes) {
@@ -279,16 +280,17 @@ impl Store {
         (traffic > 0).then(|| Millis(self.flushed.at.0.saturating_add_unsigned(age_ms)))
     }
 
-    /// Returns when the oldest table is to be carried forward: if it keeps retention from deleting what is behind it,
-    /// or if there are many small tables. Retention gets its way at once only if the traffic since that table exceeds
-    /// the size of all tables, which bounds the cost of rewriting them.
+    /// Returns when to compact the oldest table: when it blocks retention, or when there are many small tables. To
+    /// bound write amplification, retention waits until the traffic since that table exceeds the size of all tables, or
+    /// the table is at least a day old.
     pub(crate) fn carry_time(&self, retention: Retention) -> Option<Millis> {
         let oldest = self.tables.first()?;
         let traffic =
             Some(self.counts.traffic.saturating_sub(oldest.traffic)).filter(|traffic| *traffic > 0)?;
         let live = self.tables.iter().map(Table::weight_left).fold(0, u64::saturating_add);
         let is_amortized = traffic >= live;
-        let has_many_small = self.tables.len() as u64 > TABLES_FEW + 4 * (live / self.limits.buffer as u64);
+        let has_many_small =
+            self.tables.len() as u64 > SMALL_TABLES_MAX + 4 * (live / self.limits.buffer as u64);
         if has_many_small || is_amortized && retention.bytes.is_some_and(|bytes| traffic > bytes / 2) {
             return Some(Millis(0));
         }
@@ -298,7 +300,7 @@ impl Store {
 
     /// Moves some records of the oldest table back into the buffer, and drops what is cancelled.
     pub(crate) async fn carry(&mut self, log: &impl Log) -> Result<(), Fault> {
-        for _ in 0..CARRY_STRIDE {
+        for _ in 0..CARRY_ENTRIES_MAX {
             let Some(oldest) = self.tables.first_mut() else { break };
             oldest.load(log).await?;
             let Some(bytes) = oldest.first().map(|entry| entry.as_bytes().to_vec()) else {
@@ -328,7 +330,7 @@ impl Store {
         Ok(())
     }
 
-    /// Offers the pending records from a position on to `take`, and changes nothing.
+    /// Calls `take` for the pending records from `from` on, until it returns false. Consumes nothing.
     async fn scan(
         &self,
         log: &impl Log,
@@ -385,7 +387,7 @@ impl Store {
                     listed.len() < limit
                 };
                 let from = Position { due_ms: *due_ms, ..FIRST };
-                self.scan(log, self.tables.clone(), from, 50 * STRIDE, take).await?;
+                self.scan(log, self.tables.clone(), from, 50 * MERGE_ENTRIES_MAX, take).await?;
             }
             &Select::At { due_ms, offset } => {
                 let found = self.get(log, Position { due_ms, offset }).await?;

@@ -1,7 +1,7 @@
 //! The records that are on their way to the target, and the round in which they are sent.
 //!
-//! A round is one batch for each partition of the target, under a producer epoch of its own and from sequence 0. It is
-//! in the schedule's log before it is sent, so any leader can send it again, and the target stores it once.
+//! A *round* is one batch for each partition of the target, with a new producer epoch and sequence 0. It is
+//! checkpointed before it is sent, so a new leader can send it again, and the target drops the duplicates.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::entry::{self, Content, Entry};
 
-/// All that decides which batches a round has.
+/// What a new leader needs, besides the entries, to rebuild a round's batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Round {
     pub(crate) target: TopicId,
@@ -27,13 +27,13 @@ pub(crate) struct Round {
     pub(crate) began: Millis,
 }
 
-/// What became of a round's batch.
+/// The target's response to one batch of a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Delivered,
     /// It was refused for these records, each given by its index, with the reason.
     Invalid(BTreeMap<usize, String>),
-    /// It was refused for what it holds, but not for a certain record.
+    /// It was refused for its content, but the response names no record.
     Refused(String),
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Outbox {
     round: Option<(Round, u32)>,
     /// The records that the next checkpoint sets aside.
     pub(super) aside: Vec<u8>,
-    /// The most records in the next round, while the cause of a refusal is searched for.
+    /// Limits the records in the next round, while a refused batch is bisected to find the record at fault.
     count_max: Option<u32>,
 }
 

@@ -5,8 +5,8 @@
 //! manifest:   flushed | time | traffic | tables
 //! ```
 //!
-//! The last checkpoint in the log counts. What it does not refer to, such as the pages of an unfinished flush, is
-//! passed over.
+//! Loading starts from the last checkpoint in the log, and ignores state batches that it does not refer to, such as the
+//! pages of an unfinished flush.
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use chronik_calls::headers::Position;
@@ -112,7 +112,7 @@ impl Store {
         if let Some(bytes) = if manifest < start { None } else { Kind::Manifest.read(log, manifest).await? } {
             (store.flushed, store.tables) =
                 read_manifest(manifest, &bytes).map_err(|_| Fault::Format(manifest))?;
-            store.note_needed();
+            store.update_needed_from();
         } else if manifest != Offset::NONE {
             tracing::warn!(%manifest, "a schedule's log was cut while the target was unset, so records may no longer be pending");
         }
@@ -179,14 +179,14 @@ impl Store {
             Flushed { manifest, until: self.ingested, at: now, traffic: self.counts.traffic, ..self.flushed };
         self.unflushed_bytes = 0;
         self.has_carried = false;
-        // The tables now say by themselves what is left.
+        // The manifest has each table's read position, which makes the steps redundant.
         self.steps.clear();
         self.save(log, now).await?;
-        self.note_needed();
+        self.update_needed_from();
         Ok(())
     }
 
-    fn note_needed(&mut self) {
+    fn update_needed_from(&mut self) {
         let tables = self.tables.iter().map(Table::needed_from);
         self.flushed.needed_from = tables.fold(self.flushed.until, Offset::min);
     }

@@ -32,7 +32,7 @@ pub(crate) struct Table {
     /// Its entries have offsets from `offset_min`, and below `until`.
     pub(crate) offset_min: i64,
     pub(crate) until: Offset,
-    /// The memory that its entries took.
+    /// The bytes that its entries took in the buffer.
     weight: u64,
     /// The schedule's traffic, and the time, when it was written.
     pub(crate) traffic: u64,
@@ -46,7 +46,7 @@ pub(crate) struct Table {
     /// The memory that `head` holds.
     pub(crate) head_bytes: usize,
     filter: Option<Bytes>,
-    /// The blocks before this one have been named for reading ahead.
+    /// [`Table::blocks_ahead`] has already returned the blocks before this one.
     ahead: u32,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct FlushState {
 }
 
 impl Named {
-    /// Of the entries of one name, the one with the highest rank says whether a record is pending.
+    /// Orders the entries of one name from oldest to latest. A tombstone follows its record.
     pub(crate) fn rank(self) -> (i64, bool) {
         (self.position.offset, self.is_tombstone)
     }
@@ -266,7 +266,7 @@ impl Table {
     }
 
     /// Returns the memory that the filter takes, if it is loaded.
-    pub(crate) fn filter_held(&self) -> usize {
+    pub(crate) fn cached_filter_bytes(&self) -> usize {
         self.filter.as_ref().map_or(0, Bytes::len)
     }
 
@@ -274,13 +274,13 @@ impl Table {
         self.filter = None;
     }
 
-    /// Whether the table may have an entry of this name, as far as memory tells.
+    /// Whether the table may have an entry with this name. Checks the Bloom filter only if it is loaded.
     pub(crate) fn may_have(&self, name: NameHash) -> bool {
         let Some(filter) = &self.filter else { return self.buckets > 0 };
         filter_bits(name, filter.len()).all(|(at, mask)| filter.get(at).is_some_and(|byte| byte & mask != 0))
     }
 
-    /// Returns the highest of the remaining entries of a name. Loads the filter if it fits into `room` bytes.
+    /// Returns the latest unconsumed entry with this name. Loads the filter if it fits into `room` bytes.
     pub(crate) async fn find(
         &mut self,
         log: &impl Log,

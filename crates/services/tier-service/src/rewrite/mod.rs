@@ -1,6 +1,6 @@
 //! The work that reads remote segments back: merging, compaction and recall (docs/design/tier-rewrites.md).
 //!
-//! Any job finds out whether there is such work. Only one that may rewrite does it.
+//! Every job checks whether such work is due, but the scheduler allows only a few at a time to do it.
 
 mod compact;
 mod recall;

@@ -1,4 +1,4 @@
-//! Streams remote segments into work that blocks, a range at a time, while the next range is downloaded.
+//! Feeds remote segments to a blocking job, one byte range at a time, while the next range is downloaded.
 
 use std::io;
 use std::sync::Arc;

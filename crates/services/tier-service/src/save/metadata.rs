@@ -1,4 +1,4 @@
-//! What is saved of the cluster's metadata, and what is only counted so that a restore can name it.
+//! Selects the cluster metadata to save. Some kinds are only counted, so that a restore can report them as missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
