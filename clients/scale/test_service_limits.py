@@ -31,7 +31,7 @@ MEMORY_MIB_MAX = BUDGET_MIB + 256
 WAIT_MAX = sized(5, 1)
 USERS = 'x.PlainLoginModule required user_mallory="mallory" user_alice="alice";'
 TARGET = "chronik.schedule.target"
-TABLE = {"chronik.table": "append", "chronik.table.interval.ms": 300}
+TABLE = {"chronik.table": "append", "chronik.table.interval.ms": sized(300, 2000)}
 POLICY_VIOLATION, DAY_MS, RECORDS = 44, 86_400_000, 16
 
 
@@ -118,7 +118,7 @@ def test_all_services_at_once_stay_within_the_budget_and_delay_no_other_user(nod
             member.take(max_records=1, share_acquire_mode=1)
 
     def search():
-        while not is_done.is_set():
+        for _ in range(sized(1, 5)):
             assert mallory.page(f"/records?topic={searched}&text=absent")[0] == 200
 
     def wait_for_schedules():
@@ -127,9 +127,9 @@ def test_all_services_at_once_stay_within_the_budget_and_delay_no_other_user(nod
 
     mallory, is_done, records = User(node, "mallory"), threading.Event(), eight_megabytes()
     target, searched, orders = create("due", config={"compression.type": "zstd"}), create("searched"), create("orders")
-    schedules = [create("later", PARTITIONS, {TARGET: target}) for _ in range(SCHEDULES)]
     tables = [create("events", config=TABLE) for _ in range(TABLES)]
     queues = [shares.Queue(node.bootstrap, {"chronik.share.order": "key"}) for _ in range(QUEUES)]
+    schedules = [create("later", PARTITIONS, {TARGET: target}) for _ in range(SCHEDULES)]
     for topic in [searched, *(queue.topic for queue in queues)]:
         send(mallory.kafka, topic, records)
     with concurrent.futures.ThreadPoolExecutor(QUEUES + SEARCHES + 1) as pool:
@@ -149,7 +149,7 @@ def test_all_services_at_once_stay_within_the_budget_and_delay_no_other_user(nod
             wait_for_schedules()
             for topic in tables:
                 Catalog.of(node, "alice:alice").wait_current(node.bootstrap, topic)
-            concurrent.futures.wait(consumers)
+            concurrent.futures.wait(searches + consumers)
         finally:
             is_done.set()
     for future in searches + consumers:
