@@ -36,8 +36,9 @@ POLICY_VIOLATION, DAY_MS, RECORDS = 44, 86_400_000, 16
 
 
 @pytest.fixture
-def node(servers):
-    properties = {**SCRAM_LISTENER, **tiering.folder(servers), "chronik.services.memory.bytes": BUDGET_MIB << 20,
+def node(servers, request):
+    budget_mib = getattr(request, "param", BUDGET_MIB)
+    properties = {**SCRAM_LISTENER, **tiering.folder(servers), "chronik.services.memory.bytes": budget_mib << 20,
                   "chronik.metrics.networks": "127.0.0.1", "sasl.enabled.mechanisms": "PLAIN",
                   "listener.name.secured.plain.sasl.jaas.config": USERS}
     return servers.broker(properties, listeners={"SECURED": "SASL_PLAINTEXT"}).with_console().with_registry().start()
@@ -195,3 +196,55 @@ def test_a_search_refuses_a_huge_batch_and_ends_when_its_visitor_leaves(node):
     before = proc.cpu_seconds(node.pid)
     proc.wait_until("it has ended", lambda: not metric(node, "chronik_services_memory_working_bytes"))
     assert proc.cpu_seconds(node.pid) - before < 1
+
+
+def test_a_quota_counts_what_records_become(node):
+    def connect(name):
+        return Connection(node.bootstrap, client_id=name)
+
+    def send_days(connection, topic, value, days, **expected):
+        return send(connection, topic, batch([(None, value)] * days, 0, step_ms=DAY_MS), **expected)
+
+    plain = client.create_topic(node.bootstrap, "due")
+    quota = {"entity": [{"entity_type": "client-id", "entity_name": None}],
+             "ops": [{"key": "producer_byte_rate", "value": 10_000.0}]}
+    assert connect("admin").call("AlterClientQuotas", 1, entries=[quota])["entries"][0]["error_code"] == 0
+    schedule = client.create_topic(node.bootstrap, "later", config={TARGET: plain})
+    narrow, wide = (client.create_topic(node.bootstrap, "events", config=TABLE) for _ in range(2))
+    assert send(connect("plain"), plain, eight_megabytes()) == 0
+    assert send(connect("schedule"), schedule, eight_megabytes()) > 0
+    assert send_days(connect("late"), narrow, b"a", 2) == 0
+    assert send_days(connect("history"), narrow, b"a", 120) > 0
+    fields = "".join(f"int32 f{number} = {number};" for number in range(1, 1901))
+    registry = Registry(node.registry, "alice:alice")
+    value = framed(registry.register(f"{wide}-value", f'syntax = "proto3"; message M {{{fields}}}', "PROTOBUF"), b"\0")
+    send_days(connect("wide"), wide, value, 120, expect=POLICY_VIOLATION)
+    # A row without a value is as wide as its table.
+    send(connect("today"), wide, compressed([(None, value)]))
+    Catalog.of(node, "alice:alice").wait_current(node.bootstrap, wide)
+    send_days(connect("empty"), wide, None, 120, expect=POLICY_VIOLATION)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("node", [16], indirect=True)
+def test_rounds_that_wait_for_their_target_give_their_memory_up_and_arrive_once(node):
+    def delivered(topic):
+        return tiering.offset(node.bootstrap, topic, tiering.LATEST)
+
+    mallory, partitions = User(node, "mallory"), 24
+    closing, other = (client.create_topic(node.bootstrap, "due", config={"max.message.bytes": size})
+                      for size in (100, 1_000_000))
+    stuck = client.create_topic(node.bootstrap, "later", partitions, config={TARGET: closing})
+    free = client.create_topic(node.bootstrap, "later", config={TARGET: other})
+    for index in range(partitions):
+        send(mallory.kafka, stuck, eight_megabytes("0s"), index)
+    shares.configure(node.bootstrap, shares.TOPIC, closing, {"max.message.bytes": 2_000_000})
+    proc.wait_until("rounds are on their way", lambda: delivered(closing), every=0.01)
+    shares.configure(node.bootstrap, shares.TOPIC, closing, {"max.message.bytes": 100})
+    began = time.monotonic()
+    send(mallory.kafka, free, eight_megabytes("0s"))
+    proc.wait_until("another schedule delivers", lambda: delivered(other))
+    print(f"another schedule waited {time.monotonic() - began:.1f} s")
+    shares.configure(node.bootstrap, shares.TOPIC, closing, {"max.message.bytes": 2_000_000})
+    proc.wait_until("none is pending", lambda: not metric(node, "chronik_schedule_pending"))
+    assert (delivered(closing), delivered(other)) == (partitions * RECORDS, RECORDS)

@@ -14,6 +14,7 @@ use chronik_runtime::heavy::Meter;
 use chronik_types::{ErrorCode, Millis, Name};
 use chronik_wire::messages::produce_response::PartitionProduceResponse;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 
 /// The producer epochs that mark a batch without a producer id as a service's own state. Produce refuses them for
 /// every topic, since any topic may be given to a service later.
@@ -153,4 +154,15 @@ pub type HeavyWork = Box<dyn FnOnce(&Meter<'_>) + Send>;
 pub trait Compute: Sync {
     /// Runs `work` on another thread, within the budget that it has, and charges its time.
     fn run(&self, work: HeavyWork) -> BoxFuture<'_, ()>;
+}
+
+/// Has `payer` run `work`, and returns its result.
+pub async fn compute<T: Send + 'static>(
+    payer: &dyn Compute,
+    work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,
+) -> T {
+    let result = Arc::new(Mutex::new(None));
+    let slot = Arc::clone(&result);
+    payer.run(Box::new(move |meter| *slot.lock() = Some(work(meter)))).await;
+    result.lock().take().expect("the work has run")
 }

@@ -19,7 +19,7 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
-use chronik_broker_core::produce::{Compute, ProduceHook};
+use chronik_broker_core::produce::{Compute, ProduceHook, compute};
 use chronik_broker_core::supervisor::{Kind, Plan};
 use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
@@ -28,7 +28,6 @@ use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Se
 use chronik_registry::model::Level;
 use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
-use chronik_runtime::heavy::Meter;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::owner::Party;
@@ -61,17 +60,6 @@ pub trait Requester: Access + Compute + Send + Sync {
     /// # Errors
     /// The client's current throttle time, if that already exceeds `wait_max`.
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
-}
-
-/// Has `payer` run `work`, and returns its result.
-async fn compute<T: Send + 'static>(
-    payer: &dyn Compute,
-    work: impl FnOnce(&Meter<'_>) -> T + Send + 'static,
-) -> T {
-    let result = Arc::new(Mutex::new(None));
-    let slot = Arc::clone(&result);
-    payer.run(Box::new(move |meter| *slot.lock() = Some(work(meter)))).await;
-    result.lock().take().expect("the work has run")
 }
 
 /// The result of a request to the registry.

@@ -39,7 +39,7 @@ impl ProduceHook for Schedules {
         let topic = &partition.settings().topic;
         let Some(schedule) = &topic.schedule else { return Ok(()) };
         // Cancellations need no right to the target, so that records which wait for one can be removed.
-        if !check_records(batch, topic, schedule.delay_ms_max, now)? {
+        if !check_records(sender, batch, topic, schedule.delay_ms_max, now)? {
             return Ok(());
         }
         let target = &schedule.target;
@@ -60,6 +60,7 @@ impl ProduceHook for Schedules {
 /// # Errors
 /// `INVALID_RECORD`, with the reason for each such record; `MESSAGE_TOO_LARGE` beyond 8 MiB of uncompressed records.
 fn check_records(
+    sender: &dyn Sender,
     batch: &Validated,
     topic: &TopicConfig,
     delay_ms_max: u64,
@@ -67,6 +68,8 @@ fn check_records(
 ) -> Result<bool, BatchError> {
     let bytes_max = (topic.max_message_bytes as usize).clamp(PLAIN_BYTES_MAX, DECOMPRESSED_BYTES_MAX);
     let body = decompress_body(batch.header().codec()?, batch.body(), bytes_max)?;
+    // The request was charged by its compressed size.
+    sender.charge_bytes(body.len().saturating_sub(batch.body().len()));
     let latest = now.0.saturating_add_unsigned(delay_ms_max);
     let mut delivers = false;
     let mut errors = Vec::new();

@@ -55,6 +55,8 @@ pub struct Entry {
     pub(crate) outside: Option<Outside>,
     pub(crate) is_dropping: bool,
     pub(crate) next_offsets: Vec<i64>,
+    /// The number of primitive columns.
+    pub(crate) width: usize,
     pub(crate) totals: Totals,
 }
 

@@ -420,6 +420,7 @@ impl<'a> Committer<'a> {
         let sums = self.table.sums();
         let metadata = &self.table.metadata;
         self.entry.next_offsets = self.progress.next_offsets();
+        self.entry.width = self.table.columns.width();
         self.entry.totals = Totals {
             committed_ms: metadata
                 .current()

@@ -4,6 +4,7 @@
 //! - [`catalog`] follows `__tables`, which names each table's current metadata. [`outside`] asks another catalog.
 //! - The leader of a table's partition of that topic is its [`committer`]. It has [`ingest`] read the topic into new
 //!   files, [`upsert`] delete the rows that those replace, and [`jobs`] merge, sweep and verify.
+//! - [`days`] charges producers for the files that their timestamps cause.
 //! - [`files`] reads the object store, and [`output`] writes to it.
 //! - [`holds`] makes retention and compaction wait. [`status`] has what a committer tells others.
 //!
@@ -14,6 +15,7 @@ mod calls;
 mod catalog;
 mod committer;
 mod create;
+mod days;
 mod error;
 mod files;
 mod holds;
@@ -33,6 +35,7 @@ use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_broker_core::produce::ProduceHook;
 use chronik_broker_core::supervisor::{self, Kind, Plan, TaskId};
 use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
@@ -96,6 +99,7 @@ pub struct Tables {
     jobs: Semaphore,
     /// The size of the key caches of all upsert tables.
     cached_bytes: Arc<AtomicU64>,
+    accounts: Mutex<days::Accounts>,
 }
 
 impl Service for Tables {
@@ -129,6 +133,10 @@ impl Service for Tables {
         calls::add_handlers(&self, handlers);
     }
 
+    fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {
+        Some(self)
+    }
+
     fn metrics(&self) -> Page {
         status::page(&self.status(|_| true))
     }
@@ -154,6 +162,7 @@ impl Tables {
             rounds: Semaphore::new(ROUNDS_MAX),
             jobs: Semaphore::new(1),
             cached_bytes: Arc::default(),
+            accounts: Mutex::default(),
         }))
     }
 

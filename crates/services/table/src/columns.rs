@@ -182,6 +182,11 @@ impl Type {
 }
 
 impl Columns {
+    /// Returns the number of primitive columns.
+    pub fn width(&self) -> usize {
+        self.fields.iter().map(Column::width).sum()
+    }
+
     /// Reads a schema of Iceberg's metadata.
     pub(crate) fn parse(schema: &Value, last_id: i32, sources: &Sources) -> Result<Columns, Error> {
         if i64::from(last_id) > ID_MAX {

@@ -13,7 +13,7 @@ use chronik_schema::columns::{Field, Node, NodeId, Shape, Sink, TooLarge, Value}
 use chronik_schema::{Plan, Schema};
 use chronik_types::{Millis, PartitionIndex};
 
-use crate::columns::{self, Column, Columns, Primitive};
+use crate::columns::{self, Columns, Primitive};
 use crate::evolve::{self, Names};
 use crate::rows::{RowSink, Rows, Slot};
 
@@ -158,7 +158,7 @@ impl Converter {
     }
 
     fn set_columns(&mut self, columns: Columns) {
-        self.width = columns.fields.iter().map(Column::width).sum();
+        self.width = columns.width();
         if columns != *self.columns {
             self.columns = Arc::new(columns);
         }
