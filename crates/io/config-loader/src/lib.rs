@@ -63,7 +63,8 @@ impl Loaded {
 
 /// Reads and checks the configuration, using the process's environment.
 ///
-/// # Errors The file cannot be read, or the configuration is invalid; the message lists all refused settings.
+/// # Errors
+/// The file cannot be read, or the configuration is invalid; the message lists all refused settings.
 pub fn load(arguments: &Arguments) -> Result<Loaded> {
     load_with(arguments, &jvm::environment(), &hosts::own_name())
 }

@@ -28,7 +28,7 @@ use chronik_broker_core::supervisor::{Kind, Part, Plan};
 use chronik_broker_core::{ImageChange, Service};
 use chronik_calls::Refusal;
 use chronik_calls::schedule::{Pending, Select, Status};
-use chronik_config::{Schedule, Writer};
+use chronik_config::{BrokerConfig, Schedule, Writer};
 use chronik_metadata::cluster::ConfigResource;
 use chronik_replica::watch::Watch;
 use chronik_runtime::metrics::{Counter, Page};
@@ -51,6 +51,8 @@ pub struct Schedules {
     coordinators: Arc<Coordinators>,
     /// The connections to each target.
     targets: Mutex<BTreeMap<Name, Weak<Connections>>>,
+    /// The broker's settings at the last plan.
+    config: Mutex<Arc<BrokerConfig>>,
     /// The number of partitions among which the buffer is divided.
     running: AtomicUsize,
 }
@@ -78,7 +80,18 @@ impl Service for Schedules {
             }
         }
         if change.has_new_configs {
-            self.all().iter().for_each(|handle| handle.wake());
+            let config = self.coordinators.cluster.config();
+            let has_new_defaults =
+                !Arc::ptr_eq(&std::mem::replace(&mut self.config.lock(), config.clone()), &config);
+            for handle in self.all() {
+                let target = Arc::clone(&handle.connections.lock().target);
+                if has_new_defaults
+                    || change.topics.contains(&handle.name.topic)
+                    || change.topics.contains(&target)
+                {
+                    handle.wake();
+                }
+            }
         }
     }
 
@@ -100,6 +113,7 @@ impl Schedules {
         Arc::new(Schedules {
             coordinators: Arc::clone(coordinators),
             targets: Mutex::default(),
+            config: Mutex::new(coordinators.cluster.config()),
             running: AtomicUsize::new(0),
         })
     }

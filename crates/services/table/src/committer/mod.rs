@@ -228,7 +228,7 @@ impl Machine {
             // Files become garbage only when their version is taken, so repeated failures would fill the store.
             Event::Uncommitted { files, bytes } => match self.catalog {
                 Catalog::BuiltIn if files > 0 => {
-                    self.insert([Action::SkipVersion, Action::Sweep].map(Step::Do))
+                    self.insert([Action::SkipVersion, Action::Sweep].map(Step::Do));
                 }
                 Catalog::Outside if files >= UNCOMMITTED_FILES_MAX || bytes >= UNCOMMITTED_BYTES_MAX => {
                     self.insert([commit(Change::default()), Step::Expire, Step::Do(Action::Sweep)]);
@@ -344,7 +344,7 @@ impl Machine {
                 self.last_round = Some(input.elapsed);
             }
             Action::SkipVersion => {
-                assert_eq!(self.catalog, Catalog::BuiltIn, "other catalogs order only snapshots")
+                assert_eq!(self.catalog, Catalog::BuiltIn, "other catalogs order only snapshots");
             }
             Action::Start(job) => {
                 self.running = Some((job.kind(), self.version));

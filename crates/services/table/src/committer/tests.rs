@@ -114,7 +114,7 @@ fn check(catalog: Catalog, mode: TableMode, script: &[(&[Given], &str)]) {
                 Unmaintained => world.config.is_maintained = false,
                 Verification => world.wants_verification = true,
                 JobSucceeds if machine.is_merging() => {
-                    event = Event::JobEnded(JobResult::Changed(Change::default()))
+                    event = Event::JobEnded(JobResult::Changed(Change::default()));
                 }
                 JobSucceeds => event = Event::JobEnded(JobResult::Succeeded),
                 JobFails => event = Event::JobEnded(JobResult::Failed),

@@ -168,6 +168,9 @@ impl MemoryDisk {
     }
 
     /// Returns the current content of a file, including unsynced writes.
+    ///
+    /// # Errors
+    /// There is no such file.
     pub fn content(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut state = self.state.lock();
         let node = state.find(path)?;
