@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use chronik_config::{TableConfig, TableMode};
+use chronik_runtime::backoff::Backoff;
 use chronik_types::Millis;
 
 use crate::maintenance::{self, Merges, Plan};
@@ -26,8 +27,7 @@ const SWEEP_INTERVAL_COMMITS: u64 = 200;
 /// How much failed commits may leave behind in an outside catalog, where deleting it costs an empty snapshot.
 const UNCOMMITTED_FILES_MAX: usize = 100;
 const UNCOMMITTED_BYTES_MAX: u64 = 256 << 20;
-const JOB_BACKOFF_MIN: Duration = Duration::from_millis(500);
-const JOB_BACKOFF_MAX: Duration = Duration::from_mins(10);
+const JOB_BACKOFF: Backoff = Backoff::from_millis(500, 600_000);
 /// The bounds of the time between two checks for expired snapshots.
 const EXPIRY_INTERVAL_MIN: Duration = Duration::from_millis(250);
 const EXPIRY_INTERVAL_MAX: Duration = Duration::from_mins(10);
@@ -130,7 +130,7 @@ enum Step {
 }
 
 struct Retry {
-    backoff: Duration,
+    backoff: Backoff,
     at: Duration,
 }
 
@@ -260,8 +260,9 @@ impl Machine {
             }
             JobResult::Succeeded => {}
             JobResult::Failed => {
-                let backoff = retry.map_or(JOB_BACKOFF_MIN, |retry| JOB_BACKOFF_MAX.min(2 * retry.backoff));
-                self.retries.insert(kind, Retry { backoff, at: elapsed + backoff });
+                let mut backoff = retry.map_or(JOB_BACKOFF, |retry| retry.backoff);
+                let at = elapsed + backoff.fail();
+                self.retries.insert(kind, Retry { backoff, at });
                 let cleanup = (kind == JobKind::Merge).then_some(Step::Do(Action::ListUncommitted));
                 // Another engine may have expired the snapshots that the job was reading.
                 self.insert(self.check_unchanged().into_iter().chain(cleanup));
