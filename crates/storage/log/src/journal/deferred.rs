@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
+use super::location::Location;
 use super::resume::Succession;
 use super::rewrite::{ByLog, Unwritten, read_folder, remove_journal, rewrite_all};
 use super::{FILES, FOLDER, Replayed};
@@ -170,7 +171,7 @@ impl Deferred {
                 self.disk.remove_dir_all(&folder).context("remove", &folder)?;
                 return if error.is_disk_full() { Ok(()) } else { Err(error) };
             }
-            kept.push((folder.clone(), Succession { files_in: folder, index: 0, generation }));
+            kept.push((folder.clone(), Succession { files_in: Location::new(folder), index: 0, generation }));
         }
         for (folder, order) in &state.folders {
             remove_journal(&*self.disk, folder, order)?;

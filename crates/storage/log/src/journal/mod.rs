@@ -145,8 +145,7 @@ impl State {
 
 #[derive(Debug)]
 struct Rotation {
-    /// The folder of the journal's files.
-    files_in: PathBuf,
+    files_in: location::Location,
     spare: Option<JournalFile>,
     generation: u64,
     is_closed: bool,
@@ -199,7 +198,7 @@ impl Journal {
             device: options.dir,
             state: Mutex::default(),
             rotation: Mutex::new(Rotation {
-                files_in,
+                files_in: location::Location::new(files_in),
                 spare: None,
                 generation: random as u64 / 2,
                 is_closed,
@@ -356,7 +355,7 @@ impl Journal {
             self.rotate(rotation)?;
             (0..FILES.len()).try_for_each(|index| self.expect_file(index, false))?;
             let files = self.files.patient();
-            Ok(location::remove(&**files.disk(), &self.dir.join(FOLDER), &rotation.files_in)?)
+            Ok(rotation.files_in.remove(&**files.disk(), &self.dir.join(FOLDER))?)
         })
     }
 
@@ -479,11 +478,11 @@ impl Journal {
         let disk = &**self.files.disk();
         let current = self.state.lock().current.clone();
         if current.is_none() {
-            location::create(disk, &self.dir.join(FOLDER), &rotation.files_in)?;
+            rotation.files_in.create(disk, &self.dir.join(FOLDER))?;
         }
         let index = usize::from(current.is_some_and(|current| current.path.ends_with(FILES[0])));
         rotation.generation += 1;
-        let path = rotation.files_in.join(FILES[index]);
+        let path = rotation.files_in.path.join(FILES[index]);
         let file = JournalFile::prepare(disk, path, self.first_len(), rotation.generation)?;
         JournalFile::install(disk, &file.path)?;
         self.expect_file(index, true)?;

@@ -58,7 +58,7 @@ pub(crate) fn replay(
     replayed.bytes = logs.values().flatten().map(|entry| entry.batches.len() as u64).sum();
     let is_complete = replayed.damage.is_empty() && replayed.torn_writes.is_empty();
     let resumption = resumption.filter(|Resumption { journal, .. }| {
-        let is_in_place = after.files_in.parent() == Some(journal.device().unwrap_or(dir));
+        let is_in_place = after.files_in.path.parent() == Some(journal.device().unwrap_or(dir));
         is_complete && is_in_place && !has_marker
     });
     let mut resumed = resumption.as_ref().map_or_else(Vec::new, |Resumption { journal, is_bare }| {

@@ -4,7 +4,7 @@
 //! a new journal file. The next rotation writes them to the log as usual. All other entries are
 //! [replayed](super::replay) first.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use chronik_types::Offset;
 use super::file::JournalFile;
 use super::format::{Entry, FIRST_BLOCK, SECTOR};
 use super::generation::Generation;
+use super::location::Location;
 use super::{FILES, Journal};
 use crate::disk::{File, remove_if_there};
 use crate::error::{Context, LogError};
@@ -22,7 +23,7 @@ use crate::segment::{BARE_BYTES_MAX, SegmentFiles};
 #[derive(Clone, Debug)]
 pub(super) struct Succession {
     /// Their folder.
-    pub(super) files_in: PathBuf,
+    pub(super) files_in: Location,
     /// The index of the older file. Its entries may be cancelled by the other's, so it must go first.
     pub(super) index: usize,
     /// The generation of the newer file.
@@ -65,7 +66,7 @@ impl Journal {
         let rotation = &mut *self.rotation.lock();
         rotation.generation = rotation.generation.max(after.generation) + 1;
         rotation.files_in = after.files_in;
-        let [path, other] = [after.index, 1 - after.index].map(|index| rotation.files_in.join(FILES[index]));
+        let [path, other] = [after.index, 1 - after.index].map(|index| rotation.files_in.path.join(FILES[index]));
         let file = JournalFile::prepare(disk, path.clone(), self.first_len(), rotation.generation)
             .context("create", &path)?;
         let generation = Generation::new(file, self.len_max);
@@ -85,7 +86,7 @@ impl Journal {
         self.bounds.expect_journal_file(after.index, true)?;
         self.bounds.expect_journal_file(1 - after.index, false)?;
         remove_if_there(disk, &other)
-            .and_then(|()| disk.sync_dir(&rotation.files_in))
+            .and_then(|()| disk.sync_dir(&rotation.files_in.path))
             .context("remove", &other)?;
         let former = self.state.lock().current.replace(generation);
         assert!(former.is_none(), "a journal is resumed before its first use");

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::format::Entry;
+use super::location::Location;
 use super::resume::Succession;
-use super::{FILES, Replayed, location, read};
+use super::{FILES, Replayed, read};
 use crate::checkpoint::partition_metadata;
 use crate::dir_name::DirName;
 use crate::disk::{Disk, File, Mode, is_full, map_parallel, read_file, sync_all, unless_missing};
@@ -39,10 +40,10 @@ pub(super) fn read_folder(
     is_expected: &dyn Fn(usize) -> bool,
     report: &mut Replayed,
 ) -> Result<(ByLog, Succession), LogError> {
-    let files_in = location::resolve(disk, folder)?;
+    let files_in = Location::resolve(disk, folder)?;
     let mut files = Vec::new();
     for (index, name) in FILES.into_iter().enumerate() {
-        files.push(read_entries(disk, &files_in.join(name), is_expected(index), report)?);
+        files.push(read_entries(disk, &files_in.path.join(name), is_expected(index), report)?);
     }
     let index = usize::from(files[1].generation < files[0].generation);
     files.swap(0, index);
@@ -52,10 +53,10 @@ pub(super) fn read_folder(
 
 /// Durably removes a journal's folder. The older file goes first, because the newer one may cancel its entries.
 pub(super) fn remove_journal(disk: &dyn Disk, folder: &Path, order: &Succession) -> Result<(), LogError> {
-    let older = order.files_in.join(FILES[order.index]);
-    unless_missing(disk.remove_file(&older).and_then(|()| disk.sync_dir(&order.files_in)))
+    let older = order.files_in.path.join(FILES[order.index]);
+    unless_missing(disk.remove_file(&older).and_then(|()| disk.sync_dir(&order.files_in.path)))
         .context("remove", &older)?;
-    location::remove(disk, folder, &order.files_in).context("remove", folder)
+    order.files_in.remove(disk, folder).context("remove", folder)
 }
 
 /// Writes the logs' entries to their segments and syncs those. Returns the logs for which that must be repeated.

@@ -88,3 +88,36 @@ fn a_node_that_gives_its_device_up_reports_a_loss() {
     let (dir, found) = start_on(&disk, None, 2).unwrap();
     assert!(!found.replayed.unwrap().damage.is_empty() && dir.bounds().lossless_epoch().is_none());
 }
+
+#[test]
+fn a_copy_of_the_log_directory_leaves_the_journal_alone() {
+    let disk = crashed(1);
+    let replay_copy = || {
+        let location = crate::disk::read_file(&disk, Path::new("/d/chronik-journal/location")).unwrap();
+        let copy = Path::new("/copy/chronik-journal");
+        disk.create_dir_all(copy).unwrap();
+        crate::disk::replace_file(&disk, &copy.join("location"), &location).unwrap();
+        let read = rewrite::read_folder(&disk, copy, &|_| false, &mut Replayed::default());
+        read.map(drop).unwrap_err().to_string()
+    };
+    assert!(replay_copy().contains("belongs to the log directory /d."));
+    let (dir, _) = start_on(&disk, Some(DEVICE), 2).unwrap();
+    let mut log = open(&dir, 0).unwrap();
+    write(&mut log, 10);
+    assert!(replay_copy().contains("in use by a running node"));
+    disk.crash();
+    let (dir, _) = start_on(&disk, Some(DEVICE), 3).unwrap();
+    assert_eq!(open(&dir, 0).unwrap().end_offset(), Offset(4));
+}
+
+#[test]
+fn a_log_directory_that_has_moved_takes_its_journal_once_that_has_no_owner() {
+    let disk = crashed(1);
+    let owner = Path::new("/device/chronik-journal-0000000000000001/owner");
+    crate::disk::replace_file(&disk, owner, b"/former").unwrap();
+    let error = start_on(&disk, Some(DEVICE), 2).map(drop).unwrap_err().to_string();
+    assert!(error.contains(&format!("delete {}", owner.display())), "{error}");
+    disk.remove_file(owner).unwrap();
+    let (dir, _) = start_on(&disk, Some(DEVICE), 2).unwrap();
+    assert_eq!(open(&dir, 0).unwrap().end_offset(), Offset(3));
+}
