@@ -5,12 +5,12 @@
 //! folder is obstructed: only its partition goes offline.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::IoSlice;
-use std::path::PathBuf;
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use chronik_log::disk::{Disk, FileSystem, Mode};
+use chronik_log::disk::{Disk, FileSystem, Mode, is_full, replace_file, require};
 use chronik_log::{Journal, LogBounds, LogDir, LogError};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
@@ -172,12 +172,40 @@ impl DataDir {
     }
 
     /// Overwrites and syncs one byte of the file `sync-probe`, here and on the journal's device, so that the caller can
-    /// measure the latency. Errors are ignored: a disk that returns one is not hung, and the logs will detect it. Blocks.
+    /// measure the latency. Errors are ignored: a disk that returns one is not hung, and [`DataDir::check`] finds it.
+    /// Blocks.
     pub fn probe(&self) {
         for dir in self.journal.as_deref().and_then(Journal::device).into_iter().chain([&*self.path]) {
-            let _ = self.disk.open(&dir.join(PROBE), Mode::Create).and_then(|file| {
-                file.write_all_at(&mut [IoSlice::new(b"\n")], 0).and_then(|()| file.sync_data())
-            });
+            let _ = self.overwrite(&dir.join(PROBE));
+        }
+    }
+
+    fn overwrite(&self, probe: &Path) -> io::Result<()> {
+        let file = self.disk.open(probe, Mode::Create)?;
+        file.write_all_at(&mut [IoSlice::new(b"\n")], 0).and_then(|()| file.sync_data())
+    }
+
+    /// Takes the directory offline if it or its journal is gone, or is mounted read-only. With `writes`, also if a file
+    /// cannot be created and synced. A lack of space is left to the logs. Blocks.
+    pub fn check(&self, writes: bool) {
+        let attempt = |what, path: PathBuf, work: &dyn Fn(&Path) -> io::Result<()>| {
+            if !self.is_offline()
+                && let Err(error) = work(&path)
+                && !is_full(&error)
+            {
+                self.failed(&LogError::io(what, &path, error));
+            }
+        };
+        let disk = &*self.disk;
+        attempt("find", self.path.join("meta.properties"), &|path| require(disk, path));
+        attempt("open", self.path.join(PROBE), &|path| disk.open(path, Mode::Create).map(drop));
+        self.with_journal(Journal::check_file);
+        if writes {
+            attempt("replace", self.path.join(PROBE), &|path| replace_file(disk, path, b"\n"));
+            // All log directories share this file, so it cannot be replaced.
+            if let Some(device) = self.journal.as_deref().and_then(Journal::device) {
+                attempt("write", device.join(PROBE), &|path| self.overwrite(path));
+            }
         }
     }
 

@@ -1,4 +1,4 @@
-//! Times a one-byte sync in each log directory that is in use, once per tick. An idle directory is not written to.
+//! Times a one-byte sync in each log directory that is in use, once per tick.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

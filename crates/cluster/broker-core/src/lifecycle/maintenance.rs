@@ -6,6 +6,7 @@
 //! Intervals are read again every time, because they can be changed dynamically.
 
 use std::cmp::Reverse;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::usage::BlockedRetention;
-use chronik_runtime::wait::Wait;
+use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{ErrorCode, Millis};
 
 use crate::lifecycle::Lifecycle;
@@ -27,6 +28,10 @@ use crate::replicas::offload::offload;
 
 /// The interval between attempts to open logs that failed on a full disk.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval between checks of a log directory. One check in so many writes to it.
+const DIR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const DIR_CHECKS_PER_WRITE: u32 = 15;
 
 /// The interval between checks for long-running transactions.
 const TRANSACTIONS_INTERVAL_MS: u64 = 1_000;
@@ -58,6 +63,7 @@ pub(crate) fn start(lifecycle: &Arc<Lifecycle>) {
     tick_journals(replicas);
     replicas.cleaner.start();
     reopen(replicas);
+    check_dirs(replicas);
     watch_dirs(lifecycle);
 }
 
@@ -248,6 +254,29 @@ fn measure_transactions(replicas: &Arc<Replicas>) {
     replicas.metrics.last_stable_offset_age.set(i64::try_from(oldest).unwrap_or(i64::MAX));
     unstable.sort_unstable();
     *replicas.unstable.lock() = unstable.into_iter().take(UNSTABLE_MAX).map(|(_, name)| name).collect();
+}
+
+/// Checks each log directory, so that one in which nothing happens is found to have failed too.
+fn check_dirs(replicas: &Arc<Replicas>) {
+    for dir in replicas.dirs.iter() {
+        let env = Arc::clone(&replicas.cluster.env);
+        let dir = Arc::clone(&dir.data);
+        replicas.cluster.tasks.spawn(async move {
+            for round in (1..=DIR_CHECKS_PER_WRITE).cycle() {
+                env.sleep(DIR_CHECK_INTERVAL).await;
+                if dir.is_unusable() {
+                    continue;
+                }
+                let checked = Arc::clone(&dir);
+                let check = move || checked.check(round == DIR_CHECKS_PER_WRITE);
+                let mut check = pin!(blocking::run_as(&*env, Urgency::Maintenance, check));
+                while unless(&mut check, env.sleep(DIR_CHECK_INTERVAL)).await.is_none() {
+                    // The disk may hang, and the failure detector probes only directories that sync.
+                    dir.syncs(0);
+                }
+            }
+        });
+    }
 }
 
 /// Watches for failed log directories and fails their partitions' parked requests. As in Kafka, the node halts if the

@@ -374,6 +374,14 @@ pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> 
     }
 }
 
+/// Checks that a file or directory is there.
+///
+/// # Errors
+/// `NotFound` and other I/O errors.
+pub fn require(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    if disk.exists(path)? { Ok(()) } else { Err(Errno::NOENT.into()) }
+}
+
 /// Removes a file, unless it is missing already.
 pub(crate) fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     unless_missing(disk.remove_file(path)).map(drop)

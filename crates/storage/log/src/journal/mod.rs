@@ -208,6 +208,19 @@ impl Journal {
         Arc::new(journal)
     }
 
+    /// Checks that the file which takes entries still has its name: writes to a removed file succeed. Blocks.
+    ///
+    /// # Errors
+    /// `Io` if it does not.
+    pub fn check_file(&self) -> Result<(), LogError> {
+        let current = || self.state.lock().current.clone();
+        let Some(checked) = current() else { return Ok(()) };
+        let found = crate::disk::require(&**self.files.disk(), &checked.path);
+        // A rotation may have removed it meanwhile.
+        let is_current = current().is_some_and(|current| Arc::ptr_eq(&current, &checked));
+        if is_current { found.map_err(|error| LogError::io("find", &checked.path, error)) } else { Ok(()) }
+    }
+
     /// The directory on another device that holds the journal, if there is one.
     pub fn device(&self) -> Option<&Path> {
         self.device.as_deref()

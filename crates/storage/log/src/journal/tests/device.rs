@@ -121,3 +121,13 @@ fn a_log_directory_that_has_moved_takes_its_journal_once_that_has_no_owner() {
     let (dir, _) = start_on(&disk, Some(DEVICE), 2).unwrap();
     assert_eq!(open(&dir, 0).unwrap().end_offset(), Offset(3));
 }
+
+#[test]
+fn a_journal_that_is_removed_while_in_use_fails_its_check() {
+    let disk = crashed(1);
+    let (dir, _) = start_on(&disk, Some(DEVICE), 2).unwrap();
+    write(&mut open(&dir, 0).unwrap(), 10);
+    journal(&dir).check_file().unwrap();
+    disk.remove_dir_all(Path::new(DEVICE)).unwrap();
+    journal(&dir).check_file().unwrap_err();
+}
