@@ -6,7 +6,8 @@
 //! is rejected as long as it could be sent to that broker instead. Switching a topic's
 //! tiering off is checked here too ([`chronik_tier_service::switch_off`]).
 //!
-//! A broker reports its cordons to the controller by heartbeat, and answers a change of them only after that.
+//! A change is answered once this node has applied it, and the brokers that it names have reported their cordons to the
+//! controller, which they do by heartbeat.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ use chronik_config::{
     check_supported, find,
 };
 use chronik_metadata::acl::CLUSTER_NAME;
-use chronik_metadata::cluster::{CommandError, ConfigResource, ResourceKind};
-use chronik_runtime::wait::WaitOrDeadline;
+use chronik_metadata::cluster::{ClusterState, CommandError, ConfigResource, ResourceKind};
+use chronik_runtime::wait::{unless, until};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, NodeId};
 use chronik_wire::client::{decode_response, encode_request};
@@ -38,7 +39,8 @@ use crate::reply::{Reply, Started, parked};
 type Overrides = BTreeMap<String, String>;
 
 const CORDONS: &str = "cordoned.log.dirs";
-const CORDON_WAIT: Duration = Duration::from_secs(5);
+/// The longest that an answer waits for its change to take effect.
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The requested change to one resource.
 struct Change {
@@ -111,6 +113,7 @@ macro_rules! validate_and_pass_on {
                 };
                 refused.push((at, answer));
             }
+            let is_stored = !$request.validate_only;
             let header = $context.header.clone();
             let replicas = Arc::clone($context.replicas());
             let started = if $request.resources.is_empty() {
@@ -133,7 +136,13 @@ macro_rules! validate_and_pass_on {
                 },
                 other => return other,
             };
-            await_cordons(&replicas).await;
+            let changed = response.responses.iter().filter(|one| {
+                is_stored && one.error_code.is_none() && one.resource_type == ResourceKind::Broker.code()
+            });
+            let changed: Vec<Name> = changed.map(|one| one.resource_name.clone()).collect();
+            if !changed.is_empty() {
+                unless(await_effect(&replicas, &changed), replicas.cluster.env.sleep(EFFECT_TIMEOUT)).await;
+            }
             let mut decided = std::mem::take(&mut response.responses).into_iter();
             for (at, answer) in refused {
                 response.responses.extend(decided.by_ref().take(at.saturating_sub(response.responses.len())));
@@ -171,18 +180,36 @@ pub(crate) fn start(context: RequestContext, request: Request) -> Started {
     }
 }
 
-/// Waits until the controller has this broker's cordons, or for at most [`CORDON_WAIT`].
-async fn await_cordons(replicas: &Replicas) {
+/// Waits until a committed change of these brokers' settings is in effect.
+async fn await_effect(replicas: &Replicas, brokers: &[Name]) {
     let cluster = &replicas.cluster;
-    let deadline = &mut cluster.env.sleep(CORDON_WAIT);
-    loop {
-        let loaded = cluster.images.next();
-        if replicas.unreported_cordons(&cluster.image()).is_none()
-            || (WaitOrDeadline { wait: &loaded, deadline }).await != ErrorCode::None
-        {
-            return;
-        }
-    }
+    // The controller's answer can arrive before its records.
+    let image = cluster.current_image().await.unwrap_or_else(|_| cluster.image());
+    cluster.images.reached(image.end).await;
+    let is_reported = || {
+        let image = cluster.image();
+        let mut ids = brokers.iter().filter_map(|name| name.parse().ok().map(NodeId));
+        let reported = ids.all(|id| {
+            if id == cluster.node_id() {
+                replicas.unreported_cordons(&image).is_none()
+            } else {
+                has_reported_cordons(&image.state, id)
+            }
+        });
+        reported.then_some(())
+    };
+    until(|| cluster.images.next(), is_reported).await;
+}
+
+/// Whether another broker, if it runs, has reported as many cordons as its dynamic setting names. Only that broker
+/// knows which directory has which path.
+fn has_reported_cordons(state: &ClusterState, id: NodeId) -> bool {
+    let broker = state.broker(id).filter(|broker| !broker.fenced);
+    let setting = state.config(&ConfigResource::broker(id)).and_then(|keys| keys.get(CORDONS));
+    broker.zip(setting).is_none_or(|(broker, setting)| match setting.trim() {
+        "*" => broker.is_cordoned(),
+        paths => broker.cordoned_log_dirs.as_ref().map_or(0, Vec::len) == paths.split_terminator(',').count(),
+    })
 }
 
 async fn validate_all(context: &RequestContext, changes: Vec<Change>) -> Vec<Result<(), CommandError>> {
