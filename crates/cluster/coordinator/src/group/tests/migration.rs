@@ -152,12 +152,14 @@ fn a_subscription_that_cannot_be_read_gets_an_id_and_no_further() {
     let mut world = world();
     Consumer::new("two", &["a"]).beat(&mut world).unwrap();
     let mut unreadable = join("g", "", 1);
-    unreadable.body.protocols = vec![protocol("range", Bytes::from_static(&[1, 2]))];
+    // As kafka-go sends it: version 1, with the fields of version 0.
+    let subscription = Bytes::from_static(b"\0\x01\0\0\0\x01\0\x01a\xff\xff\xff\xff");
+    unreadable.body.protocols = vec![protocol("range", subscription)];
     let reply = joined(world.ask(GroupRequest::JoinGroup(unreadable.clone())));
     assert_eq!(reply.error_code, ErrorCode::MemberIdRequired);
     unreadable.body.member_id = reply.member_id;
     let refused = joined(world.ask(GroupRequest::JoinGroup(unreadable)));
-    assert_eq!((refused.error_code, &*refused.member_id), (ErrorCode::UnknownServerError, ""));
+    assert_eq!((refused.error_code, &*refused.member_id), (ErrorCode::InconsistentGroupProtocol, ""));
 }
 
 #[test]
