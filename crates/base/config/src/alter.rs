@@ -426,9 +426,9 @@ mod tests {
     #[test]
     fn topics_are_checked_as_kafka_checks_them() {
         let (code, text) = refused(Resource::Topic, &[("foo", "1")]);
-        assert_eq!((code, text.as_str()), (ErrorCode::InvalidConfig, "there is no topic setting foo"));
+        assert_eq!((code, text.as_str()), (ErrorCode::InvalidConfig, "Unknown topic config name: foo"));
         let (_, text) = refused(Resource::Topic, &[("retention.msec", "1")]);
-        assert_eq!(text, "there is no topic setting retention.msec (did you mean retention.ms?)");
+        assert_eq!(text, "Unknown topic config name: retention.msec (did you mean retention.ms?)");
         let (_, text) =
             refused(Resource::Topic, &[("min.compaction.lag.ms", "100"), ("max.compaction.lag.ms", "10")]);
         assert_eq!(text, "min.compaction.lag.ms (100) is above max.compaction.lag.ms (10)");

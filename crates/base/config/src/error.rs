@@ -2,11 +2,16 @@
 
 use chronik_types::ErrorCode;
 
+/// Begins the message for an unknown key. Programs that probe for a topic's keys look for Kafka's phrase.
+fn unknown_in(scope: &str) -> String {
+    if scope == "topic" { "Unknown topic config name:".to_owned() } else { format!("there is no {scope} setting") }
+}
+
 /// A key or a value that cannot be accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// There is no such key in this scope.
-    #[error("there is no {scope} setting {name}{}", nearest.map(|key| format!(" (did you mean {key}?)")).unwrap_or_default())]
+    #[error("{} {name}{}", unknown_in(scope), nearest.map(|key| format!(" (did you mean {key}?)")).unwrap_or_default())]
     Unknown {
         /// The name that was given.
         name: String,

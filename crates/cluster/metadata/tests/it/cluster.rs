@@ -167,7 +167,7 @@ fn topics_are_refused_in_kafkas_words() {
         uneven: INVALID_REPLICA_ASSIGNMENT The replica lists differ in length: 1 and 2.
         count: INVALID_REQUEST Either list the replicas, or give the number of partitions and replicas, but not both.
         factor: INVALID_REQUEST Either list the replicas, or give the number of partitions and replicas, but not both.
-        key: INVALID_CONFIG there is no topic setting nosuch
+        key: INVALID_CONFIG Unknown topic config name: nosuch
         value: INVALID_CONFIG retention.ms=abc is invalid: it is no LONG number
         null: INVALID_CONFIG These settings have no value: retention.ms
     "#]].assert_eq(&refused.concat());
@@ -337,7 +337,7 @@ fn configurations_are_refused_in_kafkas_words() {
         UNKNOWN_TOPIC_OR_PARTITION: There is no topic nonesuch.
         INVALID_REQUEST: The name is empty, which means a default only for brokers.
         INVALID_TOPIC_EXCEPTION: 'a/b' cannot be the name of a topic: use only a-z, A-Z, 0-9, '.', '_' and '-'
-        INVALID_CONFIG: there is no topic setting nosuch
+        INVALID_CONFIG: Unknown topic config name: nosuch
         INVALID_CONFIG: retention.ms=x is invalid: it is no LONG number
         INVALID_REQUEST: retention.ms has no value; to remove the key, use DELETE
         INVALID_CONFIG: retention.ms is no list, so APPEND does not work on it; use SET

@@ -28,7 +28,7 @@ fn each_user_is_handled_separately_and_named_once() {
         11 USER_SCRAM_CREDENTIAL_RECORD v0 name: "alice", mechanism: 1, salt: b"", stored_key: b"", server_key: b"", iterations: 4096
         -> [("", Err(CommandError { code: UNACCEPTABLE_CREDENTIAL, message: Some("The user has no name.") })), ("alice", Ok(())), ("bob", Err(CommandError { code: DUPLICATE_RESOURCE, message: Some("The request names this user twice. Send one request for each credential.") })), ("few", Err(CommandError { code: UNACCEPTABLE_CREDENTIAL, message: Some("Use 4096 to 16384 iterations.") })), ("many", Err(CommandError { code: UNACCEPTABLE_CREDENTIAL, message: Some("Use 4096 to 16384 iterations.") })), ("odd", Err(CommandError { code: UNSUPPORTED_SASL_MECHANISM, message: Some("Use SCRAM-SHA-256 or SCRAM-SHA-512.") }))]
         12 REMOVE_USER_SCRAM_CREDENTIAL_RECORD v0 name: "alice", mechanism: 1
-        -> [("alice", Ok(())), ("nobody", Err(CommandError { code: RESOURCE_NOT_FOUND, message: Some("The user has no credential for this mechanism.") }))]
+        -> [("alice", Ok(())), ("nobody", Err(CommandError { code: RESOURCE_NOT_FOUND, message: Some("Cannot delete a user credential that does not exist. Check the name and the mechanism.") }))]
     "#]].assert_eq(&cluster.transcript);
 }
 

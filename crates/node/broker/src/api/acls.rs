@@ -21,7 +21,8 @@ pub(super) fn check(context: &RequestContext, operation: Operation) -> Result<()
         Some(_) => Ok(()),
         None => Err(CommandError::new(
             ErrorCode::SecurityDisabled,
-            "The cluster has no ACLs. Set authorizer.class.name on every node to use them.",
+            // Consoles look for the first sentence.
+            "No Authorizer is configured. Set authorizer.class.name on every node to use ACLs.",
         )),
     }
 }

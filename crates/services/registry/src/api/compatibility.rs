@@ -136,8 +136,9 @@ pub(super) fn require(call: &mut Call<'_>, subject: &str, new: &Candidate) -> Re
         call.warnings.extend(warnings);
         return Ok(());
     }
+    // Applications' tests look for "incompatible with an earlier schema".
     Err(Code::Incompatible.with(format!(
-        "The schema breaks the compatibility level of subject \"{subject}\", details: [{}]",
+        "The schema is incompatible with an earlier schema of subject \"{subject}\", details: [{}]",
         messages.join(", ")
     )))
 }

@@ -54,7 +54,7 @@ fn a_refusal_names_the_field_who_would_break_an_example_and_the_remedy() {
     let order = |fields| format!(r#"{{"type":"record","name":"Order","fields":[{fields}]}}"#);
     let mut registry = Registry::default();
     registry.register("a", &order(""));
-    expect![[r#"{"error_code":40901,"message":"The schema breaks the compatibility level of subject \"a\", details: [{errorType:'READER_FIELD_MISSING_DEFAULT_VALUE', description:'Consumers with the new schema (reader) would fail on records of version 1 (writer) at Order.price: the reader's field price has no default, and the writer's record Order lacks it. Example: {}.', remedy:'give the field a \"default\"; if it was renamed, list its other name in \"aliases\"'}, {oldSchemaVersion: 1}, {oldSchema: '{\"type\":\"record\",\"name\":\"Order\",\"fields\":[]}'}, {validateFields: 'false', compatibility: 'BACKWARD'}]"}"#]].assert_eq(
+    expect![[r#"{"error_code":40901,"message":"The schema is incompatible with an earlier schema of subject \"a\", details: [{errorType:'READER_FIELD_MISSING_DEFAULT_VALUE', description:'Consumers with the new schema (reader) would fail on records of version 1 (writer) at Order.price: the reader's field price has no default, and the writer's record Order lacks it. Example: {}.', remedy:'give the field a \"default\"; if it was renamed, list its other name in \"aliases\"'}, {oldSchemaVersion: 1}, {oldSchema: '{\"type\":\"record\",\"name\":\"Order\",\"fields\":[]}'}, {validateFields: 'false', compatibility: 'BACKWARD'}]"}"#]].assert_eq(
         &registry.ask("POST /subjects/a/versions", &submission(&order(r#"{"name":"price","type":"int"}"#))),
     );
 }

@@ -38,7 +38,8 @@ pub(super) fn decide(
             if context.state.scram_credential(&name, mechanism).is_some() {
                 return Ok(());
             }
-            let message = "The user has no credential for this mechanism.";
+            // Canonical's operator looks for "delete a user credential that does not exist".
+            let message = "Cannot delete a user credential that does not exist. Check the name and the mechanism.";
             Err(CommandError::new(ErrorCode::ResourceNotFound, message))
         });
         let record = RemoveUserScramCredentialRecord { name: name.clone(), mechanism, ..Default::default() };

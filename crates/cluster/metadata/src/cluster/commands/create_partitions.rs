@@ -67,8 +67,12 @@ fn extend(
         .ok_or(CommandError::code(ErrorCode::UnknownTopicOrPartition))?;
     let existing = topic.partitions.len() as i32;
     if more.count <= existing {
-        let message =
-            format!("Topic {} already has {existing} partitions, and their number can only grow.", more.name);
+        // Scripts take "Topic already has" for success, so a lower count must not get that phrase.
+        let message = if more.count == existing {
+            format!("Topic already has {existing} partitions, so there are none to add to {}.", more.name)
+        } else {
+            format!("Topic {} has {existing} partitions, and their number can only grow.", more.name)
+        };
         return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
     }
     policy.check(&more.name, TopicChange::Partitions(more.count as usize))?;
