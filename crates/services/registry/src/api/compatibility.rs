@@ -94,9 +94,12 @@ fn reserved(content: &Content) -> BTreeSet<&str> {
 /// Judges a schema against `versions`, which are in ascending order.
 fn judge(call: &Call<'_>, config: &Config, new: &Candidate, versions: &[&Arc<Version>]) -> Verdict {
     let level = config.level.unwrap_or_default();
-    let group = config.group.as_deref().and_then(|name| Some((name, new.content.property(name)?)));
+    // A schema without metadata inherits the latest version's. Those without the property form a group too.
+    let latest = versions.last().filter(|_| new.content.metadata.is_none());
+    let described = latest.map_or(&new.content, |latest| &*latest.content);
+    let group = config.group.as_deref().map(|name| (name, described.property(name)));
     let in_group = |version: &&&Arc<Version>| {
-        group.is_none_or(|(name, value)| version.content.property(name) == Some(value))
+        group.is_none_or(|(name, value)| version.content.property(name) == value)
     };
     let newest_first = versions.iter().rev().filter(in_group);
     let mut verdict = Verdict::default();

@@ -101,11 +101,16 @@ impl Candidate {
         let own = &self.content;
         let is_equivalent = |version: &&Arc<Version>| {
             let other = &version.content;
-            let has_metadata = own.metadata == other.metadata
-                || other.metadata.as_deref().and_then(Metadata::without_version).as_ref()
-                    == own.metadata.as_deref();
-            has_metadata
-                && (own.format, &own.rule_set) == (other.format, &other.rule_set)
+            let number = own.property(Metadata::VERSION);
+            let has_number = number.is_none_or(|number| match other.property(Metadata::VERSION) {
+                Some(stored) => number == stored,
+                None => number == version.number.to_string(),
+            });
+            let unnumbered = |content: &Content| content.metadata.as_deref().and_then(Metadata::without_version);
+            has_number
+                && own.format == other.format
+                && is_same_part(unnumbered(own).as_ref(), unnumbered(other).as_ref())
+                && is_same_part(own.rule_set.as_deref(), other.rule_set.as_deref())
                 // A generated class knows no references.
                 && (own.references.is_empty() || own.references == other.references)
                 && (own.text == other.text
@@ -122,6 +127,11 @@ impl Candidate {
         let visible = state.versions(subject).iter().filter(|version| with_deleted || !version.is_deleted);
         self.identical(state, subject, with_deleted).or_else(|| self.equivalent(call, visible))
     }
+}
+
+/// Whether submitted metadata or rules equal the stored ones. Empty ones need not be submitted.
+fn is_same_part<T: Default + PartialEq>(submitted: Option<&T>, stored: Option<&T>) -> bool {
+    submitted == stored || submitted.is_none() && stored == Some(&T::default())
 }
 
 pub(super) fn lookup(call: &mut Call<'_>) -> Result<Response, Error> {

@@ -95,3 +95,31 @@ fn editing_tags_answers_with_those_that_are_asked_for() {
         registry.ask("POST /subjects/a/versions/1/tags?findTags=*", &format!(r#"{{"tagsToAdd":{tagged}}}"#));
     assert!(answer.contains(&format!(r#""schemaTags":{tagged}"#)), "{answer}");
 }
+
+#[test]
+fn a_version_is_found_by_its_number_and_without_its_empty_rules() {
+    let mut registry = Registry::default();
+    registry.ask("POST /subjects/a/versions", r#"{"schema":"\"int\"","ruleSet":{"domainRules":[]}}"#);
+    let numbered = |number| {
+        format!(r#"{{"schema":"\"int\"","metadata":{{"properties":{{"confluent:version":"{number}"}}}}}}"#)
+    };
+    for body in [r#"{"schema":"\"int\""}"#, &numbered(1)] {
+        for request in ["POST /subjects/a", "POST /subjects/a/versions"] {
+            assert!(registry.ask(request, body).contains(r#""version":1"#), "{request} {body}");
+        }
+    }
+    assert!(registry.ask("POST /subjects/a", &numbered(2)).contains("40403"));
+}
+
+#[test]
+fn schemas_without_the_property_of_the_compatibility_group_are_compared_with_each_other() {
+    let mut registry = Registry::default();
+    registry.register("a", r#""int""#);
+    registry.ask("PUT /config/a", r#"{"compatibilityGroup":"major"}"#);
+    for (schema, properties, answer) in
+        [("string", r#""major":"2""#, r#""version":2"#), ("bytes", "", "40901"), ("long", "", r#""version":3"#)]
+    {
+        let body = format!(r#"{{"schema":"\"{schema}\"","metadata":{{"properties":{{{properties}}}}}}}"#);
+        assert!(registry.ask("POST /subjects/a/versions", &body).contains(answer), "{schema}");
+    }
+}
