@@ -170,6 +170,24 @@ def test_a_member_of_another_type_is_converted_or_refused(node):
     assert [v2(value_schema_id=1.5, value_schema='"long"')[0], v2(value_schema={"type": "int"})[0]] == [422, 422]
 
 
+def test_data_is_converted_as_by_the_proxy(node):
+    registry = Registry(node.registry)
+    cluster = registry.ask("GET", "/v3/clusters")["data"][0]["cluster_id"]
+    for kind, schema, data, stored in [
+        ("BINARY", None, "YWI", b"ab"),
+        ("AVRO", '"int"', 3.0, b"\x06"),
+        ("AVRO", '["int", "float"]', 2.0, b"\x02\0\0\0\x40"),
+        ("PROTOBUF", 'syntax = "proto3"; message M { string a = 1; bool b = 2; }', {"a": 7, "b": "true"}, b"7\x10\x01"),
+        ("JSONSCHEMA", '{"properties": {"count": {"default": 1}}}', {}, b'{"count":1}'),
+    ]:
+        topic = client.create_topic(node.bootstrap, "converted")
+        record = {"timestamp": 1_790_000_000.25, "value": {"type": kind, "schema": schema, "data": data}}
+        answer = registry.ask("POST", f"/v3/clusters/{cluster}/topics/{topic}/records", record)
+        assert answer["timestamp"] == "2026-09-21T14:13:20.25Z"
+        [read] = registry.ask("GET", f"/topics/{topic}/partitions/0/records?offset=0&format=binary")["records"]
+        assert base64.b64decode(read["value"]["data"]).endswith(stored), schema
+
+
 def test_batches_fit_the_topic_and_keys_get_the_proxys_bytes(node):
     topic = client.create_topic(node.bootstrap, "small", config={"max.message.bytes": 20_000})
     records = [f'{{"key": [1.10, 1e2], "value": [1.10, "{"x" * size}"]}}' for size in [1000, 30_000] + [1000] * 50]

@@ -114,6 +114,12 @@ impl Json {
         if let Json::Number(text) = self { text.parse().ok() } else { None }
     }
 
+    /// Like [`Json::as_i64`], but also for `1.0` and `1e3`.
+    pub fn as_whole(&self) -> Option<i64> {
+        let Json::Number(text) = self else { return None };
+        text.parse().ok().or_else(|| crate::json_schema::whole(text))
+    }
+
     pub fn as_f64(&self) -> Option<f64> {
         if let Json::Number(text) = self { text.parse().ok() } else { None }
     }

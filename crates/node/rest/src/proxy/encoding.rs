@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use chronik_registry::api::Request;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::{SchemaId, VersionNumber, name};
@@ -88,11 +88,13 @@ impl Encoding {
         unknown: UnknownMembers,
     ) -> Result<Option<Vec<u8>>, String> {
         let Some(data) = data.filter(|data| !data.is_null()) else { return Ok(None) };
+        let filled = if let Encoding::Schema(_, schema) = self { schema.with_defaults(data) } else { None };
+        let data = filled.as_ref().unwrap_or(data);
         let data = &*if self.stores_json() { stored_json(part, data) } else { Cow::Borrowed(data) };
         Ok(Some(match self {
             Encoding::Binary => data
                 .as_str()
-                .and_then(|text| STANDARD.decode(text).ok())
+                .and_then(|text| STANDARD_PAD_INDIFFERENT.decode(text).ok())
                 .ok_or("it must be a string in base64")?,
             Encoding::String => data.as_str().ok_or("it must be a string")?.into(),
             Encoding::Json => data.to_string().into(),

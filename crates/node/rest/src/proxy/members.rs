@@ -36,7 +36,7 @@ impl<'a> Members<'a> {
     }
 
     pub(super) fn integer(self, name: &str) -> Result<Option<i64>, Reply> {
-        let integer = |value: &Json| value.as_i64().or_else(|| value.as_str()?.trim().parse().ok());
+        let integer = |value: &Json| value.as_whole().or_else(|| value.as_str()?.trim().parse().ok());
         self.get(name)
             .map(|value| integer(value).ok_or_else(|| self.mistyped(name, "an integer")))
             .transpose()

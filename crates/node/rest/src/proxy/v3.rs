@@ -174,10 +174,11 @@ fn prepare(
     given.check(OF_A_RECORD, unknown)?;
     let timestamp = match given.get("timestamp") {
         None => jiff::Timestamp::from_millisecond(clock::now().0).ok(),
-        Some(time) => time.as_str().and_then(|text| text.parse().ok()),
+        Some(Json::String(text) | Json::Number(text)) => text.parse().ok().or_else(|| from_seconds(text)),
+        Some(_) => None,
     };
     let timestamp =
-        timestamp.ok_or_else(|| invalid("'timestamp' must be a time like 2026-01-31T12:00:00Z."))?;
+        timestamp.ok_or_else(|| invalid("'timestamp' must be a time like 2026-01-31T12:00:00Z, or seconds since 1970."))?;
     let mut members = vec![("timestamp", timestamp.to_string().into())];
     let mut encode = |part: Part| {
         let Some(encoding) = encoding(record, &topic.name, part, unknown)? else { return Ok(None) };
@@ -221,6 +222,11 @@ fn prepare(
         value,
     });
     Ok(Json::object(members).to_string())
+}
+
+fn from_seconds(text: &str) -> Option<jiff::Timestamp> {
+    let seconds = text.parse::<f64>().ok().filter(|seconds| *seconds >= 0.0)?;
+    jiff::Timestamp::from_millisecond((seconds * 1000.0).round() as i64).ok()
 }
 
 fn headers(given: &Json, unknown: UnknownMembers) -> Result<Vec<Header>, Reply> {

@@ -113,8 +113,8 @@ impl Encoder<'_> {
         match (kind, value) {
             (Kind::Null, Json::Null) => {}
             (Kind::Boolean, Json::Bool(value)) => self.out.push(u8::from(*value)),
-            (Kind::Int, _) => self.long(i32::try_from(value.as_i64()?).ok()?.into()),
-            (Kind::Long, _) => self.long(value.as_i64()?),
+            (Kind::Int, _) => self.long(i32::try_from(value.as_whole()?).ok()?.into()),
+            (Kind::Long, _) => self.long(value.as_whole()?),
             (Kind::Float, _) => self.out.extend(real?.parse::<f32>().ok()?.to_le_bytes()),
             (Kind::Double, _) => self.out.extend(real?.parse::<f64>().ok()?.to_le_bytes()),
             (Kind::String, Json::String(text)) => self.bytes(text.as_bytes()),
@@ -232,8 +232,15 @@ impl Encoder<'_> {
         let mut faults = Vec::new();
         // Avro's own encoding comes first: beside a string, a date needs the name of its branch.
         let is_standard = branches.iter().any(|&branch| has_json_type_of(types.kind(branch), value));
+        // `1.0` is an integer only if no branch takes fractions.
+        let is_real = value.as_i64().is_none()
+            && matches!(value, Json::Number(_))
+            && branches.iter().any(|&branch| matches!(types.kind(branch), Kind::Float | Kind::Double));
         for (index, &branch) in branches.iter().enumerate() {
             self.spend(0)?;
+            if is_real && matches!(types.kind(branch), Kind::Int | Kind::Long) {
+                continue;
+            }
             let is_shown = !is_standard && Logical::shown_like(&types[branch], value).is_some();
             if !is_shown && !has_json_type_of(types.kind(branch), value) {
                 continue;

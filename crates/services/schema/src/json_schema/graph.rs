@@ -24,6 +24,8 @@ pub(super) const NOTHING: NodeId = 1;
 pub(super) struct Graph {
     pub nodes: Vec<Node>,
     pub root: NodeId,
+    /// Whether any node has a default.
+    pub has_defaults: bool,
 }
 
 /// A subschema. The keywords for a type are `None` if it has none of them.
@@ -32,7 +34,7 @@ pub(super) struct Node {
     pub reference: Option<NodeId>,
     /// Empty if there is no `type`.
     pub types: Vec<Type>,
-    pub has_default: bool,
+    pub default: Option<Box<Json>>,
     /// Whether its `format` is `date-time`, which is not validated.
     pub is_date_time: bool,
     pub enumeration: Option<Box<Values>>,

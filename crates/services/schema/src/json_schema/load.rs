@@ -9,7 +9,7 @@ use indexmap::IndexSet;
 
 use super::graph::*;
 use super::pattern::{Pattern, Properties};
-use super::resolve::{Draft, Place, Resolver};
+use super::resolve::{Draft, Place, Resolver, SCOPES_MAX, Scope};
 use crate::json::Members;
 use crate::{Checks, InvalidSchema, Json};
 
@@ -28,17 +28,20 @@ pub(super) fn load(
         ids: BTreeMap::new(),
         pending: Vec::new(),
         place,
+        scope: Scope::default(),
         name: "",
         properties: Properties::default(),
         pattern_bytes: 0,
         mistake: None,
     };
     let root = loader.subschema("the schema", document).unwrap_or(ANYTHING);
-    while let Some((id, place, name)) = loader.pending.pop() {
+    while let Some((id, place, scope, name)) = loader.pending.pop() {
+        loader.scope = scope;
         (loader.place, loader.name, loader.draft) = (place, name, loader.resolver.draft(place));
         loader.nodes[id] = place.schema.as_object().map(|members| loader.node(members)).unwrap_or_default();
     }
-    let graph = Graph { nodes: loader.nodes, root };
+    let has_defaults = loader.nodes.iter().any(|node| node.default.is_some());
+    let graph = Graph { nodes: loader.nodes, root, has_defaults };
     match loader.mistake {
         _ if checks == Checks::Stored => Ok(graph),
         Some(mistake) => Err(InvalidSchema(mistake)),
@@ -61,12 +64,13 @@ fn has_reference_cycle(graph: &Graph) -> bool {
 struct Loader<'a> {
     resolver: Resolver<'a>,
     nodes: Vec<Node>,
-    /// By the address of the subschema in memory.
-    ids: BTreeMap<*const Json, NodeId>,
+    /// By the address of the subschema in memory, and its scope.
+    ids: BTreeMap<(*const Json, Scope), NodeId>,
     /// The subschemas that have an id and no node yet. A list, because chains of references have any length.
-    pending: Vec<(NodeId, Place<'a>, &'a str)>,
+    pending: Vec<(NodeId, Place<'a>, Scope, &'a str)>,
     /// The subschema that is being read.
     place: Place<'a>,
+    scope: Scope,
     /// The property, keyword or reference that leads to it.
     name: &'a str,
     draft: Draft,
@@ -99,11 +103,17 @@ impl<'a> Loader<'a> {
     fn id(&mut self, place: Place<'a>, name: &'a str) -> Option<NodeId> {
         match place.schema {
             Json::Bool(accepts) => Some(if *accepts { ANYTHING } else { NOTHING }),
-            Json::Object(_) => Some(*self.ids.entry(std::ptr::from_ref(place.schema)).or_insert_with(|| {
-                self.pending.push((self.nodes.len(), place, name));
-                self.nodes.push(Node::default());
-                self.nodes.len() - 1
-            })),
+            Json::Object(_) => {
+                let scope = self.resolver.enter(self.scope, place).or_else(|| {
+                    self.refuse(name, format_args!("exceeds the {SCOPES_MAX} combinations of dynamic anchors"))
+                });
+                let scope = scope.unwrap_or(self.scope);
+                Some(*self.ids.entry((std::ptr::from_ref(place.schema), scope)).or_insert_with(|| {
+                    self.pending.push((self.nodes.len(), place, scope, name));
+                    self.nodes.push(Node::default());
+                    self.nodes.len() - 1
+                }))
+            }
             _ => self.refuse(name, format_args!("must be an object or a boolean")),
         }
     }
@@ -158,8 +168,8 @@ impl<'a> Loader<'a> {
             return Node::default();
         }
         let has = |keywords: &[&str]| members.keys().any(|keyword| keywords.contains(&keyword.as_str()));
-        let mut node =
-            Node { reference: self.reference(), has_default: has(&["default"]), ..Node::default() };
+        let default = members.get("default").cloned().map(Box::new);
+        let mut node = Node { reference: self.reference(), default, ..Node::default() };
         if self.draft < Draft::Of2019 && has(&["$ref"]) {
             return node;
         }
@@ -196,16 +206,16 @@ impl<'a> Loader<'a> {
         node
     }
 
-    /// `$recursiveRef` and `$dynamicRef` count as `$ref`: another resource cannot override their targets.
     fn reference(&mut self) -> Option<NodeId> {
         let keywords = match self.draft {
             Draft::Of2019 => &["$ref", "$recursiveRef"][..],
             Draft::Of2020 => &["$ref", "$dynamicRef"],
             _ => &["$ref"],
         };
-        let reference = keywords.iter().find_map(|keyword| self.get(keyword, "a string", Json::as_str))?;
+        let (keyword, reference) = keywords.iter().find_map(|keyword| Some((*keyword, self.get(keyword, "a string", Json::as_str)?)))?;
         match self.resolver.resolve(self.place, reference) {
-            Some(place) => self.id(place, reference),
+            Some(place) if keyword == "$ref" => self.id(place, reference),
+            Some(place) => self.id(self.resolver.dynamic_target(self.scope, reference, place), reference),
             None if Draft::of(reference).is_some() => Some(ANYTHING),
             None => {
                 let problem = format_args!(

@@ -7,6 +7,7 @@
 mod budget;
 pub(crate) mod columns;
 mod compare;
+mod defaults;
 mod document;
 mod graph;
 mod hazards;
@@ -20,6 +21,7 @@ mod tests;
 mod validate;
 
 pub use budget::Allowance;
+pub(crate) use number::whole;
 
 use self::graph::Graph;
 use crate::{
@@ -134,6 +136,14 @@ impl Schema {
         self.check(value, text.len(), &mut Allowance::default())?;
         out.extend_from_slice(text.as_bytes());
         Ok(())
+    }
+
+    pub(crate) fn with_defaults(&self, value: &Json) -> Option<Json> {
+        let mut filled = self.graph.has_defaults.then(|| value.clone())?;
+        let budget = validate::budget_for(value.memory());
+        defaults::Filler { graph: &self.graph, budget }.fill(self.graph.root, &mut filled, 0).ok()?;
+        // A default need not be valid for its own subschema.
+        (filled != *value && self.validate(&[], filled.to_string().as_bytes()).is_ok()).then_some(filled)
     }
 
     fn check(&self, value: &Json, bytes: usize, allowance: &mut Allowance) -> Result<(), InvalidPayload> {

@@ -23,6 +23,14 @@ fn split(spelled: &str) -> (bool, String, i64) {
     (mantissa.starts_with('-') && !digits.is_empty(), digits, exponent)
 }
 
+/// Returns a JSON number, if it is exactly an `i64`.
+pub(crate) fn whole(spelled: &str) -> Option<i64> {
+    let Decimal { negative, digits, exponent } = Decimal::new(spelled);
+    let digits: i128 = if digits.is_empty() { 0 } else { digits.parse().ok()? };
+    let size = digits.checked_mul(10_i128.checked_pow(exponent.try_into().ok()?)?)?;
+    i64::try_from(if negative { -size } else { size }).ok()
+}
+
 /// Spells a JSON number as Java's `BigDecimal` does: `2.50` stays, `1e10` is `1E+10`, and `-0.0` is `0.0`.
 pub(super) fn as_java_prints(spelled: &str) -> String {
     let (negative, digits, exponent) = split(spelled);
@@ -109,6 +117,8 @@ mod tests {
         let ascending =
             ["-1e99999999999", "-10", "-9.5", "0", "1e-400", "9007199254740992", "9007199254740993"];
         assert!(ascending.map(Decimal::new).is_sorted_by(|a, b| a < b));
+        let spelled = ["-0.0", "-1.20e2", "9007199254740993.0", "1.5", "1e19", "1e999"];
+        assert_eq!(spelled.map(whole), [Some(0), Some(-120), Some(9_007_199_254_740_993), None, None, None]);
         assert_eq!(Decimal::new("1.20e2"), Decimal::new("120"));
         let divides = |divisor, number| Decimal::new(number).is_multiple_of(&Decimal::new(divisor));
         assert!(divides("0.01", "19.99") && divides("1024", "1e999") && divides("50", "0"));

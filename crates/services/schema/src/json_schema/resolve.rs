@@ -2,6 +2,9 @@
 //!
 //! A resource is a document, or a subschema with an `$id`. A dependency is known by its reference's name and by
 //! its `$id`.
+//!
+//! The target of a `$dynamicRef` or `$recursiveRef` depends on the resources through which it was reached: its scope.
+//! A subschema is loaded once for each scope, so that nothing is left to resolve for a validation.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +14,8 @@ use crate::Json;
 
 /// A longer `$id` is ignored, and a longer address in a `$ref` is not found.
 const URI_BYTES_MAX: usize = 512;
+/// Each scope can multiply the size of the graph.
+pub(super) const SCOPES_MAX: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Draft {
@@ -33,7 +38,13 @@ struct Resource<'a> {
     uri: String,
     draft: Draft,
     anchors: IndexMap<&'a str, &'a Json>,
+    /// The name of a `$recursiveAnchor` is empty.
+    dynamic_anchors: IndexMap<&'a str, &'a Json>,
 }
+
+/// An index into `Resolver::scopes`. The default is the scope without anchors.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Scope(usize);
 
 #[derive(Default)]
 pub(super) struct Resolver<'a> {
@@ -41,6 +52,10 @@ pub(super) struct Resolver<'a> {
     by_uri: IndexMap<String, usize>,
     /// By the address of the resource's schema in memory.
     by_address: BTreeMap<*const Json, usize>,
+    /// For each scope, the outermost dynamic anchor of each name.
+    scopes: Vec<IndexMap<&'a str, Place<'a>>>,
+    /// The scope that results when a resource is entered from a scope.
+    entered: BTreeMap<(Scope, usize), Option<Scope>>,
 }
 
 impl Draft {
@@ -74,7 +89,7 @@ pub(super) fn has_data(keyword: &str) -> bool {
 impl<'a> Resolver<'a> {
     /// Adds the schema and its dependencies, and returns the place of the schema.
     pub(super) fn new(document: &'a Json, dependencies: &'a [(String, Json)]) -> (Resolver<'a>, Place<'a>) {
-        let mut resolver = Resolver::default();
+        let mut resolver = Resolver { scopes: vec![IndexMap::new()], ..Resolver::default() };
         let root = resolver.add_document("", document, Draft::Seven);
         let base = resolver.resources[root.resource].uri.clone();
         let draft = resolver.draft(root);
@@ -125,6 +140,29 @@ impl<'a> Resolver<'a> {
         Some(place)
     }
 
+    /// Returns the scope of a subschema that is reached from `outer`, unless that is one scope too many.
+    pub(super) fn enter(&mut self, outer: Scope, Place { resource, .. }: Place<'a>) -> Option<Scope> {
+        *self.entered.entry((outer, resource)).or_insert_with(|| {
+            let own = &self.resources[resource].dynamic_anchors;
+            if own.keys().all(|name| self.scopes[outer.0].contains_key(name)) {
+                return Some(outer);
+            }
+            let mut anchors = (self.scopes.len() <= SCOPES_MAX).then(|| self.scopes[outer.0].clone())?;
+            for (name, schema) in own {
+                anchors.entry(name).or_insert(Place { schema, resource });
+            }
+            self.scopes.push(anchors);
+            Some(Scope(self.scopes.len() - 1))
+        })
+    }
+
+    /// Returns the target of a dynamic reference that would lead to `found` as a `$ref`.
+    pub(super) fn dynamic_target(&self, scope: Scope, reference: &str, found: Place<'a>) -> Place<'a> {
+        let name = reference.split_once('#').map_or("", |(_, fragment)| fragment);
+        let is_dynamic = self.resources[found.resource].dynamic_anchors.contains_key(name);
+        self.scopes[scope.0].get(name).copied().filter(|_| is_dynamic).unwrap_or(found)
+    }
+
     fn add_document(&mut self, name: &str, document: &'a Json, draft: Draft) -> Place<'a> {
         let name = name.trim_end_matches('#');
         let resource =
@@ -140,7 +178,7 @@ impl<'a> Resolver<'a> {
         self.by_uri.entry(uri.clone()).or_insert(resource);
         match self.resources.get_mut(resource) {
             Some(known) => known.uri = uri,
-            None => self.resources.push(Resource { schema, uri, draft, anchors: IndexMap::new() }),
+            None => self.resources.push(Resource { schema, uri, draft, anchors: IndexMap::new(), dynamic_anchors: IndexMap::new() }),
         }
         resource
     }
@@ -168,6 +206,12 @@ impl<'a> Resolver<'a> {
             match (keyword.as_str(), value) {
                 ("$anchor" | "$dynamicAnchor", Json::String(anchor)) => {
                     self.resources[resource].anchors.insert(anchor, schema);
+                    if keyword == "$dynamicAnchor" {
+                        self.resources[resource].dynamic_anchors.insert(anchor, schema);
+                    }
+                }
+                ("$recursiveAnchor", Json::Bool(true)) if std::ptr::eq(schema, self.resources[resource].schema) => {
+                    self.resources[resource].dynamic_anchors.insert("", schema);
                 }
                 (_, Json::Object(named)) if has_named_schemas(keyword) => {
                     named.values().for_each(|inner| self.scan(inner, resource));

@@ -301,3 +301,34 @@ fn the_payloads_of_a_batch_share_their_limit() {
     assert!((1..1000).contains(&passed), "{passed}");
     assert_eq!(validate(&costly, "1"), "valid");
 }
+
+#[test]
+fn the_outermost_dynamic_anchor_is_the_target() {
+    let extended = |anchor: bool| {
+        schema(&format!(
+            "{{'$schema':'https://json-schema.org/draft/2019-09/schema','$recursiveAnchor':{anchor},
+              'anyOf':[{{'type':'null'}},{{'$ref':'list'}}],
+              '$defs':{{'a':{{'$id':'list','$recursiveAnchor':true,'type':'array','items':{{'$recursiveRef':'#'}}}}}}}}"
+        ))
+    };
+    assert_eq!(validate(&extended(true), "[[null]]"), "valid");
+    assert_ne!(validate(&extended(false), "[[null]]"), "valid");
+
+    let generic = "{'items':{'$dynamicRef':'#item'},'$defs':{'any':{'$dynamicAnchor':'item'}}}";
+    let lists = |count| {
+        let of = |n| format!("{{'$id':'of{n}','$ref':'list','$defs':{{'a':{{'$dynamicAnchor':'item','const':{n}}}}}}}");
+        parse_with(&format!("{{{DRAFT_2020},'prefixItems':[{}]}}", list(count, of)), &[("list", generic)], Checks::New)
+    };
+    assert_eq!(validate(&lists(16).unwrap(), "[[0],[1,1]]"), "valid");
+    assert_ne!(validate(&lists(16).unwrap(), "[[0],[0]]"), "valid");
+    assert!(lists(17).unwrap_err().to_string().contains("16 combinations"));
+}
+
+#[test]
+fn defaults_are_filled_in_if_they_are_valid() {
+    let filled = |text, value| schema(text).with_defaults(&Json::parse(value).unwrap()).map(|it| it.to_string());
+    let nested = "{'items':{'$ref':'#'},'allOf':[{'properties':{'a':{'default':1}}}]}";
+    assert_eq!(filled(nested, r#"[{},{"a":null}]"#).unwrap(), r#"[{"a":1},{"a":null}]"#);
+    assert_eq!(filled("{'properties':{'a':{'type':'string','default':null}}}", "{}"), None);
+    assert_eq!(filled("{'allOf':[{'$ref':'#'}],'properties':{'a':{'default':1}}}", "{}"), None);
+}

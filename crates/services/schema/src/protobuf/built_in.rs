@@ -1,7 +1,7 @@
 //! The files that a schema may import without a reference: Google's common types and Confluent's own.
 //!
-//! Only what affects names and payloads is declared. The messages that describe schemas (`descriptor.proto`,
-//! `api.proto`, `type.proto`) are there for their names, so a payload's fields of these types decode as empty.
+//! Only what affects names and payloads is declared. In `descriptor.proto`, options, features and source positions are
+//! there for their names, so a payload's fields of these types decode as empty.
 
 use std::sync::LazyLock;
 
@@ -20,7 +20,8 @@ pub(super) static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| {
     let mut files = Vec::new();
     for (path, declarations) in FILES {
         let package = path.rsplit_once('/').map_or("", |(folder, _)| folder).replace('/', ".");
-        let text = format!("syntax = 'proto3'; package {package}; {declarations}");
+        let syntax = if path.ends_with("/descriptor.proto") { "proto2" } else { "proto3" };
+        let text = format!("syntax = '{syntax}'; package {package}; {declarations}");
         let mut file = syntax::parse(&text).expect("a built-in file parses");
         linker.declare(&mut file, Origin::BuiltIn(path), Checks::New).expect("built-in names are unique");
         files.push(file);
@@ -34,14 +35,47 @@ pub(super) static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| {
 /// The import path and the declarations of each file. The folder is the package.
 const FILES: &[(&str, &str)] = &[
     ("google/protobuf/any.proto", "message Any { string type_url = 1; bytes value = 2; }"),
-    ("google/protobuf/api.proto", "message Api {} message Method {} message Mixin {}"),
+    (
+        "google/protobuf/api.proto",
+        "message Api { string name = 1; repeated Method methods = 2; repeated Option options = 3; string version = 4;
+             SourceContext source_context = 5; repeated Mixin mixins = 6; Syntax syntax = 7; }
+         message Method { string name = 1; string request_type_url = 2; bool request_streaming = 3;
+             string response_type_url = 4; bool response_streaming = 5; repeated Option options = 6;
+             Syntax syntax = 7; }
+         message Mixin { string name = 1; string root = 2; }",
+    ),
     (
         "google/protobuf/descriptor.proto",
-        "message FileDescriptorSet {} message FileDescriptorProto {} message OneofDescriptorProto {}
-         message DescriptorProto { message ExtensionRange {} message ReservedRange {} }
-         message FieldDescriptorProto { enum Type {} enum Label {} }
-         message EnumDescriptorProto { message EnumReservedRange {} } message EnumValueDescriptorProto {}
-         message ServiceDescriptorProto {} message MethodDescriptorProto {}
+        "message FileDescriptorSet { repeated FileDescriptorProto file = 1; }
+         message FileDescriptorProto { optional string name = 1; optional string package = 2;
+             repeated string dependency = 3; repeated DescriptorProto message_type = 4;
+             repeated EnumDescriptorProto enum_type = 5; repeated ServiceDescriptorProto service = 6;
+             repeated FieldDescriptorProto extension = 7; repeated int32 public_dependency = 10;
+             repeated int32 weak_dependency = 11; optional string syntax = 12; }
+         message DescriptorProto { optional string name = 1; repeated FieldDescriptorProto field = 2;
+             repeated DescriptorProto nested_type = 3; repeated EnumDescriptorProto enum_type = 4;
+             repeated ExtensionRange extension_range = 5; repeated FieldDescriptorProto extension = 6;
+             repeated OneofDescriptorProto oneof_decl = 8; repeated ReservedRange reserved_range = 9;
+             repeated string reserved_name = 10;
+             message ExtensionRange { optional int32 start = 1; optional int32 end = 2; }
+             message ReservedRange { optional int32 start = 1; optional int32 end = 2; } }
+         message FieldDescriptorProto { optional string name = 1; optional string extendee = 2;
+             optional int32 number = 3; optional Label label = 4; optional Type type = 5; optional string type_name = 6;
+             optional string default_value = 7; optional int32 oneof_index = 9; optional string json_name = 10;
+             optional bool proto3_optional = 17;
+             enum Type { TYPE_DOUBLE = 1; TYPE_FLOAT = 2; TYPE_INT64 = 3; TYPE_UINT64 = 4;
+                 TYPE_INT32 = 5; TYPE_FIXED64 = 6; TYPE_FIXED32 = 7; TYPE_BOOL = 8; TYPE_STRING = 9; TYPE_GROUP = 10;
+                 TYPE_MESSAGE = 11; TYPE_BYTES = 12; TYPE_UINT32 = 13; TYPE_ENUM = 14; TYPE_SFIXED32 = 15;
+                 TYPE_SFIXED64 = 16; TYPE_SINT32 = 17; TYPE_SINT64 = 18; }
+             enum Label { LABEL_OPTIONAL = 1; LABEL_REQUIRED = 2; LABEL_REPEATED = 3; } }
+         message OneofDescriptorProto { optional string name = 1; }
+         message EnumDescriptorProto { optional string name = 1; repeated EnumValueDescriptorProto value = 2;
+             repeated EnumReservedRange reserved_range = 4; repeated string reserved_name = 5;
+             message EnumReservedRange { optional int32 start = 1; optional int32 end = 2; } }
+         message EnumValueDescriptorProto { optional string name = 1; optional int32 number = 2; }
+         message ServiceDescriptorProto { optional string name = 1; repeated MethodDescriptorProto method = 2; }
+         message MethodDescriptorProto { optional string name = 1; optional string input_type = 2;
+             optional string output_type = 3; optional bool client_streaming = 5; optional bool server_streaming = 6; }
          message FileOptions { enum OptimizeMode {} } message MessageOptions {} message OneofOptions {}
          message FieldOptions { enum CType {} enum JSType {} enum OptionRetention {} enum OptionTargetType {} }
          message EnumOptions {} message EnumValueOptions {} message ServiceOptions {}
@@ -63,8 +97,22 @@ const FILES: &[(&str, &str)] = &[
     ("google/protobuf/timestamp.proto", "message Timestamp { int64 seconds = 1; int32 nanos = 2; }"),
     (
         "google/protobuf/type.proto",
-        "message Type {} message Field { enum Kind {} enum Cardinality {} } message Enum {} message EnumValue {}
-         message Option {} enum Syntax {}",
+        "message Type { string name = 1; repeated Field fields = 2; repeated string oneofs = 3;
+             repeated Option options = 4; SourceContext source_context = 5; Syntax syntax = 6; string edition = 7; }
+         message Field { Kind kind = 1; Cardinality cardinality = 2; int32 number = 3; string name = 4;
+             string type_url = 6; int32 oneof_index = 7; bool packed = 8; repeated Option options = 9;
+             string json_name = 10; string default_value = 11;
+             enum Kind { TYPE_UNKNOWN = 0; TYPE_DOUBLE = 1; TYPE_FLOAT = 2; TYPE_INT64 = 3; TYPE_UINT64 = 4;
+                 TYPE_INT32 = 5; TYPE_FIXED64 = 6; TYPE_FIXED32 = 7; TYPE_BOOL = 8; TYPE_STRING = 9; TYPE_GROUP = 10;
+                 TYPE_MESSAGE = 11; TYPE_BYTES = 12; TYPE_UINT32 = 13; TYPE_ENUM = 14; TYPE_SFIXED32 = 15;
+                 TYPE_SFIXED64 = 16; TYPE_SINT32 = 17; TYPE_SINT64 = 18; }
+             enum Cardinality { CARDINALITY_UNKNOWN = 0; CARDINALITY_OPTIONAL = 1; CARDINALITY_REQUIRED = 2;
+                 CARDINALITY_REPEATED = 3; } }
+         message Enum { string name = 1; repeated EnumValue enumvalue = 2; repeated Option options = 3;
+             SourceContext source_context = 4; Syntax syntax = 5; string edition = 6; }
+         message EnumValue { string name = 1; int32 number = 2; repeated Option options = 3; }
+         message Option { string name = 1; Any value = 2; }
+         enum Syntax { SYNTAX_PROTO2 = 0; SYNTAX_PROTO3 = 1; SYNTAX_EDITIONS = 2; }",
     ),
     (
         "google/protobuf/wrappers.proto",

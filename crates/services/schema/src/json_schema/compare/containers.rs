@@ -75,7 +75,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn kept_property(&mut self, new: NodeId, old: NodeId, became_required: bool) -> Compared {
-        if became_required && !self.reader[new].has_default {
+        if became_required && self.reader[new].default.is_none() {
             let problem = format_args!("the reader's schema requires it, and the writer's does not");
             self.report("REQUIRED_ATTRIBUTE_ADDED", problem, "leave it optional");
         }
@@ -109,7 +109,7 @@ impl<'a> Comparison<'a> {
 
     #[inline(never)]
     fn added_property(&mut self, new: NodeId, old: NodeId, is_required: bool) -> Compared {
-        let has_default = self.reader[new].has_default;
+        let has_default = self.reader[new].default.is_some();
         let missing = format_args!("the reader's schema requires it, and the writer's does not have it");
         if old == ANYTHING {
             let any = format_args!(

@@ -180,11 +180,7 @@ impl Codec {
             return Err(TOO_DEEP.into());
         }
         let entry = &self.messages[id];
-        let key = match (entry.field(1)?.kind, key.parse()) {
-            (Kind::Scalar(Scalar::Bool), Ok(key)) => Json::Bool(key),
-            _ => Json::from(key),
-        };
-        self.single(out, entry.field(1)?, &key, depth)?;
+        self.single(out, entry.field(1)?, &Json::from(key), depth)?;
         self.single(out, entry.field(2)?, value, depth).map(drop)
     }
 
@@ -205,9 +201,11 @@ impl Codec {
             Kind::Message(id) => {
                 out.nested(field.number, |out| self.encode_message(out, id, value, depth + 1))?;
             }
-            Kind::Scalar(Scalar::String) => {
-                out.bytes(field.number, value.as_str().ok_or_else(|| mismatch("a string", value))?);
-            }
+            Kind::Scalar(Scalar::String) => match value {
+                Json::String(text) | Json::Number(text) => out.bytes(field.number, text),
+                Json::Bool(flag) => out.bytes(field.number, flag.to_string()),
+                _ => return Err(mismatch("a string", value)),
+            },
             Kind::Scalar(Scalar::Bytes) => out.bytes(field.number, scalar::to_bytes(value)?),
             Kind::Scalar(_) | Kind::Enum(_) => {
                 out.tag(field.number, field.wire_type);

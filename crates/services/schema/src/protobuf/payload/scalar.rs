@@ -1,7 +1,7 @@
 //! The JSON forms of scalars and enums.
 //!
 //! 64-bit integers are printed as strings, `bytes` in base64, and an enum value by its name if it has one.
-//! Numbers are read from numbers and from strings.
+//! Numbers and bools are also read from strings.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_PAD_INDIFFERENT, URL_SAFE_PAD_INDIFFERENT};
@@ -35,6 +35,7 @@ pub(super) fn to_json(scalar: Scalar, raw: Raw<'_>) -> Json {
 pub(super) fn to_bits(scalar: Scalar, value: &Json) -> Result<u64, Fault> {
     let wrong = || mismatch(&format!("a value of type {}", scalar.name()), value);
     let text = match (scalar, value) {
+        (Scalar::Bool, Json::String(text)) => return text.parse::<bool>().map(u64::from).map_err(|_| wrong()),
         (Scalar::Bool, _) => return value.as_bool().map(u64::from).ok_or_else(wrong),
         (_, Json::Number(text) | Json::String(text)) => text.as_str(),
         _ => return Err(wrong()),
