@@ -4,7 +4,11 @@ use chronik_types::ErrorCode;
 
 /// Begins the message for an unknown key. Programs that probe for a topic's keys look for Kafka's phrase.
 fn unknown_in(scope: &str) -> String {
-    if scope == "topic" { "Unknown topic config name:".to_owned() } else { format!("there is no {scope} setting") }
+    if scope == "topic" {
+        "Unknown topic config name:".to_owned()
+    } else {
+        format!("there is no {scope} setting")
+    }
 }
 
 /// A key or a value that cannot be accepted.

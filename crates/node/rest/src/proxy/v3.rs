@@ -177,8 +177,9 @@ fn prepare(
         Some(Json::String(text) | Json::Number(text)) => text.parse().ok().or_else(|| from_seconds(text)),
         Some(_) => None,
     };
-    let timestamp =
-        timestamp.ok_or_else(|| invalid("'timestamp' must be a time like 2026-01-31T12:00:00Z, or seconds since 1970."))?;
+    let timestamp = timestamp.ok_or_else(|| {
+        invalid("'timestamp' must be a time like 2026-01-31T12:00:00Z, or seconds since 1970.")
+    })?;
     let mut members = vec![("timestamp", timestamp.to_string().into())];
     let mut encode = |part: Part| {
         let Some(encoding) = encoding(record, &topic.name, part, unknown)? else { return Ok(None) };

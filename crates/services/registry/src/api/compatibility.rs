@@ -98,9 +98,8 @@ fn judge(call: &Call<'_>, config: &Config, new: &Candidate, versions: &[&Arc<Ver
     let latest = versions.last().filter(|_| new.content.metadata.is_none());
     let described = latest.map_or(&new.content, |latest| &*latest.content);
     let group = config.group.as_deref().map(|name| (name, described.property(name)));
-    let in_group = |version: &&&Arc<Version>| {
-        group.is_none_or(|(name, value)| version.content.property(name) == value)
-    };
+    let in_group =
+        |version: &&&Arc<Version>| group.is_none_or(|(name, value)| version.content.property(name) == value);
     let newest_first = versions.iter().rev().filter(in_group);
     let mut verdict = Verdict::default();
     let count = if level.is_transitive() { usize::MAX } else { usize::from(level != Level::None) };

@@ -106,7 +106,8 @@ impl Candidate {
                 Some(stored) => number == stored,
                 None => number == version.number.to_string(),
             });
-            let unnumbered = |content: &Content| content.metadata.as_deref().and_then(Metadata::without_version);
+            let unnumbered =
+                |content: &Content| content.metadata.as_deref().and_then(Metadata::without_version);
             has_number
                 && own.format == other.format
                 && is_same_part(unnumbered(own).as_ref(), unnumbered(other).as_ref())

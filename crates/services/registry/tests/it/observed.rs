@@ -116,9 +116,11 @@ fn schemas_without_the_property_of_the_compatibility_group_are_compared_with_eac
     let mut registry = Registry::default();
     registry.register("a", r#""int""#);
     registry.ask("PUT /config/a", r#"{"compatibilityGroup":"major"}"#);
-    for (schema, properties, answer) in
-        [("string", r#""major":"2""#, r#""version":2"#), ("bytes", "", "40901"), ("long", "", r#""version":3"#)]
-    {
+    for (schema, properties, answer) in [
+        ("string", r#""major":"2""#, r#""version":2"#),
+        ("bytes", "", "40901"),
+        ("long", "", r#""version":3"#),
+    ] {
         let body = format!(r#"{{"schema":"\"{schema}\"","metadata":{{"properties":{{{properties}}}}}}}"#);
         assert!(registry.ask("POST /subjects/a/versions", &body).contains(answer), "{schema}");
     }

@@ -105,7 +105,10 @@ impl<'a> Loader<'a> {
             Json::Bool(accepts) => Some(if *accepts { ANYTHING } else { NOTHING }),
             Json::Object(_) => {
                 let scope = self.resolver.enter(self.scope, place).or_else(|| {
-                    self.refuse(name, format_args!("exceeds the {SCOPES_MAX} combinations of dynamic anchors"))
+                    self.refuse(
+                        name,
+                        format_args!("exceeds the {SCOPES_MAX} combinations of dynamic anchors"),
+                    )
                 });
                 let scope = scope.unwrap_or(self.scope);
                 Some(*self.ids.entry((std::ptr::from_ref(place.schema), scope)).or_insert_with(|| {
@@ -212,7 +215,9 @@ impl<'a> Loader<'a> {
             Draft::Of2020 => &["$ref", "$dynamicRef"],
             _ => &["$ref"],
         };
-        let (keyword, reference) = keywords.iter().find_map(|keyword| Some((*keyword, self.get(keyword, "a string", Json::as_str)?)))?;
+        let (keyword, reference) = keywords
+            .iter()
+            .find_map(|keyword| Some((*keyword, self.get(keyword, "a string", Json::as_str)?)))?;
         match self.resolver.resolve(self.place, reference) {
             Some(place) if keyword == "$ref" => self.id(place, reference),
             Some(place) => self.id(self.resolver.dynamic_target(self.scope, reference, place), reference),

@@ -178,7 +178,13 @@ impl<'a> Resolver<'a> {
         self.by_uri.entry(uri.clone()).or_insert(resource);
         match self.resources.get_mut(resource) {
             Some(known) => known.uri = uri,
-            None => self.resources.push(Resource { schema, uri, draft, anchors: IndexMap::new(), dynamic_anchors: IndexMap::new() }),
+            None => self.resources.push(Resource {
+                schema,
+                uri,
+                draft,
+                anchors: IndexMap::new(),
+                dynamic_anchors: IndexMap::new(),
+            }),
         }
         resource
     }
@@ -210,7 +216,9 @@ impl<'a> Resolver<'a> {
                         self.resources[resource].dynamic_anchors.insert(anchor, schema);
                     }
                 }
-                ("$recursiveAnchor", Json::Bool(true)) if std::ptr::eq(schema, self.resources[resource].schema) => {
+                ("$recursiveAnchor", Json::Bool(true))
+                    if std::ptr::eq(schema, self.resources[resource].schema) =>
+                {
                     self.resources[resource].dynamic_anchors.insert("", schema);
                 }
                 (_, Json::Object(named)) if has_named_schemas(keyword) => {

@@ -316,8 +316,14 @@ fn the_outermost_dynamic_anchor_is_the_target() {
 
     let generic = "{'items':{'$dynamicRef':'#item'},'$defs':{'any':{'$dynamicAnchor':'item'}}}";
     let lists = |count| {
-        let of = |n| format!("{{'$id':'of{n}','$ref':'list','$defs':{{'a':{{'$dynamicAnchor':'item','const':{n}}}}}}}");
-        parse_with(&format!("{{{DRAFT_2020},'prefixItems':[{}]}}", list(count, of)), &[("list", generic)], Checks::New)
+        let of = |n| {
+            format!("{{'$id':'of{n}','$ref':'list','$defs':{{'a':{{'$dynamicAnchor':'item','const':{n}}}}}}}")
+        };
+        parse_with(
+            &format!("{{{DRAFT_2020},'prefixItems':[{}]}}", list(count, of)),
+            &[("list", generic)],
+            Checks::New,
+        )
     };
     assert_eq!(validate(&lists(16).unwrap(), "[[0],[1,1]]"), "valid");
     assert_ne!(validate(&lists(16).unwrap(), "[[0],[0]]"), "valid");
@@ -326,7 +332,8 @@ fn the_outermost_dynamic_anchor_is_the_target() {
 
 #[test]
 fn defaults_are_filled_in_if_they_are_valid() {
-    let filled = |text, value| schema(text).with_defaults(&Json::parse(value).unwrap()).map(|it| it.to_string());
+    let filled =
+        |text, value| schema(text).with_defaults(&Json::parse(value).unwrap()).map(|it| it.to_string());
     let nested = "{'items':{'$ref':'#'},'allOf':[{'properties':{'a':{'default':1}}}]}";
     assert_eq!(filled(nested, r#"[{},{"a":null}]"#).unwrap(), r#"[{"a":1},{"a":null}]"#);
     assert_eq!(filled("{'properties':{'a':{'type':'string','default':null}}}", "{}"), None);

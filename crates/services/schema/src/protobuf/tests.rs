@@ -457,8 +457,9 @@ fn damaged_input_causes_no_panic() {
 #[test]
 fn the_types_that_describe_schemas_have_their_fields() {
     for (file, name) in [("type", "Type"), ("api", "Api"), ("descriptor", "FileDescriptorProto")] {
-        let schema =
-            proto3(&format!("import 'google/protobuf/{file}.proto'; message M {{ google.protobuf.{name} a = 1; }}"));
+        let schema = proto3(&format!(
+            "import 'google/protobuf/{file}.proto'; message M {{ google.protobuf.{name} a = 1; }}"
+        ));
         assert_eq!(schema.decode(&[0], b"\x0a\x03\x0a\x01b").unwrap().to_string(), r#"{"a":{"name":"b"}}"#);
     }
 }

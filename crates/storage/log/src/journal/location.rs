@@ -67,12 +67,17 @@ impl Location {
             Err(LogError::Unsupported { path: folder.join(NAME), reason })
         };
         if let Err(error) = disk.names(&path) {
-            let problem = format!("cannot be read after a crash ({error}). Mount the device that has it and start again");
+            let problem = format!(
+                "cannot be read after a crash ({error}). Mount the device that has it and start again"
+            );
             return refuse(problem, "that device is lost");
         }
         let lock = match disk.lock(&path.join(LOCK)) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return refuse("is in use by a running node".to_owned(), "this is a copy of its log directory");
+                return refuse(
+                    "is in use by a running node".to_owned(),
+                    "this is a copy of its log directory",
+                );
             }
             lock => lock.context("lock", &path)?,
         };

@@ -66,7 +66,8 @@ impl Journal {
         let rotation = &mut *self.rotation.lock();
         rotation.generation = rotation.generation.max(after.generation) + 1;
         rotation.files_in = after.files_in;
-        let [path, other] = [after.index, 1 - after.index].map(|index| rotation.files_in.path.join(FILES[index]));
+        let [path, other] =
+            [after.index, 1 - after.index].map(|index| rotation.files_in.path.join(FILES[index]));
         let file = JournalFile::prepare(disk, path.clone(), self.first_len(), rotation.generation)
             .context("create", &path)?;
         let generation = Generation::new(file, self.len_max);

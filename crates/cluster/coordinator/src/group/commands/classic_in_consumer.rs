@@ -76,7 +76,8 @@ impl<T> GroupShard<T> {
             return Err((ErrorCode::MemberIdRequired, id));
         }
         // Kafka returns this error for an unreadable subscription, and only after it has assigned the member id.
-        let subscription = subscription::read(metadata).ok_or((ErrorCode::InconsistentGroupProtocol, "".into()))?;
+        let subscription =
+            subscription::read(metadata).ok_or((ErrorCode::InconsistentGroupProtocol, "".into()))?;
         let former = request.group_instance_id.as_ref().and_then(|instance| {
             draft.group().static_member(instance).map(|(id, member)| (id.clone(), member.clone()))
         });

@@ -39,7 +39,8 @@ pub(super) fn decide(
                 return Ok(());
             }
             // Canonical's operator looks for "delete a user credential that does not exist".
-            let message = "Cannot delete a user credential that does not exist. Check the name and the mechanism.";
+            let message =
+                "Cannot delete a user credential that does not exist. Check the name and the mechanism.";
             Err(CommandError::new(ErrorCode::ResourceNotFound, message))
         });
         let record = RemoveUserScramCredentialRecord { name: name.clone(), mechanism, ..Default::default() };

@@ -35,7 +35,9 @@ pub(super) fn to_json(scalar: Scalar, raw: Raw<'_>) -> Json {
 pub(super) fn to_bits(scalar: Scalar, value: &Json) -> Result<u64, Fault> {
     let wrong = || mismatch(&format!("a value of type {}", scalar.name()), value);
     let text = match (scalar, value) {
-        (Scalar::Bool, Json::String(text)) => return text.parse::<bool>().map(u64::from).map_err(|_| wrong()),
+        (Scalar::Bool, Json::String(text)) => {
+            return text.parse::<bool>().map(u64::from).map_err(|_| wrong());
+        }
         (Scalar::Bool, _) => return value.as_bool().map(u64::from).ok_or_else(wrong),
         (_, Json::Number(text) | Json::String(text)) => text.as_str(),
         _ => return Err(wrong()),
