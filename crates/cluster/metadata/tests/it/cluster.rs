@@ -211,8 +211,8 @@ fn partitions_are_refused_in_kafkas_words() {
     more("t", 20_003, None);
     expect![[r#"
         UNKNOWN_TOPIC_OR_PARTITION: -
-        INVALID_PARTITIONS: Topic t already has 2 partitions, and their number can only grow.
-        INVALID_PARTITIONS: Topic t already has 2 partitions, and their number can only grow.
+        INVALID_PARTITIONS: Topic already has 2 partitions, so there are none to add to t.
+        INVALID_PARTITIONS: Topic t has 2 partitions, and their number can only grow.
         INVALID_REPLICA_ASSIGNMENT: The request adds 2 partitions, but lists replicas for 1.
         INVALID_REPLICA_ASSIGNMENT: Broker 9 has not registered, so it takes no replicas.
         INVALID_REPLICA_ASSIGNMENT: The replica lists differ in length: 1 and 2.

@@ -112,15 +112,33 @@ fn a_copy_is_read_only_until_it_stops_in_a_new_epoch() {
     assert_eq!(set(&mut cluster, MirrorState::Stopped, None), "");
     assert_eq!(limit(&cluster), "5000");
     let first_own_epoch = cluster.state().mirrored("orders").unwrap().first_own_epoch;
-    assert_eq!(
-        (first_own_epoch.0, cluster.partition("orders", 1).leader_epoch),
-        (EPOCH_GAP + 6, first_own_epoch)
-    );
+    assert!(first_own_epoch.0 > EPOCH_GAP + 5);
+    assert_eq!(cluster.partition("orders", 1).leader_epoch, first_own_epoch);
 
     assert!(start(&mut cluster, false).contains("--failback"));
     assert_eq!(start(&mut cluster, true), "");
     assert_eq!(cluster.state().mirrored("orders").unwrap().state, MirrorState::Recovering);
     assert!(set(&mut cluster, MirrorState::Paused, None).contains("cannot be paused"));
+}
+
+#[test]
+fn two_copies_write_in_different_epochs_even_in_partitions_that_they_add() {
+    let [first, second] = [Seed(1), Seed(2)].map(|seed| {
+        let mut cluster = mirroring();
+        let action =
+            Action::Set { topics: vec!["orders".to_owned()], state: MirrorState::Stopped, coordinator: None };
+        cluster.ask(AlterMirror {
+            principal: None,
+            change: Change { mirror: "old".to_owned(), action },
+            seed,
+        });
+        let topics = vec![MorePartitions { name: name("orders"), count: 3, assignments: None }];
+        cluster.ask(CreatePartitions { principal: None, topics, validate_only: false, seed });
+        let epoch = cluster.partition("orders", 0).leader_epoch;
+        assert_eq!(cluster.partition("orders", 2).leader_epoch, epoch);
+        epoch.0
+    });
+    assert!(first.abs_diff(second) > 1000);
 }
 
 #[test]

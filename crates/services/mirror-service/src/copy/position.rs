@@ -203,7 +203,8 @@ impl Position {
             self.sends_epoch &= mismatch.is_none();
             return Ok(true);
         }
-        let is_gone = is_compacted && theirs.base_offset() >= self.end;
+        let is_gone =
+            is_compacted && theirs.base_offset() >= self.end && !is_written_elsewhere(anchor.view(), theirs);
         if is_gone && mismatch != Some(Mismatch::Epoch) { Ok(false) } else { Err(differs(self.end)) }
     }
 
@@ -246,6 +247,15 @@ impl Position {
     }
 }
 
+/// Whether a batch here has an epoch that the source's log has not reached with its batch at or after that offset.
+///
+/// A copy gives its previous epoch to a batch without one, or with a lower one. But an epoch that a mirror has raised is
+/// this cluster's own, or another copy's.
+fn is_written_elsewhere(own: Header<'_>, theirs: Header<'_>) -> bool {
+    let own = own.leader_epoch().0;
+    own >= EPOCH_GAP && (0..own).contains(&theirs.leader_epoch().0)
+}
+
 /// Whether two batches are the same one, of which compaction on either side may have removed records.
 fn is_same(own: Header<'_>, theirs: Header<'_>, is_compacted: bool) -> bool {
     if own.base_offset() != theirs.base_offset() || own.last_offset() != theirs.last_offset() {
@@ -255,10 +265,8 @@ fn is_same(own: Header<'_>, theirs: Header<'_>, is_compacted: bool) -> bool {
         || own.record_count() <= own.last_offset_delta()
         || own.delete_horizon().or(theirs.delete_horizon()).is_some();
     let has_same_producer = own.producer_id() == theirs.producer_id() || is_filler(theirs);
-    // A copy gives its previous epoch to a batch without one, or with a lower one. But an epoch far above the source's
-    // is this cluster's own: a producer has sent the batch to both, and the logs may differ before it.
-    let raised_by = i64::from(own.leader_epoch().0) - i64::from(theirs.leader_epoch().0);
-    let has_same_epoch = theirs.leader_epoch().0 < 0 || (0..i64::from(EPOCH_GAP / 2)).contains(&raised_by);
+    // A producer may have sent the batch to both clusters, whose logs may differ before it.
+    let has_same_epoch = theirs.leader_epoch() <= own.leader_epoch() && !is_written_elsewhere(own, theirs);
     has_same_epoch && (own.crc() == theirs.crc() || is_compacted && is_rewritten && has_same_producer)
 }
 
@@ -361,6 +369,18 @@ mod tests {
         assert_eq!((position.fetch_offset(), position.last_epoch()), (Offset(5), LeaderEpoch(2)));
         let mut mismatched = Position { mismatch: Some(Mismatch::Epoch), ..anchored() };
         assert_eq!(accept(&mut mismatched, &[batch(7, 3, "b")], Gaps::Kept), Err(Remedy::Truncate));
+    }
+
+    #[test]
+    fn the_records_of_another_copy_differ_even_if_its_epoch_is_lower() {
+        for offset in [4, 7] {
+            let anchor = Some(Header::parse(&batch(4, EPOCH_GAP + 9, "a")).unwrap().into());
+            let theirs = [batch(offset, EPOCH_GAP + 8, "a")];
+            assert_eq!(
+                accept(&mut Position { anchor, ..anchored() }, &theirs, Gaps::Kept),
+                Err(Remedy::Truncate)
+            );
+        }
     }
 
     #[test]

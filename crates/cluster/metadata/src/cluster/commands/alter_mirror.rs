@@ -33,6 +33,8 @@ const GAPS_ACCEPTED_MS: i64 = 24 * 3_600_000;
 const PRODUCER_ID_STEP: i64 = 1 << 36;
 /// Producer ids stay below 2^53, which JavaScript's numbers hold exactly.
 const PRODUCER_ID_STEPS: u128 = (1 << 17) - 1;
+/// The end of a copy skips at most this part of the remaining leader epochs, which lasts for about 2,000 failovers.
+const SKIPPED_EPOCHS_DIVISOR: i32 = 256;
 
 /// Changes the topics of a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,6 +177,14 @@ fn epoch_above(source: &SourceTopic) -> Result<LeaderEpoch, CommandError> {
 fn next_epoch(topic: &Topic) -> LeaderEpoch {
     let highest = topic.partitions.values().map(|partition| partition.leader_epoch.0).max();
     LeaderEpoch(highest.unwrap_or(0).saturating_add(1))
+}
+
+/// Returns the leader epoch in which a copy begins to take writes. Another copy of the same source may do so too, and
+/// only their epochs tell their records apart. They cannot agree on them, so each skips a random number of epochs.
+fn first_own_epoch(topic: &Topic, random: &mut Random) -> LeaderEpoch {
+    let next = next_epoch(topic).0.max(0);
+    let skipped_max = (i32::MAX - next) / SKIPPED_EPOCHS_DIVISOR;
+    LeaderEpoch(next + random.below(skipped_max as usize + 1) as i32)
 }
 
 impl<'a> Planner<'a> {
@@ -397,7 +407,12 @@ impl<'a> Planner<'a> {
         Ok(changes)
     }
 
-    fn set(&self, name: &str, to: MirrorState, is_coordinator: bool) -> Result<Vec<Change>, CommandError> {
+    fn set(
+        &mut self,
+        name: &str,
+        to: MirrorState,
+        is_coordinator: bool,
+    ) -> Result<Vec<Change>, CommandError> {
         let (topic, mut mirrored) = self.own(name)?;
         let from = std::mem::replace(&mut mirrored.state, to);
         if !may_change(from, to, is_coordinator) {
@@ -406,9 +421,9 @@ impl<'a> Planner<'a> {
         if from == to {
             return Ok(Vec::new());
         }
-        let epoch = next_epoch(topic);
         let mut changes = Vec::new();
         let ends = from.is_read_only() && !to.is_read_only();
+        let epoch = if ends { first_own_epoch(topic, &mut self.random) } else { next_epoch(topic) };
         if ends {
             let limit = mirrored.max_message_bytes.take().map(|limit| limit.to_string().into());
             changes.push(record(&ConfigResource::topic(name), LIMIT, limit));

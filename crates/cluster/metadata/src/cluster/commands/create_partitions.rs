@@ -98,9 +98,13 @@ fn extend(
     };
     let version = context.state.metadata_version();
     assert_eq!(assigned.len(), additional as usize, "a topic's partitions are numbered without gaps");
+    // In a topic that was mirrored, lower epochs mark the source's records.
+    let first_own_epoch = context.state.mirrored(&more.name).map(|of| of.first_own_epoch);
     for (at, replicas) in assigned.into_iter().enumerate() {
         let index = PartitionIndex(existing + at as i32);
-        changes.push(assigner.partition(replicas).to_change(topic.id, index, version));
+        let mut partition = assigner.partition(replicas);
+        partition.leader_epoch = first_own_epoch.unwrap_or(partition.leader_epoch);
+        changes.push(partition.to_change(topic.id, index, version));
     }
     Ok(())
 }
