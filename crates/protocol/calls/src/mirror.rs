@@ -48,6 +48,8 @@ crate::field::messages! {
         pub is_empty_here: bool,
         /// Whether it is a copy that has its id from this cluster.
         pub has_id_from_here: bool,
+        /// An id in its subjects that is another schema in this cluster's registry.
+        pub clashing_schema: Option<i32>,
     }
 
     /// What one broker knows of a mirror.

@@ -135,6 +135,16 @@ crate::call::calls! {
     RewindMirrorOffsets { mirror: String, topics: Vec<String> } -> (),
         versions 0.., by EachBroker, needs [ClusterAction on Cluster], changes (mirror, topics);
 
+    /// Lists the groups that read a topic which is not the mirror's, for each partition of `__consumer_offsets` that
+    /// the broker has loaded.
+    ListLocalGroups { mirror: String } -> BTreeMap<PartitionIndex, Vec<String>>,
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster];
+
+    /// Lists the transactional ids with this producer id, or else those that are no unused imports, for each partition
+    /// of `__transaction_state` that the broker has loaded.
+    ListLocalTransactionalIds { producer_id: Option<i64> } -> BTreeMap<PartitionIndex, Vec<String>>,
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster];
+
     /// Returns the stored state of each topic, by key, or nothing for a topic that does not exist. Topics without the
     /// right are left out.
     DescribeTopicState { topics: Vec<String> } -> BTreeMap<String, Option<BTreeMap<String, String>>>,

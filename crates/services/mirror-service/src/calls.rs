@@ -11,6 +11,7 @@ use chronik_types::ErrorCode;
 
 use crate::check::check;
 use crate::mirror::Mirror;
+use crate::schemas::note_clashes;
 use crate::source::explain;
 use crate::status::names;
 use crate::survey::{is_named, note_empty, survey};
@@ -27,6 +28,7 @@ pub(crate) fn add_handlers(service: &Arc<Mirrors>, handlers: &mut Handlers) {
         let found = survey(&mirror.source, None, |name| is_named(&topics, name)).await;
         let mut found = found.map_err(|error| failed(explain(&error)))?;
         note_empty(mirror.cluster(), &mut found).await;
+        note_clashes(&mirror, &mut found).await.map_err(failed)?;
         Ok(found)
     });
     handlers.add(service, |mirrors, _, CheckMirror { mirror, settings, topics }| async move {

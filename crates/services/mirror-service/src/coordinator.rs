@@ -12,13 +12,13 @@ use chronik_config::MirrorState;
 use chronik_metadata::mirror::{self, PartitionStatus, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
 use chronik_types::{Name, NodeId};
-use futures_util::future::{join_all, join4};
+use futures_util::future::{join_all, join5};
 
-use crate::cutover;
 use crate::error::Error;
 use crate::follow::acls;
 use crate::mirror::{Mirror, View};
 use crate::survey::{is_named, survey};
+use crate::{cutover, schemas};
 
 /// The time between two surveys of the source, and what each topic adds to it.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,10 +33,15 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
         |view: &View| mirror::coordinator(&view.image.state) == Some(mirror.cluster().node_id());
     loop {
         mirror.until(|view| is_coordinator(view).then_some(())).await;
-        let work =
-            join4(follow_topics(&mirror), end_recoveries(&mirror), cutover::run(&mirror), acls::run(&mirror));
+        let work = join5(
+            follow_topics(&mirror),
+            end_recoveries(&mirror),
+            cutover::run(&mirror),
+            acls::run(&mirror),
+            schemas::run(&mirror),
+        );
         unless(work, mirror.until(|view| (!is_coordinator(view)).then_some(()))).await;
-        for area in ["topics", "cutover", "writes", "acls"] {
+        for area in ["topics", "cutover", "writes", "acls", "schemas"] {
             mirror.report(area, None);
         }
     }
@@ -96,7 +101,8 @@ async fn follow_once(
         refusals.extend(refused);
     }
     for part in in_parts(&new) {
-        let survey = Survey { cluster_id: cluster_id.clone(), topics: part.to_vec() };
+        let mut survey = Survey { cluster_id: cluster_id.clone(), topics: part.to_vec() };
+        schemas::note_clashes(mirror, &mut survey).await?;
         refusals
             .extend(mirror.change(StartMatchingTopics { mirror: mirror.name.to_string(), survey }).await?);
     }

@@ -1,6 +1,7 @@
 //! Why a step of a mirror has failed. Operators read these in `chronik mirror describe`.
 
 use chronik_calls::{Refusal, mirror};
+use chronik_metadata::acl::Acl;
 use chronik_types::{ErrorCode, NodeId, Offset, TopicPartition};
 
 use crate::source::explain;
@@ -40,6 +41,16 @@ pub(crate) enum Error {
     NoAuthorizer,
     #[error("the source's ACLs come to more than {max} here: create them by hand, with prefixes")]
     TooManyAcls { max: usize },
+    #[error(
+        "the ACL {acl} is not copied, since it would open this cluster's own {name}. If that is intended, create it here"
+    )]
+    AclOpensLocal { acl: Box<Acl>, name: String },
+    #[error(
+        "schema id {id} of the source's subject {subject} is another schema here, so its records are decoded wrongly"
+    )]
+    SchemaClash { id: i32, subject: String },
+    #[error("the source's schemas cannot be compared with this cluster's: {}", explain(.0))]
+    SchemasUnreadable(chronik_client::Error),
 }
 
 impl Error {

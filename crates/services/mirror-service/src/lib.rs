@@ -21,6 +21,7 @@ mod followed;
 mod forward;
 mod mirror;
 mod produce;
+mod schemas;
 mod source;
 mod status;
 mod survey;
@@ -69,6 +70,7 @@ impl Service for Mirrors {
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
         calls::add_handlers(&self, handlers);
+        follow::local::add_handlers(&self.coordinators, handlers);
     }
 
     fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 
 use crate::error::Error;
 use crate::followed::Followed;
+use crate::schemas::Comparison;
 use crate::source::Source;
 use crate::{copy, forward};
 
@@ -55,6 +56,7 @@ pub(crate) struct Mirror {
     pub(crate) copies: Mutex<copy::Copies>,
     pub(crate) forwarded: Mutex<forward::Forwarded>,
     pub(crate) followed: Mutex<Followed>,
+    pub(crate) schemas: Mutex<Arc<Comparison>>,
     pub(crate) copied_bytes: Counter,
     pub(crate) forwarded_bytes: Counter,
     view: Mutex<View>,
@@ -73,6 +75,7 @@ impl Mirror {
             copies: Mutex::default(),
             forwarded: Mutex::default(),
             followed: Mutex::default(),
+            schemas: Mutex::default(),
             copied_bytes: Counter::default(),
             forwarded_bytes: Counter::default(),
             view: Mutex::new(view),

@@ -23,6 +23,33 @@ const MIRRORED_SCHEMAS: &str =
     "The registry's topic is read-only while it mirrors another cluster. Write at the source.";
 const TRANSACTIONAL: &str =
     "Transactions are not forwarded to a mirror's source. They go on after the cut-over.";
+const SHARED_ID: &str = "A producer of the mirror's source has written to this partition with the same producer id. \
+                         Restart this producer.";
+
+impl Mirrors {
+    /// Refuses a batch that would be acknowledged and dropped as the retry of a copied one, but has another timestamp.
+    /// Its producer has its id from another source, or from this cluster before that began to mirror.
+    fn check_retry(&self, arrival: &Arrival<'_>) -> Result<(), Refused> {
+        let own_ids_from = self.coordinators.cluster.config.load().transactions.producer_id_min;
+        let header = arrival.header.filter(|header| {
+            (0..own_ids_from.0).contains(&header.producer_id().0)
+                && !header.is_transactional()
+                && header.max_timestamp().0 >= 0
+                && !arrival.topic.log_append_time
+        });
+        let Some(header) = header else { return Ok(()) };
+        let partition = arrival.partition;
+        match partition.with_log(|log, _| log.original_of(header)).flatten() {
+            Some((offset, timestamp))
+                if timestamp != header.max_timestamp()
+                    && partition.end_of_copy().is_none_or(|end| offset < end) =>
+            {
+                Err(Refused::new(ErrorCode::OutOfOrderSequenceNumber, SHARED_ID))
+            }
+            _ => Ok(()),
+        }
+    }
+}
 
 impl ProduceHook for Mirrors {
     fn hold(
@@ -34,10 +61,13 @@ impl ProduceHook for Mirrors {
     }
 
     fn applies_to(&self, topic: &TopicConfig) -> bool {
-        topic.writer == Writer::Mirror
+        topic.mirrored.is_some()
     }
 
     fn admit(&self, arrival: &mut Arrival<'_>) -> Result<Route, Refused> {
+        if arrival.topic.writer != Writer::Mirror {
+            return self.check_retry(arrival).map(|()| Route::Append);
+        }
         // Only the source's registry may decide on schemas.
         if self.coordinators.cluster.internal_topic(&arrival.partition.name.topic).is_some() {
             return Err(Refused::new(ErrorCode::PolicyViolation, MIRRORED_SCHEMAS));
@@ -55,7 +85,7 @@ impl ProduceHook for Mirrors {
             }
             return Err(Refused::retriable(TRANSACTIONAL));
         }
-        Ok(Route::Forward)
+        self.check_retry(arrival).map(|()| Route::Forward)
     }
 
     fn forwarder(self: Arc<Self>) -> Option<Box<dyn Forwarder>> {

@@ -94,6 +94,7 @@ pub(crate) async fn survey(
             is_read_only,
             is_empty_here: false,
             has_id_from_here,
+            clashing_schema: None,
         }
     });
     Ok(Survey { cluster_id: metadata.cluster_id.as_deref().map(str::to_owned), topics: topics.collect() })

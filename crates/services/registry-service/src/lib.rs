@@ -25,7 +25,7 @@ use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::RegistryConfig;
 use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Settings};
-use chronik_registry::model::Level;
+use chronik_registry::model::{IdRange, Level};
 use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
 use chronik_runtime::line_limit::LineLimit;
@@ -153,11 +153,11 @@ impl Registry {
     ) -> Result<RegistryAnswer, Error> {
         let is_current = request.needs_current_state();
         let snapshot = if is_current { self.catch_up().await? } else { self.loaded().await? };
-        let mut outcome = self.decide(requester, &request, &snapshot).await;
+        let mut outcome = self.decide(requester, &request, &snapshot, None).await;
         if !is_current && outcome.response.may_be_stale() {
             let current = self.catch_up().await?;
             if (current.topic, current.next) != (snapshot.topic, snapshot.next) {
-                outcome = self.decide(requester, &request, &current).await;
+                outcome = self.decide(requester, &request, &current, None).await;
             }
         }
         if outcome.records.is_empty() {
@@ -186,12 +186,13 @@ impl Registry {
         Ok(answer)
     }
 
-    fn settings(&self) -> Settings {
+    fn settings(&self, id_range: Option<IdRange>) -> Settings {
         let config = &self.config;
         Settings {
             level: config.level.as_deref().and_then(|name| Level::parse(name).ok()),
             validates_fields: config.validates_fields,
             validates_new_schemas: config.validates_new_schemas,
+            id_range,
             has_mutable_modes: config.has_mutable_modes,
             topic_bytes_max: usize::try_from(config.topic_bytes_max).unwrap_or(usize::MAX),
         }
@@ -202,11 +203,12 @@ impl Registry {
         requester: &Arc<dyn Requester>,
         request: &Arc<Request>,
         on: &Arc<Snapshot>,
+        id_range: Option<IdRange>,
     ) -> Outcome {
         let asker = Asker {
             cluster: Arc::clone(&self.cluster),
             group: Arc::clone(&self.config.group),
-            settings: self.settings(),
+            settings: self.settings(id_range),
             requester: Arc::clone(requester),
         };
         let began = self.cluster.env.elapsed();

@@ -12,8 +12,10 @@ use bytes::Bytes;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_calls::{Refusal, RegistryOutcome, WriteRegistry};
 use chronik_client::peers::Purpose;
+use chronik_config::MirrorState;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_registry::api::{Request, Response};
+use chronik_registry::model::IdRange;
 use chronik_registry::{Code, Error, Record};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_types::{ErrorCode, Millis, NodeId, Offset, TopicId};
@@ -90,6 +92,18 @@ impl Registry {
         Ok(answer)
     }
 
+    /// Returns the range for new ids, if records here may have ids that this registry does not know. They do not if all
+    /// mirrored topics are from the source whose schemas have moved here in a cut-over.
+    fn id_range(&self) -> Option<IdRange> {
+        let image = self.cluster.image();
+        let moved = image.state.mirrored(&self.config.topic).filter(|of| of.state == MirrorState::Moved);
+        let has_unknown_ids = image
+            .state
+            .mirrored_topics()
+            .any(|(_, of)| moved.as_ref().is_none_or(|moved| moved.mirror != of.mirror));
+        has_unknown_ids.then(|| IdRange::of_cluster(&self.cluster.cluster_id))
+    }
+
     fn refused(&self, code: ErrorCode) -> Failure {
         Failure::Refused(
             Code::NoLeader.with(format!("The topic {} takes no writes: {code}.", self.config.topic)),
@@ -124,7 +138,7 @@ impl Registry {
         if let Some(url) = self.foreign_leader().await.map_err(Failure::Refused)? {
             return Ok((RegistryAnswer::Forward(url), Offset::ZERO));
         }
-        let outcome = self.decide(requester, request, &snapshot).await;
+        let outcome = self.decide(requester, request, &snapshot, self.id_range()).await;
         if !outcome.records.is_empty() {
             self.commit(&partition, Fence { epoch, end: Some(snapshot.next) }, &outcome.records).await?;
             tracing::info!(

@@ -1,14 +1,15 @@
 //! Transactional ids that come from the source of a mirror (docs/design/mirror-following.md).
 //!
 //! An import never has partitions. A transaction that was open at the source counts as aborted, as after a timeout. Its
-//! producer is *interrupted*: it can only abort, and then goes on. So no transaction has a part in each cluster.
+//! producer is *interrupted*: it can only abort, and then goes on with a producer id of this cluster. So no transaction
+//! has a part in each cluster.
 
 use std::collections::BTreeSet;
 
 use chronik_config::{MirrorState, MirroredTopic};
 use chronik_types::{ErrorCode, Millis, ProducerEpoch};
 
-use super::requests::{Import, TransactionReply, TransactionRequest};
+use super::requests::{EndTransaction, Import, TransactionReply, TransactionRequest};
 use super::shard::Transactions;
 use super::state::{Change, IMPORTED_VERSION, NO_ID, Status, Transaction, is_exhausted};
 use crate::machine::Producer;
@@ -48,6 +49,42 @@ impl<T> Transactions<T> {
         self.former_epochs.remove(id);
         let change = Change { id: id.clone(), transaction: Some(transaction) };
         self.ledger.write(&[change], Some((token, TransactionReply::Imported(true))));
+    }
+
+    /// Whether an imported producer aborts in the newer protocol, or repeats that. In the older one it goes on to
+    /// InitProducerId, which replaces its id.
+    pub(super) fn is_abort_of_import(&self, request: &EndTransaction) -> bool {
+        let given = request.producer;
+        let known = self.state().get(&request.id).filter(|_| request.raises_epoch && !request.commit);
+        known.is_some_and(|known| {
+            // No other abort lacks a start time.
+            let is_repeated = known.status == Status::CompleteAbort
+                && known.started == Millis::NONE
+                && known.previous_id == given.id
+                && known.producer.id != given.id
+                && self.former_epochs.get(&request.id).is_none_or(|former| *former == given.epoch);
+            if known.is_imported() {
+                given == known.producer || was_aborted(known, given)
+            } else {
+                is_repeated
+            }
+        })
+    }
+
+    /// Answers such an abort with a new producer id, since the imported one may not be unique here.
+    pub(super) fn replace_imported_id(&mut self, at: &EventContext<'_>, request: &EndTransaction, token: T) {
+        let known = self.state().get(&request.id).expect("the id was imported").clone();
+        if !known.is_imported() {
+            return self.reply_as_leader(token, TransactionReply::Producer(Some(known.producer)));
+        }
+        let Some(id) = request.fresh else { return self.reply(token, TransactionReply::Producer(None)) };
+        let producer = Producer { id, epoch: ProducerEpoch(0) };
+        let previous_id = known.producer.id;
+        let aborted =
+            Transaction { producer, previous_id, status: Status::CompleteAbort, updated: at.now, ..known };
+        self.former_epochs.insert(request.id.clone(), request.producer.epoch);
+        let change = Change { id: request.id.clone(), transaction: Some(aborted) };
+        self.ledger.write(&[change], Some((token, TransactionReply::Producer(Some(producer)))));
     }
 
     /// Returns the reply to a request of an interrupted producer. `None` leaves it to the ordinary rules.

@@ -101,6 +101,9 @@ impl<T> Transactions<T> {
                 Inclusion::Verify => self.verify(&request, token),
                 Inclusion::Add | Inclusion::AddV2 => self.add_partitions(at, request, token),
             },
+            TransactionRequest::EndTransaction(request) if self.is_abort_of_import(&request) => {
+                self.replace_imported_id(at, &request, token);
+            }
             TransactionRequest::EndTransaction(request) => self.end_transaction(at, request, token),
             TransactionRequest::MarkersWritten(id, producer) => {
                 self.markers_written(at, &id, producer, token);

@@ -487,8 +487,11 @@ fn a_transaction_that_was_open_at_the_source_can_only_abort() {
             assert_eq!(world.add(FOREIGN, 0, is_newer), ErrorCode::UnknownProducerId);
             assert_eq!(world.verify(FOREIGN, 0), ErrorCode::UnknownProducerId);
             assert_eq!(world.end(FOREIGN, true, is_newer), Err(code));
-            assert_eq!(world.end(FOREIGN, false, is_newer), Ok(timed_out));
-            let expected = Some(if is_newer { timed_out } else { FOREIGN });
+            let aborted = world.end(FOREIGN, false, is_newer).unwrap();
+            assert!(if is_newer { aborted.id != FOREIGN.id } else { aborted == timed_out });
+            world.fail_over();
+            assert_eq!(world.end(FOREIGN, false, is_newer), Ok(aborted), "a retry");
+            let expected = Some(if is_newer { aborted } else { FOREIGN });
             let next = world.init(expected).unwrap();
             assert_ne!(next.id, FOREIGN.id);
             assert_eq!(world.init(expected), Ok(next), "a retry");

@@ -3,19 +3,22 @@
 //!
 //! No copy opens or closes a topic that is not mirrored: an ACL for all topics, or for a prefix of them, becomes one for each
 //! mirrored topic. The mirror removes only ACLs that it has created, and none of a topic that has become writable.
+//!
+//! Nor does a copy give a right that its original lacks: to change the registry's topic, which takes an ACL with exactly
+//! its name, or to use a group or a transactional id of this cluster's own.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_calls::CopyMirrorAcls;
-use chronik_config::{MirrorConfig, MirrorState};
+use chronik_config::{MirrorConfig, MirrorState, RegistryConfig};
 use chronik_metadata::acl::{Acl, WILDCARD};
 use chronik_metadata::mirror::SourceAcl;
 use chronik_runtime::wait::unless;
 use chronik_types::Name;
-use chronik_types::acl::{PatternType, Permission, ResourceType};
+use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 
-use super::{follows_group, remote};
+use super::{follows_group, local, remote};
 use crate::error::{Error, is_retriable};
 use crate::mirror::{Mirror, View};
 
@@ -73,9 +76,15 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     let copied = state.copied_acls(&mirror.name);
     let kept = copied.keys().filter(|acl| acl.resource != ResourceType::Topic);
     known.extend(kept.map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
-    let wanted = select(&source, known, &view.config)?;
+    let registry = mirror.cluster().options.registry.as_ref();
+    let schemas = registry.map_or(RegistryConfig::DEFAULT_TOPIC, |registry| &*registry.topic);
+    let wanted = select(&source, known, &view.config, schemas)?;
     let exists = |acl: &Acl| state.acls_of(acl.resource, &acl.name).any(|known| **known == *acl);
-    let mut created: Vec<SourceAcl> = wanted.iter().filter(|acl| !exists(acl)).map(SourceAcl::from).collect();
+    let mut missing: Vec<&Acl> = wanted.iter().filter(|acl| !exists(acl)).collect();
+    let groups = withhold(mirror, &mut missing, ResourceType::Group, local::groups(mirror)).await;
+    let ids = local::transactional_ids(mirror, None);
+    let ids = withhold(mirror, &mut missing, ResourceType::TransactionalId, ids).await;
+    let mut created: Vec<SourceAcl> = missing.into_iter().map(SourceAcl::from).collect();
     // No right is given in an earlier change than the denial that limits it.
     created.sort_by_key(|acl| acl.permission != Permission::Deny.code());
     let is_obsolete = |acl: &Acl| match (acl.resource, view.state_of(&acl.name)) {
@@ -93,7 +102,7 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     let mut removed = removed.chunks(CHANGED_MAX).map(<[_]>::to_vec);
     loop {
         let action = match (created.next(), removed.next()) {
-            (None, None) => return Ok(()),
+            (None, None) => return groups.and(ids),
             (created, removed) => CopyMirrorAcls {
                 mirror: mirror.name.to_string(),
                 created: created.unwrap_or_default(),
@@ -102,6 +111,50 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
         };
         Error::check_accepted(&mirror.change(action).await?)?;
     }
+}
+
+/// Takes the ACLs out of `missing` that would give a new right on one of the `local` names of a type of resource, or
+/// might if those are unknown. Fails if there are any.
+async fn withhold(
+    mirror: &Mirror,
+    missing: &mut Vec<&Acl>,
+    resource: ResourceType,
+    local: impl Future<Output = Result<BTreeSet<String>, Error>>,
+) -> Result<(), Error> {
+    let allows = |acl: &Acl| acl.resource == resource && acl.permission == Permission::Allow;
+    if !missing.iter().any(|acl| allows(acl)) {
+        return Ok(());
+    }
+    let local = local.await.inspect_err(|_| missing.retain(|acl| !allows(acl)))?;
+    let image = mirror.view().image;
+    let mut first = None;
+    missing.retain(|acl| {
+        let is_allowed = |name: &str| {
+            image.state.acls_of(resource, name).any(|own| {
+                allows(own)
+                    && own.principal == acl.principal
+                    && [&*acl.host, WILDCARD].contains(&&*own.host)
+                    && [acl.operation, Operation::All].contains(&own.operation)
+            })
+        };
+        let mut reached = local.range(acl.name.to_string()..).take_while(|name| {
+            allows(acl) && narrow(acl, &(resource, PatternType::Literal, name.as_str().into())).is_some()
+        });
+        let Some(name) = reached.find(|name| !is_allowed(name)) else { return true };
+        first.get_or_insert_with(|| Error::AclOpensLocal {
+            acl: Box::new((*acl).clone()),
+            name: name.clone(),
+        });
+        false
+    });
+    first.map_or(Ok(()), Err)
+}
+
+/// Returns the ACLs for those of an ACL's operations on a topic that change nothing.
+fn read_only(acl: &Acl) -> impl Iterator<Item = Acl> {
+    let operations = [Operation::Read, Operation::Describe, Operation::DescribeConfigs].into_iter();
+    let included = operations.filter(|operation| [*operation, Operation::All].contains(&acl.operation));
+    included.map(|operation| Acl { operation, ..acl.clone() })
 }
 
 fn is_wildcard(acl: &Acl) -> bool {
@@ -122,11 +175,12 @@ fn narrow(acl: &Acl, (resource, pattern, name): &Target) -> Option<Acl> {
 }
 
 /// Returns the ACLs to have here. `known` has the mirrored topics, and the source's groups and
-/// transactional ids.
+/// transactional ids. `schemas` is the registry's topic.
 fn select(
     source: &[Acl],
     mut known: BTreeSet<Target>,
     config: &MirrorConfig,
+    schemas: &str,
 ) -> Result<BTreeSet<Acl>, Error> {
     let is_by_name = |acl: &&Acl| matches!(acl.resource, ResourceType::Group | ResourceType::TransactionalId);
     known.extend(source.iter().filter(is_by_name).map(|acl| (acl.resource, acl.pattern, acl.name.clone())));
@@ -150,7 +204,15 @@ fn select(
             let prefix = if is_wildcard(acl) { "" } else { &*acl.name };
             for pattern in [PatternType::Literal, PatternType::Prefixed] {
                 let first: Target = (acl.resource, pattern, Name::from(prefix));
-                wanted.extend(known.range(first..).map_while(|target| narrow(acl, target)));
+                for copy in known.range(first..).map_while(|target| narrow(acl, target)) {
+                    if (copy.resource, &*copy.name, copy.permission)
+                        == (ResourceType::Topic, schemas, Permission::Allow)
+                    {
+                        wanted.extend(read_only(&copy));
+                    } else {
+                        wanted.insert(copy);
+                    }
+                }
             }
         }
         if wanted.len() > ACLS_MAX {
@@ -163,8 +225,6 @@ fn select(
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-
-    use chronik_types::acl::Operation;
 
     use super::*;
 
@@ -202,9 +262,19 @@ mod tests {
             (TransactionalId, Prefixed, "streams-", Some((Prefixed, "streams-"))),
             (Cluster, Literal, "kafka-cluster", None),
         ] {
-            let found = select(&[acl(resource, pattern, name)], known.clone(), &config).unwrap();
+            let found = select(&[acl(resource, pattern, name)], known.clone(), &config, "_schemas").unwrap();
             let wanted = copy.map(|(pattern, name)| acl(resource, pattern, name));
             assert_eq!(found, wanted.into_iter().collect(), "{resource} {pattern} {name}");
+        }
+        for (pattern, name, permission, keeps_all) in [
+            (Literal, "*", Permission::Allow, false),
+            (Prefixed, "orders", Permission::Allow, false),
+            (Literal, "orders", Permission::Allow, true),
+            (Literal, "*", Permission::Deny, true),
+        ] {
+            let all = Acl { operation: Operation::All, permission, ..acl(Topic, pattern, name) };
+            let on_schemas = select(&[all], known.clone(), &config, "orders").unwrap();
+            assert_eq!(on_schemas.iter().any(|one| one.operation == Operation::All), keeps_all, "{name}");
         }
     }
 }

@@ -9,6 +9,7 @@ mod arrival;
 mod barrier;
 mod groups;
 mod held;
+pub(crate) mod local;
 pub(crate) mod remote;
 mod transactions;
 

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 
 use super::groups::COMMIT_TIMEOUT;
 use super::remote::{self, KeyType};
-use super::{INTERVAL, LOOKUPS_MAX, RETRY_PAUSE, is_moving};
+use super::{INTERVAL, LOOKUPS_MAX, RETRY_PAUSE, is_moving, local};
 use crate::Mirrors;
 use crate::error::Error;
 use crate::mirror::{Mirror, View};
@@ -193,26 +193,38 @@ impl Mirror {
         } else {
             // A producer that has gone on at the source, or that could have, must not commit what it has begun there.
             let may_have_written = self.view().has(MirrorState::is_read_only);
-            let known =
-                self.coordinators.transaction_shard(id)?.inspect(|shard| shard.state().get(id).cloned());
             let may_be_open = |known: &Transaction| {
                 known.producer.id == producer.id
                     && (producer.epoch > known.producer.epoch
                         || producer == known.producer && may_have_written)
             };
-            known.ok_or(ErrorCode::CoordinatorLoadInProgress)?.filter(may_be_open).map(|known| Import {
-                id: id.clone(),
-                producer,
-                status: Status::Ongoing,
-                timeout_ms: known.timeout_ms,
-                started: Millis::NONE,
-                unused_since: EARLIEST_TIME,
-            })
+            self.transaction(id)?.filter(may_be_open).map(|known| interruption(id, producer, &known))
         };
-        match import {
-            Some(import) => self.import(import).await,
-            None => Ok(()),
+        if let Some(import) = import {
+            self.import(import).await?;
         }
+        self.interrupt_if_ambiguous(id, producer).await
+    }
+
+    /// Makes an imported producer take a new producer id, if another transactional id has the same one here. A marker
+    /// names only that number, so each would end the other's transactions. Both are stored before they look, so at least
+    /// one finds the other.
+    async fn interrupt_if_ambiguous(&self, id: &Name, producer: Producer) -> Result<(), ErrorCode> {
+        let known = self.transaction(id)?.filter(|known| known.is_imported() && known.producer == producer);
+        let Some(known) = known else { return Ok(()) };
+        let holders = local::transactional_ids(self, Some(producer.id)).await;
+        let holders = holders.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
+        let Some(other) = holders.iter().find(|other| ***other != **id) else { return Ok(()) };
+        tracing::info!(
+            transactional_id = %id, other, producer_id = producer.id.0,
+            "a producer that has moved here shares its producer id with another: it must abort once, and gets a new one"
+        );
+        self.import(interruption(id, producer, &known)).await
+    }
+
+    fn transaction(&self, id: &Name) -> Result<Option<Transaction>, ErrorCode> {
+        let shard = self.coordinators.transaction_shard(id)?;
+        shard.inspect(|shard| shard.state().get(id).cloned()).ok_or(ErrorCode::CoordinatorLoadInProgress)
     }
 
     async fn import(&self, import: Import) -> Result<(), ErrorCode> {
@@ -224,6 +236,18 @@ impl Mirror {
             .await
             .and_then(Import::reply)
             .map(drop)
+    }
+}
+
+/// Returns the import after which a producer can only abort.
+fn interruption(id: &Name, producer: Producer, known: &Transaction) -> Import {
+    Import {
+        id: id.clone(),
+        producer,
+        status: Status::Ongoing,
+        timeout_ms: known.timeout_ms,
+        started: Millis::NONE,
+        unused_since: EARLIEST_TIME,
     }
 }
 

@@ -55,6 +55,8 @@ pub struct Settings {
     pub has_mutable_modes: bool,
     /// The most that the subjects of one topic may take in memory.
     pub topic_bytes_max: usize,
+    /// The ids that new schemas may get; `None` is all.
+    pub id_range: Option<crate::model::IdRange>,
 }
 
 impl Default for Settings {
@@ -65,6 +67,7 @@ impl Default for Settings {
             validates_new_schemas: true,
             has_mutable_modes: true,
             topic_bytes_max: usize::MAX,
+            id_range: None,
         }
     }
 }

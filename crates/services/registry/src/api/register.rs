@@ -255,7 +255,14 @@ fn write(
         Some(id) => {
             return Err(Code::NotPermitted.with(format!("Id {id} already belongs to another schema.")));
         }
-        None => SchemaId(call.state.highest_id(context).0.checked_add(1).ok_or_else(|| exhausted("ids"))?),
+        None => {
+            let highest = call.state.highest_id(context);
+            let next = match call.caller.settings.id_range {
+                Some(range) => range.after(highest),
+                None => highest.0.checked_add(1).map(SchemaId),
+            };
+            next.ok_or_else(|| exhausted("ids"))?
+        }
     };
     if call
         .state

@@ -137,6 +137,12 @@ impl Log {
         Ok(rolled)
     }
 
+    /// Returns the first offset and the highest timestamp of the batch for whose retry this one would be taken.
+    pub fn original_of(&self, header: Header<'_>) -> Option<(Offset, Millis)> {
+        let original = self.producers.check(header, self.end).ok()??;
+        Some((original.first_offset, original.timestamp))
+    }
+
     /// Checks a batch against the producer state (`UnifiedLog.analyzeAndValidateProducerState`). Returns `Some` if it
     /// is a duplicate.
     fn check_producer(

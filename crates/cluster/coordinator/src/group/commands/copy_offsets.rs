@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_config::MirrorState;
-use chronik_types::{LeaderEpoch, Name, Offset, TopicPartition};
+use chronik_types::{LeaderEpoch, Name, Offset, TopicId, TopicPartition};
 
 use crate::group::GroupShard;
 use crate::group::api::{CopiedOffset, CopyOffsets};
@@ -29,6 +29,13 @@ impl<T> GroupShard<T> {
     pub fn own_topics(&self, group: &str) -> BTreeSet<Name> {
         let own = self.offsets_of(group).filter(|(_, value)| !value.is_copied).map(|(at, _)| at.topic);
         own.chain(self.pending_partitions(group).into_iter().map(|(topic, _)| topic)).collect()
+    }
+
+    /// Returns the share groups that have state in a topic which `is_wanted`.
+    pub fn share_groups_reading(&self, is_wanted: impl Fn(TopicId) -> bool) -> impl Iterator<Item = &Name> {
+        self.state().share.iter().filter_map(move |(name, group)| {
+            group.own.partitions.topics().into_iter().any(&is_wanted).then_some(name)
+        })
     }
 
     /// Returns the group's offsets that a mirror has written.

@@ -267,6 +267,12 @@ impl<'a> Planner<'a> {
                 refused(format!("The mirror {} fills it.", before.mirror))
             };
         }
+        if let Some(id) = source.clashing_schema {
+            return refused(format!(
+                "Its schema id {id} is another schema in this cluster's registry, so its records would be decoded \
+                 wrongly. Delete that schema here permanently, or mirror the topic into another cluster."
+            ));
+        }
         if name.starts_with("__") || source.partitions < 1 {
             return refused("It is internal to the source, or has no partitions.".to_owned());
         }

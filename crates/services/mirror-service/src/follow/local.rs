@@ -1,0 +1,85 @@
+//! Asks all coordinators of this cluster for the groups and transactional ids that a source's could be mistaken for.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chronik_broker_core::calls::Handlers;
+use chronik_broker_core::coordinators::Coordinators;
+use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_calls::{Call, ListLocalGroups, ListLocalTransactionalIds};
+use chronik_coordinator::engine::Coordinator;
+use chronik_coordinator::group::Groups;
+use chronik_coordinator::transaction::TransactionShard;
+use chronik_types::{ErrorCode, PartitionIndex, ProducerId};
+use futures_util::future::try_join_all;
+
+use crate::error::Error;
+use crate::mirror::Mirror;
+
+type NamesByShard = BTreeMap<PartitionIndex, Vec<String>>;
+
+pub(crate) fn add_handlers(coordinators: &Arc<Coordinators>, handlers: &mut Handlers) {
+    handlers.add(coordinators, |coordinators, _, ListLocalGroups { mirror }| async move {
+        let image = coordinators.cluster.image();
+        let mirrored = image.state.mirrored_topics().filter(|(_, of)| *of.mirror == *mirror);
+        let mirrored: BTreeSet<&str> = mirrored.map(|(name, _)| &**name).collect();
+        let is_local = |topic: &str| !mirrored.contains(topic);
+        Ok(list(&coordinators, CoordinatorTopic::OFFSETS, |groups: &Groups| {
+            let consumers = groups.state().groups_with_offsets().filter_map(|(name, offsets)| {
+                offsets.iter().any(|(topic, ..)| is_local(topic)).then_some(name)
+            });
+            let queues = groups
+                .share_groups_reading(|id| image.state.topic(id).is_some_and(|topic| is_local(&topic.name)));
+            consumers.chain(queues).map(ToString::to_string).collect()
+        }))
+    });
+    handlers.add(coordinators, |coordinators, _, ListLocalTransactionalIds { producer_id }| async move {
+        Ok(list(&coordinators, CoordinatorTopic::TRANSACTIONS, |shard: &TransactionShard| {
+            let wanted = shard.state().iter().filter(|(_, known)| {
+                producer_id.map_or(!known.is_imported(), |id| known.producer.id.0 == id)
+            });
+            wanted.map(|(id, _)| id.to_string()).collect()
+        }))
+    });
+}
+
+fn list<C: Coordinator>(
+    coordinators: &Coordinators,
+    topic: CoordinatorTopic,
+    names: impl Fn(&C) -> Vec<String>,
+) -> NamesByShard {
+    let image = coordinators.cluster.image();
+    let indexes = image.state.topic_named(topic.name).into_iter().flat_map(|topic| topic.partitions.keys());
+    let shards = coordinators.engine.shards::<C>();
+    indexes.filter_map(|index| Some((*index, shards.get(*index)?.inspect(&names)?))).collect()
+}
+
+/// Returns the groups that read a topic which is not the mirror's.
+pub(super) async fn groups(mirror: &Mirror) -> Result<BTreeSet<String>, Error> {
+    ask(mirror, CoordinatorTopic::OFFSETS, &ListLocalGroups { mirror: mirror.name.to_string() }).await
+}
+
+/// Returns the transactional ids that have this producer id, or else all that were used here.
+pub(super) async fn transactional_ids(
+    mirror: &Mirror,
+    producer: Option<ProducerId>,
+) -> Result<BTreeSet<String>, Error> {
+    let call = ListLocalTransactionalIds { producer_id: producer.map(|id| id.0) };
+    ask(mirror, CoordinatorTopic::TRANSACTIONS, &call).await
+}
+
+/// Fails unless every shard has answered.
+async fn ask(
+    mirror: &Mirror,
+    topic: CoordinatorTopic,
+    call: &impl Call<Answer = NamesByShard>,
+) -> Result<BTreeSet<String>, Error> {
+    let image = mirror.cluster().image();
+    let Some(topic) = image.state.topic_named(topic.name) else { return Ok(BTreeSet::new()) };
+    let leaders: BTreeSet<_> = topic.partitions.values().map(|partition| partition.leader).collect();
+    let answers = try_join_all(leaders.into_iter().map(|leader| mirror.ask(leader, call))).await?;
+    if !topic.partitions.keys().all(|index| answers.iter().any(|answer| answer.contains_key(index))) {
+        return Err(Error::at_coordinator(&topic.name, ErrorCode::CoordinatorLoadInProgress));
+    }
+    Ok(answers.into_iter().flat_map(BTreeMap::into_values).flatten().collect())
+}
