@@ -17,10 +17,11 @@ import pytest
 
 from harness import load, proc
 from harness.asserts import assert_contains
-from harness.client import create_topic, produce
+from harness.client import ask_any, create_topic, produce
 from harness.options import options, sized
 from harness.tools import chronik
 
+INVALID_REPLICA_ASSIGNMENT = 39
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 MEGABYTES = int(os.environ.get("CHRONIK_MOVE_MB", sized(8, 2000)))
 RECORD_BYTES = 100_000
@@ -159,6 +160,21 @@ def test_the_balancer_evens_out_and_empties_disks(servers):
     cluster("drain", 1, "--dir", disks.second, "--execute")
     assert disks.is_in(disks.first)
     disks.verify()
+
+
+@pytest.mark.chronik_only
+def test_a_cordon_acts_once_any_broker_has_answered(servers):
+    cluster = servers.cluster({}, controllers=(1,), brokers=(1, 2))
+    cluster.start()
+    for turn, asked in enumerate([2, 1] * 4):
+        for value, expected in ("*", INVALID_REPLICA_ASSIGNMENT), ("", 0):
+            configs = [{"name": "cordoned.log.dirs", "config_operation": 0, "value": value}]
+            ask_any(cluster.nodes[asked].bootstrap, "IncrementalAlterConfigs", 1,
+                    resources=[{"resource_type": 4, "resource_name": "2", "configs": configs}])
+            topic = {"name": f"placed-{turn}", "num_partitions": -1, "replication_factor": -1,
+                     "assignments": [{"partition_index": 0, "broker_ids": [2]}]}
+            created = ask_any(cluster.nodes[1].bootstrap, "CreateTopics", 5, topics=[topic], timeout_ms=30_000)
+            assert created["topics"][0]["error_code"] == expected, (asked, value)
 
 
 @pytest.mark.long

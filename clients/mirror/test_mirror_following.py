@@ -2,20 +2,23 @@
 
 import concurrent.futures
 import json
+import time
 import urllib.error
 import urllib.request
 
 import pytest
-from confluent_kafka import KafkaException, Producer
+from confluent_kafka import KafkaException, Producer, TopicPartition
 
 from harness import brokers, client, install, proc, tools
 from harness.asserts import assert_contains
+from harness.protocol import batch
+from harness.registry import Registry
 from mirror import sites
 from mirror.switch import Switch
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
 
-LOADING, UNKNOWN_MEMBER_ID = 14, 25
+LOADING, UNKNOWN_MEMBER_ID, OUT_OF_ORDER_SEQUENCE_NUMBER = 14, 25, 45
 SHARES = {"share.coordinator.state.topic.num.partitions": 1, "share.coordinator.state.topic.replication.factor": 1,
           "share.coordinator.state.topic.min.isr": 1}
 
@@ -294,3 +297,84 @@ def test_a_producer_never_commits_half_a_transaction(servers, move):
             outcome.result()
     values = [message.value().decode() for message in client.read_committed(target.bootstrap, "orders")]
     assert sorted(values) == ["after", "after", "before", "before"]
+
+
+def test_producers_of_two_clusters_with_one_id_stay_apart(servers):
+    switch = Switch(servers, "APP")
+    source, target = [sites.site(servers, listeners={"APP": "PLAINTEXT"}) for _ in "12"]
+    for cluster in [source, target]:
+        switch.advertise(cluster.nodes[1])
+        cluster.start()
+    switch.lead_to(source.nodes[1])
+    sites.create_topic(source, "orders", 2)
+    # Each is its cluster's first producer.
+    moved, local = [Producer({"bootstrap.servers": address, "transactional.id": name, "log_level": 0})
+                    for name, address in [("moved", switch.address), ("local", target.bootstrap)]]
+    for producer in [moved, local]:
+        producer.init_transactions()
+
+    def send_idempotently(cluster, timestamp):
+        data = [{"index": 1, "records": batch([(None, b"a")], timestamp, producer=(7, 0, 0))}]
+        response = client.ask_any(cluster.bootstrap, "Produce", 9, acks=-1, timeout_ms=30_000,
+                                  topic_data=[{"name": "orders", "partition_data": data}])
+        return response["responses"][0]["partition_responses"][0]["error_code"]
+
+    assert send_idempotently(source, now := int(time.time() * 1000)) == 0
+    mirror = sites.Mirror(target, "old", source.bootstrap)
+    mirror.start("orders")
+    mirror.wait_copied(source, ["orders"])
+    mirror("cutover", "--yes", "--force")
+    assert [send_idempotently(target, at) for at in [now, now + 1]] == [0, OUT_OF_ORDER_SEQUENCE_NUMBER]
+
+    def send_offset(producer, partition):
+        producer.begin_transaction()
+        producer.send_offsets_to_transaction([TopicPartition("orders", partition, 1)], group, proc.DEADLINE)
+
+    switch.lead_to(target.nodes[1])
+    member = client.consumer(target.bootstrap, **{"group.id": "app"})
+    group = member.consumer_group_metadata()
+    member.close()
+    send_offset(local, 0)
+    with pytest.raises(KafkaException) as raised:
+        send_offset(moved, 1)
+    assert raised.value.args[0].txn_requires_abort(), raised.value
+    moved.abort_transaction()
+    send_offset(moved, 1)
+    moved.commit_transaction()
+    proc.wait_until("the offset is committed", lambda: sites.committed(target, "app", "orders")[1] == 1)
+    assert sites.committed(target, "app", "orders") == [0, 1]
+
+
+def test_a_schema_id_never_silently_means_two_schemas(servers):
+    source, target = sites.site(servers), sites.site(servers)
+    for cluster in [source, target]:
+        cluster.nodes[1].with_registry()
+        cluster.start()
+    theirs, ours = (Registry(cluster.nodes[1].registry) for cluster in [source, target])
+    for name in "int", "long", "float":
+        ours.register(f"{name}-value", f'"{name}"')
+    for topic, schema in ("same", '"int"'), ("other", '"string"'):
+        theirs.register(f"{sites.create_topic(source, topic)}-value", schema)
+    mirror = sites.Mirror(target, "old", source.bootstrap)
+    assert_contains(mirror("start", "--topic", "other", expect=1), "schema id 2")
+    mirror.start("same")
+    assert ours.register("new-value", '"bytes"') > 1_000_000
+    theirs.register("same-value", '"double"')
+    mirror.wait_until("the new clash is reported", lambda: "schema id 3" in mirror("describe", expect=None))
+
+
+def test_a_copied_acl_opens_no_local_group(servers):
+    properties = {**brokers.AUTHORIZER, "super.users": "User:ANONYMOUS"}
+    source, target = [sites.site(servers, properties=properties) for _ in "12"]
+    for cluster, topic in (source, "orders"), (target, "salaries"):
+        cluster.start()
+        sites.create_topic(cluster, topic)
+    sites.commit(target, "payroll", "salaries", 0)
+    client.ask_any(source.bootstrap, "CreateAcls", 1, creations=[
+        {"resource_type": 3, "resource_name": prefix, "resource_pattern_type": 4, "principal": principal, "host": "*",
+         "operation": 3, "permission_type": 3} for principal, prefix in [("User:alice", "shop"), ("User:bob", "pay")]])
+    mirror = sites.Mirror(target, "old", source.bootstrap, "--acls")
+    mirror.start("orders")
+    mirror.wait_until("the ACL is reported", lambda: "own payroll" in mirror("describe", expect=None))
+    copied = tools.chronik("acl", "list", "-b", target.bootstrap)
+    assert "alice" in copied and "bob" not in copied

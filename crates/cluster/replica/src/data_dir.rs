@@ -198,7 +198,9 @@ impl DataDir {
         };
         let disk = &*self.disk;
         attempt("find", self.path.join("meta.properties"), &|path| require(disk, path));
-        attempt("open", self.path.join(PROBE), &|path| disk.open(path, Mode::Create).map(drop));
+        attempt("open", self.path.join(PROBE), &|path| {
+            if disk.exists(path)? { disk.open(path, Mode::Write).map(drop) } else { Ok(()) }
+        });
         self.with_journal(Journal::check_file);
         if writes {
             attempt("replace", self.path.join(PROBE), &|path| replace_file(disk, path, b"\n"));

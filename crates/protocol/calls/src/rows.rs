@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_types::{NodeId, Offset, TopicId};
+use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
 use crate::{mirror, schedule, share, storage, table, task};
 

@@ -42,7 +42,7 @@ pub(crate) enum Error {
     #[error("the source's ACLs come to more than {max} here: create them by hand, with prefixes")]
     TooManyAcls { max: usize },
     #[error(
-        "the ACL {acl} is not copied, since it would open this cluster's own {name}. If that is intended, create it here"
+        "the ACL {acl} is not copied, since it would open this cluster's own {name}. If intended, create it here"
     )]
     AclOpensLocal { acl: Box<Acl>, name: String },
     #[error(

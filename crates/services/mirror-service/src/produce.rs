@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::produce::{Arrival, Forwarder, ProduceHook, Refused, Route};
-use chronik_config::{TopicConfig, Writer};
+use chronik_config::{TimestampType, TopicConfig, Writer};
 use chronik_coordinator::Producer;
 use chronik_records::batch::Validated;
 use chronik_replica::partition::Partition;
@@ -35,7 +35,7 @@ impl Mirrors {
             (0..own_ids_from.0).contains(&header.producer_id().0)
                 && !header.is_transactional()
                 && header.max_timestamp().0 >= 0
-                && !arrival.topic.log_append_time
+                && arrival.topic.timestamp_type == TimestampType::CreateTime
         });
         let Some(header) = header else { return Ok(()) };
         let partition = arrival.partition;

@@ -403,8 +403,8 @@ impl Schema {
         }
     }
 
-    /// Returns a value with the defaults of the properties that it lacks, if this is a JSON Schema that has some, and the
-    /// result is valid.
+    /// Returns a value with the defaults of the properties that it lacks, if this is a JSON Schema that has some, and
+    /// the result is valid.
     pub fn with_defaults(&self, value: &Json) -> Option<Json> {
         if let Parsed::Json(schema) = &self.0 { schema.with_defaults(value) } else { None }
     }

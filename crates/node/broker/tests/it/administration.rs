@@ -325,3 +325,16 @@ fn a_producer_that_is_too_old_for_zstd_may_write_to_a_topic_that_has_it() {
     assert_eq!(produce("small", Compression::None), ErrorCode::None);
     assert_eq!(produce("old", Compression::Zstd(3)), ErrorCode::UnsupportedCompressionType);
 }
+
+#[test]
+fn a_cluster_without_acls_says_so_in_the_words_that_consoles_look_for() {
+    let any = DescribeAclsRequest {
+        resource_type_filter: 1,
+        pattern_type_filter: 1,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    };
+    let response = client(Listener::Broker).call(3, &any);
+    assert!(response.error_message.unwrap().starts_with("No Authorizer is configured"));
+}

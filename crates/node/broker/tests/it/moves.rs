@@ -416,6 +416,33 @@ fn a_broker_that_cannot_report_a_failed_directory_halts() {
 }
 
 #[test]
+fn an_idle_directory_that_is_gone_or_takes_no_writes_goes_offline() {
+    for (writes_fail, seconds, code) in [
+        (None, 4, ErrorCode::KafkaStorageError),
+        (Some(ErrorKind::Other), 40, ErrorCode::KafkaStorageError),
+        (Some(ErrorKind::StorageFull), 40, ErrorCode::None),
+    ] {
+        let mut rig = Rig::new(1);
+        rig.pass(70);
+        match writes_fail.map(Failure::Error) {
+            None => rig.disk.remove_dir_all(Path::new("/b")).unwrap(),
+            Some(failure) => rig.disk.inject(Fault {
+                operation: None,
+                path: "/b/".into(),
+                after: 0,
+                times: u64::MAX,
+                failure,
+            }),
+        }
+        rig.pass(seconds);
+        let dirs = rig.client.call(5, &DescribeLogDirsRequest { topics: None }).results;
+        assert_eq!(dirs[1].error_code, code, "{writes_fail:?}");
+        create(&mut rig.client, "new", &[]);
+        assert!(code.is_none() || rig.places("new") == ["/a"]);
+    }
+}
+
+#[test]
 fn new_replicas_go_where_they_are_wanted_and_not_where_it_is_cordoned() {
     let mut rig = Rig::new(1);
     assert_eq!(rig.alter("wanted", "/a"), ErrorCode::UnknownTopicOrPartition);

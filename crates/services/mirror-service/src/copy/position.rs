@@ -249,8 +249,8 @@ impl Position {
 
 /// Whether a batch here has an epoch that the source's log has not reached with its batch at or after that offset.
 ///
-/// A copy gives its previous epoch to a batch without one, or with a lower one. But an epoch that a mirror has raised is
-/// this cluster's own, or another copy's.
+/// A copy gives its previous epoch to a batch without one, or with a lower one. But an epoch that a mirror has raised
+/// is this cluster's own, or another copy's.
 fn is_written_elsewhere(own: Header<'_>, theirs: Header<'_>) -> bool {
     let own = own.leader_epoch().0;
     own >= EPOCH_GAP && (0..own).contains(&theirs.leader_epoch().0)

@@ -4,8 +4,8 @@
 //! No copy opens or closes a topic that is not mirrored: an ACL for all topics, or for a prefix of them, becomes one for each
 //! mirrored topic. The mirror removes only ACLs that it has created, and none of a topic that has become writable.
 //!
-//! Nor does a copy give a right that its original lacks: to change the registry's topic, which takes an ACL with exactly
-//! its name, or to use a group or a transactional id of this cluster's own.
+//! Nor does a copy give a right that its original lacks: to change the registry's topic, which takes an ACL with
+//! exactly its name, or to use a group or a transactional id of this cluster's own.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

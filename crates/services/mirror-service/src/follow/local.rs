@@ -24,7 +24,7 @@ pub(crate) fn add_handlers(coordinators: &Arc<Coordinators>, handlers: &mut Hand
         let mirrored = image.state.mirrored_topics().filter(|(_, of)| *of.mirror == *mirror);
         let mirrored: BTreeSet<&str> = mirrored.map(|(name, _)| &**name).collect();
         let is_local = |topic: &str| !mirrored.contains(topic);
-        Ok(list(&coordinators, CoordinatorTopic::OFFSETS, |groups: &Groups| {
+        Ok(list(&coordinators, CoordinatorTopic::GROUPS, |groups: &Groups| {
             let consumers = groups.state().groups_with_offsets().filter_map(|(name, offsets)| {
                 offsets.iter().any(|(topic, ..)| is_local(topic)).then_some(name)
             });
@@ -56,7 +56,7 @@ fn list<C: Coordinator>(
 
 /// Returns the groups that read a topic which is not the mirror's.
 pub(super) async fn groups(mirror: &Mirror) -> Result<BTreeSet<String>, Error> {
-    ask(mirror, CoordinatorTopic::OFFSETS, &ListLocalGroups { mirror: mirror.name.to_string() }).await
+    ask(mirror, CoordinatorTopic::GROUPS, &ListLocalGroups { mirror: mirror.name.to_string() }).await
 }
 
 /// Returns the transactional ids that have this producer id, or else all that were used here.

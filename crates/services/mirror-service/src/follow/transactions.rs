@@ -207,8 +207,8 @@ impl Mirror {
     }
 
     /// Makes an imported producer take a new producer id, if another transactional id has the same one here. A marker
-    /// names only that number, so each would end the other's transactions. Both are stored before they look, so at least
-    /// one finds the other.
+    /// names only that number, so each would end the other's transactions. Both are stored before they look, so at
+    /// least one finds the other.
     async fn interrupt_if_ambiguous(&self, id: &Name, producer: Producer) -> Result<(), ErrorCode> {
         let known = self.transaction(id)?.filter(|known| known.is_imported() && known.producer == producer);
         let Some(known) = known else { return Ok(()) };

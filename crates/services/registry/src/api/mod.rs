@@ -25,8 +25,8 @@ use std::cell::Cell;
 use chronik_schema::Json;
 
 use crate::error::{Code, Error};
-use crate::model::Level;
 use crate::model::fields::Object;
+use crate::model::{IdRange, Level};
 use crate::record::Record;
 use crate::state::State;
 use call::Call;
@@ -56,7 +56,7 @@ pub struct Settings {
     /// The most that the subjects of one topic may take in memory.
     pub topic_bytes_max: usize,
     /// The ids that new schemas may get; `None` is all.
-    pub id_range: Option<crate::model::IdRange>,
+    pub id_range: Option<IdRange>,
 }
 
 impl Default for Settings {

@@ -178,6 +178,11 @@ fn problem(name: &str, area: &str) -> Finding {
                 "move their producers here, and send those records again; `chronik mirror stop {name}` ends the watch"
             ),
         ),
+        "schemas" => Finding::warning(
+            ABOUT,
+            format!("{name}: the source's schema ids may mean other schemas here"),
+            "read its topics with the source's registry, or delete those schemas here permanently".to_owned(),
+        ),
         "cutover" => Finding::warning(
             ABOUT,
             format!("{name}: the topics have not moved"),
