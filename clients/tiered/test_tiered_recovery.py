@@ -140,3 +140,22 @@ def test_a_restored_cluster_finds_the_segments_that_the_original_has_merged(serv
     tiering.tier(second, "rebuild")
     proc.eventually(lambda: assert_contains(tiering.tier(second, "verify", "--deep"), "0 holes, 0 missing"))
     assert commands(second)("consume orders").split() == list("abcx")
+
+
+def test_a_streams_application_gets_its_offsets_only_with_its_state(servers):
+    properties = ROLLING | folder(servers)
+    old = servers.broker(properties).start()
+    commands(old)("topic create shop-sums-changelog")
+    for topic in ("orders", "shop-eu-sums-changelog", "idle-sums-changelog"):
+        create(old, topic, AT_ONCE)
+    for topic in ("orders", "shop-eu-sums-changelog"):
+        upload_each(old, topic, ["a"])
+    for group in ("shop", "shop-eu", "idle"):
+        commands(old)(f"group reset {group} --topic orders --to-latest --execute")
+    warnings = ("not restored: the offsets of group shop (orders-0 at 1)", "not restored: the offsets of group idle",
+                "group shop-eu were saved at another time")
+    wait_restorable(old, *warnings)
+    old.kill()
+    new = servers.broker(properties).start()
+    assert_contains(tiering.tier(new, "restore"), *warnings)
+    assert [line.split()[0] for line in commands(new)("group list").splitlines()[1:]] == ["shop-eu"]

@@ -9,6 +9,7 @@ mod fill;
 mod ids;
 mod missing;
 mod promote;
+mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -105,7 +106,7 @@ pub struct Report {
 
 impl Report {
     fn new(contents: Contents, outcomes: BTreeMap<String, Outcome>, counts: fn(&Outcome) -> bool) -> Report {
-        let Groups { consumers, shares } =
+        let Groups { consumers, shares, .. } =
             Groups::of(&contents, |topic| outcomes.get(topic).is_some_and(counts));
         Report { groups: consumers.len(), share_groups: shares.len(), contents, outcomes }
     }
@@ -201,6 +202,7 @@ impl<'a> Restore<'a> {
             outcomes
                 .insert(name.clone(), if topic.saved.is_tiered { Outcome::Planned } else { Outcome::Empty });
         }
+        Groups::of(&contents, |_| true).warnings.into_iter().for_each(|text| self.warnings.add(text));
         Ok(Report::new(contents, outcomes, |_| true))
     }
 

@@ -59,14 +59,17 @@ pub(super) fn end_transactions(
 pub(super) struct Groups<'a> {
     pub(super) consumers: BTreeMap<&'a str, Offsets>,
     pub(super) shares: BTreeMap<&'a str, Offsets>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl<'a> Groups<'a> {
     /// Takes the offsets in the topics that `includes` accepts.
     pub(super) fn of(contents: &'a Contents, includes: impl Fn(&str) -> bool) -> Groups<'a> {
         let Some(saved) = &contents.saved else { return Groups::default() };
+        let mut consumers = offsets(contents, saved, &saved.offsets, &includes);
         Groups {
-            consumers: offsets(contents, saved, &saved.offsets, &includes),
+            warnings: super::streams::withhold(contents, saved, &mut consumers),
+            consumers,
             shares: offsets(contents, saved, &saved.share_offsets, &includes),
         }
     }
@@ -76,6 +79,7 @@ impl<'a> Groups<'a> {
     }
 
     pub(super) fn restore(&self, client: &mut Client, warnings: &mut Warnings) -> Result<()> {
+        self.warnings.iter().for_each(|text| warnings.add(text));
         for (group, offsets) in &self.consumers {
             commit(client, group, offsets, warnings).with_context(|| advice(group))?;
         }

@@ -1,0 +1,62 @@
+//! Keeps a restore from giving a Kafka Streams application its offsets without its state.
+//!
+//! Such an application would go on from an empty state, and compute wrong results without an error. Its group may be a
+//! classic one, so it is known by the names of its changelogs: `GROUP-STORE-changelog`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_tier::restore::{Saved, SavedTopic};
+
+use super::contents::Contents;
+use crate::group::Offsets;
+use crate::text::{joined, named};
+
+/// Removes the groups whose state does not come back. Returns a warning for each group that has changelogs.
+pub(super) fn withhold(
+    contents: &Contents,
+    saved: &Saved,
+    groups: &mut BTreeMap<&str, Offsets>,
+) -> Vec<String> {
+    // A tiered topic that is not selected may be restored by another run.
+    let is_empty = |topic: &&SavedTopic| {
+        let source = contents.topics.get(&topic.name);
+        source.is_some_and(|source| source.partitions.values().all(|one| one.end.0 == 0))
+    };
+    let mut warnings = Vec::new();
+    for (group, changelogs) in changelogs(saved) {
+        let Some(offsets) = groups.get(group) else { continue };
+        let names = named(&changelogs.iter().map(|topic| topic.name.clone()).collect::<Vec<_>>());
+        if changelogs.iter().any(|topic| !topic.is_tiered) || changelogs.iter().all(is_empty) {
+            let offsets =
+                offsets.iter().map(|((topic, index), at)| format!("{topic}-{index} at {}", at.offset));
+            warnings.push(format!(
+                "not restored: the offsets of group {group} ({}), because the bucket lacks its state in {names}. Reset \
+                 the Streams application, so that it computes its state again",
+                joined(offsets, ", ")
+            ));
+            groups.remove(group);
+        } else {
+            warnings.push(format!(
+                "the offsets of group {group} were saved at another time than its state in {names}. For exact \
+                 results, reset the Streams application"
+            ));
+        }
+    }
+    warnings
+}
+
+/// Returns the changelogs of each group. One belongs to the longest group name that it begins with.
+fn changelogs(saved: &Saved) -> BTreeMap<&str, Vec<&SavedTopic>> {
+    let groups: BTreeSet<&str> =
+        saved.offsets.values().flat_map(|shard| shard.groups.keys()).map(String::as_str).collect();
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for topic in saved.topics.all.values() {
+        let Some(stem) = topic.name.strip_suffix("-changelog") else { continue };
+        if let Some(group) =
+            stem.rmatch_indices('-').map(|(at, _)| &stem[..at]).find(|name| groups.contains(name))
+        {
+            found.entry(group).or_default().push(topic);
+        }
+    }
+    found
+}
