@@ -22,6 +22,7 @@ FETCH, ACKNOWLEDGE = "ShareFetch", "ShareAcknowledge"
 INTENDED = {
     **{f"acknowledging: {name}": "whatever the member does not hold is INVALID_RECORD_STATE"
        for name in ("not acquired", "before the start", "across the start", "beyond the end")},
+    "offsets: altered beyond the end": "the start offset is the log's end, so that no later record is skipped",
     "states: initialized again": "the leader epoch stays, so that a former leader remains fenced",
 }
 

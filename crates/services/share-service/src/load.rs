@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_client::peers::Purpose;
-use chronik_config::OffsetReset;
+use chronik_config::{OffsetReset, Writer};
 use chronik_coordinator::share_state::{Initialize, Read, StoredState};
 use chronik_log::TimestampQuery;
 use chronik_replica::share::{Refusal, SharePartition, StateChange};
@@ -170,16 +170,20 @@ impl Queue {
             return Ok(stored);
         }
         self.source.check_leads(self.epoch())?;
-        if stored.log_epoch.0 < 0 {
-            return self.tie_to_log(stored).await;
-        }
-        // A mirror's leader epochs are above all in its log, and a recovery may have truncated that.
-        let is_mirror = self.source.settings().topic.writer == chronik_config::Writer::Mirror;
+        let is_tied = stored.log_epoch.0 >= 0;
+        let writer = self.source.settings().topic.writer;
         let end = self.source.with_log(|log, _| {
+            if !is_tied {
+                // A copy may yet get the records that the state refers to.
+                return (writer == Writer::Clients).then(|| log.end_offset());
+            }
+            // A mirror's leader epochs are above all in its log, and a recovery may have truncated that.
             let end = log.end_offset_for_epoch(stored.log_epoch).map(|end| end.end_offset);
-            end.or(is_mirror.then(|| log.end_offset()))
+            end.or((writer == Writer::Mirror).then(|| log.end_offset()))
         });
-        let Some(kept) = end.flatten().and_then(|end| stored.truncated(end)) else { return Ok(stored) };
+        let Some(kept) = end.flatten().and_then(|end| stored.truncated(end)) else {
+            return if is_tied { Ok(stored) } else { self.tie_to_log(stored).await };
+        };
         tracing::warn!(
             group = &*self.key.group, partition = %self.source.name, from = %stored.start_offset, to = %kept.start_offset,
             "the log has lost records that the share group had received: the records at their offsets are delivered"
@@ -201,8 +205,7 @@ impl Queue {
         Ok(StoredState { state_epoch, ..kept })
     }
 
-    /// Stores this leader's epoch with a state that has none, as after a reset, so that the next leader can check it. A
-    /// start offset beyond the log's end was chosen on purpose, and refers to no record.
+    /// Stores this leader's epoch with a state that has none, as after a reset, so that the next leader can check it.
     async fn tie_to_log(&self, stored: StoredState) -> Result<StoredState, ErrorCode> {
         let start_offset = stored.start_offset;
         let log = self.log_offsets().map_err(|refusal| refusal.code)?;

@@ -204,6 +204,15 @@ fn a_start_offset_from_a_reset_is_tied_to_the_log_that_first_loads_it() {
 }
 
 #[test]
+fn a_start_offset_that_kafka_has_stored_beyond_the_end_goes_back_to_it() {
+    let mut world = World::new();
+    produce(&mut world.client, "t", batch(&["a", "b"])).unwrap();
+    world.client.call(0, &share_state::initialize(world.topic, 2, 50));
+    world.fetch();
+    assert_eq!(world.status().0, 2);
+}
+
+#[test]
 fn a_name_that_cannot_work_is_refused_when_it_is_set() {
     let mut world = World::new();
     for name in ["__consumer_offsets", "dlq.a/b", "orders"] {

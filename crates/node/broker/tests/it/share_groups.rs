@@ -131,3 +131,11 @@ fn offsets_are_reset_and_deleted_and_go_with_their_group() {
     world.join_and_leave();
     assert_eq!(world.offsets(), (3, 0));
 }
+
+#[test]
+fn a_reset_beyond_the_end_skips_no_later_record() {
+    let mut world = World::new(&MemoryDisk::new(1));
+    world.call(0, &requests::alter_offsets("jobs", 50));
+    assert_eq!(produce(&mut world.client, "jobs", batch(&["c"])), Ok(2));
+    assert_eq!(world.offsets(), (2, 1));
+}
