@@ -21,7 +21,7 @@ use chronik_runtime::wait::Wait;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch};
 
-use super::session::Session;
+use super::session::{Locks, Session};
 use super::waiters::Waiters;
 use super::write::Writer;
 
@@ -130,13 +130,17 @@ impl Queue {
         });
     }
 
-    pub(super) fn unsubscribe(&self, session: &Session, releases: bool) {
-        let rules = releases.then(|| super::rules(&self.coordinators.cluster, &session.group));
+    pub(super) fn unsubscribe(&self, session: &Session, locks: Locks) {
+        let rules = (locks != Locks::Kept).then(|| super::rules(&self.coordinators.cluster, &session.group));
         self.change(|state, now| {
             state.waiters.remove(session.number);
             if let (Some(machine), Some(rules)) = (&mut state.machine, rules) {
                 machine.set_rules(rules);
-                machine.release(&session.member, now);
+                if locks == Locks::HandedBack {
+                    machine.hand_back(&session.member, now);
+                } else {
+                    machine.release(&session.member, now);
+                }
             }
             if state.waiters.is_empty() {
                 state.unused = Some(Unused { since: now, review_at: now });

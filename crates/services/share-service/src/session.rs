@@ -32,6 +32,16 @@ const PARTITIONS_MAX: usize = 1_000_000;
 /// may know of a new topic before this broker does, and names each partition only once.
 const UNKNOWN_MAX: usize = 1000;
 
+/// What becomes of a member's records when its session no longer has their partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Locks {
+    Kept,
+    /// The member has closed the session.
+    HandedBack,
+    /// The session has ended without the member's word, so it may still work on them.
+    Released,
+}
+
 #[derive(Default)]
 pub struct Sessions {
     registry: Mutex<Registry>,
@@ -109,7 +119,7 @@ impl Sessions {
         let key = (group.clone(), member.clone());
         let former = self.registry.lock().by_member.get(&key).cloned();
         if let Some(former) = former {
-            self.end(&former, false);
+            self.end(&former, Locks::Kept);
         }
         let mut registry = self.registry.lock();
         let is_connection_full = registry.of_connection(connection).count() >= CONNECTION_SESSIONS_MAX;
@@ -202,7 +212,7 @@ impl Sessions {
             state.unknown -= usize::from(!entry.was_known);
             self.partitions.fetch_sub(1, Ordering::Relaxed);
             if let Some(queue) = entry.queue {
-                queue.unsubscribe(session, false);
+                queue.unsubscribe(session, Locks::Kept);
             }
             session.inbox.remove(id);
         }
@@ -219,8 +229,13 @@ impl Sessions {
     }
 
     /// Closes a session and releases the member's records.
-    pub fn close(&self, session: &Session) {
-        self.end(session, true);
+    fn close(&self, session: &Session) {
+        self.end(session, Locks::Released);
+    }
+
+    /// Closes a session whose member has sent the final epoch.
+    pub fn finish(&self, session: &Session) {
+        self.end(session, Locks::HandedBack);
     }
 
     /// Closes the sessions that a connection has opened.
@@ -236,14 +251,14 @@ impl Sessions {
     }
 
     /// The session stays registered until its records are released, so that those of its successor are not.
-    fn end(&self, session: &Session, releases: bool) {
+    fn end(&self, session: &Session, locks: Locks) {
         let mut state = session.state.lock();
         if std::mem::replace(&mut state.is_closed, true) {
             return;
         }
         self.partitions.fetch_sub(state.partitions.len(), Ordering::Relaxed);
         for queue in std::mem::take(&mut state.partitions).into_values().filter_map(|entry| entry.queue) {
-            queue.unsubscribe(session, releases);
+            queue.unsubscribe(session, locks);
         }
         let mut registry = self.registry.lock();
         let removed = registry.by_member.remove(&(session.group.clone(), session.member.clone()));

@@ -139,6 +139,17 @@ impl SharePartition {
         self.end_locks(now, |run| run.is_held_by(member));
     }
 
+    /// Releases the records of a member that has closed its session. Clients fetch ahead, so it may never have seen
+    /// them, and they get no pause. That ends at half of their attempts, in case they are why members close.
+    pub fn hand_back(&mut self, member: &str, now: Duration) {
+        self.expire(now);
+        let count_max = self.rules.delivery_count_limit / 2;
+        let backoff = self.rules.backoff.take();
+        self.end_locks(now, |run| run.is_held_by(member) && run.delivery_count <= count_max);
+        self.rules.backoff = backoff;
+        self.release(member, now);
+    }
+
     /// Lets all locks time out. Returns the number of offsets that were held.
     pub fn time_out(&mut self, now: Duration) -> u64 {
         let held = self.end_locks(now, |run| matches!(run.state, State::Acquired { .. }));

@@ -42,7 +42,7 @@ fn begin(context: &RequestContext, request: &Request) -> Result<Started, Refusal
     });
     let acknowledged = acknowledge(context, &session, batches, request.is_renew_ack, rules);
     if request.share_session_epoch == FINAL_EPOCH {
-        sessions.close(&session);
+        sessions.finish(&session);
     }
     let context = context.clone();
     Ok(parked(async move {

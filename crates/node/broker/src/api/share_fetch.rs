@@ -116,7 +116,7 @@ fn begin(
     let rules = rules(context.cluster(), &session.group);
     let acknowledged = acknowledge(context, &session, batches, request.is_renew_ack, rules);
     if is_final {
-        sessions.close(&session);
+        sessions.finish(&session);
     }
     let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
     let demand = Demand {

@@ -29,9 +29,9 @@ const GAP: i8 = 0;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
-/// The session epochs that open and close a session.
+/// The session epochs of a session's first two requests. Closing it would end locks without their pauses.
 const OPENS: i32 = 0;
-const CLOSES: i32 = -1;
+const CONTINUES: i32 = 1;
 /// For how long a slow member holds what it has fetched.
 const HOLDS_MS: [u64; 12] = [0, 0, 0, 0, 0, 0, 200, 200, 600, 600, 2500, 3500];
 
@@ -180,7 +180,7 @@ async fn acknowledge(
     let request = ShareAcknowledgeRequest {
         group_id: Some(client.job.group.as_str().into()),
         member_id: Some(client.name()),
-        share_session_epoch: CLOSES,
+        share_session_epoch: CONTINUES,
         is_renew_ack: false,
         topics: vec![AcknowledgeTopic { topic_id: at.route.id, partitions }],
     };

@@ -56,6 +56,17 @@ fn pauses_grow_and_outlive_the_leader() {
 }
 
 #[test]
+fn a_member_that_closes_pauses_only_records_that_have_used_half_of_their_attempts() {
+    let mut world = World::new(PAUSED, &[Piece::Plain(1)]);
+    for count in 1..=3 {
+        assert_eq!(world.fetch("a", 1), format!("0-0x{count}"));
+        world.machine.hand_back("a", world.now);
+        world.write();
+    }
+    assert_eq!(world.fetch("a", 1), "");
+}
+
+#[test]
 fn a_stored_pause_from_a_wrong_clock_is_cut_to_the_longest() {
     let mut world = World::new(PAUSED, &[Piece::Plain(1)]);
     world.load(0, &[StateBatch { retry_at: Millis(i64::MAX), ..stored(0, 0, DeliveryState::Available, 1) }]);
