@@ -17,6 +17,13 @@ pub enum GrantKind {
 }
 
 impl GrantKind {
+    /// Returns the kind that is stored under a key.
+    pub fn of_key(key: &str) -> Option<GrantKind> {
+        [GrantKind::Schedule, GrantKind::Table, GrantKind::DeadLetters]
+            .into_iter()
+            .find(|kind| kind.key() == key)
+    }
+
     /// Returns the key under which the grant is stored.
     pub fn key(self) -> &'static str {
         match self {

@@ -57,7 +57,7 @@ pub use concern::{Concern, concern, outdated};
 pub use coordinator::CoordinatorConfig;
 pub use describe::{
     Described, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster, describe_group,
-    describe_new_topic, describe_topic,
+    describe_new_topic, describe_topic, is_extension,
 };
 pub use error::ConfigError;
 pub use finding::{Finding, Occasion, Severity, Validator};
@@ -92,6 +92,6 @@ pub use tier::{
     KeyPair, LayoutConfig, LayoutKind, MetadataTopicConfig, PLUGIN_PREFIXES, S3Config, StoreConfig,
     TierConfig, TieringConfig, kafka_lines,
 };
-pub use topic::{CompressionType, Schedule, TimestampType, TopicConfig, Writer};
+pub use topic::{CompressionType, Partitioner, Schedule, TimestampType, TopicConfig, Writer};
 pub use transactions::TransactionConfig;
 pub use value::Value;

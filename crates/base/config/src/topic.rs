@@ -57,6 +57,36 @@ pub struct Schedule {
     pub target: Name,
     /// How far ahead a record may be scheduled.
     pub delay_ms_max: u64,
+    /// `None` is `auto`.
+    pub partitioner: Option<Partitioner>,
+}
+
+/// The hash by which producers choose the partition of a key. Schedules store the numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Partitioner {
+    /// The default of Kafka's Java client.
+    #[default]
+    Murmur2 = 1,
+    /// The default of librdkafka.
+    Crc32 = 2,
+    Fnv1a = 3,
+}
+
+impl Partitioner {
+    pub const ALL: [Partitioner; 3] = [Partitioner::Murmur2, Partitioner::Crc32, Partitioner::Fnv1a];
+
+    /// Returns its value of `chronik.schedule.partitioner`.
+    pub fn name(self) -> &'static str {
+        match self {
+            Partitioner::Murmur2 => "murmur2",
+            Partitioner::Crc32 => "crc32",
+            Partitioner::Fnv1a => "fnv1a",
+        }
+    }
+
+    fn named(name: &str) -> Option<Partitioner> {
+        Partitioner::ALL.into_iter().find(|one| one.name() == name)
+    }
 }
 
 impl Schedule {
@@ -81,7 +111,9 @@ settings! { Reader, Topic;
         pub schedule: Option<Schedule> = Schedule::target_in(read.overrides).map(|target| Schedule {
             target: target.into(),
             delay_ms_max: read.get(key!(Topic, "chronik.schedule.max.delay.ms")),
+            partitioner: Partitioner::named(&read.get::<String>(key!(Topic, "chronik.schedule.partitioner"))),
         }),
+        pub schedule_delete_on_disable: bool = "chronik.schedule.delete.on.disable",
         /// Whether `chronik.table` is on. [`crate::TableConfig`] has the table's settings.
         pub has_table: bool = crate::TableMode::of(read.overrides).is_some(),
         pub compression_type: CompressionType =

@@ -7,6 +7,11 @@ keys! { SCHEDULE, Topic;
         "Makes the topic a schedule: each of its records is appended to this topic when it is due.";
     "chronik.schedule.max.delay.ms", Long = "34560000000", Min(0), Low, ClusterWide, internal, Acts,
         "How far ahead a record may be scheduled. The default is 400 days.";
+    "chronik.schedule.partitioner", String = "auto", OneOf(&["auto", "murmur2", "crc32", "fnv1a"]), Low, ClusterWide,
+        internal, Acts,
+        "How the producers hash keys. With auto, a record keeps its partition if the target has as many; else murmur2.";
+    "chronik.schedule.delete.on.disable", Boolean = "false", Any, Low, ClusterWide, internal, Acts,
+        "Set it together with removing chronik.schedule.target, to confirm that pending records are given up.";
 }
 
 keys! { SCHEDULES, Broker;

@@ -113,6 +113,8 @@ fn topics_follow_kafkas_rules() {
         assert!(change(ON, off).starts_with("switching remote.storage.enable off"));
         assert_eq!(change(ON, &format!("{off} remote.log.delete.on.disable=true")), "");
     }
+    let left_over = "remote.log.delete.on.disable=true";
+    assert!(change(&format!("{ON} {left_over}"), left_over).contains("set it to false"));
     let defaults = lines("chronik.tier.url=s3://b log.retention.hours=1 log.local.retention.ms=3600001");
     check_values(&Layers { file: &defaults, ..Layers::none() }).unwrap_err();
 }

@@ -7,6 +7,7 @@ use crate::synonyms::effective;
 use crate::{ConfigError, Layers, Lookup, NoOverrides, Scope, Value};
 
 const ENABLE: &str = "remote.storage.enable";
+const CONSENT: &str = "remote.log.delete.on.disable";
 /// The keys of total retention, local retention and the copy lag, by size and by time.
 const LIMITS: [[&str; 3]; 2] = [
     ["retention.bytes", "local.retention.bytes", "remote.copy.lag.bytes"],
@@ -62,19 +63,19 @@ pub(crate) fn violations(overrides: &dyn Lookup, layers: &Layers<'_>) -> Vec<Con
     found
 }
 
-/// Checks that tiering is switched off only together with the consent to delete the remote segments.
+/// Checks that tiering is switched off only together with the consent to delete the remote segments. A consent that
+/// is left from an earlier change does not count for merely removing the key.
 pub(crate) fn check_switch_off(
     before: &dyn Lookup,
     after: &dyn Lookup,
     layers: &Layers<'_>,
 ) -> Result<(), ConfigError> {
     let after = Topic(after, layers);
-    if Topic(before, layers).flag(ENABLE)
-        && !after.flag(ENABLE)
-        && !after.flag("remote.log.delete.on.disable")
-    {
+    let before = Topic(before, layers);
+    let is_confirmed = after.flag(CONSENT) && (after.0.get(ENABLE).is_some() || !before.flag(CONSENT));
+    if before.flag(ENABLE) && !after.flag(ENABLE) && !is_confirmed {
         return Err(ConfigError::Conflict(
-            "switching remote.storage.enable off deletes what was uploaded; confirm with \
+            "switching remote.storage.enable off deletes what was uploaded; set it to false and confirm with \
              remote.log.delete.on.disable=true, or only stop uploads with remote.log.copy.disable=true"
                 .to_owned(),
         ));

@@ -9,6 +9,7 @@ mod compacted_tiering;
 mod decisions;
 mod internal_topics;
 mod kafka_log;
+mod kept_settings;
 mod levels;
 mod mirrors;
 mod partitions;

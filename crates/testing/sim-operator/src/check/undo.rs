@@ -13,8 +13,11 @@ use crate::excuses::{CATALOG, Excuse, SCHEMAS};
 use crate::ledger::{Failure, Status};
 use crate::operator::{BOUND, Operator};
 use crate::requests::moving;
-use crate::settings::{Level, Overrides, TIERING};
+use crate::settings::{Level, Overrides, TARGET, TIERING};
 use crate::site::User;
+
+/// The key without which a topic stays a schedule.
+const CONSENT: &str = "chronik.schedule.delete.on.disable";
 
 impl Operator {
     pub(super) fn undo(&mut self) -> Result<()> {
@@ -46,7 +49,17 @@ impl Operator {
     fn undo_settings(&mut self) -> Result<()> {
         let mut failed = Vec::new();
         for (level, now) in self.overrides()? {
-            let changes = self.to_undo(&level, &now);
+            let mut changes = self.to_undo(&level, &now);
+            if changes.contains(&(TARGET.to_owned(), None)) {
+                self.act(
+                    &level.step(&vec![
+                        (TARGET.to_owned(), None),
+                        (CONSENT.to_owned(), Some("true".to_owned())),
+                    ]),
+                )?;
+                changes.retain(|(key, _)| key != CONSENT);
+                changes.push((CONSENT.to_owned(), None));
+            }
             // A feature that was switched meanwhile may rule the former value out.
             let removals = changes.iter().map(|(key, _)| (key.clone(), None)).collect();
             if !changes.is_empty()

@@ -51,6 +51,8 @@ pub(super) fn extremes(key: &Key) -> Vec<String> {
     match (key.kind, key.valid) {
         // Fewer lock out real nodes and their operator, who share one address. docs/operate/running.md has the way back.
         _ if key.name == "max.connections.per.ip" => texts(&["0", "1000", "2147483647"]),
+        // The load and the model hash keys as Java does.
+        _ if key.name == "chronik.schedule.partitioner" => texts(&["auto", "murmur2"]),
         (Kind::Boolean, _) => texts(&["true", "false"]),
         (_, Valid::OneOf(all) | Valid::OneOfAnyCase(all)) => texts(all),
         (_, Valid::ListOf(all) | Valid::ListOfOrEmpty(all)) => texts(&[all, &[&all.join(","), ""]].concat()),

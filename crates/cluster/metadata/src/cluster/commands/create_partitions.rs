@@ -61,6 +61,7 @@ fn extend(
 ) -> Result<(), CommandError> {
     guard_internal_topics::check_extension(context, &more.name)?;
     super::guard_mirrors::check_extension(context, &more.name)?;
+    super::guard_schedules::check_extension(context, &more.name)?;
     let topic = context
         .state
         .topic_named(&more.name)

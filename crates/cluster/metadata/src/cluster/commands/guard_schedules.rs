@@ -1,10 +1,15 @@
 //! Decides which topics may be schedules, and which their targets (docs/design/schedules.md).
+//!
+//! The controller does not know what is pending, so it treats every schedule as if records were.
 
-use chronik_config::{Lookup, Schedule, TopicConfig};
+use chronik_config::{Lookup, Schedule, TopicConfig, Writer};
 use chronik_types::{ErrorCode, check_topic_name};
 
 use super::{CommandError, Context, guard_internal_topics};
-use crate::cluster::{ResourceKind, configuration};
+use crate::cluster::{ConfigResource, ResourceKind, configuration};
+
+const KEYS_WOULD_MOVE: &str =
+    "cancellations would miss the pending records. Create another schedule for the same target";
 
 /// Checks a topic's new overrides. `before` is `None` for a new topic. The target need not exist.
 pub(super) fn check_topic(
@@ -13,6 +18,7 @@ pub(super) fn check_topic(
     before: Option<&dyn Lookup>,
     after: &dyn Lookup,
 ) -> Result<(), CommandError> {
+    check_pending_stay(context, name, before, after)?;
     let is_changed = |target: &&str| before.and_then(Schedule::target_in) != Some(target);
     let Some(target) = Schedule::target_in(after).filter(is_changed) else { return Ok(()) };
     let refuse = |reason: String| {
@@ -50,4 +56,54 @@ pub(super) fn check_topic(
         Some(id) => refuse(format!("node {id} runs Kafka, which delivers nothing; first move it to Chronik")),
         None => Ok(()),
     }
+}
+
+/// Refuses more partitions for a schedule.
+pub(super) fn check_extension(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
+    let overrides = context.state.config(&ConfigResource::topic(name));
+    if overrides.and_then(|overrides| active_schedule(context, overrides)).is_none() {
+        return Ok(());
+    }
+    let message = format!("{name} is a schedule, and cannot get more partitions: {KEYS_WOULD_MOVE}.");
+    Err(CommandError::new(ErrorCode::InvalidPartitions, message))
+}
+
+/// Refuses a change after which pending records would not be delivered, or could not be cancelled.
+fn check_pending_stay(
+    context: &Context<'_>,
+    name: &str,
+    before: Option<&dyn Lookup>,
+    after: &dyn Lookup,
+) -> Result<(), CommandError> {
+    let before = before.and_then(|before| active_schedule(context, before));
+    if before.is_none() && Schedule::target_in(after).is_none() {
+        return Ok(());
+    }
+    let after = TopicConfig::resolve(after, &configuration::layers(context));
+    let is_partitioned = context.state.topic_named(name).is_some_and(|topic| topic.partitions.len() > 1);
+    let hash = |schedule: &Schedule| schedule.partitioner.unwrap_or_default();
+    let message = match (&before, &after.schedule) {
+        // So no consent is left over for a later mistake.
+        (_, Some(_)) if after.schedule_delete_on_disable => {
+            format!(
+                "{name} cannot have both a target and chronik.schedule.delete.on.disable=true. Unset one."
+            )
+        }
+        (Some(_), None) if !after.schedule_delete_on_disable => format!(
+            "Without chronik.schedule.target, the pending records of {name} are lost. Keep it, or confirm with \
+             chronik.schedule.delete.on.disable=true in the same change."
+        ),
+        (Some(before), Some(after)) if is_partitioned && hash(before) != hash(after) => {
+            format!("{name} has several partitions, so its partitioner cannot change: {KEYS_WOULD_MOVE}.")
+        }
+        _ => return Ok(()),
+    };
+    Err(CommandError::new(ErrorCode::InvalidConfig, message))
+}
+
+/// Returns a topic's schedule, unless it is a copy, which follows the decisions at its source.
+fn active_schedule(context: &Context<'_>, overrides: &dyn Lookup) -> Option<Schedule> {
+    Schedule::target_in(overrides)?;
+    let config = TopicConfig::resolve(overrides, &configuration::layers(context));
+    config.schedule.filter(|_| config.writer == Writer::Clients)
 }

@@ -1,0 +1,90 @@
+//! The settings on which a promise of the brokers depends do not go by accident.
+
+use crate::support::*;
+use chronik_config::AlterOp;
+use chronik_metadata::cluster::*;
+use chronik_metadata::records::FeatureRangeRecord;
+use chronik_types::ErrorCode;
+
+/// Returns a Chronik broker with an object store, and the topics `a` and `b` of two partitions.
+fn cluster() -> Cluster {
+    let file = [("chronik.tier.url".to_owned(), "s3://bucket".to_owned())].into();
+    let mut cluster = Cluster::of(0).with_options(ClusterOptions { file, ..options() });
+    let mut broker = registration(1);
+    for feature in [TIER_FEATURE, CHRONIK_FEATURE] {
+        broker.features.push(FeatureRangeRecord {
+            name: name(feature.name),
+            max_supported_version: feature.max,
+            ..Default::default()
+        });
+    }
+    let epoch = cluster.ask(broker).unwrap();
+    cluster.ask(heartbeat(1, epoch)).unwrap();
+    cluster.ask(create(vec![topic("a", 2, 1), topic("b", 2, 1)]));
+    cluster
+}
+
+/// Sets each `KEY=VALUE` of `line`, and deletes each `KEY`.
+fn alter(cluster: &mut Cluster, resource: &ConfigResource, line: &str) -> Result<(), CommandError> {
+    let changes = line.split(' ').map(|word| match word.split_once('=') {
+        Some((key, value)) => (name(key), AlterOp::Set, Some(name(value))),
+        None => (name(word), AlterOp::Delete, None),
+    });
+    let resources = vec![(resource.clone(), changes.collect())];
+    cluster.ask(AlterConfigs { principal: None, resources, validate_only: false }).remove(0).1
+}
+
+fn replace(cluster: &mut Cluster, resource: &ConfigResource, line: &str) -> Result<(), CommandError> {
+    let wanted = line.split_once('=').map(|(key, value)| (name(key), Some(name(value))));
+    let resources = vec![(resource.clone(), Vec::from_iter(wanted))];
+    cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false }).remove(0).1
+}
+
+#[test]
+fn the_legacy_api_removes_only_ordinary_settings() {
+    let mut cluster = cluster();
+    for (resource, ordinary, kept) in [
+        (ConfigResource::topic("a"), "retention.ms=5", "chronik.schedule.target=b chronik.grant.schedule=x"),
+        (
+            ConfigResource::topic("b"),
+            "retention.ms=5",
+            "chronik.table=append confluent.value.schema.validation=true",
+        ),
+        (
+            ConfigResource::new(ResourceKind::Group, "g"),
+            "share.auto.offset.reset=earliest",
+            "chronik.share.order=key errors.deadletterqueue.topic.name=dlq.g chronik.grant.dead.letters=x",
+        ),
+    ] {
+        alter(&mut cluster, &resource, kept).unwrap();
+        let before = cluster.state().config(&resource).cloned();
+        replace(&mut cluster, &resource, ordinary).unwrap();
+        replace(&mut cluster, &resource, "").unwrap();
+        assert_eq!(cluster.state().config(&resource), before.as_ref());
+    }
+}
+
+#[test]
+fn the_legacy_api_does_not_open_a_topic_that_is_being_restored() {
+    let mut cluster = cluster();
+    let topic = ConfigResource::topic("a");
+    alter(&mut cluster, &topic, "remote.storage.enable=true max.message.bytes=0").unwrap();
+    let refusal = replace(&mut cluster, &topic, "remote.storage.enable=true").unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::PolicyViolation);
+}
+
+#[test]
+fn a_schedule_ends_only_with_consent_and_its_keys_never_move() {
+    let mut cluster = cluster();
+    let topic = ConfigResource::topic("a");
+    alter(&mut cluster, &topic, "chronik.schedule.target=b").unwrap();
+    for change in ["target", "target=", "delete.on.disable=true", "partitioner=crc32"] {
+        let refusal = alter(&mut cluster, &topic, &format!("chronik.schedule.{change}")).unwrap_err();
+        assert_eq!(refusal.code, ErrorCode::InvalidConfig, "{change}");
+    }
+    let topics = vec![MorePartitions { name: name("a"), count: 3, assignments: None }];
+    let grow = CreatePartitions { principal: None, topics, validate_only: false, seed: Seed(1) };
+    assert_eq!(cluster.ask(grow.clone()).remove(0).1.unwrap_err().code, ErrorCode::InvalidPartitions);
+    alter(&mut cluster, &topic, "chronik.schedule.target chronik.schedule.delete.on.disable=true").unwrap();
+    cluster.ask(grow).remove(0).1.unwrap();
+}
