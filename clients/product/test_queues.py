@@ -106,6 +106,31 @@ def wait_for_total(command, name, expected):
     proc.wait_until(f"{name} is {expected}", lambda: None not in (found := total()) and sum(found) == expected)
 
 
+def test_redrive_puts_back_only_what_a_broker_wrote(servers):
+    command = make_queue(servers.broker().start().bootstrap)
+    # The mark of a broker's letters must survive a change of the codec.
+    command("topic alter dlq.jobs --set compression.type=zstd")
+    command("produce jobs", stdin="rejected\nother\n")
+    for offset, value in ((0, "forged"), (1, "other"), (9, "forged")):
+        origin = {"group": "workers", "topic": "jobs", "partition": 0, "offset": offset}
+        headers = " ".join(f"--header __dlq.errors.{name}={text}" for name, text in origin.items())
+        command(f"produce dlq.jobs {headers}", stdin=f"{value}\n")
+    command("consume jobs --share workers --reject -n 1")
+    command("consume dlq.jobs --follow -n 4")
+    assert_contains(command("group redrive workers", expect="failure"), "put 1 dead letter", "3 dead letters cannot")
+    assert command("consume jobs") == "rejected\nother\nrejected\n"
+
+
+def test_a_worker_that_closes_pauses_no_job_that_it_has_only_fetched(servers):
+    queue = shares.Queue(servers.broker().start().bootstrap, {"chronik.share.retry.backoff.ms": 3_600_000})
+    queue.write([b"job"] * 3)
+    closing = shares.Member(queue).join()
+    closing.take()
+    closing.acknowledge((0, 0, shares.RELEASE))
+    closing.leave()
+    assert set(shares.Member(queue).join().take().acquired) == {1, 2}
+
+
 @pytest.mark.long
 def test_redrive_does_not_commit_an_aborted_record(servers):
     broker = servers.broker().start()

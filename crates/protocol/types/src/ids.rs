@@ -84,11 +84,25 @@ impl LeaderEpoch {
 impl ProducerId {
     /// The producer id of a batch from a non-idempotent producer.
     pub const NONE: ProducerId = ProducerId(-1);
+    /// The upper 16 bits of a reserved id. No controller hands out ids that high.
+    const RESERVED_PREFIX: i64 = 0x5c01;
+
+    /// Returns an id that only brokers may produce with.
+    pub fn reserved(random: u128) -> ProducerId {
+        ProducerId(ProducerId::RESERVED_PREFIX << 48 | (random % (1 << 48)) as i64)
+    }
+
+    /// Whether only brokers may produce with this id.
+    pub fn is_reserved(self) -> bool {
+        self.0 >> 48 == ProducerId::RESERVED_PREFIX
+    }
 }
 
 impl ProducerEpoch {
     /// The producer epoch of a batch from a non-idempotent producer.
     pub const NONE: ProducerEpoch = ProducerEpoch(-1);
+    /// Marks a batch without a producer id as dead letters. Only brokers may produce such a batch.
+    pub const DEAD_LETTERS: ProducerEpoch = ProducerEpoch(0x5c04);
 }
 
 impl Offset {

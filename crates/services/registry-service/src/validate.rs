@@ -40,8 +40,6 @@ const PINNED_SCHEMAS_MAX: usize = 4;
 struct Produced {
     topic: Arc<str>,
     validation: Validation,
-    /// Whether the topic takes dead letters.
-    takes_letters: bool,
     batch: Validated,
 }
 
@@ -52,7 +50,6 @@ impl Produced {
         Some(Produced {
             validation: settings.topic.validation?,
             topic: partition.name.topic.clone(),
-            takes_letters: settings.topic.dead_letter_enabled,
             batch: batch.clone(),
         })
     }
@@ -149,7 +146,7 @@ impl Registry {
         if is_over() {
             return None;
         }
-        let Produced { topic, validation, takes_letters, batch } = produced;
+        let Produced { topic, validation, batch } = produced;
         let header = batch.header();
         let codec = header.codec().expect("the batch is valid");
         // The batch has been decompressed within the topic's limit before.
@@ -168,7 +165,7 @@ impl Registry {
                 return None;
             }
             // A letter without a key gets one in a compacted topic, and an empty value if it has none.
-            let is_filled_in = *takes_letters
+            let is_filled_in = header.is_dead_letters()
                 && record.headers.iter().any(|header| header.key == GENERATED_KEY_HEADER.as_bytes());
             let is_empty = record.value.is_some_and(<[u8]>::is_empty);
             let parts = [

@@ -55,6 +55,8 @@ const INLINE_COMPRESSED_MAX: usize = 256;
 const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The most partitions that a request appends to in one poll. Between polls its connection can give up the thread.
 const APPENDS_IN_A_ROW_MAX: usize = 2000;
+const RESERVED: &str =
+    "The batch's producer id or epoch is reserved for brokers, which need ClusterAction on the cluster.";
 const READ_ONLY: &str = "The topic is read-only (max.message.bytes=0): it follows a bucket, or is being restored. \
                          `chronik tier restore` without --follow makes it writable.";
 
@@ -399,6 +401,11 @@ impl Check<'_> {
         let codec = header.and_then(|header| header.codec().ok());
         if !self.may_be_zstd && codec == Some(Codec::Zstd) {
             return Err(Failure::Code(ErrorCode::UnsupportedCompressionType));
+        }
+        if header.is_some_and(|header| header.producer_id().is_reserved() || header.is_dead_letters())
+            && !self.context.is_from_service()
+        {
+            return Err(Failure::Explained(Refused::new(ErrorCode::ClusterAuthorizationFailed, RESERVED)));
         }
         let settings = partition.settings();
         if settings.topic.writer == Writer::Restore {

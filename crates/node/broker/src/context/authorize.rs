@@ -206,6 +206,12 @@ impl RequestContext {
         self.may(Operation::Describe, ResourceType::Topic, topic)
     }
 
+    /// Whether a broker's service has sent the request. Without ACLs, only the client id tells, which keeps out a tool
+    /// that replays batches.
+    pub(crate) fn is_from_service(&self) -> bool {
+        self.header.client_id.starts_with("chronik-") && self.may_act_as_broker()
+    }
+
     /// Whether the client has the rights of a broker. Logs no denial.
     pub(crate) fn may_act_as_broker(&self) -> bool {
         self.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)

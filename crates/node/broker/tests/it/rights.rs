@@ -8,8 +8,10 @@ use crate::support::records::{
 use crate::support::{Client, TestEnv, node, options, share_state, shares};
 use chronik_broker::Node;
 use chronik_fakes::disk::MemoryDisk;
-use chronik_types::{ErrorCode, NodeId, TopicId};
+use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
+use chronik_types::{ErrorCode, NodeId, ProducerEpoch, ProducerId, TopicId};
 use chronik_wire::Listener;
+use chronik_wire::client::encode_request;
 use chronik_wire::messages::*;
 
 const CLUSTER: i8 = 4;
@@ -146,6 +148,26 @@ fn the_owner_of_a_setting_is_neither_shown_nor_set() {
     let mut removal = crate::support::requests::set_config((TOPIC, "later"), KEY, "");
     removal.resources[0].configs[0].config_operation = 1;
     assert_eq!(admin.call(1, &removal).responses[0].error_code, ErrorCode::InvalidConfig);
+}
+
+#[test]
+fn only_brokers_write_as_a_schedule_or_as_dead_letters() {
+    let (node, mut admin) = guarded();
+    allow(&mut admin, "10.0.0.2", (TOPIC, "t"), ALL);
+    let local = [127, 0, 0, 1];
+    for (id, epoch, sequence) in
+        [(ProducerId::reserved(1), ProducerEpoch(0), 0), (ProducerId::NONE, ProducerEpoch::DEAD_LETTERS, -1)]
+    {
+        for (address, client_id, value) in
+            [(OTHER, "chronik-1", b"a"), (local, "tool", b"b"), (local, "chronik-1", b"c")]
+        {
+            let mut batch = BatchBuilder::new(Compression::None).producer(id, epoch, sequence);
+            batch.push(NewRecord { value: Some(value), ..NewRecord::default() });
+            let frame = encode_request(9, 1, client_id, &produce_request("t", -1, batch.build())).unwrap();
+            Client::at(&node, Listener::Broker, address).raw(frame.slice(4..)).unwrap();
+        }
+    }
+    assert_eq!(fetch(&mut admin, "t", 0).unwrap(), ["c", "c"]);
 }
 
 #[test]

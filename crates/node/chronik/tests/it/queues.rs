@@ -163,14 +163,16 @@ fn a_redrive_uses_copies_and_names_what_it_cannot_put_back() {
         letter("workers", "jobs", "70", Some("copy")),
         letter("workers", "jobs", "71", None),
         letter("workers", "payments", "0", Some("forged")),
+        letter("workers", "jobs", "0", Some("forged")),
     ];
     node.run(&["produce", "dlq.jobs", "--json"], &letters.concat());
-    let said = fails(&node, "group redrive workers --from dlq.jobs");
+    let said = fails(&node, "group redrive workers --from dlq.jobs --unverified");
     for words in [
         "put 1 dead letter of dlq.jobs back into jobs",
         "1 of them from the copy",
         "jobs-0 offset 71 (letter dlq.jobs-0 offset 3): the topic no longer has the record",
         "payments-0 offset 0 (letter dlq.jobs-0 offset 4): the group does not read",
+        "jobs-0 offset 0 (letter dlq.jobs-0 offset 5): the topic has another record",
     ] {
         assert!(said.contains(words), "{said}");
     }
@@ -178,5 +180,7 @@ fn a_redrive_uses_copies_and_names_what_it_cannot_put_back() {
         run(&node, "consume jobs payments --from 0 --print value,headers --grep copy|forged|group"),
         "copy\t\n"
     );
-    assert!(run(&node, "group redrive workers --from dlq.jobs").starts_with("put no dead letters"));
+    assert!(
+        run(&node, "group redrive workers --from dlq.jobs --unverified").starts_with("put no dead letters")
+    );
 }

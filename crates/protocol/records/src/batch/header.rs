@@ -201,6 +201,11 @@ impl<'a> Header<'a> {
         self.producer_id() != ProducerId::NONE
     }
 
+    /// Whether the batch holds dead letters that a Chronik broker wrote.
+    pub fn is_dead_letters(self) -> bool {
+        !self.has_producer() && self.producer_epoch() == ProducerEpoch::DEAD_LETTERS
+    }
+
     /// How many records the body holds, as claimed.
     pub fn record_count(self) -> i32 {
         self.i32_at(RECORD_COUNT_AT)

@@ -51,7 +51,9 @@ impl Obstacle {
             ErrorCode::NotEnoughReplicas | ErrorCode::NotEnoughReplicasAfterAppend => {
                 Obstacle::NotEnoughReplicas
             }
-            ErrorCode::TopicAuthorizationFailed => Obstacle::NotAuthorized,
+            ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+                Obstacle::NotAuthorized
+            }
             code if code.is_retriable() => Obstacle::Unavailable(code),
             code => Obstacle::Refused(code),
         }

@@ -27,9 +27,19 @@ pub struct Origin {
     pub offset: i64,
 }
 
+/// Who has written a dead letter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Author {
+    /// A Chronik broker, as its batch proves.
+    Broker,
+    /// A Kafka broker, or any client that may write to the topic.
+    Unverified,
+}
+
 /// A dead-letter topic, with the letters that are still to be read.
 pub(super) struct Letters {
     group: String,
+    pub progress_group: String,
     pub topic: Topic,
     positions: Vec<Position>,
 }
@@ -43,8 +53,11 @@ pub fn dead_letter_topic(client: &mut Client, group: &str) -> Result<Option<Stri
 }
 
 /// Returns the share group whose start offsets say which dead letters of `group` were put back.
-pub fn progress_group(group: &str) -> String {
-    format!("{group}.redrive")
+pub fn progress_group(group: &str, author: Author) -> String {
+    match author {
+        Author::Broker => format!("{group}.redrive"),
+        Author::Unverified => format!("{group}.redrive-unverified"),
+    }
 }
 
 impl Origin {
@@ -72,19 +85,25 @@ impl fmt::Display for Origin {
 }
 
 impl Letters {
-    /// Finds the letters that have not been put back. Those that are written from now on are not read.
-    pub(super) fn open(client: &mut Client, group: &str, topic: Topic) -> Result<Letters, Error> {
+    /// Begins where the redrives of `author`'s letters have stopped. What is written from now on is not read.
+    pub(super) fn open(
+        client: &mut Client,
+        group: &str,
+        topic: Topic,
+        author: Author,
+    ) -> Result<Letters, Error> {
         let all: Vec<i32> = topic.partitions.iter().map(|partition| partition.index).collect();
         let span = Span { from: From::Beginning, until: None, committed: &Offsets::new() };
         let mut positions = positions(client, &topic, &all, &span, Isolation::ReadUncommitted)?;
         let wanted = Wanted::from([(topic.name.clone(), all)]);
-        let progress = share::starts(client, &progress_group(group), Some(&wanted))?;
+        let progress_group = progress_group(group, author);
+        let progress = share::starts(client, &progress_group, Some(&wanted))?;
         for position in &mut positions {
             let stored =
                 progress.get(&(topic.name.clone(), position.partition)).and_then(|start| start.offset);
             position.next = position.next.max(stored.unwrap_or(0));
         }
-        Ok(Letters { group: group.to_owned(), topic, positions })
+        Ok(Letters { group: group.to_owned(), progress_group, topic, positions })
     }
 
     pub(super) fn is_at_end(&self) -> bool {
@@ -96,7 +115,7 @@ impl Letters {
     pub(super) fn read(
         &mut self,
         client: &mut Client,
-        mut each: impl FnMut(Origin, &Record<'_>) -> bool,
+        mut each: impl FnMut(Origin, Author, &Record<'_>) -> bool,
     ) -> Result<Option<Position>> {
         let Some(position) = self.positions.iter_mut().find(|position| position.next < position.end) else {
             return Ok(None);
@@ -108,9 +127,10 @@ impl Letters {
             anyhow::bail!("{topic}-{partition} ended at {end}, but has nothing at offset {next}; try again");
         }
         let end = position.end;
-        fetched.read(position, |_, record| {
+        fetched.read_with_headers(position, &mut |header, record| {
+            let author = if header.is_dead_letters() { Author::Broker } else { Author::Unverified };
             Ok(record.offset.0 < end
-                && Origin::of(record, &self.group).is_none_or(|origin| each(origin, record)))
+                && Origin::of(record, &self.group).is_none_or(|origin| each(origin, author, record)))
         })?;
         Ok(Some(*position))
     }
@@ -118,6 +138,6 @@ impl Letters {
     /// Stores that the letters before `position` need not be put back again.
     pub(super) fn store(&self, client: &mut Client, position: Position) -> Result<(), Error> {
         let offsets = BTreeMap::from([((self.topic.name.clone(), position.partition), position.next)]);
-        share::alter(client, &progress_group(&self.group), &offsets)
+        share::alter(client, &self.progress_group, &offsets)
     }
 }

@@ -1,8 +1,10 @@
 //! Puts a share group's dead letters back: appends their records again to the partitions that they came from.
 //!
 //! A record is read from its source offset, which has its headers too, or else taken from the letter's copy. Each round
-//! writes its records and then stores the progress, so a crash can repeat one round but never skips a letter. Only
-//! topics that the group reads are written: whoever may write to the dead-letter topic chooses the headers.
+//! writes its records and then stores the progress, so a crash can repeat one round but never skips a letter.
+//!
+//! Whoever may write to the dead-letter topic can imitate a letter's headers. So a redrive takes the letters of one
+//! [`Author`], and writes only to topics that the group reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,7 @@ use chronik_records::batch::{Codec, Compression, NewRecord};
 use chronik_types::ErrorCode;
 use chronik_types::share::GENERATED_KEY_HEADER;
 
-use super::letters::{Letters, Origin, progress_group};
+use super::letters::{Author, Letters, Origin};
 use super::source::{Owned, Source, look_up};
 use crate::group::share::{self, Starts};
 use crate::records::{Position, Sender, SenderOptions};
@@ -25,6 +27,8 @@ const BATCH_BYTES: usize = 16 << 10;
 const OVERHEAD_BYTES: usize = 128;
 /// How far a record's timestamp can be ahead of the broker's clock (the default `message.timestamp.after.max.ms`).
 const AHEAD_MS: i64 = 3_600_000;
+const UNVERIFIED: &str =
+    "a client or a Kafka broker wrote the letter; see `chronik group redrive --unverified`";
 
 /// What a redrive does with a dead letter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +53,7 @@ pub struct Redriven {
 /// A redrive of the letters that exist when it begins.
 pub struct Redrive {
     client: Client,
-    group: String,
+    author: Author,
     is_dry_run: bool,
     letters: Letters,
     /// The partitions that the group reads.
@@ -73,21 +77,18 @@ impl Redrive {
     ///
     /// # Errors
     /// The topic does not exist, or its offsets or those of the group cannot be fetched.
-    pub fn begin(mut client: Client, group: &str, topic: &str, is_dry_run: bool) -> Result<Redrive> {
+    pub fn begin(
+        mut client: Client,
+        group: &str,
+        topic: &str,
+        author: Author,
+        is_dry_run: bool,
+    ) -> Result<Redrive> {
         let topic = client.topic(topic, false)?;
-        let letters = Letters::open(&mut client, group, topic)?;
+        let letters = Letters::open(&mut client, group, topic, author)?;
         let partitions = share::starts(&mut client, group, None)?;
         let (seen, topics, writers) = Default::default();
-        Ok(Redrive {
-            client,
-            group: group.to_owned(),
-            is_dry_run,
-            letters,
-            partitions,
-            seen,
-            topics,
-            writers,
-        })
+        Ok(Redrive { client, author, is_dry_run, letters, partitions, seen, topics, writers })
     }
 
     /// Handles the next letters, at most `letters_max` of them. Returns `None` when there are no more.
@@ -96,29 +97,41 @@ impl Redrive {
     /// Records cannot be read or written, or the progress cannot be stored. The error says if the next run may repeat
     /// records.
     pub fn round(&mut self, letters_max: usize) -> Result<Option<Vec<Redriven>>> {
-        let mut letters: Vec<(i64, Origin, Owned)> = Vec::new();
+        let mut letters: Vec<(i64, Origin, Option<Owned>)> = Vec::new();
         let visitor = self.client.visitor.clone();
         if let Some(visitor) = &visitor {
             visitor.release();
         }
         let mut kept = Ok(());
-        let position = self.letters.read(&mut self.client, |origin, record| {
+        let position = self.letters.read(&mut self.client, |origin, author, record| {
             let has_room = letters.len() < letters_max.min(ROUND_LETTERS);
-            if has_room && self.seen.insert(origin.clone()) {
+            if author != self.author {
+                // Nobody would otherwise learn of an unverified letter.
+                letters.extend((has_room && author == Author::Unverified).then_some((
+                    record.offset.0,
+                    origin,
+                    None,
+                )));
+            } else if has_room && self.seen.insert(origin.clone()) {
                 let letter = Owned::kept_for(visitor.as_deref(), record);
-                kept = letter.map(|letter| letters.push((record.offset.0, origin, letter)));
+                kept = letter.map(|letter| letters.push((record.offset.0, origin, Some(letter))));
             }
             has_room && kept.is_ok()
         })?;
         kept?;
         let Some(position) = position else { return Ok(None) };
-        let mut sources = self.look_up(letters.iter().map(|(_, origin, _)| origin))?;
+        let taken = letters.iter().filter(|(.., letter)| letter.is_some());
+        let mut sources = self.look_up(taken.map(|(_, origin, _)| origin))?;
         let mut handled = Vec::new();
         let mut records = Vec::new();
         for (offset, origin, letter) in letters {
-            let (outcome, record) = match sources.get_mut(&(origin.topic.clone(), origin.partition)) {
-                Some(found) => choose(letter, found.remove(&origin.offset)),
-                None => (Outcome::Skipped("the group does not read that partition, or it was deleted"), None),
+            let (outcome, record) = match (letter, sources.get_mut(&(origin.topic.clone(), origin.partition)))
+            {
+                (None, _) => (Outcome::Skipped(UNVERIFIED), None),
+                (Some(letter), Some(found)) => choose(letter, self.author, found.remove(&origin.offset)),
+                (_, None) => {
+                    (Outcome::Skipped("the group does not read that partition, or it was deleted"), None)
+                }
             };
             records.extend(record.map(|record| (origin.clone(), record)));
             let letter =
@@ -126,7 +139,7 @@ impl Redrive {
             handled.push(Redriven { letter, origin, outcome });
         }
         if !self.is_dry_run {
-            let progress = format!("store the progress in share group {}", progress_group(&self.group));
+            let progress = format!("store the progress in share group {}", self.letters.progress_group);
             if self.writers.is_empty()
                 && let Some(first) = handled.first()
             {
@@ -219,7 +232,7 @@ impl Writer {
 }
 
 /// Decides what to put back for a letter, given what its source offset holds.
-fn choose(mut letter: Owned, source: Option<Source>) -> (Outcome, Option<Owned>) {
+fn choose(mut letter: Owned, author: Author, source: Option<Source>) -> (Outcome, Option<Owned>) {
     if letter.headers.iter().any(|(name, _)| name == GENERATED_KEY_HEADER.as_bytes()) {
         letter.key = None;
         letter.value.take_if(|value| value.is_empty());
@@ -235,6 +248,9 @@ fn choose(mut letter: Owned, source: Option<Source>) -> (Outcome, Option<Owned>)
     };
     match source {
         Some(Source::Record(record)) if is_same(&record) => (Outcome::FromSource, Some(record)),
+        Some(Source::Record(_)) if author == Author::Unverified => {
+            (Outcome::Skipped("the topic has another record at that offset"), None)
+        }
         Some(Source::Aborted) => (Outcome::Skipped("its transaction was aborted"), None),
         Some(Source::Marker) => (Outcome::Skipped("it is a transaction marker"), None),
         _ if has_copy => (Outcome::FromCopy, Some(Owned { headers: Vec::new(), ..letter })),
@@ -260,20 +276,26 @@ mod tests {
         let own = record(Some("a"), 5, "trace");
         let later = record(Some("b"), 2 * AHEAD_MS, "trace");
         for letter in [&copy, &bare] {
-            let chosen = choose(letter.clone(), Some(Source::Record(own.clone())));
+            let chosen = choose(letter.clone(), Author::Broker, Some(Source::Record(own.clone())));
             assert_eq!(chosen, (Outcome::FromSource, Some(own.clone())));
         }
         for source in [None, Some(later)] {
-            let chosen = choose(copy.clone(), source.clone().map(Source::Record));
+            let chosen = choose(copy.clone(), Author::Broker, source.clone().map(Source::Record));
             assert_eq!(chosen, (Outcome::FromCopy, Some(Owned { headers: Vec::new(), ..copy.clone() })));
-            assert!(matches!(choose(bare.clone(), source.map(Source::Record)), (Outcome::Skipped(_), None)));
+            assert!(matches!(
+                choose(bare.clone(), Author::Broker, source.map(Source::Record)),
+                (Outcome::Skipped(_), None)
+            ));
         }
     }
 
     #[test]
     fn copies_of_markers_and_aborted_records_are_not_put_back() {
         for source in [Source::Marker, Source::Aborted] {
-            assert!(matches!(choose(record(Some("a"), 0, ""), Some(source)), (Outcome::Skipped(_), None)));
+            assert!(matches!(
+                choose(record(Some("a"), 0, ""), Author::Broker, Some(source)),
+                (Outcome::Skipped(_), None)
+            ));
         }
     }
 }

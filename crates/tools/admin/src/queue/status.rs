@@ -10,7 +10,7 @@ use anyhow::Result;
 use chronik_types::Millis;
 
 use super::Deferred;
-use super::letters::{Letters, dead_letter_topic};
+use super::letters::{Author, Letters, dead_letter_topic};
 use crate::group::share::{self, Start};
 use crate::records::{Position, first_timestamp};
 use crate::text::format_error;
@@ -165,11 +165,11 @@ type ByPartition = BTreeMap<(String, i32), i64>;
 fn count_dead(client: &mut Client, group: &str) -> Result<(Dead, ByPartition)> {
     let Some(name) = dead_letter_topic(client, group)? else { return Ok((Dead::Discarded, BTreeMap::new())) };
     let topic = client.topic_now(&name, false)?;
-    let mut letters = Letters::open(client, group, topic)?;
+    let mut letters = Letters::open(client, group, topic, Author::Broker)?;
     let deadline = platform::elapsed() + READ_TIME;
     let mut origins = BTreeSet::new();
     for _ in (0..COUNT_FETCHES_MAX).take_while(|_| platform::elapsed() < deadline) {
-        letters.read(client, |origin, _| {
+        letters.read(client, |origin, _, _| {
             origins.insert(origin);
             true
         })?;

@@ -1,7 +1,7 @@
 //! Plans the queues: share groups with their settings and their first start offsets.
 
 use anyhow::{Result, bail};
-use chronik_admin::queue::{self, progress_group};
+use chronik_admin::queue::{self, Author, progress_group};
 use chronik_admin::{Owner, Topic, group};
 
 use super::change::Change;
@@ -47,13 +47,13 @@ fn plan_queue(planner: &mut Planner<'_>, wanted: &Queue) -> Result<()> {
 fn prune(planner: &mut Planner<'_>) -> Result<()> {
     for listed in planner.client.retry(group::list)? {
         let name = listed.group;
-        let is_declared = |queue: &Queue| queue.name == name || progress_group(&queue.name) == name;
+        let mut authors = [Author::Broker, Author::Unverified].into_iter();
+        let redriven = authors.find_map(|author| name.strip_suffix(&progress_group("", author)));
+        let is_declared = |queue: &Queue| queue.name == name || redriven == Some(&queue.name);
         if listed.kind != group::Kind::Share.name()
             || !planner.pruning.covers(Kind::Queues, &name)
             || planner.declared.queues.iter().any(is_declared)
-            || name
-                .strip_suffix(&progress_group(""))
-                .is_some_and(|of| !planner.pruning.covers(Kind::Queues, of))
+            || redriven.is_some_and(|of| !planner.pruning.covers(Kind::Queues, of))
         {
             continue;
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use anyhow::{Context, Result, bail};
 use chronik_admin::group::{Kind, describe};
 use chronik_admin::note;
-use chronik_admin::queue::{Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
+use chronik_admin::queue::{Author, Outcome, Redrive, Redriven, TOPIC_KEY, dead_letter_topic};
 use chronik_admin::text::{counted, joined};
 use serde_json::{Value, json};
 
@@ -30,6 +30,10 @@ pub struct Arguments {
     /// Stop after this many letters
     #[arg(long, short = 'n', value_name = "N")]
     max_messages: Option<usize>,
+    /// Put back only the letters that no Chronik broker wrote, such as Kafka's. Anybody with Write on the dead-letter
+    /// topic can forge those. Their progress is kept in GROUP.redrive-unverified
+    #[arg(long)]
+    unverified: bool,
     /// Only show what would be put back
     #[arg(long)]
     dry_run: bool,
@@ -55,7 +59,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         None => dead_letter_topic(&mut client, group)?
             .with_context(|| format!("group {group} has no {TOPIC_KEY}; name the topic with --from"))?,
     };
-    let mut redrive = Redrive::begin(client, group, &topic, arguments.dry_run)?;
+    let author = if arguments.unverified { Author::Unverified } else { Author::Broker };
+    let mut redrive = Redrive::begin(client, group, &topic, author, arguments.dry_run)?;
     let mut tally = Tally::default();
     let ended = rounds(&mut redrive, arguments.max_messages.unwrap_or(usize::MAX), &mut tally);
     tally.print(arguments, &topic, printer)?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use chronik_admin::queue::{Outcome, Redrive, TOPIC_KEY, dead_letter_topic};
+use chronik_admin::queue::{Author, Outcome, Redrive, TOPIC_KEY, dead_letter_topic};
 use chronik_admin::text::joined;
 use maud::html;
 
@@ -40,7 +40,7 @@ fn run(visit: &Visit, letters_max: usize, is_dry_run: bool) -> Result<Tally> {
     let mut client = visit.client();
     let topic =
         dead_letter_topic(&mut client, id)?.with_context(|| format!("Group {id} has no {TOPIC_KEY}."))?;
-    let mut redrive = Redrive::begin(client, id, &topic, is_dry_run)?;
+    let mut redrive = Redrive::begin(client, id, &topic, Author::Broker, is_dry_run)?;
     let mut tally = Tally { dead_letter_topic: topic, ..Tally::default() };
     let began = Instant::now();
     while tally.letters() < letters_max && began.elapsed() < REQUEST_TIMEOUT {

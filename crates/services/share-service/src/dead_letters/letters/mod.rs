@@ -17,7 +17,7 @@ use chronik_records::batch::{
 };
 use chronik_replica::share::{Cause, DeadRange};
 use chronik_types::share::{COPY_OMITTED_HEADER, GENERATED_KEY_HEADER};
-use chronik_types::{Millis, Name, Offset, TopicPartition};
+use chronik_types::{Millis, Name, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::obstacle::Obstacle;
 use super::source::Piece;
@@ -109,7 +109,7 @@ pub(super) fn working_bytes(piece: &Piece) -> usize {
 
 /// Makes the letters of those offsets in `ranges` that `piece` covers. `piece` begins at the first of them.
 pub(super) fn make(form: &Form, piece: &Piece, ranges: &[DeadRange]) -> Letters {
-    let open = BatchBuilder::new(Compression::None);
+    let open = new_batch(Codec::None);
     let mut maker = Maker {
         form,
         ranges,
@@ -227,7 +227,7 @@ impl Maker<'_> {
         let bytes = self.open.size_uncompressed();
         if bytes > form.batch_bytes_max {
             assert_eq!(self.open.len(), 1, "a letter that may not fit begins a batch");
-            self.open = BatchBuilder::new(Compression::None);
+            self.open = new_batch(Codec::None);
             let can_shrink = content.is_copy() && !chronik_types::planted!(RetryOversizedDeadLetter);
             if !can_shrink {
                 return Err(Stop(offset, Some(Obstacle::TooLarge { bytes })));
@@ -253,7 +253,7 @@ impl Maker<'_> {
 
     fn close_batch(&mut self) {
         if !self.open.is_empty() {
-            let full = std::mem::replace(&mut self.open, BatchBuilder::new(Compression::None));
+            let full = std::mem::replace(&mut self.open, new_batch(Codec::None));
             let fallback = self.fallback.take().filter(|_| full.len() == 1);
             self.bytes += full.size_uncompressed();
             self.batches.push(LetterBatch {
@@ -264,6 +264,11 @@ impl Maker<'_> {
             });
         }
     }
+}
+
+/// Begins a batch with the mark by which a redrive tells letters from what clients have written.
+fn new_batch(codec: Codec) -> BatchBuilder {
+    BatchBuilder::new(Compression::of(codec)).producer(ProducerId::NONE, ProducerEpoch::DEAD_LETTERS, -1)
 }
 
 /// Compresses a batch if that saves most of it. A few compressed bytes would otherwise fill the disk with letters.
@@ -316,7 +321,7 @@ impl Letter<'_> {
 
     /// Returns a batch with only this letter.
     fn alone(&self, content: Content<'_>, codec: Codec) -> Bytes {
-        let mut batch = BatchBuilder::new(Compression::of(codec));
+        let mut batch = new_batch(codec);
         self.with_record(content, |record| batch.push(record));
         batch.build()
     }
