@@ -9,6 +9,7 @@ from confluent_kafka import KafkaError, Producer
 from harness import client, proc
 from harness.asserts import assert_contains
 from harness.options import sized
+from harness.protocol import batch
 from harness.tools import chronik
 from mirror import sites
 from tiered import tiering
@@ -19,10 +20,10 @@ SMALL = {"chronik.schedule.buffer.bytes": 100_000, "log.retention.check.interval
 FAR = "365d"
 
 
-def topics(bootstrap, replicas=1, config=None, target_config=None):
+def topics(bootstrap, replicas=1, config=None, target_config=None, partitions=1):
     target = client.create_topic(bootstrap, "due", 3, replicas, target_config)
     config = {"chronik.schedule.target": target, **(config or {})}
-    return client.create_topic(bootstrap, "later", 1, replicas, config), target
+    return client.create_topic(bootstrap, "later", partitions, replicas, config), target
 
 
 def after(delay, value, id_=None, **more):
@@ -82,10 +83,69 @@ def test_aborted_replaced_and_cancelled_records_never_arrive(servers):
     assert "id-1998" not in schedule_command(broker.bootstrap, "describe", later)
 
 
+def test_a_cancellation_counts_behind_an_open_transaction(broker):
+    later, target = topics(broker.bootstrap)
+    # A closed target keeps due records pending.
+    chronik("topic", "alter", target, "--set", "max.message.bytes=1", "-b", broker.bootstrap)
+    ids = ["cancelled", "replaced", "by command", "kept", "in a transaction"]
+    client.produce(broker.bootstrap, later, [after("0s", id_, id_) for id_ in ids])
+    stranger, shop = (Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": client.unique("writer")})
+                      for _ in range(2))
+    for producer, id_ in ((stranger, "unrelated"), (shop, "in a transaction")):
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce(later, **after(None, None, id_))
+        producer.flush()
+    shop.commit_transaction()
+    client.produce(broker.bootstrap, later, [after(None, None, "cancelled"), after("0s", "new", "replaced")])
+    schedule_command(broker.bootstrap, "cancel", later, "--id", "by command")
+    chronik("topic", "alter", target, "--unset", "max.message.bytes", "-b", broker.bootstrap)
+    assert values(delivered(broker.bootstrap, target, 1)) == ["kept"]
+    stranger.abort_transaction()
+    assert values(delivered(broker.bootstrap, target, 2)) == ["kept", "new"]
+
+
+def test_an_id_is_refused_where_its_cancellation_could_miss_it(broker):
+    def produce(options, **process):
+        return chronik("produce", later, "--delay", "1h", "--deliver-id", "a", *options.split(), "-b", broker.bootstrap,
+                       stdin="21:x\n", **process)
+
+    later, _ = topics(broker.bootstrap, partitions=2)
+    assert_contains(produce("", expect="failure"), "needs a key")
+    assert_contains(produce("--key-separator : --partition 1", expect="failure"), "which is 0 by murmur2")
+    produce("--key-separator :")
+
+
+@pytest.mark.parametrize(("setting", "partitions", "partitioner"),
+                         [("auto", 3, "consistent_random"), ("crc32", 2, "consistent_random"), ("fnv1a", 2, "fnv1a")])
+def test_a_key_arrives_where_its_producer_would_have_sent_it(broker, setting, partitions, partitioner):
+    later, target = topics(broker.bootstrap, config={"chronik.schedule.partitioner": setting}, partitions=partitions)
+    records = [after("0s", "x", setting != "auto" and f"id-{at}", key=f"k{at}") for at in range(30)]
+    for topic in (later, target):
+        client.produce(broker.bootstrap, topic, records, partitioner=partitioner)
+    assert len({(one.key(), one.partition()) for one in delivered(broker.bootstrap, target, 60)}) == 30
+
+
+def test_no_client_can_fence_a_schedule_in_its_target(broker):
+    later, target = topics(broker.bootstrap)
+    client.produce(broker.bootstrap, later, [after("0s", "first")])
+    delivered(broker.bootstrap, target, 1)
+    found = client.ask_any(broker.bootstrap, "DescribeProducers", 0,
+                           topics=[{"name": target, "partition_indexes": [0]}])
+    [schedule] = found["topics"][0]["partitions"][0]["active_producers"]
+    forged = batch([(None, b"forged")], int(time.time() * 1000), (schedule["producer_id"], 32000, 0))
+    client.ask_any(broker.bootstrap, "Produce", 3, acks=-1, timeout_ms=5000,
+                   topic_data=[{"name": target, "partition_data": [{"index": 0, "records": forged}]}])
+    client.produce(broker.bootstrap, later, [after("0s", "second")])
+    assert values(delivered(broker.bootstrap, target, 2)) == ["first", "second"]
+
+
 def test_a_bad_header_is_refused_with_the_reason(broker):
     later, _ = topics(broker.bootstrap)
     for headers, reason in (({}, "needs the header"), ({"deliver-after": "soon"}, "with a unit"),
-                            ({"deliver-after": "401d"}, "chronik.schedule.max.delay.ms")):
+                            ({"deliver-after": "401d"}, "chronik.schedule.max.delay.ms"),
+                            ({"deliver-id": "a", "deliver_after": "1s"}, "misspelt"),
+                            ({"deliver-id": "a", "after": "1s"}, "a cancellation has no value")):
         errors = []
         producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0})
         producer.produce(later, "x", headers=headers, on_delivery=lambda error, _, to=errors: to.append(error))
@@ -184,7 +244,8 @@ def test_a_mirror_delivers_only_after_its_failover(servers):
     aimed = client.create_topic(first.bootstrap, "aimed", config={"chronik.schedule.target": local})
     mirror.start(later, target, ended, aimed)
     mirror.wait_copied(first, [later])
-    chronik("topic", "alter", ended, "--unset", "chronik.schedule.target", "-b", first.bootstrap)
+    chronik("topic", "alter", ended, "--unset", "chronik.schedule.target",
+            "--set", "chronik.schedule.delete.on.disable=true", "-b", first.bootstrap)
     proc.wait_until("neither is a schedule", lambda: not any(
         "chronik.schedule.target" in chronik("topic", "describe", topic, "-b", second.bootstrap)
         for topic in (ended, aimed)), every=0.3)

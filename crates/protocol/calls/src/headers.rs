@@ -53,6 +53,14 @@ pub fn is_for_schedule(name: &[u8]) -> bool {
     [AT, AFTER, ID, CANCEL, NOW].iter().any(|known| known.as_bytes() == name)
 }
 
+/// Returns the header that `name` is a misspelling of: in another case, or with another separator or none.
+fn resembled(name: &[u8]) -> Option<&'static str> {
+    fn letters(name: &[u8]) -> impl Iterator<Item = u8> {
+        name.iter().filter(|byte| byte.is_ascii_alphanumeric()).map(u8::to_ascii_lowercase)
+    }
+    [AT, AFTER, ID, CANCEL, NOW].into_iter().find(|known| letters(known.as_bytes()).eq(letters(name)))
+}
+
 /// Reads the headers of a record that was appended at `appended`.
 ///
 /// # Errors
@@ -63,8 +71,17 @@ pub fn read<'a>(
 ) -> Result<Request<'a>, String> {
     const NAMES: [&str; 6] = [AT, AFTER, ID, CANCEL, NOW, STATE];
     let mut values = [None; NAMES.len()];
+    let mut may_mean_a_time = false;
     for (name, value) in headers {
-        let Some(at) = NAMES.iter().position(|known| known.as_bytes() == name) else { continue };
+        let Some(at) = NAMES.iter().position(|known| known.as_bytes() == name) else {
+            if let Some(known) = resembled(name) {
+                return Err(format!("its header {known} is misspelt"));
+            }
+            may_mean_a_time |= [b"deliv", b"delay"]
+                .iter()
+                .any(|stem| name.first_chunk::<5>().is_some_and(|start| start.eq_ignore_ascii_case(*stem)));
+            continue;
+        };
         if values[at].replace(value.unwrap_or_default()).is_some() {
             return Err(format!("it has the header {} twice", NAMES[at]));
         }
@@ -82,6 +99,9 @@ pub fn read<'a>(
             let delay_ms =
                 parse(AFTER, after, "a number with a unit, such as 500ms, 30s, 1h30m or 7d", delay_ms)?;
             Ok(Request::Deliver { due: Millis(appended.0.saturating_add(delay_ms)), id })
+        }
+        [None, None, Some(_), None, None, _] if may_mean_a_time => {
+            Err(format!("it would cancel its id, but has a header that looks like {AT} or {AFTER}"))
         }
         [None, None, Some(id), None, None, _] => Ok(Request::CancelId(id)),
         [None, None, None, Some(at), None, _] => {
@@ -168,6 +188,9 @@ mod tests {
             (&[(AFTER, "5s"), (AFTER, "6s")], "twice"),
             (&[(AFTER, "5s"), (AT, "1772366400000")], "deliver-at and deliver-after exclude"),
             (&[(AFTER, "5s"), (ID, "")], "1 to 1024 bytes"),
+            (&[(ID, "a"), ("deliver_after", "5s")], "deliver-after is misspelt"),
+            (&[(AFTER, "5s"), ("DeliverId", "a")], "deliver-id is misspelt"),
+            (&[(ID, "a"), ("deliver-in", "5s")], "it would cancel"),
             (&[(AFTER, "5s"), (STATE, "")], "only the broker"),
         ] {
             assert!(of(headers).unwrap_err().contains(reason), "{headers:?}");

@@ -1,14 +1,15 @@
-//! The schedules' part in Produce: checks the right to the target, and that each record says when it is due.
+//! The schedules' part in Produce: checks the right to the target, and that each record can be carried out.
 
 use chronik_broker_core::produce::{Arrival, ProduceHook, Refused, Route, Sender};
 use chronik_calls::headers::{self, Request};
 use chronik_client::fetch::DECOMPRESSED_BYTES_MAX;
-use chronik_config::TopicConfig;
-use chronik_records::batch::{BatchError, RecordError, Records, Validated, decompress_body};
+use chronik_config::{Schedule, TopicConfig};
+use chronik_records::batch::{BatchError, Record, RecordError, Records, Validated, decompress_body};
 use chronik_replica::partition::Partition;
-use chronik_types::{ErrorCode, Millis};
+use chronik_types::{ErrorCode, Millis, PartitionIndex};
 
 use crate::Schedules;
+use crate::partitioner::partition_of;
 use crate::target::authorize;
 
 /// The most that a batch may decompress to, unless `max.message.bytes` is higher. The leader stores its records again,
@@ -16,6 +17,62 @@ use crate::target::authorize;
 const PLAIN_BYTES_MAX: usize = 8 << 20;
 /// The most records that an error lists.
 const ERRORS_MAX: usize = 1000;
+
+/// What the records of a batch are checked against.
+struct Rules<'a> {
+    schedule: &'a Schedule,
+    /// The batch's partition, and how many the schedule has.
+    partition: PartitionIndex,
+    partitions: i32,
+    now: Millis,
+}
+
+/// Why a record is refused.
+#[derive(Debug, thiserror::Error)]
+enum Invalid {
+    #[error("{0}")]
+    Headers(String),
+    #[error("it is due in {delay_ms} ms, but the topic's chronik.schedule.max.delay.ms is {delay_ms_max}")]
+    TooFar { delay_ms: i64, delay_ms_max: u64 },
+    #[error(
+        "it has a value, so it needs the header deliver-at or deliver-after; a cancellation has no value"
+    )]
+    UnusedValue,
+    #[error("it has a deliver-id, so it needs a key: the schedule has several partitions")]
+    NoKey,
+    #[error(
+        "it has a deliver-id, so it must go to its key's partition, which is {expected} by {partitioner}; give the \
+         producer that partitioner, or create the schedule with another chronik.schedule.partitioner"
+    )]
+    Misplaced { expected: PartitionIndex, partitioner: &'static str },
+}
+
+impl Rules<'_> {
+    /// Returns whether the record has something delivered.
+    fn check(&self, record: &Record<'_>) -> Result<bool, Invalid> {
+        let headers = record.headers.iter().map(|header| (header.key, header.value));
+        let request = headers::read(headers, self.now).map_err(Invalid::Headers)?;
+        let delay_ms_max = self.schedule.delay_ms_max;
+        if let Request::Deliver { due, .. } = request {
+            if due.0 > self.now.0.saturating_add_unsigned(delay_ms_max) {
+                return Err(Invalid::TooFar { delay_ms: due.0.saturating_sub(self.now.0), delay_ms_max });
+            }
+        } else if record.value.is_some_and(|value| !value.is_empty()) {
+            return Err(Invalid::UnusedValue);
+        }
+        // An id is looked for only in its own partition.
+        if self.partitions > 1
+            && matches!(request, Request::Deliver { id: Some(_), .. } | Request::CancelId(_))
+        {
+            let partitioner = self.schedule.partitioner.unwrap_or_default();
+            let expected = partition_of(partitioner, record.key.ok_or(Invalid::NoKey)?, self.partitions);
+            if expected != self.partition {
+                return Err(Invalid::Misplaced { expected, partitioner: partitioner.name() });
+            }
+        }
+        Ok(matches!(request, Request::Deliver { .. } | Request::DeliverNow(_)))
+    }
+}
 
 impl ProduceHook for Schedules {
     fn applies_to(&self, topic: &TopicConfig) -> bool {
@@ -38,8 +95,12 @@ impl ProduceHook for Schedules {
     ) -> Result<(), BatchError> {
         let topic = &partition.settings().topic;
         let Some(schedule) = &topic.schedule else { return Ok(()) };
+        let image = self.coordinators.cluster.image();
+        let partitions =
+            image.state.topic(partition.topic_id).map_or(1, |topic| topic.partitions.len() as i32);
+        let rules = Rules { schedule, partition: partition.name.partition, partitions, now };
         // Cancellations need no right to the target, so that records which wait for one can be removed.
-        if !check_records(sender, batch, topic, schedule.delay_ms_max, now)? {
+        if !check_records(sender, batch, topic, &rules)? {
             return Ok(());
         }
         let target = &schedule.target;
@@ -54,38 +115,24 @@ impl ProduceHook for Schedules {
     }
 }
 
-/// Checks that each record of a batch that is appended at `now` says when it is due, or which one it cancels. Returns
-/// whether any is to be delivered.
+/// Checks the records of a batch. Returns whether any has something delivered.
 ///
 /// # Errors
-/// `INVALID_RECORD`, with the reason for each such record; `MESSAGE_TOO_LARGE` beyond 8 MiB of uncompressed records.
+/// `INVALID_RECORD`, with the reason for each invalid one; `MESSAGE_TOO_LARGE` beyond 8 MiB of uncompressed records.
 fn check_records(
     sender: &dyn Sender,
     batch: &Validated,
     topic: &TopicConfig,
-    delay_ms_max: u64,
-    now: Millis,
+    rules: &Rules<'_>,
 ) -> Result<bool, BatchError> {
     let bytes_max = (topic.max_message_bytes as usize).clamp(PLAIN_BYTES_MAX, DECOMPRESSED_BYTES_MAX);
     let body = decompress_body(batch.header().codec()?, batch.body(), bytes_max)?;
     // The request was charged by its compressed size.
     sender.charge_bytes(body.len().saturating_sub(batch.body().len()));
-    let latest = now.0.saturating_add_unsigned(delay_ms_max);
     let mut delivers = false;
     let mut errors = Vec::new();
     for (record, batch_index) in Records::new(batch.header(), &body).zip(0..) {
-        let reason = match headers::read(record?.headers.iter().map(|header| (header.key, header.value)), now)
-        {
-            Ok(Request::Deliver { due, .. }) if due.0 > latest => format!(
-                "it is due in {} ms, but the topic's chronik.schedule.max.delay.ms is {delay_ms_max}",
-                due.0.saturating_sub(now.0)
-            ),
-            Ok(request) => {
-                delivers |= matches!(request, Request::Deliver { .. });
-                continue;
-            }
-            Err(reason) => reason,
-        };
+        let Err(reason) = rules.check(&record?).map(|does| delivers |= does) else { continue };
         errors
             .push(RecordError { batch_index, message: format!("The record cannot be scheduled: {reason}.") });
         if errors.len() == ERRORS_MAX {

@@ -10,6 +10,7 @@
 mod calls;
 mod check;
 mod memory;
+mod partitioner;
 mod source;
 mod status;
 mod store;

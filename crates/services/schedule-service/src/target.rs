@@ -201,7 +201,7 @@ impl Sender {
     async fn judge(&self, partition: PartitionRef, round: Round, error: Error) -> Result<Outcome, Error> {
         use ErrorCode::{InvalidProducerEpoch, InvalidRecord, MessageTooLarge, RecordListTooLarge};
         match error.code() {
-            // The partition has a later round, which began only after this one had arrived.
+            // The partition has a later round, which began only after this one had arrived. No client can use its id.
             InvalidProducerEpoch => return Ok(Outcome::Delivered),
             InvalidRecord | MessageTooLarge | RecordListTooLarge => {}
             _ => return Err(error),

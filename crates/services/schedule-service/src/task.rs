@@ -12,7 +12,8 @@ use std::time::Duration;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::supervisor::{self, Context, Run};
 use chronik_calls::schedule::LISTED_MAX;
-use chronik_config::TopicConfig;
+use chronik_config::{Partitioner, TopicConfig};
+use chronik_replica::partition::Offsets;
 use chronik_runtime::budget::Kept;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Wait, unless};
@@ -31,6 +32,8 @@ const PACE: Duration = Duration::from_millis(25);
 const SAVE_DELAY_MS: i64 = 200;
 /// How long before they are due records are read into the cache.
 const READ_AHEAD_MS: i64 = 2000;
+/// How long an open transaction may hold up a due record before the operator is told.
+const HELD_MS_MAX: i64 = 10_000;
 /// The longest sleep while something is to be done, so that a jump of the clock is noticed.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
@@ -236,9 +239,10 @@ impl Task<'_> {
         let settings = self.source.partition.settings();
         let topic = &settings.topic;
         self.store.limits = limits(self.schedules);
-        // The clock is read first, so that a cancellation that was committed before a record's time always counts.
+        // The clock is read first, so that a cancellation that was acknowledged before a record's time always counts.
         let now = self.now();
-        let stable = self.source.offsets()?.last_stable;
+        let offsets = self.source.offsets()?;
+        let stable = offsets.last_stable;
         if self.store.outbox.is_empty() && self.store.next_due().is_none_or(|due| due > now) {
             self.idle_at = now;
         }
@@ -264,13 +268,16 @@ impl Task<'_> {
         }
         let problem = match schedule {
             Some(schedule) => {
-                self.deliver(now, Target::find(self.cluster, &self.handle.name.topic, &schedule.target))
-                    .await?
+                let target = Target::find(self.cluster, &self.handle.name.topic, &schedule.target);
+                Box::pin(self.read_unstable(&offsets, now, target.is_ok())).await?;
+                self.deliver(now, target).await?
             }
             None => Some("the schedule is read-only; raise its max.message.bytes".to_owned()),
         };
-        let is_waiting = problem.is_some();
-        self.publish(problem);
+        let is_waiting = problem.is_some() || self.store.is_held;
+        let mut report_at = self.store.first_held().map(|due| Millis(due.0.saturating_add(HELD_MS_MAX)));
+        let held = report_at.take_if(|at| *at <= now).map(|_| Fault::OpenTransaction(stable).to_string());
+        self.publish(problem.or(held));
         for query in queries {
             let limit = query.limit.min(LISTED_MAX);
             let listed = match &query.select {
@@ -292,8 +299,21 @@ impl Task<'_> {
             _ if is_waiting => Some(Millis(now.0 + 250)),
             due_at => due_at.filter(|_| self.sending.is_none()),
         };
-        let next = [due_at, maintain_at, self.save_at].into_iter().flatten().min();
+        let next = [due_at, maintain_at, report_at, self.save_at].into_iter().flatten().min();
         Ok(next.map(|at| Duration::from_millis(at.0.saturating_sub(now.0).max(0).unsigned_abs())))
+    }
+
+    /// Reads the cancellations that are not stable yet. Before a round, that includes those which are not even
+    /// committed, since `acks=1` has acknowledged them.
+    async fn read_unstable(&mut self, offsets: &Offsets, now: Millis, has_target: bool) -> Result<(), Fault> {
+        let is_due = self.store.next_due().is_some_and(|due| due <= now);
+        let mut until = offsets.high_watermark;
+        if is_due && has_target && self.sending.is_none() && until < offsets.log_end {
+            until = offsets.log_end;
+            self.count();
+            self.source.commit(until).await?;
+        }
+        self.store.read_unstable(self.source, until).await
     }
 
     /// Applies the outcome of the round, if it has one.
@@ -324,18 +344,21 @@ impl Task<'_> {
             if self.store.outbox.is_empty() {
                 taken?;
             }
-            let begun = match target {
-                Ok(target) if !self.store.outbox.is_empty() => self.begin(target, now).await.map(|()| true),
-                target => target.map(|_| false),
-            };
-            self.has_backlog = begun.is_ok() && self.store.next_due().is_some_and(|due| due <= now);
-            if begun == Ok(true) || self.save_at.is_some_and(|at| at <= now) {
+            if let Ok(target) = target
+                && !self.store.outbox.is_empty()
+            {
+                self.begin(target, now);
+            }
+            let has_begun = self.store.outbox.round().is_some();
+            self.has_backlog =
+                target.is_ok() && !self.store.is_held && self.store.next_due().is_some_and(|due| due <= now);
+            if has_begun || self.save_at.is_some_and(|at| at <= now) {
                 self.count();
                 self.save_at = None;
                 self.store.save(self.source, self.now()).await?;
             }
-            if begun != Ok(true) {
-                return Ok(begun.err());
+            if !has_begun {
+                return Ok(target.err());
             }
         }
         let settled = Arc::clone(self.sending.insert(Settled::default()));
@@ -356,21 +379,28 @@ impl Task<'_> {
 
     /// Each task takes a producer id of its own: after a restore or an unclean election, the log may not tell which
     /// epochs of the former one are used.
-    async fn begin(&mut self, target: Target, now: Millis) -> Result<(), String> {
+    fn begin(&mut self, target: Target, now: Millis) {
         let (producer, epoch) = match self.producer {
             Some((id, epoch)) if epoch.0 < i16::MAX - 1 => (id, ProducerEpoch(epoch.0 + 1)),
-            _ => {
-                let id = self.schedules.coordinators.next_producer_id().await;
-                let problem = |code| format!("it gets no producer id ({code}); see `chronik cluster status`");
-                (id.map_err(problem)?, ProducerEpoch(0))
-            }
+            _ => (ProducerId::reserved(self.cluster.env.random()), ProducerEpoch(0)),
         };
         self.producer = Some((producer, epoch));
         let keyless = PartitionIndex(self.handle.name.partition.0 % target.partitions.max(1));
-        let round =
-            Round { target: target.id, partitions: target.partitions, keyless, producer, epoch, began: now };
+        // With as many partitions, the producer has made the choice already, whatever its partitioner is.
+        let own =
+            self.cluster.image().state.topic(self.handle.topic_id).map(|topic| topic.partitions.len() as i32);
+        let named = self.source.partition.settings().topic.schedule.as_ref().and_then(|it| it.partitioner);
+        let partitioner = named.or((own != Some(target.partitions)).then_some(Partitioner::default()));
+        let round = Round {
+            target: target.id,
+            partitions: target.partitions,
+            keyless,
+            partitioner,
+            producer,
+            epoch,
+            began: now,
+        };
         self.store.outbox.begin(round, target.round_bytes_max());
-        Ok(())
     }
 
     /// Brings blocks into the cache in the background, so that a round does not wait for each table's disk read.

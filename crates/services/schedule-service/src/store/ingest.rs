@@ -5,14 +5,14 @@ use std::ops::{ControlFlow, Range};
 use chronik_calls::headers::{self, Position, Request};
 use chronik_client::fetch::{DECOMPRESSED_BYTES_MAX, Fetched};
 use chronik_records::batch::{Codec, Entry as LogEntry, Record};
-use chronik_types::{Millis, Offset};
+use chronik_types::{ErrorCode, Millis, Offset};
 
 use super::Store;
 use super::entry::{self, Content, Entry, NameHash};
 use super::log::{Fault, Kind, Log};
 use super::table::Named;
 
-const READ_BYTES: usize = 256 << 10;
+pub(super) const READ_BYTES: usize = 256 << 10;
 /// A piece has the batches that take at most this much when they are decoded, and at least one.
 const DECODED_BYTES_MAX: usize = 1 << 20;
 /// What a decoded record takes besides its bytes.
@@ -21,7 +21,7 @@ const RECORD_BYTES: usize = 32;
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// What one record asks for.
-enum Change {
+pub(super) enum Change {
     /// Adds this range of [`Decoded::entries`].
     Add(Range<usize>),
     /// Adds the records in this range, which the target has refused.
@@ -31,12 +31,20 @@ enum Change {
     DeliverNow(Position, Millis),
 }
 
+/// How a record came into the log.
+#[derive(Clone, Copy)]
+pub(super) struct Appended {
+    pub(super) offset: Offset,
+    pub(super) at: Millis,
+    pub(super) is_transactional: bool,
+}
+
 /// The changes that one fetch of the log contains.
 #[derive(Default)]
-struct Decoded {
-    changes: Vec<(Offset, Change)>,
-    entries: Vec<u8>,
-    next: Offset,
+pub(super) struct Decoded {
+    pub(super) changes: Vec<(Appended, Change)>,
+    pub(super) entries: Vec<u8>,
+    pub(super) next: Offset,
     /// The size of all batches, and of those that producers wrote.
     bytes: u64,
     produced_bytes: u64,
@@ -53,11 +61,13 @@ impl Decoded {
                 decoded.next = until;
                 break;
             }
+            let is_transactional = header.view().is_transactional();
+            let appended = Appended { offset, at: header.view().max_timestamp(), is_transactional };
             decoded.bytes += entry.as_bytes().len() as u64;
             if let Some(aside) = Kind::Checkpoint.values(entry).nth(1) {
                 let start = decoded.entries.len();
                 decoded.entries.extend_from_slice(aside);
-                decoded.changes.push((offset, Change::SetAside(start..decoded.entries.len())));
+                decoded.changes.push((appended, Change::SetAside(start..decoded.entries.len())));
             }
             if Kind::of(header.view()).is_some() {
                 continue;
@@ -65,7 +75,7 @@ impl Decoded {
             decoded.produced_bytes += entry.as_bytes().len() as u64;
             let visited = batch.visit(DECOMPRESSED_BYTES_MAX, &mut |_, record| {
                 if record.offset < until {
-                    decoded.add(&record);
+                    decoded.add(&record, appended);
                 }
                 ControlFlow::Continue(())
             });
@@ -77,7 +87,7 @@ impl Decoded {
     }
 
     /// Skips a record without valid schedule headers, which was written before the topic became a schedule.
-    fn add(&mut self, record: &Record<'_>) {
+    fn add(&mut self, record: &Record<'_>, batch: Appended) {
         let all = || record.headers.iter().map(|header| (header.key, header.value));
         let change = match headers::read(all(), record.timestamp) {
             Ok(Request::Deliver { due, id }) => {
@@ -93,7 +103,7 @@ impl Decoded {
             Ok(Request::DeliverNow(position)) => Change::DeliverNow(position, record.timestamp),
             Err(_) => return,
         };
-        self.changes.push((record.offset, change));
+        self.changes.push((Appended { offset: record.offset, ..batch }, change));
     }
 }
 
@@ -128,6 +138,29 @@ fn can_decode_inline(fetched: &Fetched) -> bool {
 }
 
 impl Store {
+    /// Decodes the first piece of `fetched` below `until`, unless its first batch may take more than `bytes_max`.
+    pub(super) async fn decode(
+        &self,
+        log: &impl Log,
+        fetched: Fetched,
+        until: Offset,
+        bytes_max: usize,
+    ) -> Result<Option<Decoded>, Fault> {
+        if fetched.next <= fetched.from {
+            return Err(Fault::Read { offset: fetched.from, code: ErrorCode::OffsetNotAvailable });
+        }
+        let (until, bytes) = plan(&fetched, until, bytes_max);
+        if until <= fetched.from {
+            return Ok(None);
+        }
+        log.claim(bytes + self.buffer_bytes.saturating_sub(self.limits.buffer))?;
+        Ok(Some(if is_quick(&fetched) {
+            Decoded::of(&fetched, until)
+        } else {
+            log.compute(move || Decoded::of(&fetched, until)).await
+        }))
+    }
+
     /// Ingests the next piece of the log below `until`, which is at most the last stable offset. Returns `false` if
     /// its first batch may take more than `bytes_max`.
     pub(crate) async fn ingest(
@@ -138,23 +171,8 @@ impl Store {
     ) -> Result<bool, Fault> {
         let is_committed = !chronik_types::planted!(ScheduleAbortedRecords);
         let fetched = log.read(self.ingested, READ_BYTES, is_committed).await?;
-        if fetched.next <= self.ingested {
-            return Err(Fault::Read {
-                offset: self.ingested,
-                code: chronik_types::ErrorCode::OffsetNotAvailable,
-            });
-        }
-        let (until, bytes) = plan(&fetched, until, bytes_max);
-        if until <= self.ingested {
-            return Ok(false);
-        }
-        log.claim(bytes + self.buffer_bytes.saturating_sub(self.limits.buffer))?;
-        let decoded = if can_decode_inline(&fetched) {
-            Decoded::of(&fetched, until)
-        } else {
-            log.compute(move || Decoded::of(&fetched, until)).await
-        };
-        for (offset, change) in decoded.changes {
+        let Some(decoded) = self.decode(log, fetched, until, bytes_max).await? else { return Ok(false) };
+        for (Appended { offset, .. }, change) in decoded.changes {
             // Each change reads before it alters anything, so the next call can go on after an error.
             self.ingested = self.ingested.max(offset);
             match change {

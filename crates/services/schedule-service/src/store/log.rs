@@ -60,6 +60,9 @@ pub(crate) enum Fault {
     /// The outcome is unknown, so the store must be loaded again.
     #[error("the schedule's leader cannot store its progress ({0}); see the broker's log")]
     Write(ErrorCode),
+    /// The operation may be repeated when the transaction has ended.
+    #[error("records wait behind the open transaction at offset {0}; see `chronik transaction list`")]
+    OpenTransaction(Offset),
     #[error("the state at offset {0} is of an unknown format; run the release that wrote it")]
     Format(Offset),
 }

@@ -19,6 +19,7 @@ mod persist;
 mod table;
 #[cfg(test)]
 mod tests;
+mod unstable;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +32,7 @@ pub(crate) use self::log::{Fault, Log};
 use self::merge::{Buffer, Merge};
 pub(crate) use self::outbox::{Outbox, Outcome, Round};
 use self::table::{Named, Table};
+use self::unstable::{Unstable, Verdict};
 
 /// The memory that an entry, or a name, takes in its map.
 const OVERHEAD_BYTES: usize = 64;
@@ -123,6 +125,9 @@ pub(crate) struct Store {
     /// The value of `ingested` at which the first record was found to be pending, and left where it is.
     first_checked: Option<Offset>,
     pub(crate) ingested: Offset,
+    unstable: Unstable,
+    /// Whether the first record is due, and waits for the outcome of a transaction.
+    pub(crate) is_held: bool,
     pub(crate) counts: Counts,
     pub(crate) outbox: Outbox,
     /// The offset of the last checkpoint.
@@ -143,6 +148,8 @@ impl Store {
             has_carried: false,
             first_checked: None,
             ingested: flushed.until,
+            unstable: Unstable::default(),
+            is_held: false,
             counts: Counts::default(),
             outbox: Outbox::default(),
             checkpoint: Offset::NONE,
@@ -197,7 +204,8 @@ impl Store {
         }
         let mut claimed = Ok(());
         let mut has_taken_all = true;
-        let Store { tables, buffer, outbox, counts, limits, .. } = self;
+        let Store { tables, buffer, outbox, counts, limits, unstable, is_held, .. } = self;
+        *is_held = false;
         let mut merge = Merge {
             tables,
             buffer,
@@ -208,6 +216,17 @@ impl Store {
             last: None,
         };
         let take = |entry: Entry<'_>| {
+            match unstable.verdict(entry) {
+                Verdict::Deliver => {}
+                Verdict::Drop => {
+                    counts.pending = counts.pending.saturating_sub(1);
+                    return true;
+                }
+                Verdict::Wait => {
+                    *is_held = true;
+                    return false;
+                }
+            }
             let bytes = entry.as_bytes();
             let fits = outbox.entries.len() + bytes.len() <= bytes_max || outbox.is_empty() && bytes_max > 0;
             if fits {
@@ -256,7 +275,7 @@ impl Store {
         let outgoing = self.outbox.entries.len() + self.outbox.aside.len();
         let fits = self.buffer_bytes <= self.limits.buffer + UNCLAIMED_BYTES_MAX
             && outgoing <= UNCLAIMED_BYTES_MAX.max(self.limits.heads / 4);
-        fits.then_some(self.buffer_bytes + outgoing + heads + filters)
+        fits.then_some(self.buffer_bytes + outgoing + heads + filters + self.unstable.bytes())
     }
 
     /// Returns how much more the buffer takes without working memory.
@@ -394,7 +413,12 @@ impl Store {
                 listed.extend(found.as_deref().and_then(Entry::first).map(describe));
             }
             Select::Id(id) => {
-                if let Some(named) = self.latest(log, entry::hash_id(id.as_bytes())).await? {
+                let name = entry::hash_id(id.as_bytes());
+                // A command would cancel the record that is known, and miss its replacement.
+                if self.unstable.may_have(name) {
+                    return Err(Fault::OpenTransaction(self.ingested));
+                }
+                if let Some(named) = self.latest(log, name).await? {
                     let found = self.get(log, named.position).await?;
                     listed.extend(found.as_deref().and_then(Entry::first).map(describe));
                 }

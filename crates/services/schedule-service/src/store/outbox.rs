@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use chronik_calls::headers::Position;
 use chronik_calls::schedule::NEVER;
+use chronik_config::Partitioner;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-use chronik_types::{Millis, PartitionIndex, ProducerEpoch, ProducerId, TopicId, java};
+use chronik_types::{Millis, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 use uuid::Uuid;
 
 use super::entry::{self, Content, Entry};
+use crate::partitioner::partition_of;
 
 /// What a new leader needs, besides the entries, to rebuild a round's batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +23,8 @@ pub(crate) struct Round {
     pub(crate) partitions: i32,
     /// The partition for records without a key.
     pub(crate) keyless: PartitionIndex,
+    /// With `None`, the records with a key go there too.
+    pub(crate) partitioner: Option<Partitioner>,
     pub(crate) producer: ProducerId,
     pub(crate) epoch: ProducerEpoch,
     /// When it began. Its records are not stamped earlier, whatever the next leader's clock says.
@@ -51,8 +55,8 @@ pub(crate) struct Outbox {
 
 impl Round {
     fn partition_of(&self, entry: Entry<'_>) -> PartitionIndex {
-        let key = entry.content().0.key;
-        key.map_or(self.keyless, |key| PartitionIndex(java::partition_of(key, self.partitions.max(1))))
+        let hashed = self.partitioner.zip(entry.content().0.key);
+        hashed.map_or(self.keyless, |(partitioner, key)| partition_of(partitioner, key, self.partitions))
     }
 }
 
@@ -152,6 +156,7 @@ impl Outbox {
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         out.put_u32(self.round.map_or(0, |(_, count)| count));
         if let Some((round, _)) = self.round {
+            out.put_u8(round.partitioner.map_or(0, |partitioner| partitioner as u8));
             out.put_u128(round.target.0.as_u128());
             out.put_i32(round.partitions);
             out.put_i32(round.keyless.0);
@@ -166,7 +171,9 @@ impl Outbox {
         let count = bytes.try_get_u32()?;
         let mut round = None;
         if count > 0 {
+            let partitioner = bytes.try_get_u8()?;
             round = Some(Round {
+                partitioner: Partitioner::ALL.into_iter().find(|one| *one as u8 == partitioner),
                 target: TopicId(Uuid::from_u128(bytes.try_get_u128()?)),
                 partitions: bytes.try_get_i32()?,
                 keyless: PartitionIndex(bytes.try_get_i32()?),

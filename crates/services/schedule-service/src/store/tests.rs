@@ -261,6 +261,7 @@ impl World {
             target: TopicId::default(),
             partitions: 1,
             keyless: PartitionIndex(0),
+            partitioner: None,
             producer: ProducerId(1),
             epoch: ProducerEpoch(self.epochs),
             began: self.now,
@@ -296,12 +297,12 @@ impl World {
     }
 }
 
-async fn run(actions: &[Action], memory: usize) {
+async fn new_world(memory: usize) -> World {
     let log = Memory::default();
     let limits = Limits::of(memory);
     let now = Millis(1_800_000_000_000);
     let store = Store::load(&log, Offset::ZERO, Offset::ZERO, limits, now).await.unwrap();
-    let mut world = World {
+    World {
         log,
         store,
         limits,
@@ -312,7 +313,11 @@ async fn run(actions: &[Action], memory: usize) {
         outgoing: BTreeMap::new(),
         rounds: BTreeMap::new(),
         refused: BTreeSet::new(),
-    };
+    }
+}
+
+async fn run(actions: &[Action], memory: usize) {
+    let mut world = new_world(memory).await;
     for action in actions {
         world.step(action).await;
     }
@@ -322,6 +327,51 @@ async fn run(actions: &[Action], memory: usize) {
         world.step(&Action::Round { bytes_max: 1000 }).await;
     }
     world.check().await;
+}
+
+/// Makes the records 0, 1 and 2 due, which have their numbers as ids. Cancels `ids` beyond the last stable offset, and
+/// returns what is delivered even so.
+async fn delivered_despite(ids: &[u8], is_transactional: bool, is_flushed: bool) -> Vec<u32> {
+    let mut world = new_world(0).await;
+    world.step(&Action::Produce(vec![(-1, Some(0)), (1, Some(1)), (2, Some(2))])).await;
+    world.catch_up().await.unwrap();
+    if is_flushed {
+        world.step(&Action::Flush).await;
+    }
+    let World { log, store, now, .. } = &mut world;
+    let mut batch = BatchBuilder::new(Compression::None).log_append_time(*now);
+    if is_transactional {
+        batch = batch.producer(ProducerId(1), ProducerEpoch(0), 0).transactional();
+    }
+    for id in ids.iter().map(u8::to_string) {
+        batch.push(NewRecord {
+            headers: &[(headers::ID.as_bytes(), Some(id.as_bytes()))],
+            ..NewRecord::default()
+        });
+    }
+    let end = log.0.lock().push(batch.build_validated()).plus(ids.len() as i64);
+    store.read_unstable(log, end).await.unwrap();
+    store.take_due(log, Millis(now.0 + 2), 1000).await.unwrap();
+    assert_eq!(store.is_held, store.counts.pending > 0);
+    store.outbox.entries().map(number).collect()
+}
+
+#[test]
+fn a_cancellation_counts_before_it_is_stable() {
+    let too_many: Vec<u8> = (1..100).rev().collect();
+    for (ids, is_transactional, expected) in [
+        (&[1][..], false, &[0, 2][..]),
+        (&[1], true, &[0]),
+        (&[9], true, &[0, 1, 2]),
+        (&too_many, false, &[0]),
+    ] {
+        for is_flushed in [false, true] {
+            assert_eq!(
+                delivered_despite(ids, is_transactional, is_flushed).now_or_never().unwrap(),
+                expected
+            );
+        }
+    }
 }
 
 proptest! {

@@ -158,7 +158,7 @@ impl Producer {
     ) -> Result<(), Failure> {
         for (partition, leader) in route.leaders() {
             if !session.unanswered.contains_key(&partition) {
-                let batch = self.make_batch(client, session, partition, transaction);
+                let batch = self.make_batch(client, route, session, partition, transaction);
                 session.unanswered.insert(partition, batch);
             }
             let (batch, serials) = session.unanswered[&partition].clone();
@@ -200,6 +200,7 @@ impl Producer {
     fn make_batch(
         &mut self,
         client: &mut Client,
+        route: &Route,
         session: &mut Session,
         partition: i32,
         transaction: Option<usize>,
@@ -224,7 +225,10 @@ impl Producer {
             let shared = client.ledger.clone();
             let ledger = &mut *shared.lock();
             let first = ledger.scheduled.len();
-            (0..count).for_each(|at| schedule::push(client, ledger, &mut batch, to, is_large && at == 0));
+            let partitions = route.partitions.len() as i32;
+            (0..count).for_each(|at| {
+                schedule::push(client, ledger, &mut batch, to, partitions, is_large && at == 0)
+            });
             return (batch.build(), first..first + count);
         }
         let serials = enter_records(client, &mut self.count, to, count, is_large);

@@ -2,7 +2,7 @@
 //! an id, and records that replace or cancel those.
 
 use chronik_records::batch::{BatchBuilder, NewRecord};
-use chronik_types::{Millis, TopicId};
+use chronik_types::{Millis, TopicId, java};
 
 use super::Client;
 use super::producer::{Destination, LARGE_BYTES, frame};
@@ -22,6 +22,7 @@ pub(super) fn push(
     ledger: &mut Ledger,
     batch: &mut BatchBuilder,
     to: Destination,
+    partitions: i32,
     is_large: bool,
 ) {
     let number = ledger.scheduled.len();
@@ -35,10 +36,12 @@ pub(super) fn push(
         _ => When::After(delay_ms),
     };
     // Keys never repeat, so compaction removes no record from the target that has one.
-    let key = (!dice.chance(5)).then(|| format!("s{number}").into_bytes());
+    let mut keys = (0..u32::MAX).map(|attempt| format!("s{number}-{attempt}").into_bytes());
+    let key = keys.find(|key| java::partition_of(key, partitions) == to.partition);
+    let key = key.filter(|_| !dice.chance(5) || id.is_some());
     let schema_id = client.job.target.as_ref().and_then(|it| ledger.schema_ids.get(&format!("{it}-value")));
     let text = format!("scheduled {number}.{}", "x".repeat(if is_large { LARGE_BYTES } else { 40 }));
-    let value = frame(schema_id.copied(), &text);
+    let value = (when != When::Never).then(|| frame(schema_id.copied(), &text));
     let mut headers = vec![(SCHEDULED, number.to_string())];
     headers.extend(id.clone().map(|id| ("deliver-id", id)));
     headers.extend(match when {
@@ -48,9 +51,9 @@ pub(super) fn push(
     });
     let headers: Vec<_> =
         headers.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
-    batch.push(NewRecord { timestamp: now, key: key.as_deref(), value: Some(&value), headers: &headers });
+    batch.push(NewRecord { timestamp: now, key: key.as_deref(), value: value.as_deref(), headers: &headers });
     ledger.scheduled.push(Scheduled {
-        sent: to.sent(&client.job.topic, key.unwrap_or_default(), Some(value), ledger.round),
+        sent: to.sent(&client.job.topic, key.unwrap_or_default(), value, ledger.round),
         when,
         id,
         sent_ms: now.0,

@@ -32,8 +32,8 @@ impl Delivery {
         [after, at, self.deliver_id.clone().map(|id| (headers::ID, id))].into_iter().flatten().collect()
     }
 
-    pub fn id(&self) -> Option<&[u8]> {
-        self.deliver_id.as_deref().map(str::as_bytes)
+    pub fn has_id(&self) -> bool {
+        self.deliver_id.is_some()
     }
 
     /// Returns the target of `topic`, if the records have a time.

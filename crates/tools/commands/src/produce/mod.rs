@@ -176,14 +176,12 @@ fn produce(
     let all = own.chain(delivery.iter().map(|(key, value)| (*key, value)));
     let headers: Vec<(&[u8], Option<&[u8]>)> =
         all.map(|(key, value)| (key.as_bytes(), Some(value.as_bytes()))).collect();
-    // An id replaces only within its partition, so without a key it chooses that.
-    let id = arguments.delivery.id();
     let count = i32::try_from(sender.topic().partitions.len()).unwrap_or(i32::MAX);
     let mut partitioner = Partitioner::new(count.max(1), arguments.partition);
     let mut check = exported::Check::new(arguments);
     loop {
         let Some((number, line)) = lines.next()? else { break };
-        if id.is_some() && progress.records() > 0 {
+        if arguments.delivery.has_id() && progress.records() > 0 {
             bail!("line {number}: --deliver-id names one record, and this one would replace it");
         }
         let is_full = if arguments.json || !encoders.is_empty() {
@@ -202,10 +200,7 @@ fn produce(
             let key = parts.key.as_deref();
             let value = parts.value.as_deref();
             let timestamp = parts.timestamp.unwrap_or_else(platform::now);
-            sender.push(
-                partitioner.partition(key.or(id)),
-                NewRecord { timestamp, key, value, headers: &headers },
-            )
+            sender.push(partitioner.partition(key), NewRecord { timestamp, key, value, headers: &headers })
         } else {
             let record = format.record(line).map_err(|reason| anyhow!("line {number}: {reason}"))?;
             let new = NewRecord {
@@ -214,7 +209,7 @@ fn produce(
                 value: record.value,
                 headers: &headers,
             };
-            sender.push(partitioner.partition(record.key.or(id)), new)
+            sender.push(partitioner.partition(record.key), new)
         };
         progress.add(1, line.len() as u64 + 1);
         if is_full || lines.may_wait() {
