@@ -444,8 +444,8 @@ def librdkafka_tests():
     return tests
 
 
-def _go(name, *args):
-    source = PROGRAMS / "franz-go"
+def _go(name, *args, module="franz-go"):
+    source = PROGRAMS / module
     inputs = [source / "go.mod", source / "go.sum", *sorted(source.rglob("*.go"))]
     # The short form compiles without optimization, which takes much less time.
     go = ["go", args[0], "-buildvcs=false", "-ldflags=-s -w", f"-gcflags=all=-dwarf=false{sized(' -N -l', '')}"]
@@ -460,6 +460,10 @@ def franz_go():
 
 def franz_go_tests():
     return _go("franz-go-tests", "test", "-c", "github.com/twmb/franz-go/pkg/kgo") / "kgo.test"
+
+
+def kfake():
+    return _go("kfake", "build", ".", module="kfake") / "kfake"
 
 
 def _npm(name):

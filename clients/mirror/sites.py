@@ -12,6 +12,8 @@ from confluent_kafka.admin import (
     AclBinding,
     AclOperation,
     AclPermissionType,
+    ConfigResource,
+    ConfigSource,
     NewTopic,
     ResourcePatternType,
     ResourceType,
@@ -39,11 +41,11 @@ RIGHTS = {"TOPIC": ["READ", "DESCRIBE_CONFIGS", "WRITE", "ALTER_CONFIGS"], "GROU
 FAILED = "the partition is no longer copied"
 
 
-def site(servers, nodes=1, properties=None, kind="chronik", **more):
+def site(servers, nodes=1, properties=None, kind="chronik", voters=3, **more):
     """Returns a cluster of one node or three, which is not started yet. A mirror refuses a source with its own id."""
     cluster_id = base64.urlsafe_b64encode(b"\0" + uuid.uuid4().bytes[1:]).decode().rstrip("=")
     properties = {**(REPLICATED if nodes > 1 else {}), **PROPERTIES, **(properties or {})}
-    cluster = servers.cluster(properties, kinds=kind, controllers=NODES[:nodes], brokers=NODES[:nodes],
+    cluster = servers.cluster(properties, kinds=kind, controllers=NODES[:min(nodes, voters)], brokers=NODES[:nodes],
                               cluster_id=cluster_id, **more)
     if kind == "chronik":
         for node in cluster.nodes.values():
@@ -150,6 +152,32 @@ def create_topic(cluster, name, partitions=1, config=None):
     client.administer(cluster.bootstrap, lambda admin: admin.create_topics([wanted]))
     ends(cluster, name)
     return name
+
+
+def command(cluster, *arguments):
+    return tools.chronik(*arguments, "-b", cluster.bootstrap)
+
+
+def write(cluster, topic, text, count, **record):
+    """Writes a batch for each record, and returns their values."""
+    written = [f"{text} {at}" for at in range(count)]
+    client.produce(cluster.bootstrap, topic, [{"value": one, **record} for one in written], **{"batch.num.messages": 1})
+    return written
+
+
+def values(cluster, topic):
+    return [message.value().decode() for message in client.read_messages(cluster.bootstrap, topic)]
+
+
+def set_aside(cluster):
+    return tools.chronik("recover", *(node.data for node in cluster.nodes.values()), "--print")
+
+
+def overrides(cluster, topic):
+    admin = client.admin_client(cluster.bootstrap)
+    [described] = admin.describe_configs([ConfigResource("topic", topic)]).values()
+    return {key: one.value for key, one in described.result(proc.DEADLINE).items()
+            if one.source == ConfigSource.DYNAMIC_TOPIC_CONFIG.value}
 
 
 def leaders(cluster, topic):

@@ -8,18 +8,9 @@ from harness.asserts import assert_contains
 from harness.load import PARTITIONS
 from harness.readers import LibrdkafkaReader
 from mirror import sites
+from mirror.sites import values, write
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
-
-
-def write(cluster, topic, text, count):
-    """Writes a batch for each record."""
-    client.produce(cluster.bootstrap, topic, [{"value": f"{text} {at}"} for at in range(count)],
-                   **{"batch.num.messages": 1})
-
-
-def values(cluster, topic):
-    return [message.value().decode() for message in client.read_messages(cluster.bootstrap, topic)]
 
 
 # A lone broker with ZooKeeper keeps its leader epoch over a restart, and 1.1 has no topic ids.

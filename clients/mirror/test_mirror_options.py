@@ -94,6 +94,9 @@ def test_a_source_without_most_apis(servers):
     mirror("recover", "--yes", expect=None)
     write_to_mock()
     mirror.wait_until("the copy goes on", lambda: ends(target, "orders")[0] == 20)
+    mirror("forward")
+    client.produce(target.bootstrap, "orders", [{"value": b"x", "partition": 0}], **{"enable.idempotence": False})
+    assert ends(target, "orders")[0] == 21
 
 
 def test_a_frozen_source_delays_no_local_partition(servers):

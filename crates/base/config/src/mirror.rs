@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use crate::setting::{Reader, key, settings};
-use crate::stored::{MirrorSources, Stored};
+use crate::stored::{MirrorSources, MirroredTopic, Stored};
 use crate::{ConfigError, Layers, Lookup, Scope, find};
 
 const PREFIX: &str = "chronik.mirror.";
@@ -34,6 +34,8 @@ settings! { Reader, Broker;
             .filter_map(|pair| pair.split_once('='))
             .map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
             .collect(),
+        pub follows_deletions: bool = "chronik.mirror.NAME.deletions.enable",
+        pub forwards: bool = "chronik.mirror.NAME.forward.enable",
         pub replication_factor: Option<u32> = "chronik.mirror.NAME.replication.factor",
         /// Patterns, for [`matches_pattern`].
         pub groups: Vec<String> = "chronik.mirror.NAME.groups",
@@ -75,6 +77,22 @@ impl MirrorConfig {
         "segment.ms",
     ];
 
+    /// The followed settings with which a lower value removes or refuses more records. A negative one is no limit.
+    pub const LIMITS: [&str; 6] = [
+        "delete.retention.ms",
+        "max.compaction.lag.ms",
+        "max.message.bytes",
+        "min.compaction.lag.ms",
+        "retention.bytes",
+        "retention.ms",
+    ];
+
+    /// Whether `key` is one of the [`MirrorConfig::LIMITS`], and `value` is a lower limit than `other`.
+    pub fn is_lower_limit(key: &str, value: &str, other: &str) -> bool {
+        let limit = |text: &str| text.trim().parse().unwrap_or(u64::MAX);
+        MirrorConfig::LIMITS.contains(&key) && limit(value) < limit(other)
+    }
+
     /// Reads a mirror from the cluster-wide settings. Returns `None` if there is no such mirror.
     pub fn named(name: &str, cluster: &dyn Lookup) -> Option<MirrorConfig> {
         let layers = Layers { cluster: &OfMirror { name, cluster }, ..Layers::none() };
@@ -108,9 +126,23 @@ impl MirrorConfig {
         key.starts_with("chronik.mirror")
     }
 
-    /// Whether the start of a mirrored log follows the source's. It does unless the mirror has a retention of its own.
-    pub fn follows_log_start(&self) -> bool {
-        !self.topic_settings.keys().any(|key| key.starts_with("retention."))
+    /// Whether a topic keeps what it had before a failback. Its source may be a copy that never had all of that.
+    pub fn keeps_history(&self, topic: &MirroredTopic) -> bool {
+        topic.failback.is_some() && !self.follows_deletions
+    }
+
+    /// Whether a topic's log start offsets follow the source's.
+    pub fn follows_log_start(&self, topic: &MirroredTopic) -> bool {
+        !self.keeps_history(topic) && self.own_retention().next().is_none()
+    }
+
+    /// Whether the operator has chosen a finite retention, which may delete records that the source still has.
+    pub fn limits_retention(&self) -> bool {
+        self.own_retention().any(|value| !value.starts_with('-'))
+    }
+
+    fn own_retention(&self) -> impl Iterator<Item = &String> {
+        ["retention.bytes", "retention.ms"].into_iter().filter_map(|key| self.topic_settings.get(key))
     }
 
     /// Checks a value for a broker's key beyond its type, if the key is a mirror's.
@@ -252,7 +284,8 @@ mod tests {
         let [old] = &MirrorConfig::all(&cluster)[..] else { panic!("one mirror has servers") };
         assert_eq!(old.servers, ["a:1", "b:2"]);
         assert_eq!(old.groups, ["*"]);
-        assert!(old.fences && !old.follows_log_start() && old.bytes_per_second.is_none());
+        assert!(!old.follows_log_start(&MirroredTopic::new("old".into(), MirrorState::Mirroring)));
+        assert!(old.fences && !old.limits_retention() && old.bytes_per_second.is_none());
         assert!(find(Scope::Broker, "chronik.mirror.old.client").unwrap().is_sensitive());
         assert!(find(Scope::Broker, "chronik.mirror.old.clients").is_none());
     }

@@ -101,6 +101,10 @@ pub struct MirroredTopic {
     pub first_own_epoch: LeaderEpoch,
     /// In a read-only topic: its own `max.message.bytes`. The setting is 0 meanwhile, so that Kafka refuses writes too.
     pub max_message_bytes: Option<u32>,
+    /// The source's values, if it reveals them; the topic's own may differ. A failed cut-over restores the first two.
+    pub source_max_message_bytes: Option<u32>,
+    pub source_compression_type: Option<Arc<str>>,
+    pub source_delete_retention_ms: Option<i64>,
 }
 
 impl MirroredTopic {
@@ -116,6 +120,9 @@ impl MirroredTopic {
             accepts_gaps_until: None,
             first_own_epoch: LeaderEpoch::NONE,
             max_message_bytes: None,
+            source_max_message_bytes: None,
+            source_compression_type: None,
+            source_delete_retention_ms: None,
         }
     }
 
@@ -144,6 +151,9 @@ impl Stored for MirroredTopic {
         fields.add("accepts_gaps_until", self.accepts_gaps_until);
         fields.add("first_own_epoch", [self.first_own_epoch]);
         fields.add("max_message_bytes", self.max_message_bytes);
+        fields.add("source_max_message_bytes", self.source_max_message_bytes);
+        fields.add("source_compression_type", &self.source_compression_type);
+        fields.add("source_delete_retention_ms", self.source_delete_retention_ms);
     }
 
     fn read(fields: &Fields<'_>) -> Option<Self> {
@@ -158,6 +168,9 @@ impl Stored for MirroredTopic {
             accepts_gaps_until: fields.all("accepts_gaps_until")?.pop().map(Millis),
             first_own_epoch: LeaderEpoch(fields.one("first_own_epoch")?),
             max_message_bytes: fields.all("max_message_bytes")?.pop(),
+            source_max_message_bytes: fields.all("source_max_message_bytes")?.pop(),
+            source_compression_type: fields.all::<String>("source_compression_type")?.pop().map(Into::into),
+            source_delete_retention_ms: fields.all("source_delete_retention_ms")?.pop(),
         })
     }
 

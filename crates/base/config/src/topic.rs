@@ -135,9 +135,13 @@ settings! { Reader, Topic;
         pub index_interval_bytes: u32 = "index.interval.bytes",
         pub segment_index_bytes: u32 = "segment.index.bytes",
         /// The largest batch. For a mirrored topic this is the limit that applies once it is writable.
-        pub max_message_bytes: u32 = MirroredTopic::of(read.overrides)
-            .and_then(|mirrored| mirrored.max_message_bytes)
-            .unwrap_or_else(|| read.get(key!(Topic, "max.message.bytes"))),
+        pub max_message_bytes: u32 = match MirroredTopic::of(read.overrides).filter(|of| of.state.is_read_only()) {
+            // The topic's setting is 0, which only marks it as read-only.
+            Some(mirrored) => mirrored
+                .max_message_bytes
+                .unwrap_or_else(|| Reader::of_broker(read.layers).get(key!(Topic, "max.message.bytes"))),
+            None => read.get(key!(Topic, "max.message.bytes")),
+        },
         /// The largest record of a compressed batch.
         pub max_decompressed_message_bytes: u32 = "max.decompressed.message.bytes",
         pub max_compaction_lag_ms: u64 = "max.compaction.lag.ms",

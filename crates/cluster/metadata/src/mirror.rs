@@ -13,6 +13,10 @@ use crate::cluster::{ClusterState, ConfigResource, ResourceKind};
 
 /// How far a mirrored partition's leader epoch is raised above the source's. It is raised again when half is used up.
 pub const EPOCH_GAP: i32 = 1 << 16;
+/// The size of a batch with a transaction marker. A cut-over fences its source with this `max.message.bytes`.
+pub const MARKER_BYTES: u32 = 78;
+/// The fence's `compression.type`. It makes even the smallest batch larger than a marker, which is never compressed.
+pub const FENCE_COMPRESSION: &str = "gzip";
 
 /// A request to the controller. It is answered with a list of [`Refusal`]s.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -60,6 +60,7 @@ fn log_options(topic: &TopicConfig, producer_id_expiration_ms: u64) -> LogOption
         compact: topic.cleanup_compact,
         is_schedule: topic.schedule.is_some(),
         has_table: topic.has_table,
+        is_mirrored: topic.writer == chronik_config::Writer::Mirror,
         min_compaction_lag_ms: signed(topic.min_compaction_lag_ms),
         max_compaction_lag_ms: signed(topic.max_compaction_lag_ms),
         delete_retention_ms: signed(topic.delete_retention_ms),

@@ -42,6 +42,8 @@ crate::field::messages! {
         pub leader_epoch: i32,
         /// The valid values of the settings that a mirror follows. Empty if they cannot be read.
         pub settings: BTreeMap<String, String>,
+        /// If this cluster has a topic of that name: a broker's defaults for its limits and its `cleanup.policy`.
+        pub defaults_here: BTreeMap<String, String>,
         /// Whether it refuses all producers, as a mirrored or a fenced topic does.
         pub is_read_only: bool,
         /// Whether this cluster has a topic of that name, to which nothing was ever written.
@@ -75,6 +77,10 @@ crate::field::messages! {
         pub end: i64,
         /// The source's high watermark, when it was last seen.
         pub source_end: Option<i64>,
+        /// How many offsets the source has below the log's start here.
+        pub missing_at_start: i64,
+        /// For how long its leader has looked for unmoved producers, if the topic forwards.
+        pub watched_ms: Option<i64>,
         /// All that the source had committed this long ago is committed here. A failover would lose the rest.
         pub lag_ms: Option<i64>,
         /// Whether the log is known to continue in the source's, and is being fetched.
@@ -105,6 +111,8 @@ crate::field::messages! {
         AcceptGaps = 2,
         /// The reason names it.
         Other = 3,
+        /// `chronik tier recall`, so that the records that differ can be set aside, and then `chronik mirror recover`.
+        Recall = 4,
     }
 
     /// A producer that still writes to the source.

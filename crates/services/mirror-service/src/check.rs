@@ -242,7 +242,8 @@ impl Check<'_> {
             is_chosen && !self.config.topic_settings.contains_key("cleanup.policy"),
             "The settings cannot be read of",
             unread.map(|topic| &topic.name),
-            "Allow the mirror's login DescribeConfigs on them, or give cleanup.policy and the others with --topic-config.",
+            "Allow the mirror's login DescribeConfigs on them, or give cleanup.policy and the others with \
+             --topic-config. Their retention here is unlimited unless you give one.",
         );
         let deleted = topics.iter().filter(|topic| topic.id != TopicId::ZERO && was_deleted(topic, state));
         let remedy = "Restart their clients when those move here.";

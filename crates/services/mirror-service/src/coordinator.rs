@@ -9,7 +9,7 @@ use chronik_calls::{
     AdvanceMirrorState, DescribeMirrors, FollowSourceTopics, RewindMirrorOffsets, StartMatchingTopics,
 };
 use chronik_config::MirrorState;
-use chronik_metadata::mirror::{self, PartitionStatus, SourceTopic, Survey};
+use chronik_metadata::mirror::{self, PartitionStatus, Refusal, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
 use chronik_types::{Name, NodeId};
 use futures_util::future::{join_all, join5};
@@ -17,7 +17,7 @@ use futures_util::future::{join_all, join5};
 use crate::error::Error;
 use crate::follow::acls;
 use crate::mirror::{Mirror, View};
-use crate::survey::{is_named, survey};
+use crate::survey::{defaults_here, is_named, survey};
 use crate::{cutover, schemas};
 
 /// The time between two surveys of the source, and what each topic adds to it.
@@ -91,9 +91,7 @@ async fn follow_once(
     new.retain(|topic| !mirror::was_deleted(topic, state));
     let mut refusals = Vec::new();
     for part in in_parts(&changed) {
-        let refused = mirror
-            .change(FollowSourceTopics { mirror: mirror.name.to_string(), topics: part.to_vec() })
-            .await?;
+        let refused = follow(mirror, part).await?;
         let accepted = part
             .iter()
             .filter(|topic| refused.iter().all(|one| !one.topic.is_empty() && one.topic != topic.name));
@@ -107,6 +105,20 @@ async fn follow_once(
             .extend(mirror.change(StartMatchingTopics { mirror: mirror.name.to_string(), survey }).await?);
     }
     Error::check_accepted(&refusals)
+}
+
+/// Gives topics the source's present settings and partitions. Refusals are left to the periodic survey to report.
+pub(crate) async fn follow_now(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
+    for part in in_parts(&survey(&mirror.source, Some(topics), |_| true).await?.topics) {
+        follow(mirror, part).await?;
+    }
+    Ok(())
+}
+
+async fn follow(mirror: &Mirror, topics: &[SourceTopic]) -> Result<Vec<Refusal>, Error> {
+    let defaults = defaults_here(mirror.cluster());
+    let topics = topics.iter().map(|topic| SourceTopic { defaults_here: defaults.clone(), ..topic.clone() });
+    mirror.change(FollowSourceTopics { mirror: mirror.name.to_string(), topics: topics.collect() }).await
 }
 
 /// Splits topics so that each part fits one change.

@@ -14,12 +14,11 @@ use chronik_client::Error;
 use chronik_client::peers::Purpose;
 use chronik_client::route::{Leader, TopicRef};
 use chronik_log::ProducerSummary;
-use chronik_metadata::mirror::UnmovedProducer;
-use chronik_records::batch::{OwnedHeader, Validated, Verified};
+use chronik_records::batch::{OwnedHeader, Validated};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::wait::{Wait, unless};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, NodeId, Offset, ProducerId};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, NodeId, Offset};
 use chronik_wire::messages::ProduceRequest;
 use chronik_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use chronik_wire::messages::produce_response::PartitionProduceResponse;
@@ -30,14 +29,12 @@ use crate::Mirrors;
 use crate::copy::batch_at;
 use crate::mirror::Mirror;
 use crate::source::{TIMEOUT, explain};
+use crate::unmoved::Producers;
 
 /// The connections to each broker of the source. Kafka answers the requests of a connection one after the other.
 const CONNECTIONS: u64 = 8;
 /// The most bytes that a mirror has in flight. Further batches are refused, and their producers retry.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// How long a producer is remembered, in ms, and how many are.
-const PRODUCER_MEMORY_MS: i64 = 60_000;
-const PRODUCERS_MAX: usize = 10_000;
 /// The last version of Produce that names topics, and does not add partitions to transactions.
 const VERSION_MAX: i16 = 11;
 
@@ -78,51 +75,13 @@ pub(crate) struct Forwarded {
     /// The number of batches in flight, by partition.
     in_flight: BTreeMap<Key, usize>,
     bytes: usize,
-    /// When a batch of each producer was last forwarded.
-    moved: BTreeMap<ProducerId, Millis>,
-    /// The producers of copied batches that were not forwarded: a topic, whether it is transactional, and when.
-    unmoved: BTreeMap<ProducerId, (Name, bool, Millis)>,
+    pub(crate) producers: Producers,
 }
 
 impl Forwarded {
     pub(crate) fn is_drained(&self, key: Key) -> bool {
         !self.in_flight.contains_key(&key)
     }
-
-    pub(crate) fn note_copied(&mut self, topic: &Name, runs: &[Verified], now: Millis) {
-        self.forget_old(now);
-        for (batch, _) in runs.iter().flat_map(Verified::entries).filter(|(batch, _)| !batch.is_control()) {
-            let id = batch.producer_id();
-            let has_moved = self.moved.get(&id).is_some_and(|at| is_recent(*at, now));
-            if !has_moved
-                && batch.record_count() > 0
-                && (self.unmoved.len() < PRODUCERS_MAX || self.unmoved.contains_key(&id))
-            {
-                self.unmoved.insert(id, (Arc::clone(topic), batch.is_transactional(), now));
-            }
-        }
-    }
-
-    pub(crate) fn unmoved(&self, now: Millis) -> impl Iterator<Item = UnmovedProducer> {
-        let recent = self.unmoved.iter().filter(move |(_, (.., at))| is_recent(*at, now));
-        recent.map(move |(id, (topic, is_transactional, at))| UnmovedProducer {
-            producer_id: id.0,
-            topic: topic.to_string(),
-            is_transactional: *is_transactional,
-            idle_ms: now.0 - at.0,
-        })
-    }
-
-    fn forget_old(&mut self, now: Millis) {
-        if self.moved.len().max(self.unmoved.len()) >= PRODUCERS_MAX {
-            self.moved.retain(|_, at| is_recent(*at, now));
-            self.unmoved.retain(|_, (.., at)| is_recent(*at, now));
-        }
-    }
-}
-
-fn is_recent(at: Millis, now: Millis) -> bool {
-    now.0.saturating_sub(at.0) < PRODUCER_MEMORY_MS
 }
 
 /// A forwarded batch. It counts as in flight until this is dropped.
@@ -133,6 +92,8 @@ struct Sent {
     epoch: LeaderEpoch,
     /// The end of the log when it was sent.
     end: Offset,
+    /// Whether the source has appended it behind that end, so that the copy brings it back.
+    is_appended: bool,
 }
 
 impl Drop for Sent {
@@ -144,6 +105,9 @@ impl Drop for Sent {
         *count -= 1;
         if *count == 0 {
             forwarded.in_flight.remove(&key);
+            forwarded.producers.note_drained(key);
+        } else if !self.is_appended {
+            forwarded.producers.note_failed(key, self.header.view());
         }
     }
 }
@@ -241,7 +205,6 @@ impl Mirrors {
         }
         let at_source = TopicRef::Name(Arc::clone(&partition.name.topic)).partition(key.1);
         let leader = mirror.source.leader(&at_source).map_err(|error| refused_by_source(&error))?;
-        let now = mirror.env().now();
         {
             let forwarded = &mut *mirror.forwarded.lock();
             if forwarded.bytes > IN_FLIGHT_BYTES_MAX {
@@ -251,15 +214,16 @@ impl Mirrors {
             }
             forwarded.bytes += batch.size();
             *forwarded.in_flight.entry(key).or_default() += 1;
-            forwarded.forget_old(now);
-            let id = batch.header().producer_id();
-            if forwarded.moved.len() < PRODUCERS_MAX || forwarded.moved.contains_key(&id) {
-                forwarded.moved.insert(id, now);
-            }
-            forwarded.unmoved.remove(&id);
+            forwarded.producers.note_forwarded(key, batch.header());
         }
-        let sent =
-            Sent { mirror, partition: Arc::clone(partition), header: batch.header().into(), epoch, end };
+        let sent = Sent {
+            mirror,
+            partition: Arc::clone(partition),
+            header: batch.header().into(),
+            epoch,
+            end,
+            is_appended: false,
+        };
         // Count the batch as in flight before checking the state, or a cut-over could miss it.
         if mirrored().is_some_and(|of| of.state.forwards()) {
             Ok(Batch { sent, leader, batch })
@@ -312,8 +276,10 @@ fn send(batches: &[Batch], connection: u64) -> BoxFuture<'static, Result<Answers
 
 impl Sent {
     /// Waits until the batch that the source has answered for is committed here.
-    async fn await_return(self, answer: Result<PartitionProduceResponse, Error>) -> Outcome {
-        let Sent { mirror, partition, header, epoch, end } = &self;
+    async fn await_return(mut self, answer: Result<PartitionProduceResponse, Error>) -> Outcome {
+        self.is_appended =
+            answer.as_ref().is_ok_and(|one| one.error_code.is_none() && one.base_offset >= self.end);
+        let Sent { mirror, partition, header, epoch, end, .. } = &self;
         let topic = &partition.name.topic;
         if let Ok(unknown @ PartitionProduceResponse { error_code: ErrorCode::UnknownProducerId, .. }) =
             answer

@@ -26,6 +26,7 @@ mod source;
 mod status;
 mod survey;
 mod task;
+mod unmoved;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

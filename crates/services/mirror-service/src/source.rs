@@ -14,7 +14,7 @@ use chronik_client::topic_client::{NAMED_MAX, TopicClient};
 use chronik_config::MirrorConfig;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Wait;
-use chronik_types::{ErrorCode, Name};
+use chronik_types::{ErrorCode, Name, TopicPartition};
 use chronik_wire::messages::MetadataResponse;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -135,6 +135,11 @@ impl Route for CheckedRoute {
             Ok(())
         })
     }
+}
+
+/// Names a partition to the source, where its topic may have another id.
+pub(crate) fn by_name(at: &TopicPartition) -> PartitionRef {
+    TopicRef::Name(at.topic.clone()).partition(at.partition)
 }
 
 /// Describes a failed request to the source for an operator.

@@ -42,7 +42,8 @@ impl Mirror {
         }
         let forwards =
             |topic: &str| view.topics.get(topic).is_some_and(|of| of.state.forwards() || of.state.holds());
-        let unmoved = self.forwarded.lock().unmoved(now).filter(|one| forwards(&one.topic)).collect();
+        let unmoved =
+            self.forwarded.lock().producers.unmoved(now).filter(|one| forwards(&one.topic)).collect();
         Status {
             mirror: self.name.to_string(),
             problems: self.problems(),

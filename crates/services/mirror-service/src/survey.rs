@@ -10,9 +10,11 @@ use chronik_client::offsets::{LATEST, Lookup};
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::Retry;
 use chronik_config::stored::Stored;
-use chronik_config::{MirrorConfig, MirroredTopic, Scope, find, matches_pattern};
+use chronik_config::{
+    MirrorConfig, MirroredTopic, NoOverrides, Scope, describe_topic, find, matches_pattern,
+};
 use chronik_metadata::cluster::ResourceKind;
-use chronik_metadata::mirror::{SourceTopic, Survey};
+use chronik_metadata::mirror::{MARKER_BYTES, SourceTopic, Survey};
 use chronik_types::{ErrorCode, Name, Offset};
 use chronik_wire::messages::DescribeConfigsRequest;
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -22,8 +24,6 @@ use crate::source::{Source, TIMEOUT};
 
 pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 pub(crate) const COMPRESSION_TYPE: &str = "compression.type";
-/// The size of a batch with a transaction marker, which the fence admits.
-pub(crate) const MARKER_BYTES: u32 = 78;
 /// The most topics in one DescribeConfigs request.
 const DESCRIBED_MAX: usize = 200;
 
@@ -91,6 +91,7 @@ pub(crate) async fn survey(
                 .unwrap_or(1),
             leader_epoch: topic.partitions.iter().map(|one| one.leader_epoch.0).max().unwrap_or(-1),
             settings,
+            defaults_here: BTreeMap::new(),
             is_read_only,
             is_empty_here: false,
             has_id_from_here,
@@ -141,6 +142,14 @@ pub(crate) fn describe_request(topics: &[Name], keys: Option<&[Name]>) -> Descri
     DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() }
 }
 
+/// Returns [`SourceTopic::defaults_here`].
+pub(crate) fn defaults_here(cluster: &Cluster) -> BTreeMap<String, String> {
+    let keys = [&MirrorConfig::LIMITS[..], &["cleanup.policy"]].concat();
+    let defaults =
+        cluster.with_layers(&cluster.image(), |layers| describe_topic(&NoOverrides, layers, Some(&keys)));
+    defaults.into_iter().filter_map(|one| Some((one.name.into_owned(), one.value?))).collect()
+}
+
 /// Marks the topics that exist here, and to which nothing was ever written. A consumer may have had one created.
 pub(crate) async fn note_empty(cluster: &std::sync::Arc<Cluster>, survey: &mut Survey) {
     let image = cluster.image();
@@ -152,6 +161,7 @@ pub(crate) async fn note_empty(cluster: &std::sync::Arc<Cluster>, survey: &mut S
             own.partitions.keys().map(|index| TopicRef::Id(own.id).partition(*index)).collect();
         let lookup = Lookup { replica: chronik_client::offsets::DEBUGGING_REPLICA, ..Lookup::at(LATEST) };
         let ends = client.offsets(&partitions, lookup, Retry::within(Duration::from_secs(5))).await;
+        topic.defaults_here = defaults_here(cluster);
         topic.is_empty_here = ends.iter().all(|end| matches!(end, Ok(Offset::ZERO)));
     }
 }

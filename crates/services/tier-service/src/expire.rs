@@ -25,7 +25,7 @@ impl Job {
         let plan = move |log: &mut chronik_log::Log, high_watermark| {
             let lineage = Lineage::of(log);
             let start = log.local_start_offset();
-            let high_watermark = log.needed_from().min(high_watermark);
+            let high_watermark = log.retained_from().min(high_watermark);
             Ok(tiering.remote.with(id.topic_id, id.index, |segments| {
                 let uploaded_end = segments.uploaded_end(&lineage).unwrap_or(lineage.start);
                 let uploaded_end =

@@ -44,6 +44,7 @@ pub(super) struct Notes {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Outline {
     start: Offset,
+    retained_from: Offset,
     local_start: Offset,
     exportable_end: Offset,
     active_start: Option<Offset>,
@@ -144,6 +145,7 @@ impl Tiering {
         let outline_of = |log: &mut chronik_log::Log, high_watermark| {
             let outline = Outline {
                 start: log.start_offset(),
+                retained_from: log.retained_from(),
                 local_start: log.local_start_offset(),
                 exportable_end: log.exportable_end(high_watermark),
                 active_start: log.active_start(),

@@ -28,6 +28,8 @@ pub struct LogOptions {
     pub is_schedule: bool,
     /// Whether its topic has a table. Retention and compaction then stop at [`crate::Log::needed_from`].
     pub has_table: bool,
+    /// Whether a mirror fills the log. Retention then stops at [`crate::Log::retained_from`].
+    pub is_mirrored: bool,
     /// `min.compaction.lag.ms`: younger records are not compacted.
     pub min_compaction_lag_ms: i64,
     /// `max.compaction.lag.ms`: older records are overdue for compaction. A compacted log's segments span at most this
@@ -76,6 +78,7 @@ impl Default for LogOptions {
             compact: false,
             is_schedule: false,
             has_table: false,
+            is_mirrored: false,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3_600_000,

@@ -68,7 +68,7 @@ fn a_failback_keeps_nothing_that_the_source_is_too_short_to_confirm() {
         copy write 0
         copy write 0
         copy chronik topic trim orders --before 2 --partition 0 --execute
-        source chronik mirror create m --source n11:9092 --no-check
+        source chronik mirror create m --source n11:9092 --no-check --follow-deletions
         source mirror";
     let tally = run(|world, tally| replay(world, tally, [ONE_NODE; 2], SCRIPT), 0).tally;
     assert_eq!([Case::Truncation, Case::Failure].map(|case| tally.mirroring.0[case as usize]), [1, 0]);

@@ -10,7 +10,11 @@ keys! { MIRROR, Broker;
     "chronik.mirror.NAME.topics", List = "", Texts, Medium, ClusterWide, public, Acts,
         "Patterns with * and ?. A topic of the source that matches, and does not exist here, is mirrored.";
     "chronik.mirror.NAME.topic.settings", List = "", Texts, Medium, ClusterWide, public, Acts,
-        "key=value for the topics that the mirror creates. These keys do not follow the source.";
+        "key=value for new topics. A key that would follow the source is set in existing topics too.";
+    "chronik.mirror.NAME.deletions.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,
+        "Whether topics give up records that only this cluster has kept, as after a failback, to follow the source.";
+    "chronik.mirror.NAME.forward.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,
+        "Whether new topics forward their producers' batches from the start. `chronik mirror forward` sets it.";
     "chronik.mirror.NAME.replication.factor", Short = null, Any, Medium, ClusterWide, public, Acts,
         "Replicas of a new mirrored topic; unset takes the source's, as far as there are brokers.";
     "chronik.mirror.NAME.groups", List = "*", Texts, Medium, ClusterWide, public, Acts,

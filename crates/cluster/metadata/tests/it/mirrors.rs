@@ -1,7 +1,9 @@
 //! The controller's decisions about mirrored topics, and about the other state that is stored like theirs.
 
 use chronik_config::stored::{self, MirroredTopic, ProducerIdMin, RecalledTopics, Stored, TableOrigin};
-use chronik_config::{AlterOp, Layers, MirrorState, Scope, describe_cluster, describe_topic, outdated};
+use chronik_config::{
+    AlterOp, Layers, MirrorState, Scope, TopicConfig, describe_cluster, describe_topic, outdated,
+};
 use chronik_metadata::cluster::*;
 use chronik_metadata::mirror::{Action, Change, EPOCH_GAP, SourceTopic, Survey};
 use chronik_metadata::records::FeatureRangeRecord;
@@ -177,6 +179,85 @@ fn only_the_coordinator_completes_a_cutover() {
     assert!(set(&mut cluster, MirrorState::Moved, Some(1)).contains("cannot be moved"));
     assert_eq!(set(&mut cluster, MirrorState::Fencing, Some(1)), "");
     assert_eq!(set(&mut cluster, MirrorState::Moved, Some(1)), "");
+}
+
+const TOPIC_SETTINGS: &str = "chronik.mirror.old.topic.settings";
+
+/// Returns `orders` with more settings at the source. The brokers here keep tombstones for ever by default.
+fn orders_with(settings: &[(&str, &str)]) -> SourceTopic {
+    let mut topic = orders(2, 5);
+    topic.settings.extend(settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
+    topic.defaults_here.insert("delete.retention.ms".to_owned(), i64::MAX.to_string());
+    topic
+}
+
+fn start_as(cluster: &mut Cluster, topic: SourceTopic, is_failback: bool) -> String {
+    let survey = Survey { cluster_id: Some("other".to_owned()), topics: vec![topic] };
+    change(cluster, Action::Start { survey, from_ms: None, is_failback })
+}
+
+fn effective(cluster: &Cluster, topic: &str) -> TopicConfig {
+    TopicConfig::resolve(cluster.state().config(&ConfigResource::topic(topic)).unwrap(), &Layers::none())
+}
+
+#[test]
+fn an_original_does_not_inherit_the_limits_of_its_copy() {
+    let mut cluster = mirroring();
+    assert_eq!(set(&mut cluster, MirrorState::Stopped, None), "");
+    alter(&mut cluster, ConfigResource::topic("orders"), "retention.ms", "20").unwrap();
+    let compacted = orders_with(&[("cleanup.policy", "compact,delete")]);
+    assert!(start_as(&mut cluster, compacted, true).contains("same policy on both sides"));
+
+    let keys = ["retention.ms", "retention.bytes", "max.message.bytes", "delete.retention.ms"];
+    let limited = |value| orders_with(&keys.map(|key| (key, value)));
+    let limits = |cluster: &Cluster| {
+        let topic = effective(cluster, "orders");
+        (topic.retention_ms, topic.retention_bytes, topic.max_message_bytes, topic.delete_retention_ms)
+    };
+    let unset = TopicConfig::default().delete_retention_ms;
+    assert_eq!(start_as(&mut cluster, limited("10"), true), "");
+    assert_eq!(limits(&cluster), (Some(20), None, 5000, unset));
+    assert_eq!(change(&mut cluster, Action::Follow(vec![limited("300")])), "");
+    assert_eq!(limits(&cluster), (Some(300), None, 5000, unset));
+    let mirrored = cluster.state().mirrored("orders").unwrap();
+    assert_eq!(
+        mirrored.source_max_message_bytes,
+        Some(300),
+        "a failed cut-over restores the source's own limit"
+    );
+
+    alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.deletions.enable", "true")
+        .unwrap();
+    assert_eq!(change(&mut cluster, Action::Follow(vec![limited("100")])), "");
+    assert_eq!(limits(&cluster), (Some(100), Some(100), 100, 100));
+}
+
+#[test]
+fn a_mirrors_own_setting_reaches_its_topics_and_a_retention_is_not_dropped_unasked() {
+    let mut cluster = mirroring();
+    let all = ConfigResource::all_brokers;
+    assert_eq!(change(&mut cluster, Action::Follow(vec![orders_with(&[("retention.ms", "10")])])), "");
+    alter(&mut cluster, all(), TOPIC_SETTINGS, "retention.ms=-1,max.message.bytes=9000").unwrap();
+    let topic = effective(&cluster, "orders");
+    assert_eq!((topic.retention_ms, topic.max_message_bytes, &*limit(&cluster)), (None, 9000, "0"));
+    alter(&mut cluster, all(), TOPIC_SETTINGS, "segment.ms=1").unwrap_err();
+    alter(&mut cluster, all(), "chronik.mirror.old.deletions.enable", "true").unwrap();
+    alter(&mut cluster, all(), TOPIC_SETTINGS, "segment.ms=1").unwrap();
+}
+
+#[test]
+fn a_new_topic_whose_settings_are_hidden_forwards_and_keeps_all_records() {
+    let mut cluster = mirroring();
+    alter(&mut cluster, ConfigResource::all_brokers(), TOPIC_SETTINGS, "cleanup.policy=delete").unwrap();
+    alter(&mut cluster, ConfigResource::all_brokers(), "chronik.mirror.old.forward.enable", "true").unwrap();
+    let hidden = SourceTopic { name: "offers".to_owned(), partitions: 1, ..SourceTopic::default() };
+    assert_eq!(start_as(&mut cluster, hidden, false), "");
+    let topic = effective(&cluster, "offers");
+    assert_eq!(
+        (topic.retention_ms, topic.max_message_bytes),
+        (None, TopicConfig::default().max_message_bytes)
+    );
+    assert_eq!(topic.mirrored.unwrap().state, MirrorState::Forwarding);
 }
 
 /// Returns a cluster with every kind of stored state.

@@ -197,6 +197,17 @@ impl Partition {
         }
     }
 
+    /// Lets retention remove only the offsets below `source_start`, in a mirrored log. With `None`, as on a follower,
+    /// it removes only what is below the log's start.
+    pub fn set_source_start(&self, source_start: Option<chronik_types::Offset>) {
+        if self.with_log(|log, _| log.set_source_start(source_start)) == Some(true) {
+            self.mark(Work::Retention);
+            if self.settings().topic.remote_storage {
+                self.mark(Work::Tiering);
+            }
+        }
+    }
+
     /// Marks the partition after a change that its lock cannot see, as when compaction has replaced a segment.
     pub(crate) fn mark_rewritten(&self) {
         self.state.mark(UPKEEP);

@@ -34,7 +34,7 @@ pub struct PendingTruncation {
 pub enum Saved {
     /// There are none.
     Nothing,
-    /// The disk has no space for them. The truncation proceeds anyway, since it frees space.
+    /// The disk has no space for them. A follower truncates anyway, since it frees space.
     NoRoom,
     /// They are in a file, which this makes durable.
     Written(Flush),
@@ -142,7 +142,12 @@ impl Partition {
             let state = &mut *state;
             state.end_truncation(pending.epoch);
             let follows = state.copies_in(pending.epoch);
+            let is_mirror = state.leads_mirror();
             let Some(log) = state.log.as_mut().filter(|_| follows) else { return Ok(None) };
+            // A mirror may have the only copy of committed records, so it removes none that are not saved.
+            if is_mirror && (!is_kept || pending.to.max(log.start_offset()) < log.local_start_offset()) {
+                return Ok(None);
+            }
             let cut = log.begin_truncation(pending.to, now);
             let high_watermark = state.high_watermark;
             state.high_watermark = high_watermark.min(log.end_offset());

@@ -3,7 +3,7 @@
 //! A response is checked and appended on a thread for blocking work, so that no source keeps a network thread busy. The
 //! next request goes out while those records are committed, and its response waits for that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,6 +63,8 @@ pub(super) struct Fetcher {
     by_id: BTreeMap<TopicId, TopicId>,
     /// Partitions whose position has changed since the last request.
     pub(super) due: Vec<Key>,
+    /// Partitions whose fetch offset is below the source's high watermark: the next response should have records.
+    pub(super) behind: BTreeSet<Key>,
     pub(super) is_busy: bool,
     /// The commits of the last response's records.
     pub(super) commits: Vec<Arc<Wait>>,
@@ -76,6 +78,7 @@ pub(super) struct Fetcher {
 pub(super) struct Fetched {
     pub(super) sent: Millis,
     pub(super) session_epoch: i32,
+    pub(super) bytes_max: usize,
     pub(super) response: Result<FetchResponse, String>,
 }
 
@@ -90,6 +93,7 @@ impl Fetcher {
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
             due: Vec::new(),
+            behind: BTreeSet::new(),
             is_busy: false,
             commits: Vec::new(),
             answered: None,
@@ -141,6 +145,7 @@ impl Fetcher {
             (topic.topic, topic.topic_id) = self.names[&topic.topic_id].clone();
         }
         let session_epoch = asked.epoch;
+        let bytes_max = bytes_max.unwrap_or(u64::MAX).clamp(1, RESPONSE_BYTES_MAX) as usize;
         let request = move |version| {
             if version < BY_NAME {
                 let partitions = asked.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -149,7 +154,7 @@ impl Fetcher {
             FetchRequest {
                 max_wait_ms: WAIT.as_millis() as i32,
                 min_bytes: 1,
-                max_bytes: bytes_max.unwrap_or(u64::MAX).clamp(1, RESPONSE_BYTES_MAX) as i32,
+                max_bytes: bytes_max as i32,
                 session_id: asked.id,
                 session_epoch,
                 topics: asked.topics,
@@ -167,7 +172,7 @@ impl Fetcher {
             let response = response.await.map_err(|error| explain(&channel.failed(error)));
             unless(join_all(commits.iter().map(|commit| commit.over())), mirror.env().sleep(COMMIT_WAIT_MAX))
                 .await;
-            Fetched { sent, session_epoch, response }
+            Fetched { sent, session_epoch, bytes_max, response }
         })
     }
 }
@@ -247,6 +252,15 @@ fn apply_one(
             None,
         ));
     }
+    // Count the batches before the append, whose commit ends the wait for those that were forwarded.
+    if of.state.forwards() || of.state.holds() {
+        let key = (partition.topic_id, partition.name.partition);
+        let now = mirror.env().now();
+        let producers = &mut mirror.forwarded.lock().producers;
+        for (batch, _) in runs.iter().flat_map(Verified::entries) {
+            producers.note_copied(&partition.name.topic, key, batch, now);
+        }
+    }
     let appended = partition.append_mirrored(*epoch, end, &runs, mirror.env().now());
     if !matches!(appended, Ok(false)) {
         unsynced.push(Arc::clone(partition));
@@ -258,9 +272,6 @@ fn apply_one(
         other => here(other.code()),
     })?;
     mirror.copied_bytes.inc_by(runs.iter().map(|run| run.bytes().len() as u64).sum());
-    if of.state.forwards() {
-        mirror.forwarded.lock().note_copied(&partition.name.topic, &runs, mirror.env().now());
-    }
     applied.timestamp = runs.iter().map(Verified::max_timestamp).max();
     applied.commit = partition.when_committed(*epoch, applied.position.end).map_err(here)?;
     Ok(applied)

@@ -6,6 +6,7 @@
 //! and it ends by itself if the source gets its records back.
 
 mod fetcher;
+mod gap;
 mod lag;
 mod position;
 mod prepare;
@@ -18,7 +19,7 @@ use std::time::Duration;
 use chronik_broker_core::replicas::replication::Key;
 use chronik_broker_core::replicas::replication::session::is_session_error;
 use chronik_client::route::Leader;
-use chronik_config::{MirrorState, MirroredTopic};
+use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_metadata::cluster::Topic;
 use chronik_metadata::mirror::{Failure, PartitionStatus, Remedy};
 use chronik_replica::partition::{Partition, persist_starts};
@@ -33,13 +34,15 @@ use futures_util::stream::FuturesUnordered;
 use crate::mirror::{Mirror, View};
 use fetcher::{Applied, Fetched, Fetcher, FetcherId, NotApplied, Received};
 use lag::Lag;
-use position::{CopyError, Gaps, Position};
+use position::{CopyError, Gap, Gaps, Position};
 pub(crate) use prepare::batch_at;
 use prepare::{Assigned, History, Prepared};
 
 const BACKOFF: Backoff = Backoff::from_millis(20, 1000);
 /// How often a failed partition is compared with the source again.
 const FAILURE_RECHECK: Duration = Duration::from_secs(10);
+/// The least time between two searches for a gap at the end of a partition's source.
+const GAP_RECHECK: Duration = Duration::from_secs(2);
 /// The least time between two rounds of preparations, and between two updates of the log start offsets.
 const TICK: Duration = Duration::from_millis(20);
 /// A partition that is more offsets than this behind is a backlog.
@@ -53,6 +56,8 @@ pub(crate) struct Copies {
     copies: PartitionMap<Key, Copy>,
     /// Each topic as it was when its partitions were assigned; `None` if that is to be repeated.
     topics: BTreeMap<TopicId, (Arc<Topic>, Option<MirroredTopic>)>,
+    /// The mirror's settings at that time.
+    config: Option<Arc<MirrorConfig>>,
     fetchers: BTreeMap<FetcherId, Fetcher>,
     /// The copies that wait, by when they are due. An entry of an old generation is skipped.
     waiting: BTreeSet<(Duration, Ticket)>,
@@ -76,7 +81,13 @@ struct Copy {
     failures: u32,
     error: Option<String>,
     failure: Option<Failure>,
+    /// Why the last recovery could not truncate the log.
+    obstacle: Option<Failure>,
     lag: Lag,
+    /// Since when this leader has looked for unmoved producers.
+    watched_since: Option<Millis>,
+    /// The elapsed time before which no search for a gap begins.
+    next_gap_search: Duration,
     /// The time of the last record.
     last_record: Option<Millis>,
     /// That time before the last append, which began only when all else was committed.
@@ -85,7 +96,7 @@ struct Copy {
     was_empty: Option<Millis>,
     /// Where the log must start for the copy to go on.
     start: Offset,
-    /// The source's log start, which this one follows.
+    /// The source's log start, as far as the copy has reached it.
     source_start: Offset,
 }
 
@@ -106,6 +117,7 @@ enum Event {
     Prepared(Vec<Ticket>, Vec<Result<Prepared, CopyError>>),
     Fetched(FetcherId, Fetched),
     Applied(FetcherId, Millis, Vec<Ticket>, Vec<Result<Applied, NotApplied>>),
+    GapSearched(Ticket, Option<Gap>),
     Nothing,
 }
 
@@ -136,7 +148,11 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
         }
         match event {
             Some(Event::Prepared(tickets, results)) => copies.prepared(&mirror, tickets, results),
-            Some(Event::Fetched(id, fetched)) => running.extend(copies.fetched(&mirror, &view, id, fetched)),
+            Some(Event::Fetched(id, fetched)) => {
+                let applied = copies.fetched(&mirror, &view, id, fetched, &running);
+                running.extend(applied);
+            }
+            Some(Event::GapSearched(ticket, gap)) => copies.gap_searched(&mirror, ticket, gap),
             Some(Event::Applied(id, sent, tickets, results)) => {
                 copies.applied(&mirror, &view, (id, sent), tickets, results);
             }
@@ -171,7 +187,24 @@ impl Copy {
             .max(self.last_record.filter(|time| *time <= now))
             .max(Some(self.assigned.of.since));
         let behind = now.0.saturating_sub(since.map_or(0, |since| since.0));
-        if behind > settings.log.delete_retention_ms { Gaps::Refused } else { Gaps::Kept }
+        let retention_ms =
+            self.assigned.of.source_delete_retention_ms.unwrap_or(settings.log.delete_retention_ms);
+        if behind > retention_ms { Gaps::Refused } else { Gaps::Kept }
+    }
+
+    /// The start that the source's deletions give the log.
+    fn followed_start(&self, config: &MirrorConfig) -> Offset {
+        if config.follows_log_start(&self.assigned.of) { self.source_start } else { Offset::ZERO }
+    }
+
+    /// Keeps retention from deleting what the source has. Returns whether the log's start has to rise.
+    fn bound_retention(&self, config: &MirrorConfig) -> bool {
+        let partition = &self.assigned.partition;
+        let bound = if config.limits_retention() { Offset(i64::MAX) } else { self.source_start };
+        partition.set_source_start((bound > Offset::ZERO).then_some(bound));
+        partition
+            .offsets()
+            .is_ok_and(|offsets| offsets.log_start < self.start.max(self.followed_start(config)))
     }
 }
 
@@ -193,10 +226,14 @@ impl Copies {
         let last_record = if is_committed { copy.last_record } else { copy.earlier_record };
         let last_record = last_record.filter(|time| !may_differ && end > Offset::ZERO && *time <= now);
         let as_of = copy.lag.as_of(end, copy.unchanged(&self.fetchers)).or(last_record);
+        let is_verified = matches!(copy.step, Step::Fetching { is_answered: true, .. });
+        let start = partition.offsets().ok().filter(|_| is_verified).map(|offsets| offsets.log_start);
         PartitionStatus {
+            missing_at_start: start.map_or(0, |start| (start.0 - copy.source_start.0).max(0)),
+            watched_ms: copy.watched_since.map(|since| (now.0 - since.0).max(0)),
             source_end: copy.lag.source_end().map(|end| end.0),
             lag_ms: as_of.map(|as_of| now.0.saturating_sub(as_of.0).max(0)),
-            is_verified: matches!(copy.step, Step::Fetching { is_answered: true, .. }),
+            is_verified,
             is_compared: matches!(copy.step, Step::Compared)
                 || copy.assigned.of.state == MirrorState::Recovering && copy.failure.is_some(),
             error: copy.error.clone(),
@@ -213,12 +250,22 @@ impl Copies {
     /// Follows a new image. Only the partitions of changed topics are looked at.
     fn assign(&mut self, mirror: &Mirror, view: &View) {
         let mut former = std::mem::take(&mut self.topics);
+        let has_same_config =
+            self.config.replace(Arc::clone(&view.config)).is_some_and(|was| was == view.config);
         for (name, of) in view.topics.iter().filter(|(_, of)| of.state.is_read_only()) {
             let Some(topic) = view.image.state.topic_named(name) else { continue };
             let is_same = former
                 .remove(&topic.id)
                 .is_some_and(|(was, before)| Arc::ptr_eq(&was, topic) && before.as_ref() == Some(of));
             let is_assigned = is_same || self.assign_topic(mirror, topic, of);
+            if !is_same || !has_same_config {
+                for key in topic.partitions.keys().map(|index| (topic.id, *index)) {
+                    let Some(copy) = self.copies.get_mut(&key) else { continue };
+                    let is_watched = of.state.forwards() || of.state.holds();
+                    copy.watched_since = is_watched.then(|| copy.watched_since.unwrap_or(mirror.env().now()));
+                    self.raising.extend(copy.bound_retention(&view.config).then_some(key));
+                }
+            }
             self.topics.insert(topic.id, (Arc::clone(topic), is_assigned.then(|| of.clone())));
         }
         for (id, (topic, _)) in former {
@@ -243,7 +290,8 @@ impl Copies {
                 continue;
             };
             let assigned = Assigned { partition, epoch: registered.leader_epoch, of: of.clone() };
-            let history = History { mismatch: None, source_epoch: LeaderEpoch::NONE, truncates: false };
+            let history =
+                History { mismatch: None, source_epoch: LeaderEpoch::NONE, truncates: false, gap: None };
             if let Some(copy) = self.copies.get_mut(&key) {
                 let before = std::mem::replace(&mut copy.assigned, assigned.clone());
                 let is_same_leader =
@@ -260,6 +308,7 @@ impl Copies {
                 copy.failures = 0;
                 if of.state == MirrorState::Recovering {
                     copy.failure = None;
+                    copy.obstacle = None;
                     copy.start = Offset::ZERO;
                     copy.source_start = Offset::ZERO;
                     copy.lag = Lag::default();
@@ -274,7 +323,10 @@ impl Copies {
                     failures: 0,
                     error: None,
                     failure: None,
+                    obstacle: None,
                     lag: Lag::default(),
+                    watched_since: None,
+                    next_gap_search: Duration::ZERO,
                     last_record: None,
                     earlier_record: None,
                     was_empty: None,
@@ -290,7 +342,9 @@ impl Copies {
 
     fn remove(&mut self, key: Key) {
         self.wait(key, None);
-        self.copies.remove(&key);
+        if let Some(copy) = self.copies.remove(&key) {
+            copy.assigned.partition.set_source_start(None);
+        }
     }
 
     /// Ends a copy's step, and has it prepared again at the elapsed time `due`, if ever.
@@ -301,6 +355,7 @@ impl Copies {
             && let Some(fetcher) = self.fetchers.get_mut(&fetcher)
         {
             fetcher.session.forget(key);
+            fetcher.behind.remove(&key);
         }
         self.last_generation += 1;
         copy.generation = self.last_generation;
@@ -334,7 +389,12 @@ impl Copies {
                 }
                 copy.history.mismatch = None;
                 copy.error = None;
-                copy.failure = Some(failure);
+                if was_truncating {
+                    copy.obstacle = Some(failure.clone());
+                }
+                // Another recovery would only meet the same obstacle.
+                copy.failure =
+                    copy.obstacle.clone().filter(|_| failure.remedy == Remedy::Truncate).or(Some(failure));
                 pause = FAILURE_RECHECK;
             }
         }
@@ -359,7 +419,7 @@ impl Copies {
         {
             self.next_tick = now + TICK;
             self.start_preparations(mirror, now, running);
-            self.raise_starts(mirror, running);
+            self.raise_starts(mirror, &view.config, running);
         }
         let raises = (!self.raising.is_empty()).then_some(now + 5 * TICK);
         let mut wake =
@@ -403,6 +463,7 @@ impl Copies {
             let (tickets, all) = &mut groups[usize::from(is_slow)];
             tickets.push(ticket);
             all.push((copy.assigned.clone(), copy.history));
+            copy.history.gap = None;
         }
         for (tickets, all) in groups.into_iter().filter(|(tickets, _)| !tickets.is_empty()) {
             running
@@ -411,20 +472,18 @@ impl Copies {
     }
 
     /// Raises the starts of logs, as far as their records are committed.
-    fn raise_starts<'a>(&mut self, mirror: &'a Mirror, running: &Running<'a>) {
+    fn raise_starts<'a>(&mut self, mirror: &'a Mirror, config: &MirrorConfig, running: &Running<'a>) {
         let mut raised = Vec::new();
         self.raising.retain(|key| {
-            let Some(Copy { assigned: Assigned { partition, epoch, .. }, start, source_start, .. }) =
-                self.copies.get(key)
-            else {
-                return false;
-            };
+            let Some(copy) = self.copies.get(key) else { return false };
+            let Assigned { partition, epoch, .. } = &copy.assigned;
+            let followed = copy.followed_start(config);
             let has_table = partition.settings().topic.has_table;
             let raise = |log: &mut chronik_log::Log, committed: Offset| {
                 // The source's retention must not outrun the topic's table here.
-                let needed = if has_table { log.needed_from() } else { *source_start };
-                let has_risen = log.delete_records(needed.min(*source_start).max(*start).min(committed));
-                (has_risen, log.start_offset() < log.end_offset().min(*start.max(source_start)))
+                let needed = if has_table { log.needed_from() } else { followed };
+                let has_risen = log.delete_records(needed.min(followed).max(copy.start).min(committed));
+                (has_risen, log.start_offset() < log.end_offset().min(copy.start.max(followed)))
             };
             let outcome = partition.check_leads(*epoch).ok().and_then(|()| partition.with_log(raise));
             let (has_risen, is_pending) = outcome.unwrap_or_default();
@@ -512,8 +571,9 @@ impl Copies {
         view: &View,
         id: FetcherId,
         fetched: Fetched,
+        running: &Running<'a>,
     ) -> Option<BoxFuture<'a, Event>> {
-        let Fetched { sent, session_epoch, response } = fetched;
+        let Fetched { sent, session_epoch, bytes_max, response } = fetched;
         let now = mirror.env().elapsed();
         let fetcher = self.fetchers.get_mut(&id)?;
         let answered = response.and_then(|response| {
@@ -544,6 +604,16 @@ impl Copies {
         }
         let bytes: usize =
             parts.iter().filter_map(|(_, data)| data.records.as_ref()).map(bytes::Bytes::len).sum();
+        for (key, _) in
+            parts.iter().filter(|(_, data)| data.records.as_ref().is_some_and(|all| !all.is_empty()))
+        {
+            fetcher.behind.remove(key);
+        }
+        if bytes <= bytes_max / 2 {
+            for key in fetcher.behind.clone() {
+                self.search_gap(mirror, key, running);
+            }
+        }
         if let Some(rate) = view.config.bytes_per_second {
             let cost = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
             self.throttled_until = self.throttled_until.max(now) + cost.min(THROTTLE_MAX);
@@ -565,6 +635,33 @@ impl Copies {
         let owner = Arc::clone(mirror);
         let results = blocking::run(mirror.env(), move || fetcher::apply(&owner, received));
         Some(Box::pin(async move { Event::Applied(id, sent, tickets, results.await) }))
+    }
+
+    /// Begins to look for a gap, since a partition that is behind got no records from a response that had room.
+    fn search_gap<'a>(&mut self, mirror: &'a Mirror, key: Key, running: &Running<'a>) {
+        let now = mirror.env().elapsed();
+        let Some(copy) = self.copies.get_mut(&key).filter(|copy| copy.next_gap_search <= now) else { return };
+        let Step::Fetching { position, .. } = &copy.step else { return };
+        copy.next_gap_search = Duration::MAX;
+        let ticket = (key, copy.generation);
+        let found = gap::find(mirror, copy.assigned.at_source(), position.fetch_offset(), copy.last_record);
+        running.push(Box::pin(async move { Event::GapSearched(ticket, found.await.ok().flatten()) }));
+    }
+
+    fn gap_searched(&mut self, mirror: &Mirror, (key, generation): Ticket, gap: Option<Gap>) {
+        let Some(copy) = self.copies.get_mut(&key) else { return };
+        copy.next_gap_search = mirror.env().elapsed() + GAP_RECHECK;
+        let Some(gap) = gap.filter(|_| copy.generation == generation) else { return };
+        if copy.assigned.partition.settings().topic.cleanup_compact {
+            copy.history.gap = Some(gap);
+            self.wait(key, Some(Duration::ZERO));
+        } else {
+            copy.error = Some(format!(
+                "the source's log ends in a gap from offset {} to {}, although the topic is not compacted. The copy \
+                 passes it when a record is written there",
+                gap.from, gap.until
+            ));
+        }
     }
 
     fn applied(
@@ -602,6 +699,11 @@ impl Copies {
         let Some(fetcher) = self.fetchers.get_mut(id) else { return };
         *position = applied.position;
         fetcher.due.push(key);
+        if position.fetch_offset() < applied.source_end {
+            fetcher.behind.insert(key);
+        } else {
+            fetcher.behind.remove(&key);
+        }
         fetcher.commits.extend(applied.commit);
         if let Some(time) = applied.timestamp.filter(|time| time.0 >= 0) {
             copy.earlier_record = copy.last_record.replace(time);
@@ -615,25 +717,20 @@ impl Copies {
         copy.failures = 0;
         copy.error = None;
         copy.failure = None;
+        copy.obstacle = None;
         if copy.assigned.of.state == MirrorState::Recovering {
             fetcher.session.forget(key);
             fetcher.due.pop();
             copy.step = Step::Compared;
             return;
         }
-        if view.config.follows_log_start() && applied.source_start <= position.end.min(applied.source_end) {
+        if applied.source_start <= position.end.min(applied.source_end) {
             copy.source_start = copy.source_start.max(applied.source_start);
         }
-        if copy
-            .assigned
-            .partition
-            .offsets()
-            .is_ok_and(|offsets| offsets.log_start < copy.start.max(copy.source_start))
-        {
-            self.raising.insert(key);
-        }
         let behind = applied.source_end.0 - position.end.0;
-        if if id.is_backlog { behind <= 0 } else { behind > BACKLOG_OFFSETS } {
+        let changes_fetcher = if id.is_backlog { behind <= 0 } else { behind > BACKLOG_OFFSETS };
+        self.raising.extend(copy.bound_retention(&view.config).then_some(key));
+        if changes_fetcher {
             self.wait(key, Some(Duration::ZERO));
         }
     }

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use chronik_metadata::mirror::{EPOCH_GAP, Failure, Remedy};
 use chronik_records::batch::{
-    BatchBuilder, Compression, Entry, Header, HeaderMut, OwnedHeader, Verified, verify,
+    BatchBuilder, BatchError, Compression, Entry, Header, HeaderMut, OwnedHeader, Verified, verify,
 };
 use chronik_types::{LeaderEpoch, Offset};
 
@@ -52,6 +52,17 @@ pub(super) enum Gaps {
     Refused,
 }
 
+/// The offsets at the end of the source's log, if it has no batch for them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Gap {
+    pub(super) from: Offset,
+    pub(super) until: Offset,
+    /// The epoch in which the last of them was written.
+    pub(super) epoch: LeaderEpoch,
+    /// The epoch of the leader that lacks them. Another replica may not have compacted them yet.
+    pub(super) source_epoch: LeaderEpoch,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Position {
     /// The end of the log here.
@@ -65,6 +76,8 @@ pub(super) struct Position {
     /// The log's last batch, until the source has shown it.
     pub(super) anchor: Option<OwnedHeader>,
     pub(super) mismatch: Option<Mismatch>,
+    /// It is filled if the next response has no new batch either.
+    pub(super) gap: Option<Gap>,
     /// Whether the last response has shown that the source continues the log.
     pub(super) is_confirmed: bool,
 }
@@ -79,6 +92,18 @@ fn differs(offset: Offset) -> CopyError {
         Remedy::Truncate,
         format!("the source no longer has the records that were copied up to offset {offset}"),
     )
+}
+
+fn may_miss_tombstones(from: Offset) -> CopyError {
+    let reason = format!(
+        "the copy was behind for longer than delete.retention.ms, and the source has compacted the records from \
+         offset {from} on, so tombstones or transaction markers may be missing"
+    );
+    CopyError::failure(Remedy::AcceptGaps, reason)
+}
+
+fn damaged(error: BatchError) -> CopyError {
+    CopyError::failure(Remedy::Other, format!("the source sends a damaged batch: {error}"))
 }
 
 impl Position {
@@ -125,8 +150,28 @@ impl Position {
         high_watermark: Offset,
         gaps: Gaps,
     ) -> Result<Vec<Verified>, CopyError> {
-        let damaged =
-            |error| CopyError::failure(Remedy::Other, format!("the source sends a damaged batch: {error}"));
+        let gap = self
+            .gap
+            .take()
+            .filter(|gap| gap.until == high_watermark && (gap.from..gap.until).contains(&self.next));
+        let appended = self.accept_batches(records, high_watermark, gaps)?;
+        let Some(gap) = gap.filter(|_| appended.is_empty() && self.is_confirmed) else { return Ok(appended) };
+        if gaps == Gaps::Refused {
+            return Err(may_miss_tombstones(self.end));
+        }
+        let mut runs = Runs::default();
+        self.epoch = self.epoch.max(gap.epoch);
+        self.fill(gap.until, &mut runs)?;
+        self.next = self.end;
+        runs.finish().map_err(damaged)
+    }
+
+    fn accept_batches(
+        &mut self,
+        records: Bytes,
+        high_watermark: Offset,
+        gaps: Gaps,
+    ) -> Result<Vec<Verified>, CopyError> {
         let mut runs = Runs::default();
         self.is_confirmed = self.anchor.is_none();
         let Some(fetched) = verify(records).map_err(damaged)? else {
@@ -215,11 +260,7 @@ impl Position {
         }
         let has_gap = batch.base_offset() > self.next || batch.record_count() <= batch.last_offset_delta();
         if has_gap && gaps == Gaps::Refused {
-            let reason = format!(
-                "the copy was behind for longer than delete.retention.ms, and the source has compacted the records \
-                 from offset {end} on, so tombstones or transaction markers may be missing"
-            );
-            return Err(CopyError::failure(Remedy::AcceptGaps, reason));
+            return Err(may_miss_tombstones(end));
         }
         if batch.next_offset().0.saturating_sub(end.0) > GAP_MAX {
             let reason = format!("the source's offsets jump from {end} to {}", batch.base_offset());
@@ -292,7 +333,7 @@ impl Runs {
         HeaderMut::parse(&mut run[at..]).expect("the batch has been parsed or built").set_leader_epoch(epoch);
     }
 
-    fn finish(self) -> Result<Vec<Verified>, chronik_records::batch::BatchError> {
+    fn finish(self) -> Result<Vec<Verified>, BatchError> {
         self.runs.into_iter().filter_map(|run| verify(run.into()).transpose()).collect()
     }
 }
@@ -326,6 +367,7 @@ mod tests {
             sends_epoch: true,
             anchor,
             mismatch: None,
+            gap: None,
             is_confirmed: false,
         }
     }
@@ -400,6 +442,30 @@ mod tests {
         );
         assert_eq!(accept(&mut confirmed(), &batches, Gaps::Kept), Ok(vec![(7, 7, 2), (8, 8, 3)]));
         assert_eq!(accept(&mut confirmed(), &batches, Gaps::Refused), Err(Remedy::AcceptGaps));
+    }
+
+    #[test]
+    fn a_gap_at_the_end_is_filled_only_if_it_is_proven_and_still_there() {
+        let found = |until| {
+            let gap = Gap {
+                from: Offset(5),
+                until: Offset(until),
+                epoch: LeaderEpoch(3),
+                source_epoch: LeaderEpoch(4),
+            };
+            Position { gap: Some(gap), ..anchored() }
+        };
+        let batches = [batch(4, 2, "a"), batch(6, 2, "b")];
+        for (mut position, count, gaps, appended) in [
+            (found(9), 1, Gaps::Kept, Ok(vec![(5, 8, 3)])),
+            (found(9), 1, Gaps::Refused, Err(Remedy::AcceptGaps)),
+            (found(9), 2, Gaps::Kept, Ok(vec![(6, 6, 2)])),
+            (found(9), 0, Gaps::Kept, Ok(vec![])),
+            (found(8), 1, Gaps::Kept, Ok(vec![])),
+            (anchored(), 1, Gaps::Kept, Ok(vec![])),
+        ] {
+            assert_eq!(accept(&mut position, &batches[..count], gaps), appended);
+        }
     }
 
     #[test]

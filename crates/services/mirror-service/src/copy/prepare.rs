@@ -7,20 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_calls::FollowSourceTopics;
+use chronik_client::fetch::Read;
 use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
-use chronik_client::route::{Leader, PartitionRef, TopicRef};
+use chronik_client::route::{Leader, PartitionRef};
 use chronik_client::topic_client::Retry;
 use chronik_config::MirroredTopic;
 use chronik_metadata::mirror::{EPOCH_GAP, Remedy, SourceTopic};
-use chronik_records::batch::{Entries, OwnedHeader};
+use chronik_records::batch::{Entries, Entry, OwnedHeader};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_types::{LeaderEpoch, Offset, TopicId};
 
-use super::position::{CopyError, Mismatch, Position, is_filler};
+use super::position::{CopyError, Gap, Mismatch, Position, is_filler};
 use super::recover;
 use crate::mirror::Mirror;
-use crate::source::explain;
+use crate::source::{by_name, explain};
 
 /// How long the source's offsets are looked for.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,6 +42,8 @@ pub(super) struct History {
     pub(super) source_epoch: LeaderEpoch,
     /// Whether the log differs from the source's, and is to be truncated.
     pub(super) truncates: bool,
+    /// It counts only for the next attempt.
+    pub(super) gap: Option<Gap>,
 }
 
 pub(super) struct Prepared {
@@ -54,7 +57,7 @@ pub(super) struct Prepared {
 
 impl Assigned {
     pub(super) fn at_source(&self) -> PartitionRef {
-        TopicRef::Name(Arc::clone(&self.partition.name.topic)).partition(self.partition.name.partition)
+        by_name(&self.partition.name)
     }
 
     /// Whether the leader epoch is far enough above an epoch of the source.
@@ -85,6 +88,7 @@ pub(super) async fn prepare(
         assigned.iter().zip(leaders).map(prepare).collect()
     };
     let mut prepared: Vec<_> = blocking::run(mirror.env(), read).await;
+    read_remote_anchors(mirror, &all, &mut prepared).await;
     for one in prepared.iter_mut().flatten().filter(|_| chronik_types::planted!(SkipAnchor)) {
         one.position.anchor = None;
         one.position.sends_epoch = false;
@@ -161,7 +165,7 @@ pub(crate) fn batch_at(
     let Some(slice) = read.ok_or("the log is closed")? else { return Ok(None) };
     let bytes =
         partition.load(epoch, &slice.map_err(|error| error.to_string())?).map_err(|code| code.to_string())?;
-    Ok(Entries::new(&bytes).next().and_then(Result::ok).map(chronik_records::batch::Entry::describe))
+    Ok(Entries::new(&bytes).next().and_then(Result::ok).map(Entry::describe))
 }
 
 fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Prepared, CopyError> {
@@ -173,12 +177,21 @@ fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Pre
         log.ok_or_else(|| CopyError::Retriable("the log is closed".to_owned()))?;
     let last = batch_at(&one.partition, one.epoch, end.plus(-1)).map_err(CopyError::Retriable)?;
     let ends_in_filler = last.as_ref().is_some_and(|last| is_filler(last.view()));
-    let anchor = last.filter(|last| !ends_in_filler && last.view().next_offset() == end);
+    let gap = history.gap.filter(|gap| gap.source_epoch == leader.partition.leader_epoch);
+    let is_gone = gap.is_some_and(|gap| gap.from < end);
+    let anchor = last.filter(|last| !ends_in_filler && !is_gone && last.view().next_offset() == end);
     if history.mismatch == Some(Mismatch::Epoch) && anchor.is_none() {
         let reason = format!("the source's epochs differ from the copy's before offset {end}");
         return Err(CopyError::failure(Remedy::Truncate, reason));
     }
-    let sends_epoch = epoch.is_some() && !is_empty && !ends_in_filler;
+    let filled = || {
+        let first = batch_at(&one.partition, one.epoch, start).ok()??;
+        is_filler(first.view()).then(|| first.view().next_offset())
+    };
+    // Only a filler behind the records of a compacted log has the source's epoch.
+    let is_made_up =
+        ends_in_filler && (!one.partition.settings().topic.cleanup_compact || filled().is_some());
+    let sends_epoch = epoch.is_some() && !is_empty && !is_made_up;
     let epoch = epoch.unwrap_or(LeaderEpoch(0));
     let position = Position {
         end,
@@ -187,11 +200,38 @@ fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Pre
         sends_epoch,
         anchor,
         mismatch: history.mismatch,
+        gap,
         is_confirmed: false,
     };
-    let first = one.of.from.and_then(|_| batch_at(&one.partition, one.epoch, start).ok()?);
-    let filled = first.filter(|first| is_filler(first.view())).map(|first| first.view().next_offset());
-    Ok(Prepared { leader, position, is_empty, filled })
+    Ok(Prepared { leader, position, is_empty, filled: one.of.from.and_then(|_| filled()) })
+}
+
+/// Reads the last batch of each log that has it only in the bucket, and whose epoch the source may not know. Nothing
+/// else would show that such a log differs.
+async fn read_remote_anchors(
+    mirror: &Mirror,
+    all: &[(Assigned, History)],
+    prepared: &mut [Result<Prepared, CopyError>],
+) {
+    const READ: Read = Read { bytes_max: 1, wait: LOOKUP_TIMEOUT, is_committed: false };
+    for ((Assigned { partition, .. }, _), slot) in all.iter().zip(prepared) {
+        let Ok(Prepared { position, .. }) = slot else { continue };
+        let last = position.end.plus(-1);
+        let is_remote = || partition.offsets().is_ok_and(|at| (at.log_start..at.local_start).contains(&last));
+        if position.mismatch != Some(Mismatch::Range) || !is_remote() {
+            continue;
+        }
+        let client = mirror.cluster().topic_client("mirror");
+        let fetched =
+            client.read(partition.topic_id, partition.name.partition, last, READ, LOOKUP_TIMEOUT).await;
+        match fetched.ok().and_then(|fetched| fetched.entries().next().map(Entry::describe)) {
+            Some(batch) => position.anchor = Some(batch).filter(|batch| !is_filler(batch.view())),
+            None => {
+                *slot =
+                    Err(CopyError::Retriable("its last batch cannot be read from the bucket here".to_owned()))
+            }
+        }
+    }
 }
 
 /// Asks the source for the offsets of the partitions that are new, or may be out of its range.

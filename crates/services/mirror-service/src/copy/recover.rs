@@ -1,7 +1,7 @@
 //! Truncates a copy where it differs from its source, when an operator has asked for that: `recover`, or a failback.
 //!
 //! The source's epochs name the offset. Servers have answered that question wrongly, so the offset counts only if the
-//! source's own batch there is of another epoch, or its log ends there. The removed batches are saved, as a follower's are.
+//! source's own batch there is of another epoch, or its log ends there. Nothing is removed that cannot be saved.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,29 +43,19 @@ pub(super) async fn truncate(
     });
     let found = join_all(searches.collect::<Vec<_>>()).await;
     let mut truncations = Vec::new();
-    for (at, to) in found {
+    for (at, divergence) in found {
         let Assigned { partition, epoch, .. } = &all[at].0;
-        leaders[at] = Err(match to {
-            // The records that are to go may have replaced older ones, which the source still has.
-            Ok(Some(to)) if partition.with_log(|log, _| log.cleaned_to()).flatten() > Some(to) => {
-                let reason = format!(
-                    "the copy differs from its source from offset {to} on, and is compacted beyond that"
-                );
-                CopyError::failure(Remedy::CopyAnew, reason)
-            }
-            Ok(Some(to)) => {
+        leaders[at] = Err(match plan(mirror, &all[at].0, divergence) {
+            Ok(to) => {
                 let reason = "the mirror's source differs from here on";
                 let pending =
                     PendingTruncation { epoch: *epoch, leader: mirror.cluster().node_id(), to, reason };
                 truncations.push((Arc::clone(partition), pending));
-                CopyError::Retriable("it has been truncated, and is compared again".to_owned())
+                CopyError::Retriable(
+                    "what differs is being set aside, which needs room on the disk".to_owned(),
+                )
             }
-            Err(error) if error.code().is_retriable() => CopyError::Retriable(explain(&error)),
-            Ok(None) | Err(_) => CopyError::failure(
-                Remedy::CopyAnew,
-                "the source's records differ from the copy's, and its epochs do not show from where"
-                    .to_owned(),
-            ),
+            Err(error) => error,
         });
     }
     if !truncations.is_empty() {
@@ -76,8 +66,54 @@ pub(super) async fn truncate(
     }
 }
 
-/// Returns the first offset at which the log may differ from the source's, if the source's epochs and batches agree on one.
-async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<Option<Offset>, Error> {
+/// Where a log begins to differ from the source's.
+enum Divergence {
+    At(Offset),
+    /// At this start of the source's log, or anywhere before it: a log's start ends all earlier epochs.
+    ByStart(Offset),
+    /// The source's epochs and batches do not agree on an offset.
+    Unknown,
+}
+
+/// Returns the offset to truncate to, unless that would lose records.
+fn plan(mirror: &Mirror, one: &Assigned, divergence: Result<Divergence, Error>) -> Result<Offset, CopyError> {
+    let log =
+        one.partition.with_log(|log, _| (log.start_offset(), log.local_start_offset(), log.cleaned_to()));
+    let (start, local_start, cleaned_to) =
+        log.ok_or_else(|| CopyError::Retriable("the log is closed".to_owned()))?;
+    let anew = |reason| Err(CopyError::failure(Remedy::CopyAnew, reason));
+    let config = mirror.view().config;
+    let to = match divergence {
+        Ok(Divergence::At(to)) => to,
+        Ok(Divergence::ByStart(_)) if config.follows_deletions || config.follows_log_start(&one.of) => start,
+        Ok(Divergence::ByStart(source_start)) => {
+            return anew(format!(
+                "the source differs from its first offset on, so the records from offset {start} to {source_start} \
+                 cannot be compared. After `chronik mirror alter {} --follow-deletions`, a recovery sets them aside",
+                mirror.name
+            ));
+        }
+        Err(error) if error.code().is_retriable() => return Err(CopyError::Retriable(explain(&error))),
+        Ok(Divergence::Unknown) | Err(_) => {
+            return anew(
+                "the source's records differ from the copy's, and its epochs do not show from where"
+                    .to_owned(),
+            );
+        }
+    };
+    let differs = format!("the copy differs from its source from offset {to} on");
+    // The records that are to go may have replaced older ones, which the source still has.
+    if cleaned_to > Some(to) {
+        return anew(format!("{differs}, and is compacted beyond that"));
+    }
+    if to.max(start) < local_start {
+        let reason = format!("{differs}, and its records up to offset {local_start} are only in the bucket");
+        return Err(CopyError::failure(Remedy::Recall, reason));
+    }
+    Ok(to)
+}
+
+async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<Divergence, Error> {
     let log = one.partition.with_log(|log, _| (log.epochs().to_vec(), log.start_offset(), log.end_offset()));
     let (epochs, start, end) = log.ok_or(ErrorCode::NotLeaderOrFollower)?;
     let mut to = start;
@@ -95,7 +131,7 @@ async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<
         own_end = first;
     }
     if to >= end {
-        return Ok(None);
+        return Ok(Divergence::Unknown);
     }
     let read = Read { bytes_max: 1, wait: Duration::ZERO, is_committed: false };
     let fetched =
@@ -114,21 +150,20 @@ async fn divergence(mirror: &Mirror, one: &Assigned, leader: &Leader) -> Result<
         // If the source went on in the same epoch, a follower that is away would never see the difference.
         None => fetched.high_watermark == to && Some(leader.partition.leader_epoch) > own_epoch(to),
     };
-    if !is_confirmed || to == start {
-        return Ok(is_confirmed.then_some(to));
+    if !is_confirmed {
+        return Ok(Divergence::Unknown);
     }
     let earliest = Lookup::at(EARLIEST);
     let source_start =
         mirror.source.client.offsets(&[one.at_source()], earliest, Retry::NEVER).await.remove(0)?;
-    if to > source_start {
-        return Ok(Some(to));
-    }
-    // A log's start ends all earlier epochs, so the difference may begin anywhere before it. If the start here follows,
-    // those records are to go anyway.
-    Ok(mirror.view().config.follows_log_start().then_some(start))
+    Ok(if to == start || to > source_start { Divergence::At(to) } else { Divergence::ByStart(to) })
 }
 
-async fn epoch_end(mirror: &Mirror, leader: &Leader, epoch: LeaderEpoch) -> Result<EpochEnd, Error> {
+pub(super) async fn epoch_end(
+    mirror: &Mirror,
+    leader: &Leader,
+    epoch: LeaderEpoch,
+) -> Result<EpochEnd, Error> {
     let Leader { broker, partition } = leader;
     let asked = OffsetForLeaderPartition {
         partition: partition.index,

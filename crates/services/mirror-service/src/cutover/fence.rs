@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_client::Error as ClientError;
 use chronik_client::offsets::{LATEST, Lookup};
 use chronik_config::{AlterOp, Source as ConfigSource};
-use chronik_metadata::cluster::{ConfigResource, ResourceKind};
+use chronik_metadata::cluster::ResourceKind;
+use chronik_metadata::mirror::{FENCE_COMPRESSION, MARKER_BYTES};
 use chronik_types::{ErrorCode, Name};
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResult;
 use chronik_wire::messages::{
@@ -17,16 +18,20 @@ use super::machine::POLL_INTERVAL;
 use super::offsets;
 use crate::error::Error;
 use crate::mirror::Mirror;
-use crate::source::{Source, TIMEOUT};
-use crate::survey::{self, COMPRESSION_TYPE, MARKER_BYTES, MAX_MESSAGE_BYTES};
+use crate::source::{Source, TIMEOUT, by_name};
+use crate::survey::{self, COMPRESSION_TYPE, MAX_MESSAGE_BYTES};
 
+/// A key and its value; `None` removes the topic's override.
+type Setting = (&'static str, Option<String>);
 /// A topic's `max.message.bytes` and `compression.type`, in this order.
-type Settings = [(&'static str, String); 2];
+type Settings = [Setting; 2];
 
-/// The settings of a fenced topic. The limit holds after compression too, which makes even the smallest batch larger
-/// than a marker. Markers are never compressed.
+/// The settings of a fenced topic. The limit holds after compression too.
 fn fenced(_topic: &Name) -> Settings {
-    [(MAX_MESSAGE_BYTES, MARKER_BYTES.to_string()), (COMPRESSION_TYPE, "gzip".to_owned())]
+    [
+        (MAX_MESSAGE_BYTES, Some(MARKER_BYTES.to_string())),
+        (COMPRESSION_TYPE, Some(FENCE_COMPRESSION.to_owned())),
+    ]
 }
 
 pub(super) async fn validate(source: &Source, topics: &[Name]) -> Result<(), Error> {
@@ -37,18 +42,14 @@ pub(super) async fn set(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
     apply(mirror, topics, fenced).await
 }
 
-/// Gives the source's topics the settings that the mirror has copied from them.
+/// Gives the source's topics the settings that they had, or the source's defaults if it has never revealed them.
 pub(super) async fn lift(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
-    let image = mirror.view().image;
+    let mirrored = mirror.view().topics;
     let original = |topic: &Name| {
-        let limit = mirror.cluster().topic_config(&image, topic).max_message_bytes;
-        let codec = image
-            .state
-            .config(&ConfigResource::topic(topic.clone()))
-            .and_then(|keys| keys.get(COMPRESSION_TYPE));
+        let of = mirrored.get(topic);
         [
-            (MAX_MESSAGE_BYTES, limit.to_string()),
-            (COMPRESSION_TYPE, codec.map_or("producer", |codec| codec).to_owned()),
+            (MAX_MESSAGE_BYTES, of.and_then(|of| of.source_max_message_bytes).map(|limit| limit.to_string())),
+            (COMPRESSION_TYPE, of.and_then(|of| of.source_compression_type.as_deref()).map(str::to_owned)),
         ]
     };
     apply(mirror, topics, original).await
@@ -60,9 +61,9 @@ async fn apply(mirror: &Mirror, topics: &[Name], settings: impl Fn(&Name) -> Set
     configure(source, topics, &settings, false).await?;
     let partitions = offsets::list(source, topics, Lookup::at(LATEST)).await?.into_keys();
     let leaders: BTreeSet<_> =
-        partitions.filter_map(|at| Some(source.leader(&offsets::by_name(&at)).ok()?.broker.id)).collect();
+        partitions.filter_map(|at| Some(source.leader(&by_name(&at)).ok()?.broker.id)).collect();
     let is_set = |topic: &DescribeConfigsResult| {
-        let [(_, wanted), _] = settings(&topic.resource_name);
+        let [(_, Some(wanted)), _] = settings(&topic.resource_name) else { return true };
         topic
             .configs
             .iter()
@@ -99,16 +100,16 @@ async fn configure(
 async fn alter(
     source: &Source,
     topics: &[Name],
-    settings: impl Fn(&Name) -> Vec<(&'static str, String)>,
+    settings: impl Fn(&Name) -> Vec<Setting>,
     validate_only: bool,
 ) -> Result<(), ClientError> {
     let resource_type = ResourceKind::Topic.code();
     source.metadata(Some(&[])).await?;
     let channel = source.brokers().any().await?;
-    let set = |(key, value): (&str, String)| incremental_alter_configs_request::AlterableConfig {
+    let set = |(key, value): Setting| incremental_alter_configs_request::AlterableConfig {
         name: key.into(),
-        config_operation: AlterOp::Set as i8,
-        value: Some(value.into()),
+        config_operation: if value.is_some() { AlterOp::Set } else { AlterOp::Delete } as i8,
+        value: value.map(Into::into),
     };
     let resources = topics.iter().map(|topic| incremental_alter_configs_request::AlterConfigsResource {
         resource_type,
@@ -130,7 +131,8 @@ async fn alter(
     for (topic, entries) in survey::describe(source, topics, None).await? {
         let own = entries?.into_iter().filter(|one| one.config_source == ConfigSource::Topic as i8);
         let mut all: BTreeMap<_, _> = own.map(|one| (one.name, one.value)).collect();
-        all.extend(settings(&topic).into_iter().map(|(key, value)| (key.into(), Some(value.into()))));
+        all.extend(settings(&topic).into_iter().map(|(key, value)| (key.into(), value.map(Into::into))));
+        all.retain(|_, value| value.is_some());
         let configs = all
             .into_iter()
             .map(|(name, value)| alter_configs_request::AlterableConfig { name, value })

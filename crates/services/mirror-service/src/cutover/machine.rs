@@ -57,6 +57,8 @@ pub(super) enum Request {
     ValidateFence,
     /// Create the coordinators' topics, so that this is not done while producers are held.
     PrepareCoordinators,
+    /// Copy the source's settings once more. A retention that was raised just now must hold after the move.
+    FollowSettings,
     /// Have the controller confirm the topics' state, and that this broker still coordinates the mirror.
     Confirm(MirrorState),
     /// Alter the source's settings, and wait until its leaders report them.
@@ -117,6 +119,7 @@ enum Phase {
     New,
     Validating,
     Preparing,
+    FollowingSettings,
     Draining,
     Confirming,
     Configuring,
@@ -204,9 +207,10 @@ impl Attempt {
             (Phase::AwaitingTransactions, Response::Offsets(stable)) => {
                 match first_behind(&stable, &self.ends) {
                     Some(_) => self.poll(Request::LastStableOffsets),
-                    None => self.finish(Fencing, None),
+                    None => self.send(Phase::FollowingSettings, Request::FollowSettings),
                 }
             }
+            (Phase::FollowingSettings, Response::Done) => self.finish(Fencing, None),
             (phase, response) => unreachable!("{response:?} answers no request of {phase:?}"),
         }
     }
@@ -324,6 +328,7 @@ impl Attempt {
             Phase::Draining => {
                 Failure::TimedOut("forwarded batches were in flight, or a partition had no leader")
             }
+            Phase::FollowingSettings => Failure::TimedOut("copying the source's settings"),
             Phase::Confirming => Failure::TimedOut("waiting for the controller"),
             Phase::Validating | Phase::Configuring => Failure::TimedOut("altering the source's topics"),
             _ => Failure::NotCaughtUp,

@@ -105,6 +105,7 @@ async fn perform(mirror: &Mirror, topics: &[Name], request: Request) -> Result<R
     match request {
         Request::ValidateFence => fence::validate(source, topics).await?,
         Request::PrepareCoordinators => crate::follow::prepare(mirror).await,
+        Request::FollowSettings => crate::coordinator::follow_now(mirror, topics).await?,
         Request::Confirm(state) => mirror.set_state(topics, state).await?,
         Request::Fence => fence::set(mirror, topics).await?,
         Request::Unfence => fence::lift(mirror, topics).await?,

@@ -4,39 +4,46 @@ use std::time::Duration;
 
 use chronik_client::fetch::Read;
 use chronik_client::offsets::{DEBUGGING_REPLICA, LATEST, Lookup};
-use chronik_client::route::{PartitionRef, TopicRef};
 use chronik_client::topic_client::Retry;
 use chronik_records::batch::Entry;
-use chronik_types::{Name, TopicPartition};
+use chronik_types::{Name, Offset, TopicPartition};
+use futures_util::future::join_all;
 
 use super::machine::{FENCING_TIMEOUT, Offsets};
 use crate::error::Error;
-use crate::source::Source;
+use crate::source::{Source, by_name};
 
 const READ_MARKERS: Read = Read { bytes_max: 256 << 10, wait: Duration::ZERO, is_committed: false };
 
-pub(super) fn by_name(at: &TopicPartition) -> PartitionRef {
-    TopicRef::Name(at.topic.clone()).partition(at.partition)
-}
-
 /// Looks up an offset in every partition that the source has of these topics.
 pub(super) async fn list(source: &Source, topics: &[Name], lookup: Lookup) -> Result<Offsets, Error> {
+    list_each(source, topics, lookup).await?.into_iter().collect()
+}
+
+/// Like [`list`], with an error for each topic or partition that fails.
+pub(super) async fn list_each(
+    source: &Source,
+    topics: &[Name],
+    lookup: Lookup,
+) -> Result<Vec<Result<(TopicPartition, Offset), Error>>, Error> {
+    let mut found = Vec::new();
     let mut partitions = Vec::new();
     for topic in source.metadata(Some(topics)).await?.topics {
         let name = topic.name.unwrap_or_default();
-        chronik_client::Error::check(topic.error_code, None)
-            .map_err(|error| Error::at_source(&name, &error))?;
-        partitions.extend(
-            topic.partitions.iter().map(|one| TopicPartition::new(name.clone(), one.partition_index.0)),
-        );
+        match chronik_client::Error::check(topic.error_code, None) {
+            Ok(()) => partitions.extend(
+                topic.partitions.iter().map(|one| TopicPartition::new(name.clone(), one.partition_index.0)),
+            ),
+            Err(error) => found.push(Err(Error::at_source(&name, &error))),
+        }
     }
     let named: Vec<_> = partitions.iter().map(by_name).collect();
     let offsets = source.client.offsets(&named, lookup, Retry::within(FENCING_TIMEOUT / 2)).await;
-    let found = partitions.into_iter().zip(offsets).map(|(partition, offset)| match offset {
+    found.extend(partitions.into_iter().zip(offsets).map(|(partition, offset)| match offset {
         Ok(offset) => Ok((partition, offset)),
         Err(error) => Err(Error::at_source(&partition.to_string(), &error)),
-    });
-    found.collect()
+    }));
+    Ok(found)
 }
 
 /// Returns the ends of the source's logs, or its high watermarks if it does not reveal those.
@@ -52,10 +59,17 @@ pub(super) async fn log_ends(source: &Source, topics: &[Name]) -> Result<Offsets
 /// Advances each offset of `from` that is below `to` past the markers that follow it. After an error it stays.
 pub(super) async fn skip_markers(source: &Source, mut from: Offsets, to: &Offsets) -> Offsets {
     let behind: Vec<_> = from.iter_mut().filter(|(at, offset)| Some(&**offset) < to.get(at)).collect();
-    let (partitions, offsets): (Vec<_>, Vec<_>) =
-        behind.iter().map(|(at, offset)| (by_name(at), **offset)).unzip();
-    let fetched = source.client.fetch(&partitions, &offsets, READ_MARKERS, Retry::NEVER).await;
-    for ((_, offset), fetched) in behind.into_iter().zip(fetched) {
+    // A fetch names one topic.
+    let mut fetches = Vec::new();
+    for of_topic in behind.chunk_by(|a, b| a.0.topic == b.0.topic) {
+        let (partitions, offsets): (Vec<_>, Vec<_>) =
+            of_topic.iter().map(|(at, offset)| (by_name(at), **offset)).unzip();
+        fetches.push(
+            async move { source.client.fetch(&partitions, &offsets, READ_MARKERS, Retry::NEVER).await },
+        );
+    }
+    let fetched = join_all(fetches).await;
+    for ((_, offset), fetched) in behind.into_iter().zip(fetched.into_iter().flatten()) {
         let Ok(fetched) = fetched else { continue };
         let markers = fetched.entries().map(Entry::describe).take_while(|batch| batch.view().is_control());
         *offset = markers.last().map_or(*offset, |last| last.view().next_offset());

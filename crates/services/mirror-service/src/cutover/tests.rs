@@ -73,8 +73,9 @@ fn after(rows: usize, rest: impl IntoIterator<Item = Row>) -> Duration {
 }
 
 #[test]
-fn stopping_waits_for_the_transactions_that_were_open() {
-    for last in [(offsets(&[10]), "fencing 1 None"), (TimedOut, "forwarding 0 Some(OpenTransactions)")] {
+fn stopping_waits_for_the_transactions_that_were_open_and_then_copies_the_settings() {
+    let ended = vec![(offsets(&[10]), "FollowSettings"), (Done, "fencing 1 None")];
+    for rest in [ended, vec![(TimedOut, "forwarding 0 Some(OpenTransactions)")]] {
         check(
             Stopping,
             true,
@@ -85,8 +86,9 @@ fn stopping_waits_for_the_transactions_that_were_open() {
                 (Done, "HighWatermarks"),
                 (offsets(&[10]), "LastStableOffsets"),
                 (offsets(&[9]), "20ms, LastStableOffsets"),
-                last,
-            ],
+            ]
+            .into_iter()
+            .chain(rest),
         );
     }
 }

@@ -29,10 +29,11 @@ pub(super) async fn run(mirror: &Mirror, final_ends: &Mutex<Offsets>) {
             mirror.report("writes", None);
         }
         let topics = mirror.until(|view| Some(watched(view)).filter(|topics| !topics.is_empty())).await;
-        // The source may have been shut down.
-        if let Ok(ends) = offsets::list(&mirror.source, &topics, Lookup::at(LATEST)).await
+        // The source may have been shut down, or have lost some of the partitions.
+        if let Ok(ends) = offsets::list_each(&mirror.source, &topics, Lookup::at(LATEST)).await
             && let Ok(false) = stop_failed_back(mirror, &topics).await
         {
+            let ends: Offsets = ends.into_iter().flatten().collect();
             let mut known = ends.clone();
             known.extend(final_ends.lock().clone());
             let known = offsets::skip_markers(&mirror.source, known, &ends).await;

@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 
 use super::barrier::{Ends, Trigger};
 use super::groups::{self, Snapshot, SourceGroup};
-use super::remote::{self, KeyType, Position};
+use super::remote::{self, Position};
 use super::{LOOKUPS_MAX, RETRY_PAUSE, follows_group, is_followed};
 use crate::Mirrors;
 use crate::followed::{Arrival, Client};
@@ -175,13 +175,9 @@ impl Mirror {
 
     /// Reads a group's position. It fails while a transaction may still change that in a mirrored topic.
     async fn position(&self, name: &Name, client: Client) -> Result<Position, Error> {
-        let broker = remote::coordinator(&self.source, KeyType::Group, name).await?;
-        let names = std::slice::from_ref(name);
-        let position = match client {
-            Client::ShareMember => remote::share_offsets(&broker, names).await,
-            _ => remote::offsets(&broker, names, client == Client::Member).await,
-        };
-        let position = position.into_iter().next().expect("each group has an answer")?;
+        let position =
+            remote::position(&self.source, name, client == Client::ShareMember, client == Client::Member)
+                .await?;
         let view = self.view();
         if position.unknown.iter().any(|at| view.state_of(&at.topic).is_some_and(is_followed)) {
             return Err(ErrorCode::UnstableOffsetCommit.into());

@@ -1,26 +1,27 @@
 //! Commits a group's offsets only when the mirror has reached the source's high watermarks, read after those offsets.
 //!
 //! It waits for all topics, since any of them may have the output that was committed with an offset. A partition that is
-//! paused, failed or gone from the source is not waited for, and its own offsets stay as they are.
+//! paused, failed, gone from the source or without a leader is not waited for, and its own offsets stay as they are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_client::Error as ClientError;
 use chronik_client::offsets::{LATEST, Lookup};
-use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::route::PartitionRef;
 use chronik_client::topic_client::Retry;
 use chronik_config::MirrorState;
 use chronik_metadata::mirror::PartitionStatus;
 use chronik_runtime::backoff::Backoff;
-use chronik_types::{Name, Offset, TopicPartition};
+use chronik_types::{ErrorCode, Name, NodeId, Offset, TopicPartition};
 
 use super::RETRY_PAUSE;
 use crate::error::{Error, is_retriable};
-use crate::mirror::Mirror;
+use crate::mirror::{Mirror, View};
+use crate::source::by_name;
 
 const BACKOFF: Backoff = Backoff::from_millis(10, 1000);
-/// How long the source's leaders are asked for their ends.
+/// How long the source's leaders are asked for their ends, and how long a partition may take to get a leader.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a round waits for the markers of the transactions that are open at the source.
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -80,10 +81,16 @@ pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Tri
     })
     .partition(|one| view.state_of(&one.topic) == Some(MirrorState::Moved));
     let is_arrival = matches!(trigger, Trigger::Arrival);
+    // A last copy cannot leave a partition's offsets for later.
+    let is_essential = |one: &TopicPartition| match trigger {
+        Trigger::Periodic | Trigger::Fetch => false,
+        Trigger::Arrival => needed.contains(&one.topic),
+        Trigger::Cutover(_) => true,
+    };
     let began = mirror.env().elapsed();
     // A partition that stays offline at the source must not keep a group from moving here.
     let mut pending = loop {
-        match known_ends(mirror, copied.clone(), false).await {
+        match known_ends(mirror, copied.clone(), false, &is_essential).await {
             (_, Some(problem)) if !is_arrival => return Err(problem),
             (_, Some(_)) if mirror.env().elapsed() < began + ARRIVAL_TIMEOUT => {
                 mirror.env().sleep(RETRY_PAUSE).await;
@@ -103,6 +110,13 @@ pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Tri
     loop {
         if mirror.env().elapsed() > asked + SOURCE_RECHECK {
             check_still_at_source(mirror, &pending).await?;
+            let view = mirror.view();
+            let had_time = mirror.env().elapsed() > began + LOOKUP_TIMEOUT;
+            let is_offline = |one: &TopicPartition| {
+                !has_leader_here(&view, one)
+                    || mirror.source.leader(&by_name(one)).is_err_and(|error| is_leaderless(&error))
+            };
+            pending.retain(|one, _| is_essential(one) || !had_time || !is_offline(one));
             asked = mirror.env().elapsed();
         }
         let view = mirror.view();
@@ -132,41 +146,54 @@ pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Tri
         }
         backoff.sleep(mirror.env()).await;
     }
-    moved.retain(|one| needed.contains(&one.topic));
+    let view = mirror.view();
+    moved.retain(|one| needed.contains(&one.topic) && (is_essential(one) || has_leader_here(&view, one)));
     passed.extend(final_offsets(mirror, moved).await?);
     Ok(passed)
+}
+
+fn has_leader_here(view: &View, at: &TopicPartition) -> bool {
+    let partition = view.image.state.topic_named(&at.topic).and_then(|topic| topic.partition(at.partition));
+    partition.is_some_and(|partition| partition.leader != NodeId::NONE)
+}
+
+/// Whether the source itself says that a partition has no leader. One that only we cannot reach still takes output.
+fn is_leaderless(error: &ClientError) -> bool {
+    matches!(error, ClientError::NoLeader | ClientError::Refused { code: ErrorCode::LeaderNotAvailable, .. })
 }
 
 /// Fails if the source no longer reaches one of `ends`: it has lost records, or its topic was made again. The copy might
 /// never get there, and the snapshot is out of date.
 async fn check_still_at_source(mirror: &Mirror, ends: &Ends) -> Result<(), Error> {
-    let (now, _) = known_ends(mirror, ends.keys().cloned().collect(), false).await;
+    let (now, _) = known_ends(mirror, ends.keys().cloned().collect(), false, &|_| false).await;
     now.iter().find(|(one, end)| **end < ends[*one]).map_or(Ok(()), |(one, end)| {
         Err(Error::SourceTruncated { partition: one.clone(), from: ends[one], to: *end })
     })
 }
 
-/// Returns the source's high watermarks, or its last stable offsets. Partitions that it lacks or hides are left out.
+/// Returns the source's high watermarks, or its last stable offsets. Partitions that it lacks or hides are left out,
+/// as are those without a leader.
 async fn source_ends(
     mirror: &Mirror,
     partitions: Vec<TopicPartition>,
     is_committed: bool,
 ) -> Result<Ends, Error> {
-    let (ends, problem) = known_ends(mirror, partitions, is_committed).await;
+    let (ends, problem) = known_ends(mirror, partitions, is_committed, &|_| false).await;
     problem.map_or(Ok(ends), Err)
 }
 
-/// Like [`source_ends`], but returns the ends that are known together with the first retriable error.
+/// Like [`source_ends`], but returns the ends that are known together with the first retriable error. It is an
+/// error too if a partition that `is_essential` has no leader.
 async fn known_ends(
     mirror: &Mirror,
     partitions: Vec<TopicPartition>,
     is_committed: bool,
+    is_essential: &(dyn Fn(&TopicPartition) -> bool + Sync),
 ) -> (Ends, Option<Error>) {
-    let named: Vec<_> =
-        partitions.iter().map(|one| TopicRef::Name(one.topic.clone()).partition(one.partition)).collect();
+    let named: Vec<_> = partitions.iter().map(by_name).collect();
     let is_transient = |error: &ClientError| is_retriable(error) && !matches!(error, ClientError::Missing);
     // The route remembers what the source lacks or hides. A broker that copies no batches has no other reason to ask again.
-    let is_unknown = |one: &PartitionRef| mirror.source.leader(one).is_err_and(|error| !is_transient(&error));
+    let is_unknown = |one: &PartitionRef| mirror.source.leader(one).is_err();
     let unknown = partitions.iter().zip(&named).filter(|(_, named)| is_unknown(named));
     let unknown: BTreeSet<Name> = unknown.map(|(one, _)| one.topic.clone()).collect();
     let refreshed = mirror.source.refresh(unknown).await;
@@ -179,6 +206,7 @@ async fn known_ends(
     for (partition, end) in partitions.into_iter().zip(found) {
         match end {
             Ok(end) if end >= Offset::ZERO => _ = ends.insert(partition, end),
+            Err(error) if is_leaderless(&error) && !is_essential(&partition) => {}
             Err(error) if problem.is_none() && is_transient(&error) => {
                 problem = Some(Error::at_source(&format!("the end of {partition}"), &error));
             }

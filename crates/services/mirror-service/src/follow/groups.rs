@@ -58,7 +58,8 @@ impl Snapshot {
 struct Limit {
     end: Offset,
     leader_epoch: LeaderEpoch,
-    /// Whether an offset that the source lacks is deleted. After a cut-over the source may be cleared out.
+    /// Whether an offset that the source lacks is deleted. After a cut-over the source may be cleared out, and
+    /// after a failback it may never have had the group.
     deletes: bool,
 }
 
@@ -114,7 +115,9 @@ impl Local {
             Some(Limit {
                 end: ends.map_or(Some(Offset(i64::MAX)), |ends| ends.get(at).copied())?,
                 leader_epoch: view.image.state.topic_named(&at.topic)?.partition(at.partition)?.leader_epoch,
-                deletes: state.is_read_only() && !read.is_share,
+                deletes: state.is_read_only()
+                    && !read.is_share
+                    && !view.config.keeps_history(view.topics.get(&at.topic)?),
             })
         })
     }
@@ -219,11 +222,17 @@ async fn read(
     }
     let consumers = consumers.into_iter().zip(offsets).map(|(name, position)| (name, false, position));
     let all = consumers.chain(shares.into_iter().zip(starts).map(|(name, position)| (name, true, position)));
-    all.map(|(name, is_share, position)| match position {
-        Ok(position) => Ok(SourceGroup { name, is_share, position }),
-        Err(error) => Err(Error::at_source(&format!("group {name}"), &error)),
-    })
-    .collect()
+    let mut groups = Vec::new();
+    for (name, is_share, mut position) in all.collect::<Vec<_>>() {
+        if remote::is_misdirected(&position) {
+            position = remote::position(&mirror.source, &name, is_share, false).await;
+        }
+        groups.push(match position {
+            Ok(position) => Ok(SourceGroup { name, is_share, position }),
+            Err(error) => Err(Error::at_source(&format!("group {name}"), &error)),
+        });
+    }
+    groups
 }
 
 /// Commits the offsets of a snapshot, once the mirror has the records that they refer to.

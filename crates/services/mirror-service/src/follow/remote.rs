@@ -113,6 +113,25 @@ pub(super) async fn coordinator(source: &Source, kind: KeyType, key: &Name) -> R
     Ok(channel(source, &response.host, port))
 }
 
+/// Whether a request went to another broker than the coordinator. Some servers list every key on every broker.
+pub(super) fn is_misdirected<T>(answer: &Result<T, Error>) -> bool {
+    answer.as_ref().is_err_and(|error| error.code() == ErrorCode::NotCoordinator)
+}
+
+/// Reads a group's [`offsets`] or [`share_offsets`] from its coordinator.
+pub(super) async fn position(
+    source: &Source,
+    group: &Name,
+    is_share: bool,
+    stable: bool,
+) -> Result<Position, Error> {
+    let broker = coordinator(source, KeyType::Group, group).await?;
+    let groups = std::slice::from_ref(group);
+    let mut found =
+        if is_share { share_offsets(&broker, groups).await } else { offsets(&broker, groups, stable).await };
+    found.pop().expect("each group has an answer")
+}
+
 /// Lists the groups that a broker coordinates. Before Kafka 2.6 their states are empty.
 pub(crate) async fn list_groups(broker: &Arc<Channel>) -> Result<Vec<ListedGroup>, Error> {
     let response = broker.request(i16::MAX, TIMEOUT, ListGroupsRequest::default()).await?;
@@ -248,6 +267,25 @@ pub(super) async fn transactions(
                 started: Millis(one.transaction_start_time_ms),
                 unused_since,
             });
+        }
+    }
+    Ok(all)
+}
+
+/// Like [`transactions`], but asks the coordinator of each id.
+pub(super) async fn find_transactions(
+    source: &Source,
+    ids: &[Name],
+    unused_since: Millis,
+) -> Result<Vec<Import>, Error> {
+    let mut all = Vec::new();
+    for part in ids.chunks(KEYS_MAX) {
+        let lookups = part.iter().map(|id| async move {
+            let broker = coordinator(source, KeyType::Transaction, id).await?;
+            transactions(&broker, std::slice::from_ref(id), unused_since).await
+        });
+        for found in join_all(lookups).await {
+            all.extend(found?);
         }
     }
     Ok(all)

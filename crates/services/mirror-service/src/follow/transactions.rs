@@ -15,8 +15,7 @@ use chronik_types::{ErrorCode, Millis, Name, TopicPartition};
 use futures_util::future::join_all;
 
 use super::groups::COMMIT_TIMEOUT;
-use super::remote::{self, KeyType};
-use super::{INTERVAL, LOOKUPS_MAX, RETRY_PAUSE, is_moving, local};
+use super::{INTERVAL, LOOKUPS_MAX, RETRY_PAUSE, is_moving, local, remote};
 use crate::Mirrors;
 use crate::error::Error;
 use crate::mirror::{Mirror, View};
@@ -184,10 +183,7 @@ impl Mirror {
     }
 
     async fn look_up(&self, id: &Name, producer: Producer) -> Result<(), ErrorCode> {
-        let describe = || async {
-            let broker = remote::coordinator(&self.source, KeyType::Transaction, id).await?;
-            remote::transactions(&broker, std::slice::from_ref(id), EARLIEST_TIME).await
-        };
+        let describe = || remote::find_transactions(&self.source, std::slice::from_ref(id), EARLIEST_TIME);
         let import = if let Some(found) = self.ask_for_client(describe).await {
             found.into_iter().find(|one| one.id == *id && one.producer.id == producer.id)
         } else {
@@ -296,7 +292,11 @@ pub(super) async fn import_all(mirror: &Mirror) -> Result<(), Error> {
         mirror.coordinators.topics.ensure(TRANSACTIONS).await.map_err(here)?;
         mirror.check_led(TRANSACTIONS).map_err(here)?;
         ids.retain(|id| mirror.coordinates(TRANSACTIONS, id));
-        let imports = remote::transactions(&broker, &ids, unused_since).await.map_err(at_source)?;
+        let mut imports = remote::transactions(&broker, &ids, unused_since).await;
+        if remote::is_misdirected(&imports) {
+            imports = remote::find_transactions(&mirror.source, &ids, unused_since).await;
+        }
+        let imports = imports.map_err(at_source)?;
         join_all(imports.into_iter().map(|one| mirror.import(one)))
             .await
             .into_iter()

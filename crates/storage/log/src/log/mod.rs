@@ -118,13 +118,19 @@ struct RareOffsets {
     held_at: Option<Offset>,
     /// See [`Log::needed_from`].
     needed_from: Option<Offset>,
+    /// See [`Log::retained_from`].
+    source_start: Option<Offset>,
 }
 
 impl Emptiable for RareOffsets {
-    const EMPTY: &'static Self = &RareOffsets { cleaned_to: None, held_at: None, needed_from: None };
+    const EMPTY: &'static Self =
+        &RareOffsets { cleaned_to: None, held_at: None, needed_from: None, source_start: None };
 
     fn is_empty(&self) -> bool {
-        self.cleaned_to.is_none() && self.held_at.is_none() && self.needed_from.is_none()
+        self.cleaned_to.is_none()
+            && self.held_at.is_none()
+            && self.needed_from.is_none()
+            && self.source_start.is_none()
     }
 }
 

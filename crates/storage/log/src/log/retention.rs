@@ -104,6 +104,26 @@ impl Log {
         self.rare = super::RareOffsets { needed_from, ..*self.rare }.into();
     }
 
+    /// Returns the offset from which on retention removes nothing. A mirrored log keeps all that its source has, and
+    /// everything while that is unknown.
+    pub fn retained_from(&self) -> Offset {
+        let needed = self.needed_from();
+        if self.options.is_mirrored {
+            needed.min(self.rare.source_start.unwrap_or(self.start))
+        } else {
+            needed
+        }
+    }
+
+    /// Sets or withdraws the start of a mirrored log's source. It is not stored. Returns whether it has changed.
+    pub fn set_source_start(&mut self, source_start: Option<Offset>) -> bool {
+        let is_new = self.rare.source_start != source_start;
+        if is_new {
+            self.rare = super::RareOffsets { source_start, ..*self.rare }.into();
+        }
+        is_new
+    }
+
     /// Whether local segments are deleted by `retention.ms`.
     fn expires(&self) -> bool {
         self.options.delete && self.options.retention_ms >= 0 && !self.is_offloaded()
@@ -242,7 +262,7 @@ impl Log {
         let options = self.options.clone();
         let by_policy = by_policy && options.delete;
         let files = self.files.clone();
-        let needed_from = self.needed_from();
+        let retained_from = self.retained_from();
         let mut excess = match options.retention_bytes {
             bytes if bytes >= 0 && by_policy => self.size_bytes().saturating_sub(bytes as u64),
             _ => 0,
@@ -257,7 +277,7 @@ impl Log {
                 return Ok(at);
             }
             let below_start = next.is_some_and(|next| next <= start);
-            if end > needed_from && !below_start {
+            if end > retained_from && !below_start {
                 return Ok(at);
             }
             let too_much = excess >= size && excess > 0;

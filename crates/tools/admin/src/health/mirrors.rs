@@ -6,7 +6,9 @@ use chronik_metadata::mirror::Report;
 
 use super::Finding;
 use crate::Client;
-use crate::mirror::{Definition, Mirror, MirrorState, Progress, Remedy, TopicProgress, remedy};
+use crate::mirror::{
+    Definition, Mirror, MirrorState, MirroredTopic, Progress, Remedy, TopicProgress, remedy,
+};
 use crate::text::time::lag;
 use crate::text::{counted, joined, named};
 
@@ -31,8 +33,12 @@ pub(super) fn check(client: &mut Client) -> Vec<Finding> {
 /// Returns what is wrong with a mirror, or worth a warning.
 pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     let name = mirror.name();
-    let mut findings: Vec<Finding> =
-        progress.topics.iter().filter_map(|topic| failure(name, topic)).collect();
+    let mut findings: Vec<Finding> = mirror
+        .topics
+        .iter()
+        .zip(&progress.topics)
+        .filter_map(|(one, topic)| failure(name, topic, !mirror.config.follows_log_start(&one.of)))
+        .collect();
     findings.extend(held(name, progress));
     // Without the source nothing follows.
     let has_source = progress.problem("source").is_none();
@@ -62,6 +68,17 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
         format!(
             "a first copy takes time; if the lag grows, see the throttle in `chronik mirror describe {name}`"
         ),
+    );
+    let is_whole = |of: &MirroredTopic| of.from.is_none() && !mirror.config.limits_retention();
+    let whole = mirror.topics.iter().zip(&progress.topics).filter(|(one, _)| is_whole(&one.of));
+    let short =
+        whole.flat_map(|(_, topic)| topic.partitions.iter().flatten()).filter(|one| one.missing_at_start > 0);
+    warn(
+        short
+            .map(|one| format!("{}-{} by {} offsets", one.topic, one.partition, one.missing_at_start))
+            .collect(),
+        "copies start later than their source",
+        format!("to copy all of a topic, delete it here and run `chronik mirror start {name}` for it"),
     );
     let retried = copied().flat_map(|topic| topic.partitions.iter().flatten());
     let retried =
@@ -138,7 +155,8 @@ pub fn try_source(
     Ok(all)
 }
 
-fn failure(name: &str, topic: &TopicProgress) -> Option<Finding> {
+/// `keeps_more` says that the topic may have older records than its source.
+fn failure(name: &str, topic: &TopicProgress, keeps_more: bool) -> Option<Finding> {
     let first = topic.failed().next()?;
     let failure = first.failure.as_ref()?;
     let text = match topic.failed().count() {
@@ -157,6 +175,12 @@ fn failure(name: &str, topic: &TopicProgress) -> Option<Finding> {
     let effect = match failure.remedy {
         Remedy::Truncate => "sets aside what the source lacks",
         Remedy::AcceptGaps => "goes on without what was missed, and --anew copies the topic again",
+        Remedy::Recall => {
+            "sets aside what the source lacks, and `chronik tier recall --cancel` then resumes the uploads"
+        }
+        Remedy::CopyAnew if keeps_more => {
+            "copies the topic again, and deletes the older records that only this cluster has"
+        }
         Remedy::CopyAnew | Remedy::Other => "deletes the topic and copies it again",
     };
     let remedy = remedy(name, first).map_or(keep.clone(), |command| format!("`{command}` {effect}; {keep}"));

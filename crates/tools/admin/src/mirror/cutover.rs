@@ -29,8 +29,8 @@ pub struct Cutover {
 }
 
 impl Mirror {
-    /// Checks that the topics can be cut over. Brokers notice unmoved producers only in a topic that forwards, so one
-    /// that does not is made to for [`QUIET`].
+    /// Checks that the topics can be cut over. Brokers notice unmoved producers only in a topic that forwards, so each
+    /// is made to until it has for [`QUIET`].
     ///
     /// # Errors
     /// They cannot, or should not; the message says why.
@@ -51,11 +51,15 @@ impl Mirror {
         }
         self.ensure_ready(&progress, cutover)?;
         let unwatched = self.topics_in(&|state| state == MirrorState::Mirroring);
-        if cutover.is_forced || unwatched.is_empty() {
+        // `forward` may have run just now, or a partition may have a new leader.
+        let filled = progress.topics.iter().flat_map(|topic| topic.partitions.iter().flatten());
+        let watched_ms = filled.map(|one| one.watched_ms.unwrap_or(0)).min().unwrap_or(0);
+        let left = QUIET.saturating_sub(Duration::from_millis(watched_ms.unsigned_abs()));
+        if cutover.is_forced || left.is_zero() {
             return Ok(progress);
         }
         self.set(client, &unwatched, MirrorState::Forwarding)?;
-        client.sleep(QUIET);
+        client.sleep(left);
         let watched = self.progress(client);
         self.set(client, &unwatched, MirrorState::Mirroring)?;
         let progress = watched?;

@@ -23,6 +23,7 @@ pub struct Definition {
     pub bytes_per_second: Option<i64>,
     pub replication_factor: Option<i16>,
     pub topic_settings: Option<Vec<(String, String)>>,
+    pub follows_deletions: Option<bool>,
 }
 
 impl Definition {
@@ -59,6 +60,7 @@ impl Definition {
             ("bytes.per.second", self.bytes_per_second.map(|limit| limit.to_string())),
             ("replication.factor", self.replication_factor.map(|factor| factor.to_string())),
             ("topic.settings", self.topic_settings.as_ref().map(pairs)),
+            ("deletions.enable", self.follows_deletions.map(|follows| follows.to_string())),
         ];
         let change = |(setting, value): (&str, Option<String>)| {
             // Without its key, a mirror would follow all groups.

@@ -11,7 +11,7 @@ mod start;
 mod status;
 mod stop;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -200,12 +200,40 @@ impl Mirror {
     /// The controller refuses, or it changes no topic and none is in its state already.
     pub fn apply(&self, client: &mut Client, verb: Verb, is_named: bool) -> Result<Vec<String>> {
         self.ensure_visible()?;
-        let topics = self.topics_in(&|state| verb.applies(state, is_named));
+        let applies = |state| verb.applies(state, is_named);
+        let mut topics = self.topics_in(&applies);
         if topics.is_empty() && self.topics_in(&|state| state == verb.state()).is_empty() {
             bail!("no topic can be {} next: {}", verb.state(), self.states());
         }
         self.set(client, &topics, verb.state())?;
+        let forwards = verb == Verb::Forward;
+        if forwards == self.config.forwards {
+            return Ok(names(&topics));
+        }
+        // New topics forward from when all others do, until none does.
+        let before = Mirror::named(client, self.name(), &[])?;
+        let changed: BTreeSet<String> = names(&topics).into_iter().collect();
+        let is_other = |one: &&Mirrored| !changed.contains(&one.topic.name);
+        let unlike = before
+            .topics_in(&|state| state.is_read_only() && (state.forwards() || state.holds()) != forwards);
+        let is_whole = forwards && !is_named;
+        if is_whole || !unlike.iter().any(is_other) {
+            self.forward_new_topics(client, forwards)?;
+        }
+        // A pattern may have brought another topic in the meantime.
+        let after = is_whole.then(|| Mirror::named(client, self.name(), &[])).transpose()?;
+        let new: Vec<_> = after.iter().flat_map(|after| after.topics_in(&applies)).filter(is_other).collect();
+        self.set(client, &new, verb.state())?;
+        topics.extend(new);
         Ok(names(&topics))
+    }
+
+    fn forward_new_topics(&self, client: &mut Client, forwards: bool) -> Result<(), Error> {
+        if forwards == self.config.forwards {
+            return Ok(());
+        }
+        let setting = (MirrorConfig::key(self.name(), "forward.enable"), forwards.then(|| "true".to_owned()));
+        client.alter_settings(&[(Owner::AllBrokers, vec![setting])])
     }
 
     /// Deletes the mirror. Its topics stay, as ordinary ones.

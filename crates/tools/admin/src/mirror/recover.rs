@@ -31,6 +31,7 @@ pub fn remedy(mirror: &str, one: &PartitionStatus) -> Option<String> {
         Remedy::Truncate => Some(recover),
         Remedy::CopyAnew => Some(format!("{recover} --anew")),
         Remedy::AcceptGaps => Some(format!("{recover} --accept-gaps")),
+        Remedy::Recall => Some(format!("chronik tier recall {} && {recover}", one.topic)),
         Remedy::Other => None,
     }
 }

@@ -72,12 +72,13 @@ impl Mirror {
         Ok(Started { topics: survey.topics, refusals, leaves_schemas })
     }
 
-    /// Keeps the mirror from copying topics that the source gets later.
+    /// Keeps the mirror from copying topics that the source gets later. Those that are started do not forward.
     ///
     /// # Errors
     /// The cluster refuses the change.
     pub fn forget_patterns(&self, client: &mut Client) -> Result<(), Error> {
-        self.keep_patterns(client, &[])
+        self.keep_patterns(client, &[])?;
+        self.forward_new_topics(client, false)
     }
 
     /// Replaces the patterns by which new topics of the source are mirrored.

@@ -48,11 +48,12 @@ impl Mirror {
     /// The controller cannot be reached. Topics may be left paused, and the call can be repeated.
     pub fn stop(&self, client: &mut Client, is_whole: bool) -> Result<Stopped> {
         self.ensure_visible()?;
-        if is_whole && !self.config.topics.is_empty() {
+        if is_whole && (!self.config.topics.is_empty() || self.config.forwards) {
             self.forget_patterns(client)?;
             // A pattern may have brought another topic in the meantime.
             let mut now = Mirror::named(client, self.name(), &[])?;
             now.config.topics.clear();
+            now.config.forwards = false;
             return now.stop(client, is_whole);
         }
         let mut impatient = client.impatient(PATIENCE);

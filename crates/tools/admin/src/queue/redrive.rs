@@ -202,7 +202,9 @@ impl Redrive {
 impl Writer {
     fn open(client: &mut Client, topic: &str) -> Result<Writer, Error> {
         let limit = client.setting(Owner::Topic(topic.to_owned()), "max.message.bytes").ok().flatten();
-        let bytes_max = limit.and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_BYTES);
+        // A mirrored topic shows 0, and takes records all the same if it forwards.
+        let bytes_max =
+            limit.and_then(|limit| limit.parse().ok()).filter(|limit| *limit > 0).unwrap_or(BATCH_BYTES);
         // A record may have fitted its topic only because it was compressed. Every client can read gzip.
         let compression = Compression::of(Codec::Gzip);
         let options = SenderOptions { acks: -1, compression, batch_bytes_max: bytes_max, timeout_ms: 30_000 };

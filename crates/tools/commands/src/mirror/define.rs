@@ -59,9 +59,14 @@ pub struct Arguments {
     /// Replicas of new topics [default: as at the source]
     #[arg(long, value_name = "N")]
     replication_factor: Option<i16>,
-    /// A setting for new topics that does not follow the source; may be repeated, and replaces all earlier ones
+    /// A setting for new topics; may be repeated, and replaces all earlier ones. One that would follow the source is
+    /// set in existing topics too
     #[arg(long, value_name = "KEY=VALUE", value_parser = text::setting)]
     topic_config: Vec<(String, String)>,
+    /// Delete what the source no longer has, even if a topic has kept it from before a failback or by a former
+    /// --topic-config
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    follow_deletions: Option<bool>,
     /// Do not try the source first
     #[arg(long)]
     no_check: bool,
@@ -83,6 +88,7 @@ impl Arguments {
             bytes_per_second: self.throttle,
             replication_factor: self.replication_factor,
             topic_settings: Some(self.topic_config.clone()).filter(|settings| !settings.is_empty()),
+            follows_deletions: self.follow_deletions,
             ..self.source.definition()?
         })
     }

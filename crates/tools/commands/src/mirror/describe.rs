@@ -90,6 +90,7 @@ fn settings(mirror: &Mirror) -> Vec<(&'static str, String)> {
         ("New topics", config.topics.join(" ")),
         ("Groups", config.groups.join(" ")),
         ("ACLs", if config.follows_acls { "follow" } else { "" }.to_owned()),
+        ("Deletions", if config.follows_deletions { "follow" } else { "" }.to_owned()),
         ("Throttle", config.bytes_per_second.map(|bytes| format!("{}/s", size(bytes))).unwrap_or_default()),
         ("Settings", own.join(" ")),
     ];

@@ -1,6 +1,7 @@
 //! `chronik mirror recover`: lets failed partitions follow the source again.
 
 use anyhow::{Result, bail};
+use chronik_admin::Client;
 use chronik_admin::health::{self, Finding};
 use chronik_admin::mirror::{Mirror, Recovery, names};
 use chronik_admin::text::named;
@@ -46,16 +47,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         ))?;
     }
     mirror.recover(&mut client, &failed, recovery)?;
-    let after = Mirror::named(&mut client, name, &topics)?;
-    let progress = after.progress(&mut client)?;
-    if !after.failed(&progress).is_empty() {
-        let left: Vec<String> = health::mirror(&after, &progress)
-            .iter()
-            .filter(|one| one.is_wrong())
-            .map(Finding::with_remedy)
-            .collect();
-        bail!("{}", left.join("\n"));
-    }
+    ensure_recovered(&mut client, name, &topics)?;
     printer.document(&json!({ "name": name, "topics": topics }))?;
     printer.line(format!("following the source again: {}", named(&topics)))?;
     if recovery == Recovery::Truncate {
@@ -64,4 +56,16 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+/// Fails with the reasons and remedies if a recovery has left a partition of these topics failed.
+pub(super) fn ensure_recovered(client: &mut Client, name: &str, topics: &[String]) -> Result<()> {
+    let mirror = Mirror::named(client, name, topics)?;
+    let progress = mirror.progress(client)?;
+    if mirror.failed(&progress).is_empty() {
+        return Ok(());
+    }
+    let findings = health::mirror(&mirror, &progress);
+    let left: Vec<String> = findings.iter().filter(|one| one.is_wrong()).map(Finding::with_remedy).collect();
+    bail!("{}", left.join("\n"))
 }

@@ -23,8 +23,8 @@ pub struct Arguments {
     /// Where the copy begins: earliest, latest, or a time such as 2026-03-01T12:00 (UTC) or -1h
     #[arg(long, default_value = "earliest", allow_hyphen_values = true, value_parser = beginning)]
     from: Beginning,
-    /// Let topics that exist here follow the source again; records that only this cluster has are set aside for
-    /// `chronik recover`
+    /// Let topics that exist here follow the source again; records that differ from the source's are set aside for
+    /// `chronik recover`, and older ones stay
     #[arg(long)]
     failback: bool,
     /// Do not ask before a failback
@@ -51,7 +51,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     // After a failover both sites take writes, so a failback at the wrong one is not refused.
     if start.is_failback && !arguments.yes && can_ask() {
         confirm(&format!(
-            "This makes {} read-only here, and a copy of {}. Records that only this cluster has are set aside.",
+            "This makes {} read-only here, and a copy of {}. Records that differ from the source's are set aside.",
             named(&start.topics),
             named(&mirror.config.servers)
         ))?;
@@ -95,5 +95,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let first =
         started.refusals.first().map(|one| format!("{}: {}", one.topic, one.message)).unwrap_or_default();
     ensure!(refused.is_empty(), "{} cannot be mirrored; {first}", counted(refused.len(), "topic"));
+    if start.is_failback && !topics.is_empty() {
+        super::recover::ensure_recovered(&mut client, name, &topics)?;
+    }
     Ok(())
 }

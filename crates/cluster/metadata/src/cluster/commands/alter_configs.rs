@@ -139,6 +139,9 @@ pub(super) fn accept(
     let mut changes: Vec<Change> =
         altered.into_iter().map(|(key, value)| record(resource, &key, value)).collect();
     changes.extend(super::guard_mirrors::forget_sources(&overrides));
+    if kind == Resource::AllBrokers {
+        changes.extend(super::mirror_settings::apply_topic_settings(context, policy, &overrides)?);
+    }
     if let Some(clear) = clears_elr {
         changes.push(clear);
         changes.extend(keep_elr_of_leaderless(context, resource));

@@ -10,15 +10,16 @@ use chronik_config::MirrorState::{
 };
 use chronik_config::stored::{MirrorSources, ProducerIdMin};
 use chronik_config::{
-    MirrorConfig, MirroredTopic, Resource, Schedule, TopicChange, TransactionConfig, matches_pattern,
+    MirrorConfig, MirroredTopic, Schedule, TopicChange, TransactionConfig, matches_pattern,
 };
 use chronik_types::acl::ResourceType;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
 
-use super::alter_configs::{self, record};
+use super::alter_configs::record;
 use super::assignment::Assigner;
 use super::create_topics::{self, PARTITIONS_MAX, excessive};
 use super::guard_case::TakenNames;
+use super::mirror_settings::{self, CLEANUP_POLICY, Keys, LIMIT, take_limit};
 use super::policy::Policy;
 use super::stored_state::store;
 use super::{Change, CommandError, Context, Decision, create_acls, create_partitions, guard_internal_topics};
@@ -26,7 +27,6 @@ use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configurati
 use crate::mirror::{self, Action, EPOCH_GAP, Refusal, SourceAcl, SourceTopic, Survey};
 use crate::records::{Name, ProducerIdsRecord, RemoveAccessControlEntryRecord};
 
-const LIMIT: &str = "max.message.bytes";
 /// How long an acceptance of gaps holds.
 const GAPS_ACCEPTED_MS: i64 = 24 * 3_600_000;
 /// A cluster that mirrors counts its producer ids from a multiple of this, so that they differ from every source's.
@@ -45,9 +45,6 @@ pub struct AlterMirror {
     /// Randomness for ids and replica placement.
     pub seed: Seed,
 }
-
-/// New values of a topic's keys; `None` removes one.
-type Keys = BTreeMap<String, Option<String>>;
 
 struct Planner<'a> {
     context: &'a Context<'a>,
@@ -146,21 +143,12 @@ fn may_change(from: MirrorState, to: MirrorState, is_coordinator: bool) -> bool 
         )
 }
 
-fn refused<T>(message: String) -> Result<T, CommandError> {
+pub(super) fn refused<T>(message: String) -> Result<T, CommandError> {
     Err(CommandError::new(ErrorCode::PolicyViolation, message))
 }
 
 fn state_record(topic: &str, mirrored: &MirroredTopic) -> Change {
     store(&ConfigResource::topic(topic), Some(mirrored))
-}
-
-/// Removes `max.message.bytes` from the keys of a read-only topic, and returns it for [`MirroredTopic`].
-fn take_limit(keys: &mut Keys) -> Result<Option<u32>, CommandError> {
-    let Some(text) = keys.remove(LIMIT).flatten() else { return Ok(None) };
-    match text.trim().parse::<i32>().map(u32::try_from) {
-        Ok(Ok(limit)) => Ok(Some(limit)),
-        _ => refused(format!("{LIMIT}={text} is no valid size.")),
-    }
 }
 
 /// Returns the leader epoch for the partitions of a copy of `source`. It leaves room for a stop, and for elections.
@@ -276,12 +264,26 @@ impl<'a> Planner<'a> {
         if name.starts_with("__") || source.partitions < 1 {
             return refused("It is internal to the source, or has no partitions.".to_owned());
         }
+        let existing = state.topic_named(name);
+        let adopted = existing.map(|topic| self.check_adoption(topic, before.as_ref(), source, is_failback));
+        let first = match adopted.transpose()? {
+            Some(Recovering) => Recovering,
+            _ if self.mirror.forwards => Forwarding,
+            _ => Mirroring,
+        };
         let mut keys = self.followed(source);
+        if first == Recovering && !self.mirror.follows_deletions {
+            mirror_settings::check_cleanup_policy(state, source, &keys)?;
+            mirror_settings::keep_limits(state, source, &mut keys);
+        }
         if guard_internal_topics::find(self.context, name).is_none() {
+            if first != Recovering {
+                mirror_settings::retain_all_if_hidden(&mut keys);
+            }
             keys.extend(
                 self.mirror.topic_settings.iter().map(|(key, value)| (key.clone(), Some(value.clone()))),
             );
-            if !keys.contains_key("cleanup.policy") {
+            if !keys.contains_key(CLEANUP_POLICY) {
                 return refused(
                     "Its settings cannot be read, so it may be compacted. Allow DescribeConfigs at the source, or \
                      give the mirror a cleanup.policy of its own."
@@ -289,26 +291,23 @@ impl<'a> Planner<'a> {
                 );
             }
         }
+        mirror_settings::adopt_limit(state, name, &mut keys);
         let max_message_bytes = take_limit(&mut keys)?;
         keys.insert(LIMIT.to_owned(), Some("0".to_owned()));
-        let existing = state.topic_named(name);
-        let first = match existing {
-            None => Mirroring,
-            Some(topic) => self.check_adoption(topic, before.as_ref(), source, is_failback)?,
-        };
-        let mirrored = MirroredTopic {
+        let mut mirrored = MirroredTopic {
             source_id: source.id,
+            from: from_ms.map(Millis).or_else(|| before.as_ref().filter(|_| first == Recovering)?.from),
             id_from_cluster: before.and_then(|before| before.id_from_cluster),
-            from: from_ms.map(Millis),
             // Nothing is known of when a log that has records was last complete.
             since: if existing.is_none() || source.is_empty_here { self.now } else { Millis(0) },
             failback: (first == Recovering).then_some(self.now),
             max_message_bytes,
             ..MirroredTopic::new(self.mirror.name.clone(), first)
         };
+        mirror_settings::note_source(&mut mirrored, source);
         let Some(topic) = existing else { return self.create(source, keys, mirrored) };
         let epoch = epoch_above(source)?.max(next_epoch(topic));
-        let mut changes = self.alter(topic, keys)?;
+        let mut changes = mirror_settings::alter(self.context, &self.policy, name, keys)?;
         changes.push(state_record(name, &mirrored));
         changes.extend(self.raise(topic, epoch, |_| true));
         changes.extend(self.extend(topic, source, epoch)?);
@@ -397,17 +396,18 @@ impl<'a> Planner<'a> {
     }
 
     fn follow(&mut self, source: &SourceTopic) -> Result<Vec<Change>, CommandError> {
-        let (topic, mirrored) = self.read_only(&source.name)?;
+        let (topic, mut mirrored) = self.read_only(&source.name)?;
         if mirrored.source_id != source.id && mirrored.source_id != TopicId::ZERO {
             return refused("The source has another topic of that name now.".to_owned());
         }
         let epoch = epoch_above(source)?;
         let mut keys = self.followed(source);
-        let max_message_bytes = take_limit(&mut keys)?.or(mirrored.max_message_bytes);
-        let mut changes = self.alter(topic, keys)?;
-        if max_message_bytes != mirrored.max_message_bytes {
-            changes.push(state_record(&topic.name, &MirroredTopic { max_message_bytes, ..mirrored }));
+        if self.mirror.keeps_history(&mirrored) {
+            mirror_settings::keep_limits(self.context.state, source, &mut keys);
         }
+        mirror_settings::note_source(&mut mirrored, source);
+        let mut changes =
+            mirror_settings::alter_copy(self.context, &self.policy, &topic.name, mirrored, keys)?;
         changes.extend(self.raise(topic, epoch, |own| own.0 < epoch.0 - EPOCH_GAP / 2));
         changes.extend(self.extend(topic, source, epoch)?);
         Ok(changes)
@@ -511,19 +511,6 @@ impl<'a> Planner<'a> {
             _ => {}
         }
         keys
-    }
-
-    /// Validates new values of a topic's keys, and returns the records of those that change.
-    fn alter(&self, topic: &Topic, keys: Keys) -> Result<Vec<Change>, CommandError> {
-        let resource = ConfigResource::topic(topic.name.clone());
-        let before = self.context.state.config(&resource);
-        let keys = keys.into_iter().map(|(key, value)| (Name::from(key), value.map(Name::from)));
-        let altered: Vec<_> =
-            keys.filter(|(key, value)| before.and_then(|before| before.get(key)) != value.as_ref()).collect();
-        if altered.is_empty() {
-            return Ok(Vec::new());
-        }
-        alter_configs::accept(self.context, &self.policy, &resource, Resource::Topic, altered)
     }
 
     /// Returns the records that give `epoch` to the partitions whose leader epoch is `due`.

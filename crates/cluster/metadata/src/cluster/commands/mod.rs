@@ -31,6 +31,7 @@ mod guard_schedules;
 mod guard_tables;
 mod heartbeat;
 mod maintain_internal_topics;
+mod mirror_settings;
 mod next_step;
 mod policy;
 mod register_broker;

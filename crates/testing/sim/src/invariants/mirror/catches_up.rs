@@ -30,7 +30,7 @@ impl History {
             let is_plain = |((_, key), log): (&(_, Key), &Log)| key.0 == side && !log.view.is_compacted;
             let differs = differs || self.was_compacted && self.logs.iter().any(is_plain);
             let is_true = match failure.remedy {
-                Remedy::Truncate => differs && !is_another,
+                Remedy::Truncate | Remedy::Recall => differs && !is_another,
                 Remedy::CopyAnew => differs || is_another || theirs.start > own.end,
                 Remedy::AcceptGaps => self.was_compacted,
                 Remedy::Other => is_another,
