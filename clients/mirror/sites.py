@@ -19,7 +19,7 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
-from harness import client, install, proc, tools
+from harness import client, install, proc, shares, tools
 from harness.asserts import assert_same
 from harness.brokers import AUTHORIZER, NODES, REPLICATED, SCRAM, SCRAM_LISTENER, write_properties
 from harness.protocol import Connection
@@ -35,8 +35,11 @@ TWO_REPLICAS = {"default.replication.factor": 2, "offsets.topic.replication.fact
 WITH_LOGINS = {"properties": {**AUTHORIZER, **SCRAM_LISTENER, "super.users": "User:ANONYMOUS"},
                "listeners": {"SECURED": "SASL_PLAINTEXT"}}
 # All that the mirror's user may do at a source with logins.
-RIGHTS = {"TOPIC": ["READ", "DESCRIBE_CONFIGS", "WRITE", "ALTER_CONFIGS"], "GROUP": ["DESCRIBE"],
-          "TRANSACTIONAL_ID": ["DESCRIBE"]}
+RIGHTS = {"TOPIC": ["READ", "DESCRIBE_CONFIGS", "WRITE", "ALTER_CONFIGS"], "GROUP": ["DESCRIBE", "DESCRIBE_CONFIGS"],
+          "TRANSACTIONAL_ID": ["DESCRIBE"], "BROKER": ["DESCRIBE", "DESCRIBE_CONFIGS"]}
+# For share groups on one broker.
+SHARES = {**shares.PROPERTIES, "share.coordinator.state.topic.replication.factor": 1,
+          "share.coordinator.state.topic.min.isr": 1}
 # What a broker logs when a partition fails.
 FAILED = "the partition is no longer copied"
 
@@ -71,11 +74,12 @@ def kafka_site(servers, release, nodes=1, **more):
     return cluster
 
 
-def admit_mirror(cluster, path):
+def admit_mirror(cluster, path, rights=RIGHTS):
     """Makes the mirror's user at a site WITH_LOGINS, and writes its client properties. Returns the addresses for it."""
     client.administer(cluster.bootstrap, lambda admin: admin.create_acls([
-        AclBinding(ResourceType[kind], "*", ResourcePatternType.LITERAL, "User:mirror", "*", AclOperation[right],
-                   AclPermissionType.ALLOW) for kind, rights in RIGHTS.items() for right in rights]))
+        AclBinding(ResourceType[kind], "kafka-cluster" if kind == "BROKER" else "*", ResourcePatternType.LITERAL,
+                   "User:mirror", "*", AclOperation[right], AclPermissionType.ALLOW)
+        for kind in rights for right in rights[kind]]))
     client.create_user(cluster.bootstrap, "mirror", "secret")
     write_properties(path, {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
                             "sasl.jaas.config": f'{SCRAM} username="mirror" password="secret";'})

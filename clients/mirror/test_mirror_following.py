@@ -19,8 +19,6 @@ from mirror.switch import Switch
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
 
 LOADING, UNKNOWN_MEMBER_ID, OUT_OF_ORDER_SEQUENCE_NUMBER = 14, 25, 45
-SHARES = {"share.coordinator.state.topic.num.partitions": 1, "share.coordinator.state.topic.replication.factor": 1,
-          "share.coordinator.state.topic.min.isr": 1}
 
 
 def write(cluster, topic, count):
@@ -207,7 +205,7 @@ def test_share_groups_acls_and_schemas_follow(servers):
         except urllib.error.HTTPError as error:
             return json.load(error)
 
-    properties = {**brokers.AUTHORIZER, "super.users": "User:ANONYMOUS", **SHARES}
+    properties = {**brokers.AUTHORIZER, "super.users": "User:ANONYMOUS", **sites.SHARES}
     source, target = sites.site(servers, properties=properties), sites.site(servers, properties=properties)
     for cluster in [source, target]:
         cluster.nodes[1].with_registry()
@@ -245,7 +243,8 @@ def test_share_groups_acls_and_schemas_follow(servers):
     mirror.wait_until("the schema follows", lambda: registry(target, "/subjects") == ["a"])
     mirror("forward")
     assert_contains(registry(target, "/subjects/b/versions", "int")["message"], "read-only", "mirror old")
-    print(mirror("cutover", "--yes", "--force"))
+    assert_contains(mirror("cutover", "--yes", "--force", "--wait", "0s", expect="failure"), "90 at the source, 60")
+    print(mirror("cutover", "--yes", "--force", "--exclude", "group:workers"))
     assert registry(target, "/subjects/b/versions", "int")["id"] == 2
 
 

@@ -5,19 +5,23 @@ it succeeds, since a reader takes some seconds. One that changes something must 
 """
 
 import itertools
+import json
 import os
 import re
+import shutil
 
 import pytest
 
-from harness import client, install, proc, tools
+from faults.connect_worker import SECONDS_MAX, put_connector, start_worker
+from faults.test_streams import STREAMS_GROUPS
+from harness import client, install, proc, registry, shares, tools
 from harness.asserts import assert_contains
 from harness.load import PARTITIONS
 from mirror import sites
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.M | re.S)
-CHANGES = re.compile(r"produce|mirror (?!describe|check)")
+CHANGES = re.compile(r"produce|mirror (?!describe|check|verify)")
 
 
 def follow(servers, page, env):
@@ -56,17 +60,105 @@ def assert_result(cluster, *values):
     assert sites.committed(cluster, "billing", "orders") == [4, 0, 0, 0]
 
 
+class Applications:
+    """Connect copies a file to a topic, and Streams counts its words, both exactly once. A queue has dead letters."""
+
+    def __init__(self, servers, cluster):
+        self.servers, self.lines, self.jobs = servers, 0, 0
+        self.file = servers.directory / "lines"
+        self.file.touch()
+        services = servers.directory / "plugin/META-INF/services"
+        services.mkdir(parents=True)
+        (services / "org.apache.kafka.connect.source.SourceConnector").write_text("Lines\n")
+        for topic in ["words-lines", "words-counts"]:
+            sites.create_topic(cluster, topic)
+        self.queue = shares.Queue(cluster.bootstrap, partitions=1).with_dead_letters()
+        self.start_transactional(cluster)
+        put_connector(self.connect, "lines", {"connector.class": "Lines", "topic": "words-lines",
+                                              "files": str(self.file)})
+
+    def start_transactional(self, cluster):
+        """Streams starts without local state, and Connect without connectors: both are in the cluster."""
+        settings = {"offset.storage.partitions": 2, "status.storage.partitions": 1}
+        for name in ["config", "offset", "status"]:
+            settings |= {f"{name}.storage.topic": f"_connect-{name}", f"{name}.storage.replication.factor": 1}
+        classes = f"{install.java_classes('Lines')}:{self.servers.directory}/plugin"
+        self.connect, name = start_worker(self.servers, cluster, classes, settings), client.unique("streams")
+        self.streams = self.servers.program(name, install.java(
+            "WordCount", cluster.bootstrap, "words", "count", self.servers.directory / name, "streams", level="WARN"))
+
+    def count_words(self, cluster):
+        """Adds lines to the file. The counts must go on from the last, without a gap or a repetition."""
+        def counts():
+            return [int.from_bytes(one.value()) for one in client.read_committed(cluster.bootstrap, "words-counts")]
+
+        with self.file.open("a") as file:
+            file.write("word\n" * 10)
+        self.lines += 10
+        self.streams.wait_until("all are counted", lambda: len(counts()) >= self.lines, timeout=SECONDS_MAX, every=1)
+        assert counts() == list(range(1, self.lines + 1))
+
+    def work(self, cluster):
+        """Adds two jobs, which must be all that a worker gets. It rejects the second."""
+        self.queue.bootstrap = cluster.bootstrap
+        self.queue.write(["good", "bad"])
+        worker, good, bad = shares.Member(self.queue).join(), self.jobs, self.jobs + 1
+        assert list(worker.take().acquired) == [good, bad]
+        worker.acknowledge((good, good, shares.ACCEPT), (bad, bad, shares.REJECT))
+        self.jobs += 2
+        proc.wait_until("the jobs are finished", lambda: self.queue.offsets() == {0: (self.jobs, 0)})
+        worker.leave()
+        assert [one.offset for one in self.queue.letters()] == list(range(1, self.jobs, 2))
+
+
 def test_leaving_a_hosted_kafka(servers):
-    old = sites.kafka_site(servers, install.KAFKA_VERSION, **sites.WITH_LOGINS).start()
+    def add_topic(name):
+        client.produce(old.bootstrap, sites.create_topic(old, name), [{"value": name}])
+        proc.wait_until(f"{name} is copied", lambda: sites.ends(new, name) == [1])
+
+    def have_producers_moved():
+        described = json.loads(tools.chronik("mirror", "describe", "old", "-o", "json", "-b", new.bootstrap))
+        return all(one["transactional"] or one["idleMs"] > 5000 for one in described["unmoved"])
+
+    properties = sites.SHARES | STREAMS_GROUPS
+    old = sites.kafka_site(servers, install.KAFKA_VERSION, listeners=sites.WITH_LOGINS["listeners"],
+                           properties=properties | sites.WITH_LOGINS["properties"]).start()
     address = sites.admit_mirror(old, servers.directory / "old.properties")
     fill(old)
-    new = sites.site(servers, 3).start()
+    sites.create_topic(old, "_schemas", 1, {"cleanup.policy": "compact"})
+    client.produce(old.bootstrap, "_schemas", [registry.version_record("orders-value", 1, 7, '"string"')])
+    applications = Applications(servers, old)
+    applications.count_words(old)
+    applications.work(old)
+    new = sites.site(servers, properties=properties)
+    new.nodes[1].with_registry()
+    new.start()
     for title in follow(servers, "leave-hosted-kafka.md", {"OLD": address, "CHRONIK_BOOTSTRAP_SERVER": new.bootstrap}):
         if title == "Move the applications":
-            proc.wait_until("the copy has caught up",
-                            lambda: len(list(client.read_messages(new.bootstrap, "orders"))) == 10)
+            add_topic("monday")
+            applications.work(old)
+        elif title == "Cut over":
+            add_topic("tuesday")
+            applications.work(new)
+            applications.count_words(old)
+            proc.wait_until("only transactional producers are left", have_producers_moved, every=1)
+        elif title == "Switch the old cluster off":
+            refusal = tools.chronik("mirror", "verify", "old", "--wait", "0s", "-b", new.bootstrap, expect="failure")
+            assert_contains(refusal, "group:connect", "group:words")
+            applications.connect.kill()
+            applications.streams.kill()
+            applications.start_transactional(new)
     old.kill()
+    shutil.rmtree(old.nodes[1].data)
+
+    applications.count_words(new)
+    applications.work(new)
     assert_result(new, "written here", "only here")
+    for name in ["monday", "tuesday"]:
+        client.produce(new.bootstrap, name, [{"value": "later"}])
+        assert [one.value().decode() for one in client.read_messages(new.bootstrap, name)] == [name, "later"]
+    schemas = registry.Registry(new.nodes[1].registry)
+    assert schemas.register("orders-value", '"string"') == 7 < schemas.register("other-value", '"int"')
 
 
 def test_a_second_site(servers):

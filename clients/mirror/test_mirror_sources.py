@@ -143,6 +143,7 @@ def test_mirrored_and_cut_over(servers, rng, kind):
     client.wait_stable(source.bootstrap, running.transfers)
     wait_copied()
     compare(source, target, running)
+    print(mirror("verify", "--topic", "*", "--batches", "--exclude", "acl:*"))
 
     reader = LibrdkafkaReader(servers, target.bootstrap, running.orders, "classic", after=running.reader)
     mirror("forward")
@@ -150,7 +151,7 @@ def test_mirrored_and_cut_over(servers, rng, kind):
     load.wait_for_progress([moved])
     forwarded = moved.acked
     assert sum(sites.ends(source, running.orders)) >= forwarded + sum(writer.acked for writer in running.writers)
-    mirror("cutover", "--yes")
+    mirror("cutover", "--yes", "--exclude", "acl:User:mirror", *["--exclude", "acl:*"] * (kind.release == "1.1.1"))
     load.wait_for_progress([moved])
     moved.stop()
     reader.wait_for(load.verify(target.bootstrap, running.orders, [*running.writers, moved]))

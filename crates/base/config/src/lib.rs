@@ -35,6 +35,7 @@ mod registry;
 mod security;
 mod setting;
 mod shares;
+mod state_kind;
 pub mod stored;
 mod streams;
 mod synonyms;
@@ -82,6 +83,7 @@ pub use security::{
 pub use shares::{
     DeadLetterConfig, OffsetReset, RetryBackoff, ShareConfig, ShareGroupConfig, ShareStateConfig,
 };
+pub use state_kind::{Exclusion, StateKind, UnknownKind};
 pub use stored::MirroredTopic;
 pub use streams::{STREAMS_ASSIGNOR, StreamsConfig, StreamsGroupConfig};
 pub use table::{find, keys, nearest};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use crate::setting::{Reader, key, settings};
 use crate::stored::{MirrorSources, MirroredTopic, Stored};
-use crate::{ConfigError, Layers, Lookup, Scope, find};
+use crate::{ConfigError, Exclusion, Layers, Lookup, Scope, StateKind, find};
 
 const PREFIX: &str = "chronik.mirror.";
 const TEMPLATE: &str = "chronik.mirror.NAME.";
@@ -28,6 +28,11 @@ settings! { Reader, Broker;
         pub cluster_id: Option<Arc<str>> = sources.0.get(name).map(|id| id.as_str().into()),
         /// Patterns, for [`matches_pattern`].
         pub topics: Vec<String> = "chronik.mirror.NAME.topics",
+        pub exclusions: Vec<Exclusion> = read
+            .get::<Vec<String>>(key!("chronik.mirror.NAME.exclude"))
+            .iter()
+            .filter_map(|text| text.parse().ok())
+            .collect(),
         pub topic_settings: BTreeMap<String, String> = read
             .get::<Vec<String>>(key!("chronik.mirror.NAME.topic.settings"))
             .iter()
@@ -58,13 +63,15 @@ impl Lookup for OfMirror<'_> {
 }
 
 impl MirrorConfig {
-    /// The topic settings whose effective values follow the source.
-    pub const FOLLOWED: [&str; 15] = [
+    /// The topic settings whose effective values a mirror follows, and a restore brings back.
+    pub const FOLLOWED: [&str; 17] = [
         crate::Schedule::TARGET,
         "cleanup.policy",
         "compression.type",
         "delete.retention.ms",
+        "errors.deadletterqueue.group.enable",
         "max.compaction.lag.ms",
+        "max.decompressed.message.bytes",
         "max.message.bytes",
         "message.timestamp.after.max.ms",
         "message.timestamp.before.max.ms",
@@ -109,6 +116,12 @@ impl MirrorConfig {
         let names: BTreeSet<_> =
             cluster.set_names().into_iter().filter_map(MirrorConfig::split).map(|(name, _)| name).collect();
         names.into_iter().filter_map(|name| MirrorConfig::named(name, cluster)).collect()
+    }
+
+    /// Whether `wanted` names a topic, or has a pattern for it that no exclusion overrides.
+    pub fn selects(&self, wanted: &[String], topic: &str) -> bool {
+        let is_excluded = || self.exclusions.iter().any(|one| one.covers(StateKind::Topic, topic, ""));
+        wanted.iter().any(|one| one == topic || matches_pattern(one, topic) && !is_excluded())
     }
 
     /// Returns the key of a mirror's setting, such as `bootstrap.servers`.
@@ -158,6 +171,10 @@ impl MirrorConfig {
             "bootstrap.servers" => elements.try_for_each(|server| match server.rsplit_once(':') {
                 Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => Ok(()),
                 _ => refuse(format!("{server} is not host:port")),
+            }),
+            "exclude" => elements.try_for_each(|text| match text.parse::<Exclusion>() {
+                Ok(_) => Ok(()),
+                Err(error) => refuse(error.to_string()),
             }),
             "topic.settings" => elements.try_for_each(|pair| {
                 let found = pair

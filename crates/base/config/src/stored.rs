@@ -1,7 +1,7 @@
 //! State of Chronik's own that is kept in the metadata log's `ConfigRecord`s, because Kafka cannot read a log with a
 //! record of an unknown type (docs/design/stored-state.md).
 //!
-//! Each type here is one key below `chronik.state.`, of a topic or of the cluster. They are not in the table of keys,
+//! Each type here is one key below `chronik.state.`, of a topic, a group or the cluster. The table of keys lacks them,
 //! so no request of Kafka's lists, sets or removes them. A value is URL-encoded, as in `version=1&id=68719476736`. A
 //! field that older releases may ignore can be added at any time; any other change needs a new version.
 
@@ -24,6 +24,7 @@ pub fn is_key(key: &str) -> bool {
 pub(crate) fn is_readable(key: &str, value: &str) -> bool {
     match key {
         MirroredTopic::KEY => MirroredTopic::decode(value).is_some(),
+        CopiedSettings::KEY => CopiedSettings::decode(value).is_some(),
         TableOrigin::KEY => TableOrigin::decode(value).is_some(),
         MirrorSources::KEY => MirrorSources::decode(value).is_some(),
         DeletedCopies::KEY => DeletedCopies::decode(value).is_some(),
@@ -177,6 +178,52 @@ impl Stored for MirroredTopic {
     /// With an unreadable value the topic is paused and belongs to no mirror, so that nobody appends to it.
     fn of(records: &dyn Lookup) -> Option<Self> {
         Self::decode(records.get(Self::KEY)?).or_else(|| Some(Self::new(Arc::default(), MirrorState::Paused)))
+    }
+}
+
+/// Of a group: the settings that a mirror has last given it. A key with another value was changed here, and stays.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopiedSettings {
+    pub mirror: String,
+    pub values: BTreeMap<String, String>,
+}
+
+impl CopiedSettings {
+    /// Returns a group's state, or the one with which `mirror` begins.
+    pub fn of_mirror(mirror: &str, own: &dyn Lookup) -> CopiedSettings {
+        Self::of(own).unwrap_or_else(|| CopiedSettings { mirror: mirror.to_owned(), values: BTreeMap::new() })
+    }
+
+    /// Returns the keys that have changed at the source and not here, with their new values. A group follows only the
+    /// first mirror that has given it a setting.
+    pub fn due(
+        mirror: &str,
+        own: &dyn Lookup,
+        source: &BTreeMap<String, String>,
+    ) -> Vec<(String, Option<String>)> {
+        let copied = Self::of_mirror(mirror, own);
+        let keys: BTreeSet<&String> = copied.values.keys().chain(source.keys()).collect();
+        let is_due = |key: &&String| {
+            let [before, now] = [&copied.values, source].map(|values| values.get(*key).map(String::as_str));
+            copied.mirror == mirror && before != now && [before, now].contains(&own.get(key))
+        };
+        keys.into_iter().filter(is_due).map(|key| (key.clone(), source.get(key).cloned())).collect()
+    }
+}
+
+impl Stored for CopiedSettings {
+    const KEY: &str = "chronik.state.copied.settings";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("mirror", [&self.mirror]);
+        fields.add("key", self.values.keys());
+        fields.add("value", self.values.values());
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        let values = fields.all("key")?.into_iter().zip(fields.all("value")?).collect();
+        Some(CopiedSettings { mirror: fields.one("mirror")?, values })
     }
 }
 

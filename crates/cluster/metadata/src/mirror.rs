@@ -9,7 +9,7 @@ use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 use chronik_types::{Name, NodeId};
 
 use crate::acl::Acl;
-use crate::cluster::{ClusterState, ConfigResource, ResourceKind};
+use crate::cluster::{ClusterState, ConfigResource, InternalTopic, ResourceKind};
 
 /// How far a mirrored partition's leader epoch is raised above the source's. It is raised again when half is used up.
 pub const EPOCH_GAP: i32 = 1 << 16;
@@ -40,6 +40,8 @@ pub enum Action {
     StartMatching(Survey),
     /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
     Follow(Vec<SourceTopic>),
+    /// Gives groups, by name, the settings that they have at the source.
+    FollowGroups(BTreeMap<String, BTreeMap<String, String>>),
     /// Changes the state of all these topics, or of none.
     Set {
         topics: Vec<String>,
@@ -51,6 +53,11 @@ pub enum Action {
     AcceptGaps(Vec<String>),
     /// Creates ACLs that count as the mirror's, and removes some of those. See [`ClusterState::copied_acls`].
     Acls { created: Vec<SourceAcl>, removed: Vec<SourceAcl> },
+}
+
+/// Whether a topic holds its users' records. Brokers keep their own state in the others.
+pub fn can_be_mirrored(topic: &str) -> bool {
+    InternalTopic::find(topic, None).is_none()
 }
 
 /// Whether a copy of this topic was deleted here.

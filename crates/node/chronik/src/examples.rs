@@ -80,6 +80,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("mirror start", "chronik mirror start old --topic 'orders*'"),
     ("mirror list", "chronik mirror list"),
     ("mirror describe", "chronik mirror describe old --partitions"),
+    ("mirror verify", "chronik mirror verify old --batches --exclude user:mirror"),
     ("mirror pause", "chronik mirror pause old --topic orders"),
     ("mirror resume", "chronik mirror resume old"),
     ("mirror forward", "chronik mirror forward old"),

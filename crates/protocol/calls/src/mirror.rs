@@ -1,8 +1,12 @@
 //! What commands, brokers and the controller tell each other about mirrors (docs/design/mirroring.md).
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Display};
 
-use chronik_types::TopicId;
+use chronik_types::{Offset, TopicId};
+
+/// The name in a [`Difference`] for the items that a source may have without listing them.
+pub const UNLISTED: &str = "(unlisted)";
 
 crate::field::messages! {
     /// An ACL, with the codes that the protocol has for its parts.
@@ -58,7 +62,7 @@ crate::field::messages! {
     #[derive(Default)]
     pub struct Status {
         pub mirror: String,
-        /// What fails at present, by area: `source`, `topics`, `cutover`, `writes`, `groups`, `acls`.
+        /// What fails at present, by area (docs/operate/mirroring.md#failures).
         pub problems: BTreeMap<String, String>,
         /// The partitions that the broker leads: the read-only ones, or those of the topics that the call names.
         pub partitions: Vec<PartitionStatus>,
@@ -150,6 +154,133 @@ crate::field::messages! {
         pub is_error: bool,
         pub text: String,
         pub remedy: String,
+    }
+
+    /// The result of [`crate::CompareMirrorState`].
+    #[derive(Default)]
+    pub struct Comparison {
+        /// The number of the source's items that were compared.
+        pub compared: usize,
+        pub differences: Vec<Difference>,
+        /// For records: what [`crate::CompareMirrorBatches`] can compare.
+        pub ranges: Vec<SharedRange>,
+        /// For groups: what the caller has to compare.
+        pub groups: Vec<SourceGroup>,
+    }
+
+    /// An item of the source that is not known to be the same here.
+    pub struct Difference {
+        pub name: String,
+        /// Such as a partition or a key. Empty for the whole item.
+        pub part: String,
+        pub verdict: Verdict,
+        pub impact: Impact,
+        pub text: String,
+    }
+
+    /// What was found of an item.
+    #[derive(Copy)]
+    pub enum Verdict {
+        Missing = 0,
+        Differs = 1,
+        NotChecked = 2,
+        /// A client still uses it at the source.
+        InUse = 3,
+    }
+
+    /// What a [`Difference`] prevents, unless the operator excludes it.
+    #[derive(Copy)]
+    pub enum Impact {
+        Nothing = 0,
+        /// Switching the source off.
+        Shutdown = 1,
+        /// That, and a cut-over.
+        Cutover = 2,
+    }
+
+    /// The offsets of a partition that both clusters have: from `from` up to, and excluding, `to`.
+    pub struct SharedRange {
+        pub topic: String,
+        pub partition: i32,
+        pub from: Offset,
+        pub to: Offset,
+    }
+
+    /// A group at the source.
+    #[derive(Default)]
+    pub struct SourceGroup {
+        pub name: String,
+        pub is_share: bool,
+        pub has_members: bool,
+        /// Whether it has offsets in any topic.
+        pub has_offsets: bool,
+        /// Those in the compared topics, by topic and partition. None is beyond the end of the copy.
+        pub offsets: BTreeMap<(String, i32), i64>,
+        /// For a share group: at least this many offsets after those are finished.
+        pub finished: i64,
+    }
+
+    /// The result of [`crate::CompareMirrorBatches`].
+    pub struct ComparedBatches {
+        /// Where to go on.
+        pub next: Offset,
+        /// What was read from the source.
+        pub bytes: u64,
+        /// The source's records that a compacted log here lacks.
+        pub compacted: usize,
+        /// The first offset whose records differ.
+        pub difference: Option<Offset>,
+    }
+}
+
+impl SourceTopic {
+    /// Whether the source mirrors it from this cluster, and so has nothing of its own in it.
+    pub fn is_copy_from_here(&self) -> bool {
+        self.is_read_only && self.has_id_from_here
+    }
+}
+
+impl Comparison {
+    /// Adds a difference that prevents a cut-over.
+    pub fn add(
+        &mut self,
+        verdict: Verdict,
+        name: &str,
+        part: impl Display,
+        text: impl Display,
+    ) -> &mut Difference {
+        self.differences.push_mut(Difference {
+            name: name.to_owned(),
+            part: part.to_string(),
+            verdict,
+            impact: Impact::Cutover,
+            text: text.to_string(),
+        })
+    }
+
+    /// Like [`Comparison::add`], for a value that is another here, or unset.
+    pub fn add_values(&mut self, name: &str, part: &str, there: &str, here: Option<&str>) -> &mut Difference {
+        let here = here.filter(|here| !here.is_empty());
+        let verdict = if here.is_some() { Verdict::Differs } else { Verdict::Missing };
+        self.add(verdict, name, part, format!("{there} at the source, {} here", here.unwrap_or("none")))
+    }
+
+    pub fn merge(&mut self, other: Comparison) {
+        self.compared += other.compared;
+        self.differences.extend(other.differences);
+        self.ranges.extend(other.ranges);
+        self.groups.extend(other.groups);
+    }
+}
+
+impl Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Verdict::Missing => "missing",
+            Verdict::Differs => "differs",
+            Verdict::NotChecked => "not checked",
+            Verdict::InUse => "in use",
+        })
     }
 }
 

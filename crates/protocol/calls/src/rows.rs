@@ -91,6 +91,17 @@ crate::call::calls! {
     CheckMirror { mirror: String, settings: BTreeMap<String, String>, topics: Vec<String> } -> mirror::Report,
         versions 0.., by AnyBroker, needs [Alter on Cluster];
 
+    /// Compares one kind of the source's state with this cluster's: all of it, or what concerns these topics. For a
+    /// cut-over it leaves out the ends of the logs.
+    CompareMirrorState { mirror: String, kind: String, topics: Option<Vec<String>>, is_cutover: bool }
+        -> mirror::Comparison,
+        versions 0.., by AnyBroker, needs [Alter on Cluster];
+
+    /// Compares the first batches between two offsets of a partition with the source's.
+    CompareMirrorBatches { mirror: String, topic: String, partition: i32, from: Offset, to: Offset }
+        -> mirror::ComparedBatches,
+        versions 0.., by AnyBroker, needs [Alter on Cluster, Read on Topic(topic)];
+
     /// Begins to mirror topics, each independently of the others, from the time `from_ms` or from their start. A
     /// failback may take a topic that has records of its own, and truncates it where it differs from the source.
     StartMirrorTopics { mirror: String, survey: mirror::Survey, from_ms: Option<i64>, is_failback: bool }
@@ -114,6 +125,10 @@ crate::call::calls! {
     /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
     FollowSourceTopics { mirror: String, topics: Vec<mirror::SourceTopic> } -> Vec<mirror::Refusal>,
         versions 0.., by Controller, needs [ClusterAction on Cluster], changes (mirror, topics = mirror::names(topics));
+
+    /// Gives groups the settings that they have at the source, except those that were changed here.
+    FollowGroupSettings { mirror: String, groups: BTreeMap<String, BTreeMap<String, String>> } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (mirror, groups);
 
     /// Takes the next step of a cut-over or a recovery. It is refused unless `broker` coordinates the mirrors.
     AdvanceMirrorState { mirror: String, topics: Vec<String>, state: String, broker: NodeId } -> Vec<mirror::Refusal>,

@@ -5,17 +5,18 @@ use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
 use chronik_calls::{
-    CheckMirror, DescribeMirrors, FinishMirrorCutover, ListSourceTopics, Refusal, RewindMirrorOffsets,
+    CheckMirror, CompareMirrorBatches, CompareMirrorState, DescribeMirrors, FinishMirrorCutover,
+    ListSourceTopics, Refusal, RewindMirrorOffsets,
 };
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, TopicPartition};
 
 use crate::check::check;
 use crate::mirror::Mirror;
 use crate::schemas::note_clashes;
 use crate::source::explain;
 use crate::status::names;
-use crate::survey::{is_named, note_empty, survey};
-use crate::{Mirrors, follow};
+use crate::survey::{note_empty, survey};
+use crate::{Mirrors, follow, verify};
 
 pub(crate) fn add_handlers(service: &Arc<Mirrors>, handlers: &mut Handlers) {
     handlers.add(service, |mirrors, _, DescribeMirrors { mirror, topics }| async move {
@@ -25,7 +26,8 @@ pub(crate) fn add_handlers(service: &Arc<Mirrors>, handlers: &mut Handlers) {
     });
     handlers.add(service, |mirrors, _, ListSourceTopics { mirror, topics }| async move {
         let mirror = find(&mirrors, &mirror)?;
-        let found = survey(&mirror.source, None, |name| is_named(&topics, name)).await;
+        let config = mirror.view().config;
+        let found = survey(&mirror.source, None, |name| config.selects(&topics, name)).await;
         let mut found = found.map_err(|error| failed(explain(&error)))?;
         note_empty(mirror.cluster(), &mut found).await;
         note_clashes(&mirror, &mut found).await.map_err(failed)?;
@@ -34,6 +36,17 @@ pub(crate) fn add_handlers(service: &Arc<Mirrors>, handlers: &mut Handlers) {
     handlers.add(service, |mirrors, _, CheckMirror { mirror, settings, topics }| async move {
         check(&mirrors.coordinators.cluster, &mirror, settings, &topics).await.map_err(failed)
     });
+    handlers.add(service, |mirrors, _, CompareMirrorState { mirror, kind, topics, is_cutover }| async move {
+        let kind = kind.parse().map_err(failed)?;
+        verify::compare(&*find(&mirrors, &mirror)?, kind, topics, is_cutover).await.map_err(failed)
+    });
+    handlers.add(
+        service,
+        |mirrors, _, CompareMirrorBatches { mirror, topic, partition, from, to }| async move {
+            let at = TopicPartition::new(topic, partition);
+            verify::batches::compare(&*find(&mirrors, &mirror)?, at, from..to).await.map_err(failed)
+        },
+    );
     handlers.add(service, |mirrors, _, FinishMirrorCutover { mirror, topics }| async move {
         follow::finish(&*find(&mirrors, &mirror)?, &names(&topics)).await.map_err(failed)
     });

@@ -125,7 +125,7 @@ pub(crate) async fn check(
 }
 
 /// Names the first few of some things, or returns `None` if there is none.
-fn list<T: Display>(all: impl IntoIterator<Item = T>) -> Option<String> {
+pub(crate) fn list<T: Display>(all: impl IntoIterator<Item = T>) -> Option<String> {
     let all: Vec<String> = all.into_iter().map(|one| one.to_string()).collect();
     let (shown, others) = all.split_at(all.len().min(LISTED_MAX));
     let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
@@ -216,7 +216,7 @@ impl Check<'_> {
         let is_chosen = !self.patterns.is_empty();
         let everything = ["*".to_owned()];
         let patterns = if is_chosen { self.patterns } else { &everything };
-        let mut found = survey(self.source, None, |name| is_named(patterns, name)).await?;
+        let mut found = survey(self.source, None, |name| self.config.selects(patterns, name)).await?;
         note_empty(self.cluster, &mut found).await;
         let topics = &found.topics;
         let is_missing =
@@ -371,7 +371,12 @@ impl Check<'_> {
         }
         let shares = groups.iter().filter(|one| &*one.protocol_type == "share").map(|one| &one.group_id);
         let remedy = "Expect records after those offsets to be delivered again, and their delivery counts to begin anew.";
-        self.name(false, "Only the start offsets follow of the share groups", shares, remedy);
+        self.name(
+            false,
+            "Only the settings and the start offsets follow of the share groups",
+            shares,
+            remedy,
+        );
     }
 
     async fn acls(&mut self, state: &ClusterState) {

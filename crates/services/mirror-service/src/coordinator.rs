@@ -9,15 +9,17 @@ use chronik_calls::{
     AdvanceMirrorState, DescribeMirrors, FollowSourceTopics, RewindMirrorOffsets, StartMatchingTopics,
 };
 use chronik_config::MirrorState;
+use chronik_metadata::cluster::ClusterState;
 use chronik_metadata::mirror::{self, PartitionStatus, Refusal, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
 use chronik_types::{Name, NodeId};
 use futures_util::future::{join_all, join5};
 
+use crate::check::list;
 use crate::error::Error;
 use crate::follow::acls;
 use crate::mirror::{Mirror, View};
-use crate::survey::{defaults_here, is_named, survey};
+use crate::survey::{defaults_here, note_empty, survey};
 use crate::{cutover, schemas};
 
 /// The time between two surveys of the source, and what each topic adds to it.
@@ -41,7 +43,7 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
             schemas::run(&mirror),
         );
         unless(work, mirror.until(|view| (!is_coordinator(view)).then_some(()))).await;
-        for area in ["topics", "cutover", "writes", "acls", "schemas"] {
+        for area in ["topics", "uncopied", "cutover", "writes", "acls", "schemas"] {
             mirror.report(area, None);
         }
     }
@@ -55,6 +57,7 @@ async fn follow_topics(mirror: &Mirror) {
             |view: &View| !view.config.topics.is_empty() || view.topics.values().any(|of| follows(of.state));
         if !has_work(&mirror.view()) {
             mirror.report("topics", None);
+            mirror.report("uncopied", None);
         }
         let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
         let outcome = follow_once(mirror, &view, &mut followed).await;
@@ -80,15 +83,24 @@ async fn follow_once(
     let state = &view.image.state;
     let known = view.topics_in(follows);
     let is_known = |name: &str| view.topics.get(name).is_some_and(|of| follows(of.state));
-    let is_new = |name: &str| is_named(&view.config.topics, name) && state.topic_named(name).is_none();
+    let is_new =
+        |name: &str| view.config.selects(&view.config.topics, name) && !view.topics.contains_key(name);
     let named = view.config.topics.is_empty().then_some(&known[..]);
     let found = survey(&mirror.source, named, |name| is_known(name) || is_new(name)).await;
     let Survey { cluster_id, topics } = found?;
-    let (mut changed, mut new): (Vec<_>, Vec<_>) =
-        topics.into_iter().partition(|topic| is_known(&topic.name));
+    let (mut changed, new): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| is_known(&topic.name));
     followed.retain(|name, _| is_known(name));
     changed.retain(|topic| followed.get(&topic.name) != Some(topic));
-    new.retain(|topic| !mirror::was_deleted(topic, state));
+    let mut new = Survey { cluster_id, topics: new };
+    new.topics.retain(|topic| !topic.is_copy_from_here());
+    note_empty(mirror.cluster(), &mut new).await;
+    let mut uncopied = Vec::new();
+    new.topics.retain(|topic| {
+        let obstacle = obstacle(state, topic);
+        uncopied.extend(obstacle.map(|why| format!("{} ({why})", topic.name)));
+        obstacle.is_none()
+    });
+    mirror.report("uncopied", list(uncopied));
     let mut refusals = Vec::new();
     for part in in_parts(&changed) {
         let refused = follow(mirror, part).await?;
@@ -98,8 +110,8 @@ async fn follow_once(
         followed.extend(accepted.map(|topic| (topic.name.clone(), topic.clone())));
         refusals.extend(refused);
     }
-    for part in in_parts(&new) {
-        let mut survey = Survey { cluster_id: cluster_id.clone(), topics: part.to_vec() };
+    for part in in_parts(&new.topics) {
+        let mut survey = Survey { cluster_id: new.cluster_id.clone(), topics: part.to_vec() };
         schemas::note_clashes(mirror, &mut survey).await?;
         refusals
             .extend(mirror.change(StartMatchingTopics { mirror: mirror.name.to_string(), survey }).await?);
@@ -119,6 +131,19 @@ async fn follow(mirror: &Mirror, topics: &[SourceTopic]) -> Result<Vec<Refusal>,
     let defaults = defaults_here(mirror.cluster());
     let topics = topics.iter().map(|topic| SourceTopic { defaults_here: defaults.clone(), ..topic.clone() });
     mirror.change(FollowSourceTopics { mirror: mirror.name.to_string(), topics: topics.collect() }).await
+}
+
+/// Returns why only an operator can start a topic that matches a pattern.
+fn obstacle(state: &ClusterState, topic: &SourceTopic) -> Option<&'static str> {
+    if state.mirrored(&topic.name).is_some() {
+        Some("it belongs to another mirror")
+    } else if mirror::was_deleted(topic, state) {
+        Some("its copy was deleted")
+    } else if state.topic_named(&topic.name).is_some() && !topic.is_empty_here {
+        Some("another topic has that name here")
+    } else {
+        None
+    }
 }
 
 /// Splits topics so that each part fits one change.

@@ -25,6 +25,10 @@ pub(crate) enum Error {
     Coordinator { context: String, code: ErrorCode },
     #[error("the leader of {0} does not answer here")]
     LeaderUnavailable(TopicPartition),
+    #[error("the copy cannot be read: {0}")]
+    UnreadableCopy(chronik_client::Error),
+    #[error("a batch cannot be decoded: {0}")]
+    Batch(#[from] chronik_records::batch::BatchError),
     #[error("{0} may yet be truncated")]
     StillRecovering(TopicPartition),
     #[error("the controller answers {0}")]

@@ -5,8 +5,8 @@
 //!
 //! - [`copy`] fetches the partitions that this broker leads, and [`forward`] sends their producers' batches back.
 //! - [`coordinator`] runs on one broker. It follows the source's topics ([`survey`]), and drives a [`cutover`].
-//! - [`follow`] copies the offsets of groups, transactional ids and ACLs.
-//! - [`status`] and [`check`] answer commands, and fill the metrics page.
+//! - [`follow`] copies the offsets and settings of groups, transactional ids and ACLs.
+//! - [`status`], [`check`] and [`verify`] answer commands, and fill the metrics page.
 //!
 //! Without a mirror, the only work is to look at each change of the settings.
 
@@ -27,6 +27,7 @@ mod status;
 mod survey;
 mod task;
 mod unmoved;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

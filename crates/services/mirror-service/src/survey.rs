@@ -14,7 +14,7 @@ use chronik_config::{
     MirrorConfig, MirroredTopic, NoOverrides, Scope, describe_topic, find, matches_pattern,
 };
 use chronik_metadata::cluster::ResourceKind;
-use chronik_metadata::mirror::{MARKER_BYTES, SourceTopic, Survey};
+use chronik_metadata::mirror::{MARKER_BYTES, SourceTopic, Survey, can_be_mirrored};
 use chronik_types::{ErrorCode, Name, Offset};
 use chronik_wire::messages::DescribeConfigsRequest;
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -30,11 +30,9 @@ const DESCRIBED_MAX: usize = 200;
 /// The settings of each topic, or why they cannot be read.
 pub(crate) type Described = BTreeMap<Name, Result<Vec<DescribeConfigsResourceResult>, ErrorCode>>;
 
-/// Whether one of the names or patterns matches. A pattern matches no topic whose name begins with `_`, unless it does so itself.
+/// Whether one of the names or patterns matches.
 pub(crate) fn is_named(patterns: &[String], topic: &str) -> bool {
-    patterns.iter().any(|pattern| {
-        (pattern.starts_with('_') || !topic.starts_with('_')) && matches_pattern(pattern, topic)
-    })
+    patterns.iter().any(|pattern| matches_pattern(pattern, topic))
 }
 
 /// Describes the source's topics that are `wanted`: of the `named` ones, or else of all. Internal topics are left out.
@@ -47,7 +45,7 @@ pub(crate) async fn survey(
     let usable = metadata.topics.iter().filter(|topic| topic.error_code.is_none() && !topic.is_internal);
     let found: BTreeMap<_, _> = usable
         .filter_map(|topic| Some((topic.name.clone()?, topic)))
-        .filter(|(name, _)| !name.starts_with("__") && wanted(name))
+        .filter(|(name, _)| can_be_mirrored(name) && wanted(name))
         .collect();
     let keys = MirrorConfig::FOLLOWED.into_iter().map(Name::from).collect();
     let names: Vec<_> = found.keys().cloned().collect();
@@ -122,10 +120,21 @@ pub(crate) async fn describe(
     topics: &[Name],
     keys: Option<Vec<Name>>,
 ) -> Result<Described, Error> {
+    describe_resources(source, ResourceKind::Topic, topics, keys).await
+}
+
+/// Like [`describe`], for resources of any kind.
+pub(crate) async fn describe_resources(
+    source: &Source,
+    kind: ResourceKind,
+    names: &[Name],
+    keys: Option<Vec<Name>>,
+) -> Result<Described, Error> {
     let mut described = Described::new();
-    for part in topics.chunks(DESCRIBED_MAX) {
+    for part in names.chunks(DESCRIBED_MAX) {
         let channel = source.brokers().any().await?;
-        let response = channel.request(i16::MAX, TIMEOUT, describe_request(part, keys.as_deref())).await?;
+        let response =
+            channel.request(i16::MAX, TIMEOUT, describe_request(kind, part, keys.as_deref())).await?;
         described.extend(response.results.into_iter().map(|one| {
             (one.resource_name, if one.error_code.is_none() { Ok(one.configs) } else { Err(one.error_code) })
         }));
@@ -133,13 +142,17 @@ pub(crate) async fn describe(
     Ok(described)
 }
 
-pub(crate) fn describe_request(topics: &[Name], keys: Option<&[Name]>) -> DescribeConfigsRequest {
+pub(crate) fn describe_request(
+    kind: ResourceKind,
+    names: &[Name],
+    keys: Option<&[Name]>,
+) -> DescribeConfigsRequest {
     let resource = |name: &Name| DescribeConfigsResource {
-        resource_type: ResourceKind::Topic.code(),
+        resource_type: kind.code(),
         resource_name: name.clone(),
         configuration_keys: keys.map(<[Name]>::to_vec),
     };
-    DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() }
+    DescribeConfigsRequest { resources: names.iter().map(resource).collect(), ..Default::default() }
 }
 
 /// Returns [`SourceTopic::defaults_here`].

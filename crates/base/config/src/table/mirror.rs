@@ -8,7 +8,9 @@ keys! { MIRROR, Broker;
     "chronik.mirror.NAME.client", Password = null, Any, Medium, ClusterWide, public, Acts,
         "The text of a client's properties file, with the TLS and SASL settings for the source.";
     "chronik.mirror.NAME.topics", List = "", Texts, Medium, ClusterWide, public, Acts,
-        "Patterns with * and ?. A topic of the source that matches, and does not exist here, is mirrored.";
+        "Patterns with * and ?. A topic of the source that matches is mirrored, unless one here has records.";
+    "chronik.mirror.NAME.exclude", List = "", Texts, Medium, ClusterWide, public, Acts,
+        "KIND:PATTERN for what may stay behind at the source. The mirror's patterns skip such topics.";
     "chronik.mirror.NAME.topic.settings", List = "", Texts, Medium, ClusterWide, public, Acts,
         "key=value for new topics. A key that would follow the source is set in existing topics too.";
     "chronik.mirror.NAME.deletions.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,

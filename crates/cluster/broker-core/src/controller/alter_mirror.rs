@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use chronik_calls::{
-    AcceptMirrorGaps, AdvanceMirrorState, Arguments, Call, CopyMirrorAcls, FollowSourceTopics, Refusal,
-    Reply, Right, Row, SetMirrorState, StartMatchingTopics, StartMirrorTopics,
+    AcceptMirrorGaps, AdvanceMirrorState, Arguments, Call, CopyMirrorAcls, FollowGroupSettings,
+    FollowSourceTopics, Refusal, Reply, Right, Row, SetMirrorState, StartMatchingTopics, StartMirrorTopics,
 };
 use chronik_config::MirrorState;
 use chronik_metadata::acl::CLUSTER_NAME;
@@ -44,6 +44,7 @@ actions! {
     AcceptMirrorGaps { topics } => Action::AcceptGaps(topics);
     StartMatchingTopics { survey } => Action::StartMatching(survey);
     FollowSourceTopics { topics } => Action::Follow(topics);
+    FollowGroupSettings { groups } => Action::FollowGroups(groups);
     AdvanceMirrorState { topics, state, broker } =>
         Action::Set { topics, state: parse(&state)?, coordinator: Some(broker.0) };
     CopyMirrorAcls { created, removed } => Action::Acls { created, removed };

@@ -85,6 +85,30 @@ fn mirroring() -> Cluster {
 }
 
 #[test]
+fn a_groups_settings_follow_unless_they_are_changed_or_invalid_here() {
+    const LIMIT: &str = "share.delivery.count.limit";
+    const RESET: &str = "share.auto.offset.reset";
+    let group = ConfigResource::new(ResourceKind::Group, "workers");
+    let follow = |cluster: &mut Cluster, source: &[(&str, &str)]| {
+        let source = source.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        let is_accepted =
+            change(cluster, Action::FollowGroups([("workers".to_owned(), source)].into())).is_empty();
+        let own =
+            cluster.state().config(&group).into_iter().flatten().filter(|(key, _)| !stored::is_key(key));
+        (is_accepted, own.map(|(_, value)| &**value).collect::<Vec<_>>().join(" "))
+    };
+    let cluster = &mut mirroring();
+    assert_eq!(follow(cluster, &[(RESET, "earliest"), (LIMIT, "9999")]), (false, "earliest".to_owned()));
+    assert_eq!(follow(cluster, &[(LIMIT, "3")]), (true, "3".to_owned()));
+    alter(cluster, group.clone(), LIMIT, "4").unwrap();
+    assert_eq!(follow(cluster, &[(RESET, "latest"), (LIMIT, "5")]), (true, "latest 4".to_owned()));
+
+    assert_eq!(set(cluster, MirrorState::Stopped, None), "");
+    alter(cluster, ConfigResource::all_brokers(), "chronik.mirror.old.bootstrap.servers", "").unwrap();
+    assert_eq!(cluster.state().config(&group).unwrap().len(), 2, "only the settings outlive the mirror");
+}
+
+#[test]
 fn a_copy_has_the_sources_id_and_keeps_its_own_numbers_out_of_the_way() {
     let mut cluster = mirroring();
     assert_eq!(cluster.state().topic_id("orders"), Some(ID));

@@ -69,7 +69,7 @@ async fn apply(mirror: &Mirror, topics: &[Name], settings: impl Fn(&Name) -> Set
             .iter()
             .all(|entry| &*entry.name != MAX_MESSAGE_BYTES || entry.value.as_deref() == Some(&wanted))
     };
-    let request = || survey::describe_request(topics, Some(&[MAX_MESSAGE_BYTES.into()]));
+    let request = || survey::describe_request(ResourceKind::Topic, topics, Some(&[MAX_MESSAGE_BYTES.into()]));
     for channel in leaders.into_iter().filter_map(|leader| source.brokers().channel_to(leader)) {
         while !channel.request(i16::MAX, TIMEOUT, request()).await?.results.iter().all(is_set) {
             mirror.env().sleep(POLL_INTERVAL).await;

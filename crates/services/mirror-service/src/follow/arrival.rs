@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 use super::barrier::{Ends, Trigger};
 use super::groups::{self, Snapshot, SourceGroup};
 use super::remote::{self, Position};
-use super::{LOOKUPS_MAX, RETRY_PAUSE, follows_group, is_followed};
+use super::{LOOKUPS_MAX, RETRY_PAUSE, follows_group, is_followed, settings};
 use crate::Mirrors;
 use crate::followed::{Arrival, Client};
 use crate::mirror::{Mirror, View};
@@ -152,7 +152,13 @@ impl Mirror {
             is_share,
             position: position.unwrap_or_default(),
         });
-        let copy = unless(groups::copy(self, &snapshot, &trigger), self.source_gone());
+        let copy = async {
+            if is_share {
+                settings::copy_last(self, name).await?;
+            }
+            groups::copy(self, &snapshot, &trigger).await
+        };
+        let copy = unless(copy, self.source_gone());
         let copied = match if is_read { copy.await } else { None } {
             Some(Err(_)) if self.is_source_gone() => None,
             copied => copied,

@@ -100,9 +100,13 @@ impl Local {
         }
         let follows = shard.inspect(|groups| groups.share_group_follows(name)).ok_or(loading)?;
         let own = read.position.offsets.keys().filter(|_| !follows).map(|at| at.topic.clone()).collect();
-        let exists = shard.inspect(|groups| groups.has_share_group(name)).ok_or(loading)?;
-        let copied =
-            mirror.followed.lock().groups.get(name).filter(|_| exists).map(|group| group.starts.clone());
+        let is_unchanged = shard.inspect(|groups| groups.has_copied_starts(name)).ok_or(loading)?;
+        let copied = mirror.followed.lock().groups.get_mut(name).map(|group| {
+            if follows && !is_unchanged {
+                group.starts.clear();
+            }
+            group.starts.clone()
+        });
         Ok(Local { copied: copied.unwrap_or_default(), own })
     }
 

@@ -3,6 +3,7 @@
 //! Each broker copies the state that it coordinates: the offsets of [`groups`], delayed by the [`barrier`], and the ids
 //! of [`transactions`]. [`arrival`] makes the last copy when a group joins here, and [`held`] ends the open transaction
 //! of a producer that has moved here early. The mirror coordinator copies [`acls`]. [`remote`] has the requests.
+//! Groups also get their [`settings`].
 
 pub(crate) mod acls;
 mod arrival;
@@ -11,6 +12,7 @@ mod groups;
 mod held;
 pub(crate) mod local;
 pub(crate) mod remote;
+pub(crate) mod settings;
 mod transactions;
 
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use chronik_client::Error as ClientError;
 use chronik_config::{MirrorConfig, MirrorState, matches_pattern};
 use chronik_runtime::wait::unless;
 use chronik_types::{ErrorCode, Name, NodeId};
-use futures_util::future::{join3, try_join};
+use futures_util::future::{join4, try_join};
 
 use crate::error::{Error, is_retriable};
 use crate::mirror::{Mirror, View};
@@ -54,7 +56,7 @@ fn is_moving(state: MirrorState) -> bool {
     state.forwards() || state.holds()
 }
 
-fn follows_group(config: &MirrorConfig, group: &str) -> bool {
+pub(crate) fn follows_group(config: &MirrorConfig, group: &str) -> bool {
     config.groups.iter().any(|pattern| matches_pattern(pattern, group))
 }
 
@@ -75,7 +77,13 @@ impl View {
 }
 
 pub(crate) async fn run(mirror: Arc<Mirror>) {
-    join3(follow_groups(&mirror), transactions::run(&mirror), end_stopped_recoveries(&mirror)).await;
+    join4(
+        follow_groups(&mirror),
+        settings::run(&mirror),
+        transactions::run(&mirror),
+        end_stopped_recoveries(&mirror),
+    )
+    .await;
 }
 
 /// Takes the last step of the recoveries that a `stop` has cut short. Their logs may have been truncated.

@@ -12,6 +12,7 @@ use chronik_coordinator::Producer;
 use chronik_coordinator::group::CopiedOffset;
 use chronik_coordinator::transaction::{Import, Status};
 use chronik_metadata::acl::Acl;
+use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::mirror::{SourceAcl, parse_acl};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicPartition};
 use chronik_wire::api::ApiKey;
@@ -21,9 +22,9 @@ use chronik_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use chronik_wire::messages::{
     DescribeAclsRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest,
     DescribeTransactionsRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest,
-    ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest,
+    ListConfigResourcesRequest, ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest,
 };
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 
 use crate::source::Source;
 
@@ -46,10 +47,12 @@ pub(crate) enum KeyType {
 
 /// Where a group is at the source.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Position {
-    pub(super) offsets: BTreeMap<TopicPartition, CopiedOffset>,
+pub(crate) struct Position {
+    pub(crate) offsets: BTreeMap<TopicPartition, CopiedOffset>,
     /// The partitions for which there was no answer, such as those with an offset in an open transaction.
-    pub(super) unknown: BTreeSet<TopicPartition>,
+    pub(crate) unknown: BTreeSet<TopicPartition>,
+    /// For a share group: how many offsets are not finished, where there are any.
+    pub(crate) lags: BTreeMap<TopicPartition, i64>,
 }
 
 impl Position {
@@ -138,8 +141,28 @@ pub(crate) async fn list_groups(broker: &Arc<Channel>) -> Result<Vec<ListedGroup
     Error::check(response.error_code, None).map(|()| response.groups)
 }
 
+/// Looks up the source's brokers, and lists the groups of all.
+pub(super) async fn all_groups(source: &Source) -> Result<Vec<ListedGroup>, Error> {
+    source.metadata(Some(&[])).await?;
+    Ok(try_join_all(brokers(source).iter().map(list_groups)).await?.concat())
+}
+
+/// Lists the resources of a kind that can have settings; of groups, those that have some (KIP-1142).
+pub(crate) async fn configured(source: &Source, kind: ResourceKind) -> Result<BTreeSet<Name>, Error> {
+    let broker = source.brokers().any().await?;
+    let resource_types = match kind {
+        _ if serves(&broker, ApiKey::ListConfigResources, (1, i16::MAX)) => vec![kind.code()],
+        // Version 0 lists only these.
+        ResourceKind::ClientMetrics => Vec::new(),
+        _ => return Err(ErrorCode::UnsupportedVersion.into()),
+    };
+    let response = broker.request(i16::MAX, TIMEOUT, ListConfigResourcesRequest { resource_types }).await?;
+    Error::check(response.error_code, None)?;
+    Ok(response.config_resources.into_iter().map(|one| one.resource_name).collect())
+}
+
 /// Returns those of a broker's classic groups that have members.
-pub(super) async fn with_members(broker: &Arc<Channel>, groups: &[Name]) -> Result<Vec<Name>, Error> {
+pub(crate) async fn with_members(broker: &Arc<Channel>, groups: &[Name]) -> Result<Vec<Name>, Error> {
     let mut found = Vec::new();
     for part in groups.chunks(KEYS_MAX) {
         let request = DescribeGroupsRequest { groups: part.to_vec(), ..Default::default() };
@@ -150,7 +173,7 @@ pub(super) async fn with_members(broker: &Arc<Channel>, groups: &[Name]) -> Resu
 }
 
 /// Reads the offsets of each of a broker's groups. With `stable`, those that a transaction may replace are unknown.
-pub(super) async fn offsets(
+pub(crate) async fn offsets(
     broker: &Arc<Channel>,
     groups: &[Name],
     stable: bool,
@@ -198,7 +221,7 @@ pub(super) async fn offsets(
 }
 
 /// Reads the start offsets of each of a broker's share groups.
-pub(super) async fn share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec<Result<Position, Error>> {
+pub(crate) async fn share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec<Result<Position, Error>> {
     let mut all = Vec::new();
     for part in groups.chunks(KEYS_MAX) {
         let group = |id: &Name| DescribeShareGroupOffsetsRequestGroup { group_id: id.clone(), topics: None };
@@ -214,6 +237,8 @@ pub(super) async fn share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec
                             metadata: Name::default(),
                         };
                         position.add(&topic.topic_name, one.partition_index, one.error_code, start);
+                        let at = TopicPartition::new(topic.topic_name.clone(), one.partition_index.0);
+                        position.lags.extend((one.lag > 0).then_some((at, one.lag)));
                     }
                 }
                 (group.group_id, check_group(group.error_code).map(|()| position))

@@ -1,12 +1,12 @@
 //! Selects the cluster metadata to save. Some kinds are only counted, so that a restore can report them as missing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_config::stored::{self, Stored, TableOrigin};
-use chronik_config::{NoOverrides, RegistryConfig, TimestampType, TopicConfig, TransactionConfig};
+use chronik_config::{Layers, MirrorConfig, NoOverrides, RegistryConfig, StateKind, TransactionConfig};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, ResourceKind, Topic, can_be_tiered};
 use chronik_metadata::image::MetadataImage;
 use chronik_tier::restore::{Id, SavedTopic, Topics, Unsaved};
@@ -20,9 +20,8 @@ const PRODUCER_IDS_STEP: i64 = 1 << 36;
 
 pub(super) fn describe(cluster: &Cluster, image: &MetadataImage) -> Topics {
     let state = &image.state;
-    let (plain, producer_id_min) = cluster.with_layers(image, |layers| {
-        (TopicConfig::resolve(&NoOverrides, layers), TransactionConfig::producer_id_min(layers))
-    });
+    let (defaults, producer_id_min) =
+        cluster.with_layers(image, |layers| (defaults(layers), TransactionConfig::producer_id_min(layers)));
     let next_producer_id = state.next_producer_id().max(producer_id_min).0;
     let topics = state.topics().filter(|topic| can_be_tiered(&topic.name));
     let topics = topics.filter(|topic| {
@@ -31,7 +30,7 @@ pub(super) fn describe(cluster: &Cluster, image: &MetadataImage) -> Topics {
     let groups = state.configs_of(ResourceKind::Group).map(|(group, own)| (group.to_string(), texts(own)));
     Topics {
         version: image.end.0,
-        defaults: defaults(&plain),
+        defaults,
         all: topics.map(|topic| (Id(topic.id), describe_topic(state, topic))).collect(),
         group_settings: groups.collect(),
         producer_ids_end: Some((next_producer_id / PRODUCER_IDS_STEP + 1).saturating_mul(PRODUCER_IDS_STEP)),
@@ -55,7 +54,8 @@ pub(super) fn schemas_topic<'a>(cluster: &Cluster, image: &'a MetadataImage) -> 
 
 fn texts(overrides: &OrdMap<Name, Name>) -> BTreeMap<String, String> {
     // Whoever restores a setting becomes its owner.
-    let settings = overrides.iter().filter(|(key, _)| !chronik_config::Grant::is_key(key));
+    let settings =
+        overrides.iter().filter(|(key, _)| !chronik_config::Grant::is_key(key) && !stored::is_key(key));
     settings.map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
@@ -63,7 +63,6 @@ fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {
     let overrides = state.config(&ConfigResource::topic(topic.name.clone()));
     let settled = topic.partitions.values().find(|partition| !partition.is_reassigning());
     let mut settings = overrides.map(texts).unwrap_or_default();
-    settings.retain(|key, _| !stored::is_key(key));
     if let Some(mirrored) = state.mirrored(&topic.name) {
         mirrored.restore_limit(&mut settings);
     }
@@ -77,36 +76,35 @@ fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {
     }
 }
 
-fn defaults(plain: &TopicConfig) -> BTreeMap<String, String> {
-    let limit = |limit: Option<u64>| limit.map_or(-1, u64::cast_signed).to_string();
-    let policies = [plain.cleanup_compact.then_some("compact"), plain.cleanup_delete.then_some("delete")];
-    let timestamp_type = match plain.timestamp_type {
-        TimestampType::CreateTime => "CreateTime",
-        TimestampType::LogAppendTime => "LogAppendTime",
-    };
-    let defaults = [
-        ("retention.ms", limit(plain.retention_ms)),
-        ("retention.bytes", limit(plain.retention_bytes)),
-        ("cleanup.policy", policies.into_iter().flatten().collect::<Vec<_>>().join(",")),
-        ("delete.retention.ms", plain.delete_retention_ms.to_string()),
-        ("min.compaction.lag.ms", plain.min_compaction_lag_ms.to_string()),
-        ("max.message.bytes", plain.max_message_bytes.to_string()),
-        ("message.timestamp.type", timestamp_type.to_owned()),
-    ];
-    defaults.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+fn defaults(layers: &Layers<'_>) -> BTreeMap<String, String> {
+    let all = chronik_config::describe_topic(&NoOverrides, layers, None).into_iter();
+    let carried = all.filter(|one| MirrorConfig::FOLLOWED.contains(&one.key.name));
+    carried.filter_map(|one| Some((one.name.into_owned(), one.value?))).collect()
 }
 
 fn unsaved(state: &ClusterState) -> Unsaved {
     let keys = state.configs_of(ResourceKind::Broker).flat_map(|(_, overrides)| overrides.keys());
     // Each cluster gets these by itself.
     let is_automatic = |key: &str| key == "min.insync.replicas" || stored::is_key(key);
-    Unsaved {
-        acls: state.acls().len(),
-        scram_credentials: state.scram_credentials().len(),
-        delegation_tokens: state.tokens().len(),
-        quotas: state.quotas().len(),
-        client_metrics_subscriptions: state.configs_of(ResourceKind::ClientMetrics).count(),
-        broker_settings: keys.filter(|key| !is_automatic(key)).map(ToString::to_string).collect(),
-        has_transactional_ids: state.topic_named(CoordinatorTopic::TRANSACTIONS.name).is_some(),
-    }
+    let broker_settings: BTreeSet<_> =
+        keys.filter(|key| !is_automatic(key)).map(ToString::to_string).collect();
+    let count = |kind| match kind {
+        // These are saved.
+        StateKind::Topic
+        | StateKind::Records
+        | StateKind::TopicSetting
+        | StateKind::Group
+        | StateKind::GroupSetting
+        | StateKind::Schema => 0,
+        // The metadata only tells whether there are any.
+        StateKind::TransactionalId => state.topic_named(CoordinatorTopic::TRANSACTIONS.name).is_some().into(),
+        StateKind::Acl => state.acls().len(),
+        StateKind::User => state.scram_credentials().len(),
+        StateKind::Token => state.tokens().len(),
+        StateKind::Quota => state.quotas().len(),
+        StateKind::ClientMetrics => state.configs_of(ResourceKind::ClientMetrics).count(),
+        StateKind::BrokerSetting => broker_settings.len(),
+    };
+    let counts = StateKind::ALL.into_iter().map(|(kind, word)| (word.to_owned(), count(kind)));
+    Unsaved { counts: counts.filter(|(_, count)| *count > 0).collect(), broker_settings }
 }

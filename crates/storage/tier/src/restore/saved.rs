@@ -81,14 +81,10 @@ pub struct Topics {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Unsaved {
-    pub acls: usize,
-    pub scram_credentials: usize,
-    pub delegation_tokens: usize,
-    pub quotas: usize,
-    pub client_metrics_subscriptions: usize,
+    /// The number of items, by the word of their [`chronik_config::StateKind`].
+    pub counts: BTreeMap<String, usize>,
     /// The keys that are set dynamically, for the cluster or for a broker.
     pub broker_settings: BTreeSet<String>,
-    pub has_transactional_ids: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

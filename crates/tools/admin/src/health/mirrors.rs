@@ -42,8 +42,9 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     findings.extend(held(name, progress));
     // Without the source nothing follows.
     let has_source = progress.problem("source").is_none();
-    let is_cause =
-        |(area, _): &&(String, String)| has_source || !["topics", "groups", "acls"].contains(&&**area);
+    let is_cause = |(area, _): &&(String, String)| {
+        has_source || !["topics", "groups", "group-settings", "acls"].contains(&&**area)
+    };
     findings.extend(
         progress.problems.keys().filter(is_cause).map(|(area, text)| problem(name, area).because(text)),
     );
@@ -206,6 +207,21 @@ fn problem(name: &str, area: &str) -> Finding {
             ABOUT,
             format!("{name}: the source's schema ids may mean other schemas here"),
             "read its topics with the source's registry, or delete those schemas here permanently".to_owned(),
+        ),
+        "uncopied" => Finding::wrong(
+            ABOUT,
+            format!("{name}: topics of the source match a pattern, and are not copied"),
+            format!(
+                "`chronik mirror start {name} --topic TOPIC` says what to do; `chronik mirror alter {name} --exclude \
+                 TOPIC` leaves one at the source"
+            ),
+        ),
+        "group-settings" => Finding::warning(
+            ABOUT,
+            format!("{name}: the settings of groups do not follow the source"),
+            format!(
+                "`chronik mirror verify {name}` names those that differ, and `chronik group alter` sets them"
+            ),
         ),
         "cutover" => Finding::warning(
             ABOUT,

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use chronik_config::{Exclusion, StateKind};
 
 use super::{Mirror, MirrorConfig, MirrorState, Progress, UnmovedProducer, names};
 use crate::text::time::lag;
@@ -100,11 +101,11 @@ impl Mirror {
     }
 
     /// Cuts over all topics that the mirror fills, together, and waits for that. After the client's timeout it calls
-    /// the cut-over off. With `is_whole`, topics that the source gets afterwards are not mirrored.
+    /// the cut-over off.
     ///
     /// # Errors
     /// The cut-over is refused, has failed, or was called off.
-    pub fn cut_over(&self, client: &mut Client, cutover: Cutover, is_whole: bool) -> Result<()> {
+    pub fn cut_over(&self, client: &mut Client, cutover: Cutover) -> Result<()> {
         if cutover.fences != self.config.fences {
             let key = MirrorConfig::key(self.name(), "fence.enable");
             let value = (!cutover.fences).then(|| "false".to_owned());
@@ -112,11 +113,32 @@ impl Mirror {
         }
         let topics = self.topics_in(&|state| state.is_read_only() && !state.holds());
         self.set_at_once(client, names(&topics), MirrorState::Stopping)?;
-        self.await_cutover(client)?;
-        if is_whole {
-            self.forget_patterns(client)?;
+        self.await_cutover(client)
+    }
+
+    /// Ends a cut-over of all topics: those that the source gets from now on are not mirrored.
+    ///
+    /// # Errors
+    /// The source has got one since the verification, or does not say. The mirror then keeps its patterns.
+    pub fn finish_cutover(&self, client: &mut Client, exclusions: &[Exclusion]) -> Result<()> {
+        if !self.config.topics.is_empty() && !exclusions.iter().any(|one| one.covers_all(StateKind::Topic)) {
+            let again = format!("repeat `chronik mirror cutover {}`", self.name());
+            let survey = self.survey(client, self.config.topics.clone());
+            let survey =
+                survey.with_context(|| format!("the topics have moved; to look for new ones, {again}"))?;
+            let moved: BTreeSet<&String> = self.topics.iter().map(|one| &one.topic.name).collect();
+            let is_new = |name: &String| {
+                !moved.contains(name) && !exclusions.iter().any(|one| one.covers(StateKind::Topic, name, ""))
+            };
+            let theirs = survey.topics.into_iter().filter(|one| !one.is_copy_from_here());
+            let new: Vec<String> = theirs.map(|one| one.name).filter(is_new).collect();
+            ensure!(
+                new.is_empty(),
+                "the topics have moved, but the source has got {} meanwhile; {again}",
+                named(&new)
+            );
         }
-        Ok(())
+        Ok(self.forget_patterns(client)?)
     }
 
     fn await_cutover(&self, client: &mut Client) -> Result<()> {

@@ -18,6 +18,7 @@ pub struct Definition {
     pub login: Option<String>,
     /// Patterns. If there is none, no group follows.
     pub groups: Option<Vec<String>>,
+    pub exclusions: Option<Vec<String>>,
     pub follows_acls: Option<bool>,
     /// -1 is no limit.
     pub bytes_per_second: Option<i64>,
@@ -56,6 +57,7 @@ impl Definition {
             ("bootstrap.servers", self.source.as_ref().map(|servers| servers.join(","))),
             ("client", self.login.clone()),
             ("groups", self.groups.as_ref().map(|patterns| patterns.join(","))),
+            ("exclude", self.exclusions.as_ref().map(|all| all.join(","))),
             ("acls.enable", self.follows_acls.map(|follows| follows.to_string())),
             ("bytes.per.second", self.bytes_per_second.map(|limit| limit.to_string())),
             ("replication.factor", self.replication_factor.map(|factor| factor.to_string())),

@@ -10,6 +10,7 @@ mod recover;
 mod start;
 mod status;
 mod stop;
+mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,8 +20,8 @@ use chronik_calls::SetMirrorState;
 use chronik_config::matches_pattern;
 use chronik_config::stored::Stored;
 pub use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
-use chronik_metadata::mirror::Refusal;
 pub use chronik_metadata::mirror::{GroupStatus, PartitionStatus, Remedy, UnmovedProducer};
+use chronik_metadata::mirror::{Refusal, can_be_mirrored};
 use chronik_types::ErrorCode;
 
 use crate::text::named;
@@ -32,6 +33,7 @@ pub use recover::{Recovery, remedy};
 pub use start::{Start, Started};
 pub use status::{Progress, TopicProgress};
 pub use stop::{Aborted, Stopped};
+pub use verify::{Judged, Standing, Verified, Verify};
 
 /// The most partitions of one change.
 const PARTITIONS_MAX: usize = 10_000;
@@ -114,7 +116,7 @@ pub fn configs(client: &mut Client) -> Result<Vec<MirrorConfig>, Error> {
 /// # Errors
 /// The cluster does not respond.
 pub fn mirrored(client: &mut Client, topics: &[Topic]) -> Result<(Vec<Mirrored>, Vec<String>), Error> {
-    let topics: Vec<&Topic> = topics.iter().filter(|topic| !topic.name.starts_with("__")).collect();
+    let topics: Vec<&Topic> = topics.iter().filter(|topic| can_be_mirrored(&topic.name)).collect();
     let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let mut found = Vec::new();
     let mut hidden = Vec::new();

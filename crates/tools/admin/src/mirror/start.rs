@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use chronik_calls::{ListSourceTopics, StartMirrorTopics};
-use chronik_config::{RegistryConfig, matches_pattern};
+use chronik_config::RegistryConfig;
 use chronik_metadata::mirror::{Refusal, SourceTopic, Survey};
 use chronik_types::Millis;
 
@@ -53,8 +53,7 @@ impl Mirror {
     /// # Errors
     /// The source cannot be reached or lacks a named topic, or the controller refuses all topics alike.
     pub fn start(&self, client: &mut Client, start: &Start) -> Result<Started> {
-        let wants_schemas =
-            start.topics.iter().any(|one| one.starts_with('_') && matches_pattern(one, SCHEMAS));
+        let wants_schemas = self.config.selects(&start.topics, SCHEMAS);
         let mut survey = self.survey(client, [&start.topics[..], &[SCHEMAS.to_owned()]].concat())?;
         let unwanted = survey.topics.extract_if(.., |topic| topic.name == SCHEMAS && !wants_schemas).count();
         let leaves_schemas = unwanted > 0 && self.topics.iter().all(|one| one.topic.name != SCHEMAS);
@@ -76,7 +75,7 @@ impl Mirror {
     ///
     /// # Errors
     /// The cluster refuses the change.
-    pub fn forget_patterns(&self, client: &mut Client) -> Result<(), Error> {
+    pub(super) fn forget_patterns(&self, client: &mut Client) -> Result<(), Error> {
         self.keep_patterns(client, &[])?;
         self.forward_new_topics(client, false)
     }

@@ -1,29 +1,34 @@
 //! Says what the lost cluster had and a restore does not bring back, and what follows from that.
 
-use chronik_config::MirrorConfig;
+use chronik_config::{MirrorConfig, StateKind};
 use chronik_tier::restore::Unsaved;
 
 use super::Warnings;
 use crate::text::{counted, named};
 
 pub(super) fn warn(unsaved: &Unsaved, warnings: &mut Warnings) {
-    let counts = [
-        (unsaved.acls, "ACL", "clients have only the rights that this cluster gives them"),
-        (
-            unsaved.scram_credentials,
-            "SCRAM credential",
-            "their users cannot log in until they are created again",
-        ),
-        (unsaved.delegation_tokens, "delegation token", "their owners need new ones"),
-        (unsaved.quotas, "quota", "clients are limited only by those of this cluster"),
-        (
-            unsaved.client_metrics_subscriptions,
-            "client metrics subscription",
-            "clients push no metrics for them",
-        ),
-    ];
-    for (count, what, consequence) in counts.into_iter().filter(|(count, ..)| *count > 0) {
-        warnings.add(format!("not restored: {}; {consequence}", counted(count, what)));
+    for (word, &count) in &unsaved.counts {
+        let (what, consequence) = match word.parse() {
+            Ok(StateKind::Acl) => {
+                (counted(count, "ACL"), "clients have only the rights that this cluster gives them")
+            }
+            Ok(StateKind::User) => {
+                (counted(count, "SCRAM credential"), "their users cannot log in until they are created again")
+            }
+            Ok(StateKind::Token) => (counted(count, "delegation token"), "their owners need new ones"),
+            Ok(StateKind::Quota) => {
+                (counted(count, "quota"), "clients are limited only by those of this cluster")
+            }
+            Ok(StateKind::ClientMetrics) => {
+                (counted(count, "client metrics subscription"), "clients push no metrics for them")
+            }
+            Ok(StateKind::TransactionalId) => {
+                ("transactional ids".to_owned(), "restart the transactional producers that are still running")
+            }
+            Ok(StateKind::BrokerSetting) => continue,
+            _ => (counted(count, word), "create them again"),
+        };
+        warnings.add(format!("not restored: {what}; {consequence}"));
     }
     let mut mirrors: Vec<String> = unsaved
         .broker_settings
@@ -42,10 +47,5 @@ pub(super) fn warn(unsaved: &Unsaved, warnings: &mut Warnings) {
         warnings.add(format!(
             "not restored: the brokers' dynamic settings ({keys}); this cluster's own values apply"
         ));
-    }
-    if unsaved.has_transactional_ids {
-        warnings.add(
-            "not restored: transactional ids; restart the transactional producers that are still running",
-        );
     }
 }

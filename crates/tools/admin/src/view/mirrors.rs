@@ -2,7 +2,8 @@
 
 use super::{Cell, View};
 use crate::mirror::{
-    Aborted, GroupStatus, Mirror, PartitionStatus, Progress, TopicProgress, UnmovedProducer, remedy,
+    Aborted, GroupStatus, Judged, Mirror, PartitionStatus, Progress, Standing, TopicProgress,
+    UnmovedProducer, remedy,
 };
 use crate::text::time::lag;
 
@@ -95,6 +96,21 @@ pub fn unmoved(all: &[UnmovedProducer]) -> View<'_, UnmovedProducer> {
             (false, _) => "idempotent",
         })
         .field("idleMs", "Idle", Cell::Age, |one| one.idle_ms)
+}
+
+pub fn differences<'a>(all: &'a [Judged<'a>]) -> View<'a, Judged<'a>> {
+    View::of(all)
+        .field("state", "State", Cell::Text, |one| match one.standing {
+            Standing::Note => "note",
+            Standing::Excluded => "excluded",
+            Standing::Blocks => "blocks",
+        })
+        .column("Item", Cell::Code, Judged::item)
+        .json("kind", |one| one.kind.to_string())
+        .json("name", |one| &one.difference.name)
+        .json("part", |one| &one.difference.part)
+        .field("verdict", "Verdict", Cell::Text, |one| one.difference.verdict.to_string())
+        .field("text", "Details", Cell::Text, |one| &one.difference.text)
 }
 
 pub fn aborted(all: &[Aborted]) -> View<'_, Aborted> {

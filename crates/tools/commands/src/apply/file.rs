@@ -43,6 +43,7 @@ pub struct Mirror {
     pub topics: Vec<String>,
     pub from: Option<String>,
     groups: Option<Vec<String>>,
+    exclude: Option<Vec<String>>,
     acls: Option<bool>,
     throttle: Option<Value>,
     replication_factor: Option<i16>,
@@ -202,6 +203,7 @@ impl Mirror {
             self.throttle.as_ref().map(|value| Definition::throttle(&text(value).unwrap_or_default()));
         Ok(Definition {
             groups: self.groups.clone(),
+            exclusions: self.exclude.clone(),
             follows_acls: self.acls,
             bytes_per_second: throttle.transpose().map_err(|how| anyhow!("{owner}: throttle: {how}"))?,
             replication_factor: self.replication_factor,

@@ -18,6 +18,8 @@ use crate::terminal::confirm::confirm;
 pub struct Arguments {
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    verify: super::verify::Options,
     /// Leave the source's topics open, for a login without AlterConfigs there; what they take later is reported, and
     /// not copied
     #[arg(long)]
@@ -34,7 +36,17 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
-    let (mut client, mirror) = arguments.selection.open()?;
+    let (mut client, mut mirror) = arguments.selection.open()?;
+    let verify = arguments.verify.of(&arguments.selection);
+    if !mirror.topics_in(&MirrorState::is_read_only).is_empty() || !mirror.config.topics.is_empty() {
+        let verified = mirror.verify_cutover(&mut client, &verify)?;
+        let differences = verified.differences();
+        if !differences.is_empty() {
+            printer.rows(&view::differences(&differences))?;
+            printer.line("")?;
+            printer.flush()?;
+        }
+    }
     let name = mirror.name();
     let cutover =
         Cutover { fences: !arguments.no_fence, lag_max: arguments.max_lag, is_forced: arguments.force };
@@ -44,7 +56,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         ensure!(!moved.is_empty(), "there is nothing to cut over: {}", mirror.states());
         // The command that began the cut-over may have been interrupted.
         if arguments.selection.topics.is_empty() {
-            mirror.forget_patterns(&mut client)?;
+            mirror.finish_cutover(&mut client, &verify.exclusions)?;
         }
         printer
             .document(&json!({ "name": name, "state": "moved", "topics": [], "unmoved": [], "tookMs": 0 }))?;
@@ -64,8 +76,11 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         printer.flush()?;
     }
     let began = platform::elapsed();
-    mirror.cut_over(&mut client, cutover, arguments.selection.topics.is_empty())?;
+    mirror.cut_over(&mut client, cutover)?;
     let took_ms = platform::elapsed().saturating_sub(began).as_millis() as i64;
+    if verify.topics.is_empty() {
+        mirror.finish_cutover(&mut client, &verify.exclusions)?;
+    }
     printer.document(&json!({
         "name": name,
         "state": "moved",
@@ -75,7 +90,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }))?;
     printer.line(format!("moved in {}: {}", time::lag(Some(took_ms)), named(&topics)))?;
     printer.line(format!(
-        "The topics take writes. Move the remaining applications here; their groups' offsets still follow.\nThen run \
-         `chronik mirror delete {name}`."
+        "The topics take writes. Move the remaining applications here; their groups' offsets still follow.\nThen \
+         `chronik mirror verify {name}` says whether the source can be switched off."
     ))
 }

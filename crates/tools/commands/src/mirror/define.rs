@@ -50,6 +50,10 @@ pub struct Arguments {
     /// Patterns for the groups whose offsets follow, separated by commas; '' for none [default: *]
     #[arg(long, value_name = "PATTERN", value_delimiter = ',')]
     groups: Option<Vec<String>>,
+    /// What may stay behind at the source, as for `verify`; patterns skip such topics. May be repeated, and replaces
+    /// all earlier ones; '' for none
+    #[arg(long, value_name = "[KIND:]PATTERN")]
+    exclude: Option<Vec<String>>,
     /// Copy the ACLs of mirrored topics, of followed groups and of transactional ids
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     acls: Option<bool>,
@@ -84,6 +88,7 @@ impl Arguments {
     fn definition(&self) -> Result<Definition> {
         Ok(Definition {
             groups: self.groups.clone(),
+            exclusions: self.exclude.clone(),
             follows_acls: self.acls,
             bytes_per_second: self.throttle,
             replication_factor: self.replication_factor,

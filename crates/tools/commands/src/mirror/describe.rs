@@ -3,7 +3,7 @@
 use anyhow::Result;
 use chronik_admin::health;
 use chronik_admin::mirror::{Mirror, MirrorState};
-use chronik_admin::text::size;
+use chronik_admin::text::{joined, size};
 use chronik_admin::view::{Grid, mirrors as view};
 use serde_json::{Value, json};
 
@@ -88,6 +88,7 @@ fn settings(mirror: &Mirror) -> Vec<(&'static str, String)> {
         ("Source", config.servers.join(",")),
         ("Cluster id", config.cluster_id.as_deref().unwrap_or_default().to_owned()),
         ("New topics", config.topics.join(" ")),
+        ("Excluded", joined(&config.exclusions, " ")),
         ("Groups", config.groups.join(" ")),
         ("ACLs", if config.follows_acls { "follow" } else { "" }.to_owned()),
         ("Deletions", if config.follows_deletions { "follow" } else { "" }.to_owned()),
@@ -115,6 +116,6 @@ fn next(mirror: &Mirror) -> String {
             "to move here, run `chronik mirror forward {name}`; to fail over, `chronik mirror stop {name}`"
         )
     } else {
-        format!("when no group is left at the source, run `chronik mirror delete {name}`")
+        format!("when `chronik mirror verify {name}` finds nothing left, run `chronik mirror delete {name}`")
     }
 }

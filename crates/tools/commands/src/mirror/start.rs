@@ -17,7 +17,7 @@ pub struct Arguments {
     /// Name of the mirror
     name: String,
     /// A topic of the source, or a pattern such as 'orders-*', which also takes topics that the source gets later;
-    /// may be repeated. A pattern matches a name that begins with _ only if it does so itself
+    /// may be repeated
     #[arg(long = "topic", value_name = "TOPIC", required = true)]
     topics: Vec<String>,
     /// Where the copy begins: earliest, latest, or a time such as 2026-03-01T12:00 (UTC) or -1h

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use chronik_admin::mirror::{Cutover, Mirror, MirrorState, Progress, Recovery, Stopped, Verb};
+use chronik_admin::mirror::{Cutover, Mirror, MirrorState, Progress, Recovery, Stopped, Verb, Verify};
 use chronik_admin::text::time;
 use chronik_admin::view::mirrors as view;
 use maud::html;
@@ -69,8 +69,8 @@ impl Step {
             label: "Cut over",
             action: Action::Cutover,
             effect: "The source's topics are made to refuse producers, the rest is copied, and the topics take writes \
-                     here. It is refused while the lag is above 5 s, or producers without transactions write to the \
-                     source.",
+                     here. It is refused while the lag is above 5 s, producers without transactions write to the \
+                     source, or something would stay behind that the mirror does not exclude.",
         },
         Step {
             verb: "stop",
@@ -127,7 +127,7 @@ pub(crate) fn change(visit: &Visit) -> Result<Answer> {
     let is_sure = matches!(action, Action::Apply(_)) || visit.field("sure") == name;
     ensure!(is_sure, "Nothing was changed: the name that you typed is not {name}.");
     let mut client = visit.client_for(TIMEOUT);
-    let mirror = Mirror::named(&mut client, name, &[])?;
+    let mut mirror = Mirror::named(&mut client, name, &[])?;
     match action {
         Action::Apply(verb) => drop(mirror.apply(&mut client, verb, false)?),
         Action::Recover => {
@@ -135,8 +135,10 @@ pub(crate) fn change(visit: &Visit) -> Result<Answer> {
             mirror.recover(&mut client, &failed, Recovery::Truncate)?;
         }
         Action::Cutover => {
+            mirror.verify_cutover(&mut client, &Verify { wait: CUTOVER.lag_max, ..Verify::default() })?;
             mirror.check_cutover(&mut client, CUTOVER)?;
-            mirror.cut_over(&mut client, CUTOVER, true)?;
+            mirror.cut_over(&mut client, CUTOVER)?;
+            mirror.finish_cutover(&mut client, &[])?;
         }
         Action::Stop => return Ok(failed_over(visit, name, &mirror.stop(&mut client, true)?)),
     }

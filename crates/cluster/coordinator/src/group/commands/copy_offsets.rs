@@ -16,8 +16,14 @@ use crate::group::records::{Change, OffsetKey, OffsetValue, TargetEpochValue};
 use crate::group::share::Share;
 use crate::view::EventContext;
 
-/// The time of the target assignment of a share group that follows a source. A member or a reset writes another.
-const FOLLOWING: i64 = 1;
+/// The times of the target assignment that mark a share group as free to follow a source. A member writes another.
+#[derive(Clone, Copy)]
+pub(super) enum Mark {
+    /// A mirror has last set its start offsets.
+    Copied = 1,
+    /// An operator has, as when a queue is declared.
+    Declared = 2,
+}
 
 impl<T> GroupShard<T> {
     /// Whether the group exists, and has members.
@@ -47,22 +53,34 @@ impl<T> GroupShard<T> {
         self.offsets_of(group).filter(|(_, value)| value.is_copied).map(copy).collect()
     }
 
-    /// Whether there is a share group of this name.
-    pub fn has_share_group(&self, name: &str) -> bool {
-        self.state().share.contains_key(name)
+    /// Whether a share group still has the start offsets that a mirror has given it.
+    pub fn has_copied_starts(&self, name: &str) -> bool {
+        self.state().share.get(name).is_some_and(|group| group.target_timestamp == Mark::Copied as i64)
+    }
+
+    /// Whether no client has used a group of this name here.
+    pub fn is_unused(&self, name: &str) -> bool {
+        if self.state().share.contains_key(name) {
+            self.share_group_follows(name)
+        } else {
+            !self.has_members(name) && self.own_topics(name).is_empty()
+        }
     }
 
     /// Whether a mirror may set the start offsets of a share group of this name.
     pub fn share_group_follows(&self, name: &str) -> bool {
         match self.state().share.get(name) {
-            Some(group) => group.members.is_empty() && group.target_timestamp == FOLLOWING,
+            Some(group) => {
+                group.members.is_empty()
+                    && [Mark::Copied as i64, Mark::Declared as i64].contains(&group.target_timestamp)
+            }
             None => matches!(self.existing(name), Existing::Missing),
         }
     }
 
     pub(in crate::group) fn copy_offsets(&mut self, at: &EventContext<'_>, request: CopyOffsets) {
         let CopyOffsets { group_id: name, offsets, is_last } = request;
-        if name.is_empty() || self.has_share_group(&name) {
+        if name.is_empty() || self.state().share.contains_key(&name) {
             return;
         }
         let own = self.own_topics(&name);
@@ -136,16 +154,16 @@ impl<T> GroupShard<T> {
         let topics: BTreeSet<_> = ends.keys().filter_map(|one| Some(at.view.topic(&one.topic)?.id)).collect();
         for (name, group) in &self.state().share {
             if group.members.is_empty() && !group.own.partitions.topics().is_disjoint(&topics) {
-                changes.push(self.mark_as_following(name, group.epoch));
+                changes.push(self.mark_as_following(name, group.epoch, Mark::Copied));
             }
         }
         self.write_many(changes);
     }
 
     /// Returns the record that marks a share group without members, in its `epoch`.
-    pub(super) fn mark_as_following(&self, name: &Name, epoch: i32) -> Change {
+    pub(super) fn mark_as_following(&self, name: &Name, epoch: i32, mark: Mark) -> Change {
         let mut draft = Draft::<Share>::new(self.state(), name);
-        let value = TargetEpochValue { assignment_epoch: epoch, assignment_timestamp: FOLLOWING };
+        let value = TargetEpochValue { assignment_epoch: epoch, assignment_timestamp: mark as i64 };
         draft.set(Record::TargetEpoch(Some(value)));
         draft.changes.pop().expect("a record was set")
     }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_config::MirrorState;
 use chronik_types::{ErrorCode, Name, Offset, TopicId};
 use chronik_wire::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
@@ -16,6 +17,7 @@ use chronik_wire::messages::{
     DeleteShareGroupOffsetsResponse,
 };
 
+use super::copy_offsets::Mark;
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply, JobKind, JobPartition, ShareJob, Start};
 use crate::group::modern::Draft;
@@ -40,8 +42,22 @@ impl<T> GroupShard<T> {
         request: &AlterShareGroupOffsetsRequest,
         token: T,
     ) {
+        let name = &request.group_id;
+        // A queue that is declared at both sites must still get the source's progress, until its topics have moved.
+        let has_moved =
+            |topic: &Name| at.view.mirrored(topic).is_some_and(|of| of.state == MirrorState::Moved);
+        let follows =
+            self.share_group_follows(name) && !request.topics.iter().any(|one| has_moved(&one.topic_name));
         match self.plan_reset(at, request) {
-            Ok(plan) => self.run_plan(&request.group_id, plan, token),
+            Ok(mut plan) => {
+                if let JobKind::Reset { state_epoch } = plan.kind
+                    && follows
+                    && !plan.changes.is_empty()
+                {
+                    plan.changes.push(self.mark_as_following(name, state_epoch, Mark::Declared));
+                }
+                self.run_plan(name, plan, token);
+            }
             Err(refused) => self.reply(token, GroupReply::AlterShareOffsets(Err(refused))),
         }
     }
@@ -58,7 +74,7 @@ impl<T> GroupShard<T> {
         match follows.and_then(|()| self.plan_reset(at, request).map_err(|refused| refused.code)) {
             Ok(mut plan) => {
                 if let JobKind::Reset { state_epoch } = plan.kind {
-                    plan.changes.push(self.mark_as_following(name, state_epoch));
+                    plan.changes.push(self.mark_as_following(name, state_epoch, Mark::Copied));
                 }
                 self.run_plan(name, Plan { requester: ShareRequester::Mirror, ..plan }, token);
             }

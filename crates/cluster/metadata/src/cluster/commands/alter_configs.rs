@@ -141,6 +141,7 @@ pub(super) fn accept(
     changes.extend(super::guard_mirrors::forget_sources(&overrides));
     if kind == Resource::AllBrokers {
         changes.extend(super::mirror_settings::apply_topic_settings(context, policy, &overrides)?);
+        changes.extend(super::follow_groups::forget_copies(context, &overrides));
     }
     if let Some(clear) = clears_elr {
         changes.push(clear);

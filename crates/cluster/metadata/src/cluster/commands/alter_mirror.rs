@@ -9,9 +9,7 @@ use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
 use chronik_config::stored::{MirrorSources, ProducerIdMin};
-use chronik_config::{
-    MirrorConfig, MirroredTopic, Schedule, TopicChange, TransactionConfig, matches_pattern,
-};
+use chronik_config::{MirrorConfig, MirroredTopic, RegistryConfig, Schedule, TopicChange, TransactionConfig};
 use chronik_types::acl::ResourceType;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
 
@@ -72,12 +70,17 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
             planner.start_all(&survey, from_ms, is_failback).unwrap_or_else(whole)
         }
         Action::StartMatching(mut survey) => {
-            let patterns = &planner.mirror.topics;
-            survey.topics.retain(|topic| patterns.iter().any(|one| matches_pattern(one, &topic.name)));
+            let mirror = &planner.mirror;
+            survey.topics.retain(|topic| {
+                mirror.selects(&mirror.topics, &topic.name) && context.state.mirrored(&topic.name).is_none()
+            });
             planner.start_all(&survey, None, false).unwrap_or_else(whole)
         }
         Action::Follow(topics) => {
             each(topics.iter().map(|topic| (&*topic.name, topic)), |topic| planner.follow(topic))
+        }
+        Action::FollowGroups(groups) => {
+            super::follow_groups::decide(context, &planner.policy, &planner.mirror, &groups)
         }
         Action::AcceptGaps(topics) => each(topics.iter().map(|name| (&**name, name)), |name| {
             let (topic, mirrored) = planner.read_only(name)?;
@@ -184,7 +187,12 @@ impl<'a> Planner<'a> {
     ) -> Result<Decision<Change, Vec<Refusal>>, String> {
         let first = self.prepare(survey)?;
         let topics = survey.topics.iter().map(|topic| (&*topic.name, topic));
-        let mut decision = each(topics, |topic| self.start(topic, from_ms, is_failback));
+        let mut decision = each(topics, |topic| {
+            // A new record may name the oldest schema.
+            let has_schemas = topic.name == RegistryConfig::DEFAULT_TOPIC
+                || guard_internal_topics::find(self.context, &topic.name).is_some();
+            self.start(topic, from_ms.filter(|_| !has_schemas), is_failback)
+        });
         if !decision.changes.is_empty() {
             decision.changes.splice(..0, first);
         }
@@ -261,7 +269,7 @@ impl<'a> Planner<'a> {
                  wrongly. Delete that schema here permanently, or mirror the topic into another cluster."
             ));
         }
-        if name.starts_with("__") || source.partitions < 1 {
+        if !mirror::can_be_mirrored(name) || source.partitions < 1 {
             return refused("It is internal to the source, or has no partitions.".to_owned());
         }
         let existing = state.topic_named(name);

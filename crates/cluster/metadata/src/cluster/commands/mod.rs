@@ -24,6 +24,7 @@ mod elect_leaderless;
 mod elect_leaders;
 mod elect_unclean_leaders;
 mod fence_brokers;
+mod follow_groups;
 mod guard_case;
 mod guard_internal_topics;
 mod guard_mirrors;

@@ -62,7 +62,7 @@ const ACTIONS: &[(u64, When, &str)] = &[
     ),
     // During a cut-over, or after it, this would lift the source's fence.
     (1, STEADY, "{source|copy} chronik topic alter orders --set max.message.bytes=5000"),
-    (1, ALWAYS, "copy chronik mirror {list|describe m --partitions|check m}"),
+    (1, ALWAYS, "copy chronik mirror {list|describe m --partitions|check m|verify m --batches --wait 0s}"),
     (2, COPYING, "copy chronik mirror pause m"),
     (
         5,
@@ -76,9 +76,10 @@ const ACTIONS: &[(u64, When, &str)] = &[
     (
         3,
         STEADY,
-        "copy chronik mirror forward m; copy move-all; copy wait 700; copy chronik mirror cutover m --force --yes",
+        "copy chronik mirror forward m; copy move-all; copy wait 700; \
+         copy chronik mirror cutover m --force --yes --exclude *:*",
     ),
-    (1, STEADY, "copy chronik mirror cutover m --force --yes"),
+    (1, STEADY, "copy chronik mirror cutover m --force --yes --exclude *:*"),
     (3, STEADY, "copy chronik mirror forward m; copy move-one; copy fault-while-fencing"),
     (1, COPYING, "copy chronik mirror stop m --yes; copy move-one"),
     (2, COPYING, "{source|copy} cut; copy wait 700; copy chronik mirror stop m --yes; copy move-one"),
@@ -276,7 +277,11 @@ impl Operator {
 
     /// Leaves the cut-over to the brokers.
     fn begin_cutover(&mut self, side: Side) {
-        let _ = self.command(side, "chronik mirror cutover m --force --yes", Duration::from_millis(100));
+        let _ = self.command(
+            side,
+            "chronik mirror cutover m --force --yes --exclude *:*",
+            Duration::from_millis(100),
+        );
     }
 
     /// Begins a cut-over, and injects a fault into its last step.

@@ -1,0 +1,95 @@
+//! Gives groups the settings that they have at a mirror's source (docs/design/mirror-following.md).
+
+use std::collections::BTreeMap;
+
+use chronik_config::stored::{CopiedSettings, Stored};
+use chronik_config::{GrantKind, Lookup, MirrorConfig, Resource};
+use chronik_types::ErrorCode;
+
+use super::alter_configs::{VALUE_MAX, accept, check_resource};
+use super::policy::Policy;
+use super::stored_state::store;
+use super::{Change, CommandError, Context, Decision};
+use crate::cluster::{ConfigResource, ResourceKind};
+use crate::mirror::Refusal;
+use crate::records::Name;
+
+/// A value that this cluster refuses, as one beyond its brokers' bounds, does not hold back the group's other settings.
+pub(super) fn decide(
+    context: &Context<'_>,
+    policy: &Policy<'_>,
+    mirror: &MirrorConfig,
+    groups: &BTreeMap<String, BTreeMap<String, String>>,
+) -> Decision<Change, Vec<Refusal>> {
+    let mut decision = Decision::reply(Vec::new());
+    for (name, source) in groups {
+        let resource = ConfigResource::new(ResourceKind::Group, &**name);
+        let own = context.state.config(&resource).cloned().unwrap_or_default();
+        let before = CopiedSettings::of_mirror(&mirror.name, &own);
+        let with = |keys: &[(String, Option<String>)]| {
+            let mut copied = before.clone();
+            for (key, value) in keys {
+                check_value(context, mirror, key, value.as_deref())?;
+                copied.values.remove(key);
+                copied.values.extend(value.clone().map(|value| (key.clone(), value)));
+            }
+            if copied.encode().len() > VALUE_MAX {
+                return Err(CommandError::new(ErrorCode::InvalidConfig, "Its settings are too long."));
+            }
+            check_resource(context, &resource)?;
+            let altered =
+                keys.iter().map(|(key, value)| (Name::from(&**key), value.as_deref().map(Name::from)));
+            let mut changes = accept(context, policy, &resource, Resource::Group, altered.collect())?;
+            changes.push(store(&resource, Some(&copied).filter(|copied| !copied.values.is_empty())));
+            Ok(changes)
+        };
+        let due = CopiedSettings::due(&mirror.name, &own, source);
+        if due.is_empty() {
+            continue;
+        }
+        // Some values are valid only together.
+        let changes = with(&due).unwrap_or_else(|error| {
+            let message = error.message.unwrap_or_else(|| error.code.to_string());
+            decision.reply.push(Refusal { topic: format!("group {name}"), message });
+            let valid: Vec<_> =
+                due.into_iter().filter(|one| with(std::slice::from_ref(one)).is_ok()).collect();
+            if valid.is_empty() { Vec::new() } else { with(&valid).unwrap_or_default() }
+        });
+        decision.changes.extend(changes);
+    }
+    decision
+}
+
+/// The source must not send dead letters to a topic of this cluster's own.
+fn check_value(
+    context: &Context<'_>,
+    mirror: &MirrorConfig,
+    key: &str,
+    value: Option<&str>,
+) -> Result<(), CommandError> {
+    let is_local = |topic: &&str| {
+        context.state.topic_named(topic).is_some()
+            && context.state.mirrored(topic).is_none_or(|of| of.mirror != mirror.name)
+    };
+    match value.filter(|_| key == GrantKind::DeadLetters.setting()).map(str::trim).filter(is_local) {
+        Some(topic) => Err(CommandError::new(
+            ErrorCode::PolicyViolation,
+            format!(
+                "Its dead letters go to {topic}, which is no topic of this mirror. Mirror it, or set {key} here."
+            ),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Returns the records that forget what was copied by mirrors that the cluster's new `settings` no longer have.
+pub(super) fn forget_copies(context: &Context<'_>, settings: &dyn Lookup) -> Vec<Change> {
+    let is_orphan = |copied: CopiedSettings| MirrorConfig::named(&copied.mirror, settings).is_none();
+    let groups = context.state.configs_of(ResourceKind::Group);
+    groups
+        .filter(|(_, own)| CopiedSettings::of(*own).is_some_and(is_orphan))
+        .map(|(name, _)| {
+            store::<CopiedSettings>(&ConfigResource::new(ResourceKind::Group, name.clone()), None)
+        })
+        .collect()
+}

@@ -1,0 +1,201 @@
+//! Compares what belongs to neither a topic nor a group: ACLs, logins, quotas, transactions and the brokers' settings.
+
+use std::collections::BTreeSet;
+
+use chronik_calls::mirror::{Impact, Verdict};
+use chronik_client::Error as ClientError;
+use chronik_config::{MirrorConfig, Source as ConfigSource, describe_broker, describe_client_metrics};
+use chronik_metadata::acl::{Acl, WILDCARD};
+use chronik_metadata::cluster::{ConfigResource, QuotaEntity, ResourceKind};
+use chronik_types::acl::{PatternType, ResourceType};
+use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
+use chronik_wire::messages::{
+    DescribeClientQuotasRequest, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
+    ListTransactionsRequest, RequestMessage,
+};
+
+use super::Verifier;
+use crate::error::Error;
+use crate::follow::remote;
+use crate::source::TIMEOUT;
+use crate::survey::describe_resources;
+
+impl Verifier<'_> {
+    async fn ask<R: RequestMessage + Send + 'static>(&self, request: R) -> Result<R::Response, ClientError> {
+        self.mirror.source.brokers().any().await?.request(i16::MAX, TIMEOUT, request).await
+    }
+
+    async fn settings(
+        &self,
+        kind: ResourceKind,
+        name: &Name,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ClientError> {
+        let mut described =
+            describe_resources(&self.mirror.source, kind, std::slice::from_ref(name), None).await?;
+        Ok(described.remove(name).unwrap_or(Err(ErrorCode::UnknownServerError))?)
+    }
+
+    /// For some topics, each must be under the same rules here. For the whole cluster, each ACL must exist as it is,
+    /// since one with a wildcard or a prefix is also for names that do not exist yet.
+    pub(super) async fn acls(&mut self) -> Result<(), Error> {
+        let source = match remote::acls(&self.mirror.source).await {
+            Err(error) if error.code() == ErrorCode::SecurityDisabled => return Ok(()),
+            acls => acls?,
+        };
+        let state = &self.view.image.state;
+        let mut topics = self.own_topics();
+        topics.retain(|name| self.mirror.cluster().internal_topic(name).is_none());
+        let all: BTreeSet<Acl> = state.acls().filter_map(|record| Acl::from_record(record)).collect();
+        for acl in source {
+            let applies = |topic: &&Name| match acl.pattern {
+                _ if acl.resource != ResourceType::Topic => false,
+                PatternType::Literal => &*acl.name == WILDCARD || acl.name == **topic,
+                PatternType::Prefixed => topic.starts_with(&*acl.name),
+            };
+            let is_alike =
+                |own: &Acl| *own == Acl { pattern: own.pattern, name: own.name.clone(), ..acl.clone() };
+            let lacks = |topic: &Name| !state.acls_of(ResourceType::Topic, topic).any(|own| is_alike(own));
+            self.found.compared += 1;
+            if !all.contains(&acl) && (self.topics.is_none() || topics.iter().filter(applies).any(lacks)) {
+                self.found.add(Verdict::Missing, &acl.principal, &acl.name, &acl);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn users(&mut self) -> Result<(), Error> {
+        let response = self.ask(DescribeUserScramCredentialsRequest { users: None }).await?;
+        ClientError::check(response.error_code, None)?;
+        for user in &response.results {
+            ClientError::check(user.error_code, None)?;
+            for info in &user.credential_infos {
+                self.found.compared += 1;
+                if self.view.image.state.scram_credential(&user.user, info.mechanism).is_none() {
+                    let mechanism = if info.mechanism == 1 { "SCRAM-SHA-256" } else { "SCRAM-SHA-512" };
+                    self.found.add(Verdict::Missing, &user.user, mechanism, "see `chronik user`");
+                }
+            }
+        }
+        self.cannot_know("no source reveals passwords, or users that log in without SCRAM");
+        Ok(())
+    }
+
+    pub(super) async fn tokens(&mut self) -> Result<(), Error> {
+        let response = match self.ask(DescribeDelegationTokenRequest { owners: None }).await {
+            Err(error) if error.code() == ErrorCode::UnsupportedVersion => None,
+            response => Some(response?),
+        };
+        if response
+            .as_ref()
+            .is_none_or(|response| response.error_code != ErrorCode::DelegationTokenAuthDisabled)
+        {
+            self.cannot_know(
+                "a source shows only the delegation tokens that the mirror's login may describe",
+            );
+        }
+        for token in response.into_iter().flat_map(|response| response.tokens) {
+            self.found.compared += 1;
+            self.found.add(
+                Verdict::Missing,
+                &token.principal_name,
+                token.token_id,
+                "its owner needs a new token",
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) async fn quotas(&mut self) -> Result<(), Error> {
+        let response = self.ask(DescribeClientQuotasRequest::default()).await?;
+        ClientError::check(response.error_code, None)?;
+        for entry in response.entries.into_iter().flatten() {
+            let mut entity: QuotaEntity =
+                entry.entity.into_iter().map(|one| (one.entity_type, one.entity_name)).collect();
+            entity.sort_unstable();
+            let parts = entity
+                .iter()
+                .map(|(kind, name)| format!("{kind}={}", name.as_deref().unwrap_or("(default)")));
+            let name = parts.collect::<Vec<_>>().join("+");
+            for quota in entry.values {
+                self.found.compared += 1;
+                let there = quota.value.to_string();
+                let here = self.view.image.state.quotas_of(&entity).and_then(|own| own.get(&quota.key));
+                let here = here.map(ToString::to_string);
+                if here.as_ref() != Some(&there) {
+                    self.found.add_values(&name, &quota.key, &there, here.as_deref());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// An id without an open transaction has nothing to lose: its producer gets a new epoch wherever it starts.
+    pub(super) async fn transactions(&mut self) -> Result<(), Error> {
+        for broker in remote::brokers(&self.mirror.source) {
+            let response = broker.request(i16::MAX, TIMEOUT, ListTransactionsRequest::default()).await?;
+            ClientError::check(response.error_code, None)?;
+            self.found.compared += response.transaction_states.len();
+            for open in response.transaction_states.iter().filter(|one| &*one.transaction_state == "Ongoing")
+            {
+                self.found.add(
+                    Verdict::InUse,
+                    &open.transactional_id,
+                    "",
+                    "it has a transaction open at the source",
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn client_metrics(&mut self) -> Result<(), Error> {
+        let names = match remote::configured(&self.mirror.source, ResourceKind::ClientMetrics).await {
+            Err(error) if error.code() == ErrorCode::UnsupportedVersion => return Ok(()),
+            names => names?,
+        };
+        for name in names {
+            let resource = ConfigResource::new(ResourceKind::ClientMetrics, name.clone());
+            let own = self.view.image.state.config(&resource).map(|own| describe_client_metrics(own, None));
+            for entry in self.settings(ResourceKind::ClientMetrics, &name).await? {
+                let Some(there) =
+                    entry.value.filter(|_| entry.config_source == ConfigSource::ClientMetrics as i8)
+                else {
+                    continue;
+                };
+                self.found.compared += 1;
+                let here = own
+                    .iter()
+                    .flatten()
+                    .find(|one| *one.name == *entry.name)
+                    .and_then(|one| one.value.as_deref());
+                if here != Some(&there) {
+                    self.found.add_values(&name, &entry.name, &there, here);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Each cluster has its own, and what they mean for the mirrored topics and groups is compared with those.
+    pub(super) async fn broker_settings(&mut self) -> Result<(), Error> {
+        let entries = self.settings(ResourceKind::Broker, &Name::default()).await?;
+        for entry in entries.iter().filter(|entry| !MirrorConfig::owns(&entry.name)) {
+            let key = &*entry.name;
+            let own = self
+                .mirror
+                .cluster()
+                .with_layers(&self.view.image, |layers| describe_broker(layers, Some(&[key])));
+            let here = own.first().and_then(|one| one.value.as_deref());
+            self.found.compared += 1;
+            let difference = match entry.value.as_deref() {
+                Some(there) if here == Some(there) => continue,
+                Some(there) => self.found.add_values(key, "", there, here),
+                None => self.found.add(Verdict::NotChecked, key, "", "it is a secret"),
+            };
+            difference.impact = Impact::Nothing;
+        }
+        self.cannot_know("only the dynamic settings for all brokers are compared");
+        Ok(())
+    }
+}

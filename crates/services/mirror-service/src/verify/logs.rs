@@ -1,0 +1,176 @@
+//! Compares both ends of each log. Offsets that hold only markers, or that compaction has emptied, are no difference.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use chronik_calls::mirror::{Impact, SharedRange, Verdict};
+use chronik_client::Error as ClientError;
+use chronik_client::fetch::{Fetched, Read};
+use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
+use chronik_client::topic_client::{Retry, TopicClient};
+use chronik_records::batch::Entry;
+use chronik_types::{ErrorCode, Name, Offset, TopicPartition};
+
+use super::Verifier;
+use crate::error::Error;
+use crate::source::{by_name, explain};
+
+/// How long a partition may be without a leader, and how long a copy may take to reach an end of the source.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(50);
+/// A range counts as having records if this many fetches of this size do not pass it.
+const PROBES_MAX: usize = 16;
+const PROBE_BYTES: i32 = 64 << 10;
+
+pub(super) async fn look_up(
+    client: &TopicClient,
+    partitions: &[TopicPartition],
+    timestamp: i64,
+) -> Vec<Result<Offset, ClientError>> {
+    let named: Vec<_> = partitions.iter().map(by_name).collect();
+    client.offsets(&named, Lookup::at(timestamp), Retry::within(TIMEOUT)).await
+}
+
+pub(super) async fn fetch(
+    client: &TopicClient,
+    at: &TopicPartition,
+    from: Offset,
+    bytes_max: i32,
+) -> Result<Fetched, ClientError> {
+    let read = Read { bytes_max, wait: TIMEOUT / 4, is_committed: false };
+    client.fetch(&[by_name(at)], &[from], read, Retry::within(TIMEOUT)).await.remove(0)?.unless_stuck()
+}
+
+/// What a partition here has of the source's log.
+pub(super) struct Copied {
+    pub(super) offsets: Range<Offset>,
+    failure: Option<String>,
+}
+
+impl Verifier<'_> {
+    /// Leaves out the partitions whose leaders do not answer.
+    pub(super) async fn copied(&self, topics: &[Name]) -> Result<BTreeMap<TopicPartition, Copied>, Error> {
+        let statuses: Vec<_> =
+            self.mirror.partitions(topics).await?.into_values().flatten().flatten().collect();
+        let partitions: Vec<_> =
+            statuses.iter().map(|one| TopicPartition::new(&*one.topic, one.partition)).collect();
+        let starts = look_up(&self.mirror.cluster().topic_client("mirror"), &partitions, EARLIEST).await;
+        let all = partitions.into_iter().zip(statuses).zip(starts).filter_map(|((at, status), start)| {
+            let failure = status.failure.map(|failure| failure.reason);
+            Some((at, Copied { offsets: start.ok()?..Offset(status.end), failure }))
+        });
+        Ok(all.collect())
+    }
+
+    /// A cut-over copies up to the ends itself, so with `is_cutover` only the starts are compared.
+    pub(super) async fn logs(&mut self, is_cutover: bool) -> Result<(), Error> {
+        let mirror = self.mirror;
+        let topics = self.own_topics();
+        let mut partitions = Vec::new();
+        for topic in mirror.source.metadata(Some(&topics)).await?.topics {
+            let Some(name) = topic.name.filter(|name| self.view.topics.contains_key(name)) else { continue };
+            if !matches!(topic.error_code, ErrorCode::None | ErrorCode::UnknownTopicOrPartition) {
+                self.found.add(Verdict::NotChecked, &name, "", explain(&topic.error_code.into()));
+            }
+            let indexes = topic.partitions.iter().map(|one| one.partition_index.0);
+            partitions.extend(indexes.map(|index| TopicPartition::new(name.clone(), index)));
+        }
+        let ends = look_up(&mirror.source.client, &partitions, LATEST).await;
+        let deadline = mirror.env().elapsed() + TIMEOUT;
+        let copied = loop {
+            let copied = self.copied(&topics).await?;
+            let is_catching_up = partitions.iter().zip(&ends).any(|(at, end)| {
+                let is_behind = |here: &Copied| end.as_ref().is_ok_and(|end| here.offsets.end < *end);
+                self.view.topics[&at.topic].state.copies() && copied.get(at).is_some_and(is_behind)
+            });
+            if is_cutover || !is_catching_up || mirror.env().elapsed() >= deadline {
+                break copied;
+            }
+            mirror.env().sleep(POLL).await;
+        };
+        // After the starts here, which follow them.
+        let starts = look_up(&mirror.source.client, &partitions, EARLIEST).await;
+        for ((at, start), end) in partitions.iter().zip(starts).zip(ends) {
+            let text = match (start.and_then(|start| Ok(start..end?)), copied.get(at)) {
+                (Ok(there), Some(here)) => {
+                    self.found.compared += 1;
+                    self.compare_start(at, &there, here).await;
+                    if !is_cutover {
+                        self.compare_end(at, &there, here).await;
+                    }
+                    continue;
+                }
+                (Err(error), _) => explain(&error),
+                (_, None) => "no leader of the partition answers here".to_owned(),
+            };
+            self.found.add(Verdict::NotChecked, &at.topic, at.partition, text);
+        }
+        Ok(())
+    }
+
+    async fn compare_start(&mut self, at: &TopicPartition, there: &Range<Offset>, here: &Copied) {
+        let lacking = there.start..here.offsets.start.min(there.end);
+        if !self.may_have_records(at, lacking.clone()).await {
+            return;
+        }
+        let of = &self.view.topics[&at.topic];
+        let (impact, why) = if of.from.is_some() {
+            (Impact::Shutdown, "the copy was started with --from")
+        } else if self.view.config.limits_retention() {
+            (Impact::Shutdown, "the copy has its own retention")
+        } else if of.state.is_read_only() {
+            (Impact::Cutover, "`chronik mirror recover --anew` copies the topic again")
+        } else {
+            (Impact::Nothing, "the topic takes writes here, and has deleted them")
+        };
+        let text = format!("{}; {why}", only_at_source(&lacking));
+        self.found.add(Verdict::Missing, &at.topic, at.partition, text).impact = impact;
+    }
+
+    async fn compare_end(&mut self, at: &TopicPartition, there: &Range<Offset>, here: &Copied) {
+        let lacking = here.offsets.end.max(there.start)..there.end;
+        let state = self.view.topics[&at.topic].state;
+        if let Some(reason) = here.failure.as_ref().filter(|_| state.is_read_only()) {
+            self.found.add(Verdict::Differs, &at.topic, at.partition, reason);
+        } else if self.may_have_records(at, lacking.clone()).await {
+            let text = format!("{}; the topic is {state}", only_at_source(&lacking));
+            self.found.add(Verdict::Missing, &at.topic, at.partition, text);
+        }
+        self.found.ranges.push(SharedRange {
+            topic: at.topic.to_string(),
+            partition: at.partition.0,
+            from: there.start.max(here.offsets.start),
+            to: there.end.min(here.offsets.end),
+        });
+    }
+
+    /// Returns false only if the source has shown that it has no record of a client in `range`.
+    async fn may_have_records(&self, at: &TopicPartition, mut range: Range<Offset>) -> bool {
+        for _ in 0..PROBES_MAX {
+            if range.is_empty() {
+                break;
+            }
+            let Ok(fetched) = fetch(&self.mirror.source.client, at, range.start, PROBE_BYTES).await else {
+                break;
+            };
+            if fetched.next == range.start {
+                return !self.mirror.cluster().topic_config(&self.view.image, &at.topic).cleanup_compact;
+            }
+            let has_records = |entry: Entry<'_>| {
+                let Entry::Batch(batch) = entry else { return true };
+                let header = batch.header();
+                header.base_offset() < range.end && !header.is_control() && header.record_count() > 0
+            };
+            if fetched.entries().any(has_records) {
+                break;
+            }
+            range.start = fetched.next;
+        }
+        !range.is_empty()
+    }
+}
+
+fn only_at_source(range: &Range<Offset>) -> String {
+    format!("only the source has offsets {} to {}", range.start, range.end.plus(-1))
+}

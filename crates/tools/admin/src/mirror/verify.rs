@@ -1,0 +1,318 @@
+//! Compares this cluster with all that a mirror's source has (docs/operate/mirroring.md#verifying).
+//!
+//! A broker compares one [`StateKind`] in each call. Only the offsets of groups are compared here.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use chronik_calls::mirror::{Comparison, Difference, Impact, SharedRange, SourceGroup, Verdict};
+use chronik_calls::{CompareMirrorBatches, CompareMirrorState};
+use chronik_config::{Exclusion, StateKind, matches_pattern};
+
+use super::{GroupStatus, Mirror, MirrorState, names};
+use crate::group::{self, share};
+use crate::text::{counted, joined};
+use crate::{Client, Error, platform};
+
+/// The most topics whose logs or settings one call compares.
+const TOPICS_MAX: usize = 100;
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The most obstacles in the message of a refused cut-over.
+const LISTED_MAX: usize = 20;
+
+/// What to verify.
+#[derive(Clone, Debug, Default)]
+pub struct Verify {
+    /// Names and patterns. If there are any, only these topics are compared, and what moves with them.
+    pub topics: Vec<String>,
+    /// Besides those that the mirror has stored.
+    pub exclusions: Vec<Exclusion>,
+    /// How long the mirror gets to copy what is missing.
+    pub wait: Duration,
+}
+
+/// What a verification has found.
+#[derive(Default)]
+pub struct Verified {
+    /// The kinds that were compared. One that is excluded as a whole is not.
+    pub kinds: BTreeMap<StateKind, Comparison>,
+    exclusions: Vec<Exclusion>,
+    is_cutover: bool,
+}
+
+/// Whether a difference fails the verification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    Note,
+    Excluded,
+    Blocks,
+}
+
+/// A difference with its kind and its standing.
+pub struct Judged<'a> {
+    pub kind: StateKind,
+    pub standing: Standing,
+    pub difference: &'a Difference,
+}
+
+impl Judged<'_> {
+    /// Returns the item in the form that `--exclude` takes.
+    pub fn item(&self) -> String {
+        let Difference { name, part, .. } = self.difference;
+        format!("{}:{name}{}{part}", self.kind, if part.is_empty() { "" } else { "/" })
+    }
+}
+
+impl Verified {
+    /// Returns all differences, those that block last.
+    pub fn differences(&self) -> Vec<Judged<'_>> {
+        let mut all = Vec::new();
+        for (&kind, comparison) in &self.kinds {
+            all.extend(comparison.differences.iter().map(|difference| {
+                let standing = match difference.impact {
+                    _ if self.is_excluded(kind, &difference.name, &difference.part) => Standing::Excluded,
+                    Impact::Nothing => Standing::Note,
+                    Impact::Shutdown if self.is_cutover => Standing::Note,
+                    Impact::Shutdown | Impact::Cutover => Standing::Blocks,
+                };
+                Judged { kind, standing, difference }
+            }));
+        }
+        all.sort_by_key(|one| one.standing);
+        all
+    }
+
+    /// Returns the differences that block.
+    pub fn obstacles(&self) -> Vec<Judged<'_>> {
+        self.differences().into_iter().filter(|one| one.standing == Standing::Blocks).collect()
+    }
+
+    /// Returns the offsets that both clusters have, in the partitions that are not excluded.
+    pub fn ranges(&self) -> Vec<SharedRange> {
+        let is_due = |one: &&SharedRange| {
+            one.from < one.to && !self.is_excluded(StateKind::Records, &one.topic, &one.partition.to_string())
+        };
+        self.kinds.values().flat_map(|one| &one.ranges).filter(is_due).cloned().collect()
+    }
+
+    fn is_excluded(&self, kind: StateKind, name: &str, part: &str) -> bool {
+        self.exclusions.iter().any(|one| {
+            // A group's parts are its topics.
+            one.covers(kind, name, part)
+                || kind == StateKind::Group && !part.is_empty() && one.covers(StateKind::Topic, part, "")
+        })
+    }
+}
+
+impl Mirror {
+    /// Compares the clusters, again while the mirror may yet remove an obstacle. Afterwards `self` also has the topics
+    /// that were started meanwhile.
+    ///
+    /// # Errors
+    /// The source or this cluster cannot be reached, or the user lacks a right here.
+    pub fn verify(&mut self, client: &mut Client, verify: &Verify) -> Result<Verified> {
+        self.verify_within(client, verify, false)
+    }
+
+    /// Like [`Mirror::verify`], for what a cut-over moves: the read-only topics, and all that match the patterns.
+    ///
+    /// # Errors
+    /// Also if something would stay behind that is not excluded.
+    pub fn verify_cutover(&mut self, client: &mut Client, verify: &Verify) -> Result<Verified> {
+        let verified = self.verify_within(client, verify, true)?;
+        let obstacles = verified.obstacles();
+        if obstacles.is_empty() {
+            return Ok(verified);
+        }
+        let line = |one: &Judged<'_>| {
+            format!("{} ({}): {}", one.item(), one.difference.verdict, one.difference.text)
+        };
+        bail!(
+            "nothing has moved, because of {}:\n  {}\nMend each, or do without it, as in --exclude '{}'. `chronik \
+             mirror verify {}` lists all",
+            counted(obstacles.len(), "difference"),
+            joined(obstacles.iter().take(LISTED_MAX).map(line), "\n  "),
+            obstacles[0].item(),
+            self.name()
+        )
+    }
+
+    /// Compares every batch in [`Verified::ranges`], within the mirror's throttle. `advance` is told each number of
+    /// offsets that is done.
+    pub fn compare_batches(
+        &self,
+        client: &mut Client,
+        verified: &mut Verified,
+        advance: &mut dyn FnMut(u64),
+    ) {
+        for SharedRange { topic, partition, from, to } in verified.ranges() {
+            let found = verified.kinds.entry(StateKind::Records).or_default();
+            let mut call =
+                CompareMirrorBatches { mirror: self.name().to_owned(), topic, partition, from, to };
+            let mut compacted = 0;
+            while call.from < to {
+                let step = match client.retry(|client| client.ask_mirror(None, &call)) {
+                    Ok(step) => step,
+                    Err(error) => {
+                        let text = format!("from offset {} on: {error}", call.from);
+                        found.add(Verdict::NotChecked, &call.topic, partition, text);
+                        break;
+                    }
+                };
+                if let Some(offset) = step.difference {
+                    found.add(Verdict::Differs, &call.topic, partition, format!("first at offset {offset}"));
+                    break;
+                }
+                advance(step.next.min(to).0.abs_diff(call.from.0));
+                compacted += step.compacted;
+                call.from = step.next;
+                if let Some(rate) = self.config.bytes_per_second {
+                    client.sleep(Duration::from_millis(step.bytes * 1000 / rate.max(1)));
+                }
+            }
+            if compacted > 0 {
+                let text = format!("the log here is compacted, and lacks {}", counted(compacted, "record"));
+                found.add(Verdict::NotChecked, &call.topic, partition, text).impact = Impact::Nothing;
+            }
+        }
+    }
+
+    fn verify_within(&mut self, client: &mut Client, verify: &Verify, is_cutover: bool) -> Result<Verified> {
+        let deadline = platform::elapsed() + verify.wait;
+        loop {
+            self.ensure_visible()?;
+            let verified = self.verify_once(client, verify, is_cutover)?;
+            if verified.kinds.is_empty() {
+                return Ok(verified);
+            }
+            let before = std::mem::replace(self, Mirror::named(client, self.name(), &verify.topics)?);
+            // A topic that has just been started is no longer missing, but was not compared.
+            let is_current =
+                self.topics.iter().map(|one| one.topic.id).eq(before.topics.iter().map(|one| one.topic.id));
+            let may_heal = verified.obstacles().iter().any(|one| one.kind.moves_with_topics());
+            if is_current && (!may_heal || platform::elapsed() >= deadline) {
+                return Ok(verified);
+            }
+            if platform::elapsed() >= deadline + client.timeout() {
+                bail!("the mirror's topics keep changing; name some with --topic");
+            }
+            client.sleep(RETRY_PAUSE);
+        }
+    }
+
+    fn verify_once(&self, client: &mut Client, verify: &Verify, is_cutover: bool) -> Result<Verified> {
+        let exclusions = [&verify.exclusions[..], &self.config.exclusions].concat();
+        let is_whole = verify.topics.is_empty() && !is_cutover;
+        let own = names(&self.topics_in(&|state| state.is_read_only() || !is_cutover));
+        let is_copying = !self.topics_in(&MirrorState::is_read_only).is_empty();
+        let mut kinds = BTreeMap::new();
+        // The groups that read only other topics.
+        let mut unrelated = BTreeSet::new();
+        for (kind, _) in StateKind::ALL {
+            if !is_whole && !kind.moves_with_topics() || exclusions.iter().any(|one| one.covers_all(kind)) {
+                continue;
+            }
+            let scopes = match kind {
+                StateKind::Records | StateKind::TopicSetting => {
+                    own.chunks(TOPICS_MAX).map(|part| Some(part.to_vec())).collect()
+                }
+                _ if is_whole => vec![None],
+                StateKind::Topic if verify.topics.is_empty() => {
+                    vec![Some([&own[..], &self.config.topics].concat())]
+                }
+                StateKind::Topic => vec![Some(verify.topics.clone())],
+                _ => vec![Some(own.clone())],
+            };
+            let mut found = Comparison::default();
+            for topics in scopes {
+                let call = CompareMirrorState {
+                    mirror: self.name().to_owned(),
+                    kind: kind.to_string(),
+                    topics,
+                    is_cutover,
+                };
+                found.merge(client.retry(|client| client.ask_mirror(None, &call))?);
+            }
+            let others = found.groups.extract_if(.., |one| !is_whole && one.offsets.is_empty());
+            unrelated.extend(others.filter(|one| one.has_offsets).map(|one| one.name));
+            found.differences.retain(|one| kind != StateKind::GroupSetting || !unrelated.contains(&one.name));
+            self.compare_groups(client, &mut found, is_cutover)?;
+            // Applications belong at the source until the cut-over.
+            for one in found.differences.iter_mut().filter(|one| one.verdict == Verdict::InUse && is_copying)
+            {
+                one.impact = Impact::Nothing;
+            }
+            kinds.insert(kind, found);
+        }
+        Ok(Verified { kinds, exclusions, is_cutover })
+    }
+
+    fn compare_groups(&self, client: &mut Client, found: &mut Comparison, is_cutover: bool) -> Result<()> {
+        if found.groups.is_empty() {
+            return Ok(());
+        }
+        let statuses: BTreeMap<String, GroupStatus> =
+            self.progress(client)?.groups.into_iter().map(|one| (one.group.clone(), one)).collect();
+        for there in std::mem::take(&mut found.groups) {
+            let name = &there.name;
+            found.compared += 1;
+            if there.has_members {
+                found.add(Verdict::InUse, name, "", "it has members at the source");
+            }
+            let here = match offsets(client, &there) {
+                Ok(here) => here,
+                Err(error) => {
+                    found.add(Verdict::NotChecked, name, "", error);
+                    continue;
+                }
+            };
+            let has_moved = statuses.get(name).map(|status| status.has_moved);
+            let follows = has_moved == Some(false);
+            if follows && there.finished > 0 && !there.has_members {
+                let count = counted(there.finished as usize, "offset");
+                let text = format!(
+                    "{count} after its start are finished at the source, and would be delivered again"
+                );
+                found.add(Verdict::Differs, name, "(finished)", text);
+            }
+            // The cut-over, or the group's first member here, has the last offsets copied.
+            if follows && !here.is_empty() && (is_cutover || there.has_members) {
+                continue;
+            }
+            let is_chosen = self.config.groups.iter().any(|pattern| matches_pattern(pattern, name));
+            let (impact, why) = match has_moved {
+                _ if !is_chosen => (Impact::Shutdown, "; --groups does not match it"),
+                Some(true) => (Impact::Cutover, "; it was used here, and no longer follows"),
+                _ => (Impact::Cutover, ""),
+            };
+            let differs = |(at, offset): &(&(String, i32), &i64)| {
+                here.get(*at).is_none_or(|own| own < *offset || follows && own > *offset)
+            };
+            let mut differing: Vec<_> = there.offsets.iter().filter(differs).collect();
+            differing.dedup_by_key(|((topic, _), _)| topic.clone());
+            for (at, offset) in differing {
+                let own = here.get(at).map(ToString::to_string);
+                let difference = found.add_values(name, &at.0, &offset.to_string(), own.as_deref());
+                difference.text = format!("its offset in partition {} is {}{why}", at.1, difference.text);
+                difference.impact = impact;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads the offsets that a group of the source has in this cluster.
+fn offsets(client: &mut Client, of: &SourceGroup) -> Result<BTreeMap<(String, i32), i64>, Error> {
+    Ok(if of.offsets.is_empty() {
+        BTreeMap::new()
+    } else if of.is_share {
+        share::starts(client, &of.name, None)?
+            .into_iter()
+            .filter_map(|(at, one)| Some((at, one.offset?)))
+            .collect()
+    } else {
+        let committed = client.retry(|client| group::committed(client, &of.name))?;
+        committed.into_iter().map(|(at, one)| (at, one.offset)).collect()
+    })
+}
