@@ -234,7 +234,7 @@ def test_a_tiered_schedule_delivers_from_the_store_also_after_a_restore(servers)
 
 def test_a_mirror_delivers_only_after_its_failover(servers):
     first, second = (sites.site(servers, properties=SMALL).start() for _ in range(2))
-    later, target = topics(first.bootstrap)
+    later, target = topics(first.bootstrap, config={"chronik.schedule.partitioner": "crc32"})
     client.produce(first.bootstrap, later, [after(FAR, "pending", f"id-{at}") for at in range(1000)])
     assert_contains(schedule_command(first.bootstrap, "describe", later), "id-0")
     mirror = sites.Mirror(second, "dr", first.bootstrap)
@@ -251,6 +251,7 @@ def test_a_mirror_delivers_only_after_its_failover(servers):
         for topic in (ended, aimed)), every=0.3)
     first.kill()
     mirror("stop", "--yes")
+    assert_contains(chronik("topic", "describe", later, "-b", second.bootstrap), "crc32")
     deliver_all(second.bootstrap, later, target, 1000)
 
 

@@ -64,8 +64,10 @@ impl Lookup for OfMirror<'_> {
 
 impl MirrorConfig {
     /// The topic settings whose effective values a mirror follows, and a restore brings back.
-    pub const FOLLOWED: [&str; 17] = [
+    pub const FOLLOWED: [&str; 19] = [
         crate::Schedule::TARGET,
+        "chronik.schedule.max.delay.ms",
+        "chronik.schedule.partitioner",
         "cleanup.policy",
         "compression.type",
         "delete.retention.ms",

@@ -75,7 +75,10 @@ pub(crate) async fn survey(
         }
         let has_id_from_here =
             mirrored.and_then(|mirrored| mirrored.id_from_cluster.as_deref()) == Some(source.own_id());
-        settings.retain(|key, _| MirrorConfig::FOLLOWED.contains(&&**key));
+        let is_schedule = Schedule::target_in(&settings).is_some();
+        settings.retain(|key, _| {
+            MirrorConfig::FOLLOWED.contains(&&**key) && (is_schedule || !key.starts_with("chronik.schedule."))
+        });
         SourceTopic {
             name: name.to_string(),
             id: topic.topic_id,
