@@ -32,7 +32,7 @@ impl Registry {
         if snapshot.state.default_level_target() != Some(target) {
             return Ok(false);
         }
-        if let Some(own) = self.settings().level.filter(|own| *own != level) {
+        if let Some(own) = self.settings(None).level.filter(|own| *own != level) {
             tracing::warn!(
                 own = own.name(),
                 other = level.name(),
