@@ -1,4 +1,4 @@
-"""The operator at random (`crates/testing/sim-operator`) against real nodes, with Java's and librdkafka's clients in its load.
+"""The operator at random (`sim-operator`) against real nodes, with Java's and librdkafka's clients in its load.
 
 It has what the simulation lacks: sockets, TLS, the file system, and SeaweedFS or a folder as the store. The clusters
 share 15 minutes, or CHRONIK_OPERATOR_SECONDS, and each ends with the round in which its time has passed. `--keep` keeps

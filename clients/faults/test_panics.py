@@ -52,8 +52,8 @@ def get(url):
 def start(servers, source, kind, number):
     """Starts a node that gets the panic, and the work, which ends by giving it a second broker to fetch from."""
     (bucket := servers.directory / f"bucket-{number}").mkdir()
-    cluster = servers.cluster({"chronik.tier.url": f"file://{bucket}", "share.coordinator.state.topic.num.partitions": 1,
-                               "offsets.topic.num.partitions": 1}, controllers=[1], brokers=[1, 2])
+    cluster = servers.cluster({"chronik.tier.url": f"file://{bucket}", "offsets.topic.num.partitions": 1,
+                               "share.coordinator.state.topic.num.partitions": 1}, controllers=[1], brokers=[1, 2])
     node = cluster.nodes[1].with_console().with_registry()
     node.prefix, node.expected_errors = ["env", f"PLANTED_PANIC={kind}"], ["a planted panic"]
     node.binary = install.chronik_binary(is_release=False)

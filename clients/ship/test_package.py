@@ -69,7 +69,7 @@ def test_actionlint_accepts_the_workflows():
 
 
 def test_archive_runs_where_it_is_unpacked_and_accepts_its_samples(unpacked):
-    # The secure sample needs the operator's keys and passwords. crates/node/chronik/tests/it/samples.rs starts it with some.
+    # The secure sample needs the operator's keys and passwords. The Rust test samples.rs starts it with some.
     samples = [path for path in unpacked.glob("samples/*.properties") if path.name != "secure.properties"]
     assert samples
     for sample in samples:
