@@ -100,7 +100,7 @@ def test_every_metric_in_the_rules_and_the_dashboard_is_served(broker):
     command(broker, "topic", "create", "orders", expect="failure")
     command(broker, "topic", "create", "gone")
     command(broker, "topic", "create", "later", "--config", "chronik.schedule.target=gone")
-    command(broker, "topic", "delete", "gone", "--yes")
+    command(broker, "topic", "delete", "gone")
     # The suites `mirror-tools`, `schedule-tools` and `table-tools` check the metrics of their features.
     named = set(re.findall(r"(?:chronik|process)_(?!mirror_|schedule_|table_)\w+",
                            RULES.read_text() + DASHBOARD.read_text()))
