@@ -11,7 +11,7 @@ use chronik_client::route::TopicRef;
 use chronik_client::topic_client::Retry;
 use chronik_config::stored::Stored;
 use chronik_config::{
-    MirrorConfig, MirroredTopic, NoOverrides, Scope, describe_topic, find, matches_pattern,
+    MirrorConfig, MirroredTopic, NoOverrides, Schedule, Scope, describe_topic, find, matches_pattern,
 };
 use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::mirror::{MARKER_BYTES, SourceTopic, Survey, can_be_mirrored};
