@@ -154,7 +154,7 @@ impl Store {
             return Ok(None);
         }
         log.claim(bytes + self.buffer_bytes.saturating_sub(self.limits.buffer))?;
-        Ok(Some(if is_quick(&fetched) {
+        Ok(Some(if can_decode_inline(&fetched) {
             Decoded::of(&fetched, until)
         } else {
             log.compute(move || Decoded::of(&fetched, until)).await

@@ -227,7 +227,7 @@ impl Producer {
             let first = ledger.scheduled.len();
             let partitions = route.partitions.len() as i32;
             (0..count).for_each(|at| {
-                schedule::push(client, ledger, &mut batch, to, partitions, is_large && at == 0)
+                schedule::push(client, ledger, &mut batch, to, partitions, is_large && at == 0);
             });
             return (batch.build(), first..first + count);
         }
