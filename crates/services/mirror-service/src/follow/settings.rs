@@ -142,7 +142,7 @@ async fn copy(mirror: &Mirror, groups: &Candidates) -> Result<(), Error> {
                 }
             }
             Err(code) => {
-                problems.push(Error::at_source(&format!("the settings of group {name}"), &code.into()))
+                problems.push(Error::at_source(&format!("the settings of group {name}"), &code.into()));
             }
         }
     }

@@ -47,7 +47,7 @@ impl Verifier<'_> {
                     match position {
                         Ok(position) => self.add_group(group, &position, &topics, &copied),
                         Err(error) => {
-                            _ = self.found.add(Verdict::NotChecked, &group.name, "", explain(&error))
+                            _ = self.found.add(Verdict::NotChecked, &group.name, "", explain(&error));
                         }
                     }
                 }
