@@ -228,7 +228,7 @@ async fn read_remote_anchors(
             Some(batch) => position.anchor = Some(batch).filter(|batch| !is_filler(batch.view())),
             None => {
                 *slot =
-                    Err(CopyError::Retriable("its last batch cannot be read from the bucket here".to_owned()))
+                    Err(CopyError::Retriable("its last batch cannot be read from the bucket here".to_owned()));
             }
         }
     }
