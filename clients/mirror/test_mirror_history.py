@@ -122,6 +122,7 @@ def test_a_failback_sets_aside_what_was_only_in_the_bucket(servers, tmp_path, is
 
 
 @pytest.mark.long
+@pytest.mark.filterwarnings("ignore:alter_configs")
 def test_a_migrated_topic_has_only_the_overrides_that_a_tool_declares(servers):
     source, target = two_sites(servers)
     mirror = Mirror(target, "old", source.bootstrap)

@@ -50,7 +50,8 @@ def test_new_topics_forward_like_the_others(servers):
 
 def test_a_compacted_source_that_ends_in_a_gap_is_cut_over(servers):
     def put(key):
-        client.produce(source.bootstrap, topic, [{"key": key, "value": key}])
+        # The cleaner would keep the last batch of an idempotent producer.
+        client.produce(source.bootstrap, topic, [{"key": key, "value": key}], **{"enable.idempotence": False})
 
     def await_leader(id_):
         proc.wait_until(f"{id_} leads", lambda: sites.leaders(source, topic) == {0: id_})
