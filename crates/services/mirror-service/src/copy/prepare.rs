@@ -227,8 +227,9 @@ async fn read_remote_anchors(
         match fetched.ok().and_then(|fetched| fetched.entries().next().map(Entry::describe)) {
             Some(batch) => position.anchor = Some(batch).filter(|batch| !is_filler(batch.view())),
             None => {
-                *slot =
-                    Err(CopyError::Retriable("its last batch cannot be read from the bucket here".to_owned()));
+                *slot = Err(CopyError::Retriable(
+                    "its last batch cannot be read from the bucket here".to_owned(),
+                ));
             }
         }
     }

@@ -39,6 +39,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledge {
     Accept = 1,
+    Release = 2,
     Reject = 3,
 }
 
@@ -310,7 +311,7 @@ impl Acquired {
         self.fetched.partition
     }
 
-    /// Calls `take` for every acquired record, with its delivery count, until it returns false.
+    /// Calls `take` for every acquired record, with its delivery count, until it returns false. Then frees them.
     ///
     /// # Errors
     /// A batch is damaged, or `take` fails.
@@ -339,6 +340,7 @@ impl Acquired {
         })?;
         // An offset beyond the batches that arrived is not known to be a gap.
         (self.taken, self.until) = (taken, until.min(position.next));
+        self.fetched = Fetched::new(self.partition(), Vec::new().into());
         Ok(())
     }
 

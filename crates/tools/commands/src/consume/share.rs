@@ -67,6 +67,7 @@ fn consume(
     let assignment_deadline = platform::elapsed() + arguments.connect.options().timeout;
     let mut idle_since = platform::elapsed();
     let mut release_at = None;
+    let mut held = Vec::new();
     let mut unacknowledged = 0;
     while left > 0
         && !interrupted.load(Ordering::Relaxed)
@@ -95,10 +96,17 @@ fn consume(
             if arguments.release {
                 // End before a lock expires. The record would come back, and lose one attempt after the other.
                 release_at.get_or_insert(platform::elapsed() + acquired.lock / 2);
+                held.push(acquired);
             } else if let Err(error) = consumer.acknowledge(&acquired, how) {
                 note!("warning: {}", printable(&error.to_string()));
                 unacknowledged += (before - left) as usize;
             }
+        }
+    }
+    // Closing would release them too, but without the pause of a failed attempt.
+    for acquired in &held {
+        if let Err(error) = consumer.acknowledge(acquired, Acknowledge::Release) {
+            note!("warning: {}", printable(&error.to_string()));
         }
     }
     if unacknowledged > 0 {
