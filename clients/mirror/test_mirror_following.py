@@ -327,6 +327,8 @@ def test_producers_of_two_clusters_with_one_id_stay_apart(servers):
 
     def send_offset(producer, partition):
         producer.begin_transaction()
+        producer.produce("orders", "output", partition=0)
+        producer.flush()
         producer.send_offsets_to_transaction([TopicPartition("orders", partition, 1)], group, proc.DEADLINE)
 
     switch.lead_to(target.nodes[1])
