@@ -75,8 +75,8 @@ def test_a_compacted_source_that_ends_in_a_gap_is_cut_over(servers):
     mirror = Mirror(target, "old", source.bootstrap)
     mirror.start(topic)
     mirror.wait_copied(source, [topic])
-    mirror("cutover", "--yes")
-    assert values(target, topic) == ["kept"]
+    mirror("cutover", "--yes", "--exclude", "topic-setting:*/unclean.*")
+    assert [one.value() for one in client.read_committed(target.bootstrap, topic)] == [b"kept"]
 
 
 @pytest.mark.parametrize("is_at_source", [True, False])
