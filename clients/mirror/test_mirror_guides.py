@@ -101,12 +101,12 @@ class Applications:
     def work(self, cluster):
         """Adds two jobs, which must be all that a worker gets. It rejects the second."""
         self.queue.bootstrap = cluster.bootstrap
-        self.queue.write(["good", "bad"])
         worker, good, bad = shares.Member(self.queue).join(), self.jobs, self.jobs + 1
+        self.queue.write(["good", "bad"])
         assert list(worker.take().acquired) == [good, bad]
         worker.acknowledge((good, good, shares.ACCEPT), (bad, bad, shares.REJECT))
         self.jobs += 2
-        proc.wait_until("the jobs are finished", lambda: self.queue.offsets() == {0: (self.jobs, 0)})
+        proc.wait_until("the jobs are finished", self.queue.is_finished)
         worker.leave()
         assert [one.offset for one in self.queue.letters()] == list(range(1, self.jobs, 2))
 

@@ -211,8 +211,11 @@ async fn read(
     let consumers = names(false);
     let shares = if check_share_groups_enabled(mirror.cluster()).is_ok() { names(true) } else { Vec::new() };
     // An application that always has a transaction open would never have stable offsets. Its arrival waits for those.
-    let (offsets, starts) =
-        join(remote::offsets(broker, &consumers, false), remote::share_offsets(broker, &shares)).await;
+    let (offsets, starts) = join(
+        remote::offsets(broker, &consumers, false),
+        remote::share_offsets(&mirror.source, broker, &shares),
+    )
+    .await;
     let has_moved =
         |name: &Name| mirror.followed.lock().groups.get(name).is_some_and(|group| group.has_moved);
     let stateless = listed.iter().filter(|group| group.group_state.is_empty() && has_moved(&group.group_id));

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::Error;
+use chronik_client::offsets::{LATEST, Lookup};
 use chronik_client::peers::{Channel, Purpose};
+use chronik_client::topic_client::Retry;
 use chronik_coordinator::Producer;
 use chronik_coordinator::group::CopiedOffset;
 use chronik_coordinator::transaction::{Import, Status};
@@ -26,7 +28,7 @@ use chronik_wire::messages::{
 };
 use futures_util::future::{join_all, try_join_all};
 
-use crate::source::Source;
+use crate::source::{Source, by_name};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The most groups or transactional ids in one request, and the most requests on their way to one broker.
@@ -51,11 +53,16 @@ pub(crate) struct Position {
     pub(crate) offsets: BTreeMap<TopicPartition, CopiedOffset>,
     /// The partitions for which there was no answer, such as those with an offset in an open transaction.
     pub(crate) unknown: BTreeSet<TopicPartition>,
-    /// For a share group: how many offsets are not finished, where there are any.
+    /// For a share group: how many offsets are not finished, if the source says.
     pub(crate) lags: BTreeMap<TopicPartition, i64>,
 }
 
 impl Position {
+    /// Returns the partitions in which a share group has finished every record.
+    fn drained(&self) -> Vec<TopicPartition> {
+        self.lags.iter().filter(|(_, lag)| **lag == 0).map(|(at, _)| at.clone()).collect()
+    }
+
     fn add(&mut self, topic: &Name, partition: PartitionIndex, code: ErrorCode, offset: CopiedOffset) {
         let at = TopicPartition { topic: topic.clone(), partition };
         if !code.is_none() {
@@ -130,8 +137,11 @@ pub(super) async fn position(
 ) -> Result<Position, Error> {
     let broker = coordinator(source, KeyType::Group, group).await?;
     let groups = std::slice::from_ref(group);
-    let mut found =
-        if is_share { share_offsets(&broker, groups).await } else { offsets(&broker, groups, stable).await };
+    let mut found = if is_share {
+        share_offsets(source, &broker, groups).await
+    } else {
+        offsets(&broker, groups, stable).await
+    };
     found.pop().expect("each group has an answer")
 }
 
@@ -221,7 +231,35 @@ pub(crate) async fn offsets(
 }
 
 /// Reads the start offsets of each of a broker's share groups.
-pub(crate) async fn share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec<Result<Position, Error>> {
+///
+/// Kafka's start offset can stay behind the last acknowledgements, which only its lag shows. So a partition without lag
+/// starts at its end, if that was read before the lag.
+pub(crate) async fn share_offsets(
+    source: &Source,
+    broker: &Arc<Channel>,
+    groups: &[Name],
+) -> Vec<Result<Position, Error>> {
+    let first = stored_share_offsets(broker, groups).await;
+    let drained: BTreeSet<TopicPartition> = first.iter().flatten().flat_map(Position::drained).collect();
+    if drained.is_empty() {
+        return first;
+    }
+    let partitions: Vec<_> = drained.iter().map(by_name).collect();
+    let lookup = Lookup { is_committed: true, ..Lookup::at(LATEST) };
+    let ends = source.client.offsets(&partitions, lookup, Retry::within(TIMEOUT / 10)).await;
+    let ends: BTreeMap<_, _> = drained.into_iter().zip(ends).collect();
+    let mut all = stored_share_offsets(broker, groups).await;
+    for position in all.iter_mut().flatten() {
+        for at in position.drained() {
+            if let (Some(start), Some(Ok(end))) = (position.offsets.get_mut(&at), ends.get(&at)) {
+                start.offset = start.offset.max(*end);
+            }
+        }
+    }
+    all
+}
+
+async fn stored_share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec<Result<Position, Error>> {
     let mut all = Vec::new();
     for part in groups.chunks(KEYS_MAX) {
         let group = |id: &Name| DescribeShareGroupOffsetsRequestGroup { group_id: id.clone(), topics: None };
@@ -238,7 +276,7 @@ pub(crate) async fn share_offsets(broker: &Arc<Channel>, groups: &[Name]) -> Vec
                         };
                         position.add(&topic.topic_name, one.partition_index, one.error_code, start);
                         let at = TopicPartition::new(topic.topic_name.clone(), one.partition_index.0);
-                        position.lags.extend((one.lag > 0).then_some((at, one.lag)));
+                        position.lags.extend((one.lag >= 0).then_some((at, one.lag)));
                     }
                 }
                 (group.group_id, check_group(group.error_code).map(|()| position))

@@ -35,7 +35,7 @@ impl Verifier<'_> {
                     listed.iter().filter(|one| (&*one.protocol_type == "share") == is_share).collect();
                 let names: Vec<Name> = of_type.iter().map(|one| one.group_id.clone()).collect();
                 let positions = if is_share {
-                    remote::share_offsets(&broker, &names).await
+                    remote::share_offsets(source, &broker, &names).await
                 } else {
                     remote::offsets(&broker, &names, false).await
                 };
@@ -84,7 +84,7 @@ impl Verifier<'_> {
             let offset = log.map_or(one.offset, |log| one.offset.min(log.end));
             group.offsets.insert((at.topic.to_string(), at.partition.0), offset.0);
             // The end was read before the lag, so new records do not count as finished.
-            if let Some((log, lag)) = log.zip(position.lags.get(at)) {
+            if let Some((log, lag)) = log.zip(position.lags.get(at).filter(|lag| **lag > 0)) {
                 group.finished += (log.end.0 - offset.max(log.start).0).saturating_sub(*lag).max(0);
             }
         }
