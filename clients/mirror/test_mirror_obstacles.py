@@ -108,6 +108,6 @@ def test_a_source_that_lists_each_transactional_id_on_every_broker(servers):
     mirror = Mirror(target, "old", address)
     mirror.start("orders")
     mirror("cutover", "--yes", "--exclude", "topic-setting:*")
-    assert values(target, "orders") == ["paid"]
+    assert [one.value() for one in client.read_committed(target.bootstrap, "orders")] == [b"paid"]
     listed = client.ask_any(target.bootstrap, "ListTransactions", 0)["transaction_states"]
     assert [one["transactional_id"] for one in listed] == ["payments"]
