@@ -331,7 +331,7 @@ impl Check<'_> {
             (true, true) if !is_mirrored => self.add(
                 false,
                 format!("The source has schemas in {topic}, which no pattern includes."),
-                &format!("Start that topic first, with --topic {topic}, before a schema is registered here."),
+                &format!("Start it, with --topic {topic} or '*', before a schema is registered here."),
             ),
             (true, false) => self.add(
                 false,

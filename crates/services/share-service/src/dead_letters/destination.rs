@@ -32,6 +32,8 @@ pub(super) struct Destination {
     topic: TopicId,
     index: PartitionIndex,
     leader: NodeId,
+    /// Whether a mirror passes the topic's records to its source, which it does only for Produce.
+    is_forwarded: bool,
     pub(super) is_compacted: bool,
     pub(super) batch_bytes_max: usize,
 }
@@ -49,7 +51,8 @@ impl Destination {
             || Obstacle::Missing("errors.deadletterqueue.auto.create.topics.enable is false".to_owned());
         let topic = image.state.topic_named(name).ok_or_else(missing)?;
         let config = cluster.topic_config(&image, name);
-        if config.writer != chronik_config::Writer::Clients {
+        let is_forwarded = config.mirrored.as_ref().is_some_and(|of| of.state.forwards() || of.state.holds());
+        if config.writer != chronik_config::Writer::Clients && !is_forwarded {
             return Err(Obstacle::ReadOnly);
         }
         if !config.dead_letter_enabled || config.schedule.is_some() {
@@ -65,6 +68,7 @@ impl Destination {
             topic: topic.id,
             index,
             leader: partition.leader,
+            is_forwarded,
             is_compacted: config.cleanup_compact,
             batch_bytes_max: config.max_message_bytes.min(config.segment_bytes) as usize,
         })
@@ -97,7 +101,7 @@ impl Destination {
     ) -> Result<(), Obstacle> {
         let cluster = &replicas.cluster;
         let bytes = batch.len();
-        let appended = if self.leader == cluster.node_id() {
+        let appended = if self.leader == cluster.node_id() && !self.is_forwarded {
             self.append_here(replicas, registry, batch).await
         } else {
             cluster
