@@ -95,6 +95,21 @@ def test_a_queue_that_is_declared_at_both_sites_moves_with_its_settings_and_prog
     assert [one.offset for one in proc.wait_until("there is a dead letter", queue.letters)] == [5]
 
 
+def test_a_queue_follows_after_a_failback_although_its_worker_has_not_left(servers):
+    first, second = start(servers), start(servers)
+    queue = shares.Queue(first.bootstrap, partitions=1)
+    queue.write(["job"] * 5)
+    shares.Member(queue).join().take()
+    there = sites.Mirror(second, "first", first.bootstrap)
+    there.start("*")
+    there.wait_copied(first, [queue.topic])
+    there("stop", "--yes")
+    run(second, f"group reset {queue.group} --share --topic {queue.topic} --to-offset 3 --execute")
+    back = sites.Mirror(first, "second", second.bootstrap)
+    back.start("*", options=["--failback"])
+    back.wait_until("the queue follows", lambda: queue.offsets() == {0: (3, 2)})
+
+
 @pytest.mark.parametrize("release", SOURCES)
 def test_verify_names_each_thing_that_is_held_back(servers, release):
     secured = {**AUTHORIZER, "super.users": "User:ANONYMOUS"}

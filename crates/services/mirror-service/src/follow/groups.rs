@@ -100,10 +100,13 @@ impl Local {
         }
         let follows = shard.inspect(|groups| groups.share_group_follows(name)).ok_or(loading)?;
         let own = read.position.offsets.keys().filter(|_| !follows).map(|at| at.topic.clone()).collect();
-        let is_unchanged = shard.inspect(|groups| groups.has_copied_starts(name)).ok_or(loading)?;
+        let intact = shard.inspect(|groups| groups.topics_with_copied_starts(name)).ok_or(loading)?;
+        let image = mirror.cluster().image();
         let copied = mirror.followed.lock().groups.get_mut(name).map(|group| {
-            if follows && !is_unchanged {
-                group.starts.clear();
+            if follows {
+                group
+                    .starts
+                    .retain(|at, _| image.state.topic_id(&at.topic).is_some_and(|id| intact.contains(&id)));
             }
             group.starts.clone()
         });

@@ -53,9 +53,11 @@ impl<T> GroupShard<T> {
         self.offsets_of(group).filter(|(_, value)| value.is_copied).map(copy).collect()
     }
 
-    /// Whether a share group still has the start offsets that a mirror has given it.
-    pub fn has_copied_starts(&self, name: &str) -> bool {
-        self.state().share.get(name).is_some_and(|group| group.target_timestamp == Mark::Copied as i64)
+    /// Returns the topics in which a share group still has the start offsets that a mirror has given it.
+    pub fn topics_with_copied_starts(&self, name: &str) -> BTreeSet<TopicId> {
+        let group =
+            self.state().share.get(name).filter(|group| group.target_timestamp == Mark::Copied as i64);
+        group.map(|group| group.own.partitions.topics()).unwrap_or_default()
     }
 
     /// Whether no client has used a group of this name here.
@@ -127,6 +129,7 @@ impl<T> GroupShard<T> {
         at: &EventContext<'_>,
         ends: &BTreeMap<TopicPartition, Offset>,
     ) {
+        self.remove_former_workers(at, ends);
         let mut changes = Vec::new();
         for (name, _) in self.state().groups_with_offsets() {
             for (partition, before) in self.offsets_of(name) {
@@ -158,6 +161,25 @@ impl<T> GroupShard<T> {
             }
         }
         self.write_many(changes);
+    }
+
+    /// Removes the share groups' members at a failback. Workers that went to the other site have not left, and would
+    /// keep their groups from following. One that is still here joins again.
+    fn remove_former_workers(&mut self, at: &EventContext<'_>, ends: &BTreeMap<TopicPartition, Offset>) {
+        let fails_back = |one: &&TopicPartition| {
+            at.view.mirrored(&one.topic).is_some_and(|of| of.failback.is_some() && of.state.is_read_only())
+        };
+        let topics: BTreeSet<_> =
+            ends.keys().filter(fails_back).filter_map(|one| Some(at.view.topic(&one.topic)?.id)).collect();
+        let mut members = Vec::new();
+        for (name, group) in &self.state().share {
+            if !group.own.partitions.topics().is_disjoint(&topics) {
+                members.extend(group.members.keys().map(|id| (name.clone(), id.clone())));
+            }
+        }
+        for (name, id) in members {
+            self.member_timed_out(at, &name, &id);
+        }
     }
 
     /// Returns the record that marks a share group without members, in its `epoch`.
