@@ -32,7 +32,7 @@ pub struct Options {
 }
 
 /// The scenarios that the long run gives many seeds, and how many.
-const LONG_SEEDS: [(&str, u32); 10] = [
+const LONG_SEEDS: [(&str, u32); 9] = [
     ("single-node", 200),
     ("cluster", 400),
     ("groups", 150),
@@ -40,7 +40,6 @@ const LONG_SEEDS: [(&str, u32); 10] = [
     ("share", 1000),
     ("tiered", 1000),
     ("mirror", 1000),
-    ("operator", 1000),
     ("queues", 1000),
     ("tables", 1000),
 ];
@@ -91,6 +90,7 @@ fn properties() -> [Step; 2] {
 fn long_steps() -> Vec<Step> {
     let seeds = |(name, count)| Step::new(name, &format!("cargo sim --scenario {name} --seeds {count}"));
     let mut steps = LONG_SEEDS.map(seeds).to_vec();
+    steps.push(Step::new("operator", "cargo sim --scenario operator --seeds 1000 --cover"));
     steps.push(Step::new("scenarios", "cargo sim --seeds 30 --from 500"));
     steps.push(Step::new("planted", "cargo sim --find-planted"));
     steps.extend(properties());

@@ -14,6 +14,10 @@
 //! | `wait MILLISECONDS` | |
 //! | `check` | ends a round |
 //! | `disaster` | the cluster is lost, and restored from its bucket |
+//! | `site NAME ROLES...` | builds another cluster, a standby; the first cluster is `east` |
+//! | `at NAME STEP` | a step at a standby |
+//! | `mirror NAME [latest=TOPIC] [blind] [failback]` | the standby mirrors everything; `blind` hides the settings |
+//! | `cut-over NAME`, `fail-over NAME MILLISECONDS` | the applications move there, between two checks |
 //!
 //! `as alice` or `as app` before a command, a request or a client names its user.
 
@@ -26,7 +30,7 @@ use chronik_metadata::cluster::InternalTopic;
 use chronik_types::NodeId;
 
 use crate::excuses::{ALL, Excuse, SCHEMAS};
-use crate::ledger::{Job, Scheduled};
+use crate::ledger::{Job, Ledger, Place, Scheduled};
 use crate::load::read::{EARLIEST_LOCAL, Replica};
 use crate::operator::{BOUND, Operator, SECRET};
 use crate::settings::{Level, TARGET, TIERING, changes_in};
@@ -36,6 +40,8 @@ use crate::{load, requests};
 
 /// After this time the operator interrupts a command.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The commands that he waits for.
+const LONG: [&str; 5] = ["tier restore", "tier rebuild", "mirror start", "mirror recover", "mirror cutover"];
 /// How long the operator waits for other replicas to take over from a node whose disk he replaces.
 const TAKEOVER: Duration = Duration::from_secs(8);
 
@@ -48,6 +54,7 @@ impl Operator {
             self.topics = topics;
         }
         self.read_tables();
+        self.note_excuses();
         self.check_ends()
     }
 
@@ -83,8 +90,8 @@ impl Operator {
                 self.round.has_faults = true;
                 self.round.faulty_disks.extend(name.starts_with("disk-").then_some(node));
                 match name {
-                    "clock" => self.excuses.give(Excuse::Jump, ALL),
-                    "disk-full" => self.excuses.give(Excuse::Outrun, ALL),
+                    "clock" => self.excuses.give(Excuse::Jump, ALL, &line),
+                    "disk-full" => self.excuses.give(Excuse::Outrun, ALL, &line),
                     _ => {}
                 }
                 self.site.inject(name, node);
@@ -92,6 +99,17 @@ impl Operator {
             ["wait", millis] => self.client.sleep(Duration::from_millis(millis.parse()?)),
             ["check"] => self.check(false)?,
             ["disaster"] => self.disaster()?,
+            ["site", name, ref roles @ ..] => self.add_site(name, roles)?,
+            ["at", name, ref step @ ..] => {
+                return self.with_standby(name, |_, standby| standby.operator.act(&step.join(" ")));
+            }
+            ["mirror", name, ref options @ ..] => {
+                self.with_standby(name, |home, standby| home.start_mirror(standby, options))?;
+            }
+            ["cut-over", name] => self.move_to(name, None)?,
+            ["fail-over", name, millis] => {
+                self.move_to(name, Some(Duration::from_millis(millis.parse()?)))?
+            }
             _ => return self.request(user, words),
         }
         Ok(true)
@@ -108,14 +126,14 @@ impl Operator {
     /// Runs a command, of which the model notes nothing. `line` lacks the word `chronik`.
     pub(crate) fn command(&mut self, user: User, line: &str) -> Outcome {
         let line = self.expand(line);
-        let patience =
-            if line.starts_with("tier re") && !line.starts_with("tier recall") { BOUND } else { PATIENCE };
+        let patience = if LONG.iter().any(|command| line.starts_with(command)) { BOUND } else { PATIENCE };
         self.terminals[&user].run(&mut self.commands, &line.split_whitespace().collect::<Vec<_>>(), patience)
     }
 
     /// Runs a command or sends a request.
     fn request(&mut self, user: User, words: &[&str]) -> Result<bool> {
         let changes = changes_in(words);
+        let began_ms = self.wire.env.now().0;
         if let ["chronik", "topic", "alter", topic, ..] | ["replace-settings", topic, ..] = words
             && (words[0] != "chronik"
                 || changes.iter().any(|(key, to)| key == TIERING && to.as_deref() != Some("true")))
@@ -144,6 +162,12 @@ impl Operator {
         }
         let cause = outcome.result.as_ref().err().and_then(|error| error.downcast_ref::<Error>());
         let is_refused = matches!(cause, Some(Error::Refused { code, .. }) if !code.is_retriable());
+        if let ["topic", "alter", topic, ..] | ["replace-settings", topic, ..] = *words
+            && !is_refused
+            && (words[0] != "topic" || changes.iter().any(|(key, _)| key == TARGET))
+        {
+            self.round.unscheduled_ms.entry(topic.to_owned()).or_insert(began_ms);
+        }
         self.note_settings(words, changes, outcome.result.is_ok(), is_refused)?;
         self.note_words(words, &outcome)?;
         Ok(outcome.result.is_ok())
@@ -196,62 +220,64 @@ impl Operator {
 
     /// Notes what a command or request allows, and how it is undone.
     fn note_words(&mut self, words: &[&str], outcome: &Outcome) -> Result<()> {
+        let word = &words.join(" ");
         match *words {
             ["topic", "delete", topic, ..] => {
-                self.excuses.give(Excuse::Delete, topic);
+                self.excuses.give(Excuse::Delete, topic, word);
                 self.settings.cleared.insert(Level::Topic(topic.into()));
             }
             ["apply", _, "--prefix", topic, "--prune", ..] => {
-                self.excuses.give(Excuse::Delete, topic);
+                self.excuses.give(Excuse::Delete, topic, word);
                 self.settings.cleared.insert(Level::Topic(topic.into()));
             }
             // A queue's setting makes a share group of a name that a consumer is yet to use.
             ["group", "alter", group, ..] if outcome.json()["created"] == true => {
                 let clients = &self.ledger.lock().clients;
                 if clients.iter().any(|it| it.job.group == group && !it.job.is_queue()) {
-                    self.excuses.give(Excuse::Move, group);
+                    self.excuses.give(Excuse::Move, group, word);
                 }
             }
-            ["topic", "alter", topic, "--partitions", ..] => self.excuses.give(Excuse::Grow, topic),
+            ["topic", "alter", topic, "--partitions", ..] => self.excuses.give(Excuse::Grow, topic, word),
             ["topic", "trim", topic, "--before", offset, "--partition", partition, ..] => {
                 self.excuses.trim(topic, partition.parse()?, offset.parse()?);
             }
             ["schedule", verb @ ("cancel" | "deliver"), schedule, "--id", id, ..] => {
-                self.excuses.give(if verb == "cancel" { Excuse::Cancel } else { Excuse::Hurry }, id);
+                self.excuses.give(if verb == "cancel" { Excuse::Cancel } else { Excuse::Hurry }, id, word);
                 self.note_withdrawn(schedule, outcome);
             }
             ["table", "drop", topic, ..] => {
-                self.excuses.give(Excuse::Drop, &topic.replace('.', "_"));
+                self.excuses.give(Excuse::Drop, &topic.replace('.', "_"), word);
                 self.settings.ask(Level::Topic(topic.into()), vec![(TableMode::KEY.to_owned(), None)]);
             }
-            ["schedule", "cancel", schedule, "--aside", ..] => self.excuses.give(Excuse::Discard, schedule),
-            ["group", "deliver", group, ..] => self.excuses.give(Excuse::Hurry, group),
+            ["schedule", "cancel", schedule, "--aside", ..] => {
+                self.excuses.give(Excuse::Discard, schedule, word)
+            }
+            ["group", "deliver", group, ..] => self.excuses.give(Excuse::Hurry, group, word),
             ["group", "reset" | "delete" | "delete-offsets" | "cancel", group, ..]
             | ["group", "copy-offsets", _, group, ..]
             | ["delete-share-offsets", group, ..] => {
-                self.excuses.give(Excuse::Move, group);
+                self.excuses.give(Excuse::Move, group, word);
             }
-            // It writes records again as they were, also those of aborted transactions.
-            ["group", "redrive", ..] => {
-                self.excuses.give(Excuse::Repeat, ALL);
-                self.excuses.give(Excuse::Tear, ALL);
-            }
+            ["group", "redrive", group, ..] => self.excuse_redriven(group, word),
             ["elect", "unclean", topic] if !requests::was_not_needed(&outcome.result) => {
                 // A second one may bring back records at offsets that a queue has passed in the meantime.
                 if self.excuses.covers(Excuse::Lose, topic, 0) {
-                    self.excuses.give(Excuse::Revive, topic);
+                    self.excuses.give(Excuse::Revive, topic, word);
                 }
-                self.excuses.give(Excuse::Lose, topic);
+                self.excuses.give(Excuse::Lose, topic, word);
             }
             ["move-replica", topic, ..] if outcome.result.is_ok() => {
                 self.ledger.lock().meet(topic, crate::ledger::Feature::Disks);
             }
             ["cluster", "unregister" | "resize", ..] => self.round.gives_up_replicas = true,
             ["cluster", "features", "--downgrade", ..] => {
-                self.excuses.give(Excuse::Discard, ALL);
+                self.excuses.give(Excuse::Discard, ALL, word);
                 self.round.undo.push("chronik cluster features --upgrade --execute".to_owned());
             }
-            ["transaction", "abort", "--partition", ..] => self.excuses.give(Excuse::Tear, ALL),
+            ["transaction", "abort", "--partition", partition, ..] => {
+                let (topic, _) = partition.rsplit_once('-').context("a partition is TOPIC-NUMBER")?;
+                self.excuses.give(Excuse::Tear, topic, word);
+            }
             ["schema", "register", subject, file] => {
                 let Some(id) = outcome.json()["id"].as_i64() else { return Ok(()) };
                 let known = self.schemas.insert(id, file.to_owned()).unwrap_or_else(|| file.to_owned());
@@ -261,7 +287,7 @@ impl Operator {
                 );
                 self.ledger.lock().schema_ids.insert(subject.to_owned(), id as i32);
             }
-            ["schema", "delete", _, "--permanent", ..] => self.excuses.give(Excuse::Compact, SCHEMAS),
+            ["schema", "delete", _, "--permanent", ..] => self.excuses.give(Excuse::Compact, SCHEMAS, word),
             ["acl", "add", "app", ..] => {
                 self.round.restricts_app = true;
                 self.round.undo.push(format!("chronik acl delete {}", words[2..].join(" ")));
@@ -274,6 +300,26 @@ impl Operator {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Excuses the records that may have a dead letter, since a queue has not accepted them. A redrive writes them
+    /// again, outside of their transactions.
+    fn excuse_redriven(&mut self, group: &str, word: &str) {
+        let Ledger { records, scheduled, queues, clients, .. } = &mut *self.ledger.lock();
+        let Some(queue) = queues.get(group) else { return };
+        let is_read = |topic: &str| clients.iter().any(|it| it.job.group == group && it.job.topic == topic);
+        for sent in records.iter_mut().filter(|sent| is_read(&sent.topic)) {
+            let place = |offset| Place { topic_id: sent.topic_id, partition: sent.partition, offset };
+            if sent.offset.is_none_or(|offset| !queue.accepted.contains(&place(offset))) {
+                self.excuses.name(Excuse::Repeat, sent, word);
+                self.excuses.name(Excuse::Tear, sent, word);
+            }
+        }
+        for record in scheduled {
+            if record.arrivals.keys().any(|place| !queue.accepted.contains(place)) {
+                self.excuses.name(Excuse::Repeat, &mut record.sent, word);
+            }
+        }
     }
 
     /// Notes the records that a command says it has cancelled or delivered.
@@ -316,7 +362,7 @@ impl Operator {
                     self.excuses.trim(topic, partition, start);
                 }
             }
-            None => self.excuses.give(Excuse::Expire, topic),
+            None => self.excuses.give(Excuse::Expire, topic, "tiering is switched off"),
         }
     }
 
@@ -394,7 +440,7 @@ impl Operator {
                 self.round.gives_up_replicas = true;
             }
             for topic in dependent {
-                self.excuses.give(Excuse::Lose, topic);
+                self.excuses.give(Excuse::Lose, topic, "the disk with the only copy is replaced");
             }
         }
         self.at_node(node, "start", &[]).map(|_| dependent.is_some())
@@ -407,7 +453,7 @@ impl Operator {
                 self.round.faulty_disks.contains(&node) || reason.contains("registration.timeout");
             assert!(is_documented, "a node ends: node {node}: {reason}");
         }
-        Ok(())
+        self.standbys.values_mut().try_for_each(|standby| standby.operator.check_ends())
     }
 }
 

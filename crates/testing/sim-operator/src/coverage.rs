@@ -4,10 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use chronik_admin::text::joined;
 use chronik_wire::ApiKey;
 use chronik_wire::api::APIS;
 
-use crate::draw::{SHARES, keys};
+use crate::draw::keys;
+use crate::excuses::Excuse;
 use crate::ledger::Feature;
 
 /// The APIs that neither the operator nor his clients call, with the reason.
@@ -40,17 +42,7 @@ const EXCUSED_APIS: [(&str, &[ApiKey]); 4] = [
         "every login sends it, below the point where calls are noted",
         &[ApiKey::SaslHandshake, ApiKey::SaslAuthenticate],
     ),
-    (
-        "the scenarios `groups` and `transactions` have clients for it",
-        &[
-            ApiKey::JoinGroup,
-            ApiKey::SyncGroup,
-            ApiKey::Heartbeat,
-            ApiKey::LeaveGroup,
-            ApiKey::AddOffsetsToTxn,
-            ApiKey::TxnOffsetCommit,
-        ],
-    ),
+    ("the scenario `transactions` has clients for it", &[ApiKey::AddOffsetsToTxn, ApiKey::TxnOffsetCommit]),
     (
         "it only describes a client to its operator",
         &[
@@ -60,6 +52,19 @@ const EXCUSED_APIS: [(&str, &[ApiKey]); 4] = [
         ],
     ),
 ];
+
+/// The least percentage of the records that must be judged without an excuse.
+const STRICT_PERCENT_MIN: u64 = 90;
+
+/// How a record has passed its first check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    Found,
+    /// It is gone by the rules of retention or compaction, or was trimmed or deleted.
+    Removed,
+    /// It was allowed to be lost or repeated.
+    Excused(Excuse),
+}
 
 /// The sum of some runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,6 +81,12 @@ pub struct Coverage {
     pub(crate) scheduled: u64,
     /// The commits of tables whose rows were judged.
     pub(crate) commits: u64,
+    pub(crate) verdicts: BTreeMap<Verdict, u64>,
+    /// The records of copies that were compared with their sources.
+    pub(crate) copied: u64,
+    pub(crate) cutovers: u64,
+    pub(crate) failovers: u64,
+    pub(crate) failbacks: u64,
     /// The accepted changes, by level and key.
     pub(crate) keys: BTreeSet<(&'static str, &'static str)>,
     pub(crate) apis: BTreeSet<i16>,
@@ -94,6 +105,13 @@ impl Coverage {
         self.records += other.records;
         self.scheduled += other.scheduled;
         self.commits += other.commits;
+        self.copied += other.copied;
+        self.cutovers += other.cutovers;
+        self.failovers += other.failovers;
+        self.failbacks += other.failbacks;
+        for (verdict, count) in &other.verdicts {
+            *self.verdicts.entry(*verdict).or_default() += count;
+        }
         self.keys.extend(&other.keys);
         self.apis.extend(&other.apis);
         self.pairs.extend(&other.pairs);
@@ -102,14 +120,10 @@ impl Coverage {
         }
     }
 
-    /// Whether a seed is worth running. Once only keys are missing, that is one which has such a key in its share.
-    pub fn wants(&self, seed: u64) -> bool {
-        let lacking: Vec<u64> = (0..)
-            .zip(keys::all())
-            .filter(|(_, (level, key))| !self.keys.contains(&(level, key.name)))
-            .map(|(index, _)| index % SHARES)
-            .collect();
-        self.missing().len() > lacking.len() || lacking.contains(&(seed % SHARES))
+    fn strict_percent(&self) -> u64 {
+        let strict: u64 =
+            [Verdict::Found, Verdict::Removed].iter().filter_map(|it| self.verdicts.get(it)).sum();
+        100 * strict / self.verdicts.values().sum::<u64>().max(1)
     }
 
     /// Describes each thing that never occurred, and is not excused.
@@ -120,7 +134,13 @@ impl Coverage {
         let apis =
             wanted_apis().filter(|api| !self.apis.contains(&api.key())).map(|api| format!("the API {api:?}"));
         let pairs = pairs(&Feature::ALL).filter(|pair| !self.pairs.contains(pair));
-        keys.chain(apis).chain(pairs.map(|(one, other)| format!("{one:?} with {other:?}"))).collect()
+        let pairs = pairs.map(|(one, other)| format!("{one:?} with {other:?}"));
+        let events =
+            [("a cut-over", self.cutovers), ("a failover", self.failovers), ("a failback", self.failbacks)];
+        let events = events.into_iter().filter(|(_, count)| *count == 0).map(|(event, _)| event.to_owned());
+        let is_lax = self.strict_percent() < STRICT_PERCENT_MIN;
+        let strict = is_lax.then(|| format!("{STRICT_PERCENT_MIN}% of the records judged without an excuse"));
+        keys.chain(apis).chain(pairs).chain(events).chain(strict).collect()
     }
 }
 
@@ -153,6 +173,22 @@ impl fmt::Display for Coverage {
             wanted_apis().count(),
             self.pairs.len(),
             pairs(&Feature::ALL).count(),
+        )?;
+        let Coverage { copied, cutovers, failovers, failbacks, .. } = self;
+        write!(
+            f,
+            ", {copied} copied records compared, {cutovers} cut-overs, {failovers} failovers, {failbacks} failbacks"
+        )?;
+        let verdicts = self.verdicts.iter().map(|(verdict, count)| match verdict {
+            Verdict::Found => format!("{count} found"),
+            Verdict::Removed => format!("{count} removed as asked"),
+            Verdict::Excused(excuse) => format!("{count} excused by {excuse:?}"),
+        });
+        write!(
+            f,
+            ", {}% of the records judged without an excuse ({})",
+            self.strict_percent(),
+            joined(verdicts, ", ")
         )?;
         self.by_libraries.iter().try_for_each(|(kind, count)| write!(f, ", {kind} {count} records"))
     }

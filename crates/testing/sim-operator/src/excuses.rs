@@ -1,10 +1,13 @@
 //! What the operator's own words allow. Without an excuse, whatever was acknowledged must stay as it is.
 //!
-//! An excuse covers what was written until the end of the round in which it was last given.
+//! An excuse names single records, or those of one topic or group up to the end of the round in which it is given. The
+//! history of a run has each excuse with the word that allows it.
 
 use std::collections::BTreeMap;
 
 use chronik_metadata::cluster::{REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC};
+
+use crate::ledger::Sent;
 
 /// Stands for every topic and group.
 pub(crate) const ALL: &str = "*";
@@ -33,6 +36,8 @@ pub(crate) enum Excuse {
     Tear,
     /// The group's offsets may have moved.
     Move,
+    /// The group may get again what it was working on.
+    Rewind,
     /// The group's rejected records may lack their dead letters, or the schedule may lack what it has set aside.
     Discard,
     /// A record of the group, or with that `deliver-id`, may come before its time.
@@ -41,7 +46,7 @@ pub(crate) enum Excuse {
     Reorder,
     /// A node's clock has jumped.
     Jump,
-    /// The pending records of the schedule, or with that `deliver-id`, may never arrive.
+    /// The record, or those with that `deliver-id`, may never arrive.
     Cancel,
     /// The topic may refuse any record of its schedule for good.
     Refuse,
@@ -55,6 +60,8 @@ pub(crate) enum Excuse {
     Skip,
     /// The table of this name may be gone.
     Drop,
+    /// The topic may be truncated by a failback, to fewer records than its table has.
+    Truncate,
     /// The topic may be restored, with fewer records than its table has.
     Restore,
 }
@@ -66,11 +73,35 @@ pub(crate) struct Excuses {
     last: BTreeMap<(Excuse, String), u32>,
     /// The offset below which a partition's records may be gone.
     floors: BTreeMap<(String, i32), i64>,
+    /// The lines for the history, about the excuses that are new.
+    pub(crate) notes: Vec<String>,
 }
 
 impl Excuses {
-    pub(crate) fn give(&mut self, excuse: Excuse, subject: &str) {
-        self.last.insert((excuse, subject.to_owned()), self.round);
+    /// Gives an excuse for a topic or a group, which the operator's `word` or a fault allows.
+    pub(crate) fn give(&mut self, excuse: Excuse, subject: &str, word: &str) {
+        if self.last.insert((excuse, subject.to_owned()), self.round) != Some(self.round) {
+            self.notes.push(format!("excuse: {excuse:?} for {subject} up to round {}: {word}", self.round));
+        }
+    }
+
+    /// Gives an excuse for one record.
+    pub(crate) fn name(&mut self, excuse: Excuse, record: &mut Sent, word: &str) {
+        if record.excuses.insert(excuse) {
+            let Sent { topic, partition, offset, .. } = record;
+            self.notes.push(format!("excuse: {excuse:?} for {topic}-{partition}@{offset:?}: {word}"));
+        }
+    }
+
+    /// Whether the excuse was given for a record, or for its topic.
+    pub(crate) fn allows(&self, excuse: Excuse, record: &Sent) -> bool {
+        record.excuses.contains(&excuse) || self.covers(excuse, &record.topic, record.round)
+    }
+
+    /// Whether a record is in a transaction that may be torn.
+    pub(crate) fn may_tear(&self, record: &Sent) -> bool {
+        record.transaction.is_some()
+            && (record.excuses.contains(&Excuse::Tear) || self.may_be_torn(&record.topic, record.round))
     }
 
     /// Whether the excuse covers what was written in `round`.

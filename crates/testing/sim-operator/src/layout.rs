@@ -35,6 +35,7 @@ const COMMON: &[(&str, &str)] = &[
     ("group.share.initialize.retry.interval.ms", "3000"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.record.lock.duration.ms", "3000"),
+    ("group.initial.rebalance.delay.ms", "0"),
     ("group.streams.initial.rebalance.delay.ms", "0"),
     ("rlmm.config.remote.log.metadata.topic.num.partitions", "1"),
     ("remote.log.manager.task.interval.ms", "1000"),

@@ -8,8 +8,10 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, TopicId};
 use parking_lot::Mutex;
 
+use crate::excuses::Excuse;
 use crate::load::tables::Seen;
 use crate::site::User;
+use crate::terminal::Terminal;
 
 /// The header in which a record carries its index in [`Ledger::records`].
 pub const SERIAL: &str = "serial";
@@ -58,6 +60,10 @@ pub(crate) struct Sent {
     pub(crate) transaction: Option<usize>,
     /// Whether a `read_committed` consumer has got it.
     pub(crate) was_read: bool,
+    /// The excuses that name it.
+    pub(crate) excuses: BTreeSet<Excuse>,
+    /// Whether the summary has it.
+    pub(crate) is_counted: bool,
 }
 
 /// A record that was sent to a schedule. Times are milliseconds since 1970.
@@ -75,6 +81,17 @@ pub(crate) struct Scheduled {
     pub(crate) is_withdrawn: bool,
     /// Where it was found, each place with the time of the first look.
     pub(crate) arrivals: BTreeMap<Place, i64>,
+}
+
+impl Scheduled {
+    /// Returns when it is due, by its producer's clock.
+    pub(crate) fn due_ms(&self) -> i64 {
+        match self.when {
+            When::At(due_ms) => due_ms,
+            When::After(delay_ms) => self.sent_ms + delay_ms,
+            When::Never => i64::MAX,
+        }
+    }
 }
 
 /// When a record is to be delivered.
@@ -108,6 +125,8 @@ pub(crate) enum Ending {
 #[derive(Default)]
 pub(crate) struct Queue {
     pub(crate) delivered: BTreeSet<usize>,
+    /// The records whose acceptance was acknowledged.
+    pub(crate) accepted: BTreeSet<Place>,
     /// The partitions and offsets whose rejection was acknowledged in this round.
     pub(crate) rejected: BTreeSet<(i32, i64)>,
     /// How many deliveries may have been lost with a response, by round.
@@ -142,6 +161,10 @@ pub(crate) struct Status {
     /// When its last failed cycle began, and why it failed.
     pub(crate) failure: Option<(Duration, Failure)>,
     pub(crate) is_paused: bool,
+    /// Whether it has taken note of its pause.
+    pub(crate) is_idle: bool,
+    /// The cluster in which it is to start anew.
+    pub(crate) moves_to: Option<Terminal>,
 }
 
 /// What a client does.
@@ -206,10 +229,11 @@ pub(crate) enum Feature {
     /// The topic is a schedule, or its target.
     Schedules,
     Tables,
+    Mirrors,
 }
 
 impl Feature {
-    pub(crate) const ALL: [Feature; 14] = [
+    pub(crate) const ALL: [Feature; 15] = [
         Feature::Transactions,
         Feature::Compaction,
         Feature::Tiering,
@@ -224,6 +248,7 @@ impl Feature {
         Feature::KeyOrder,
         Feature::Schedules,
         Feature::Tables,
+        Feature::Mirrors,
     ];
 }
 
@@ -234,6 +259,30 @@ impl Ledger {
 
     pub(crate) fn jobs(&self, is_wanted: fn(&Job) -> bool) -> Vec<Job> {
         self.clients.iter().map(|client| client.job.clone()).filter(is_wanted).collect()
+    }
+
+    /// Whether a committed record with the key of `sent` may be behind `offset` in its partition.
+    pub(crate) fn may_have_successor(&self, sent: &Sent, offset: i64) -> bool {
+        self.records.iter().any(|other| {
+            (&other.topic, other.partition, &other.key) == (&sent.topic, sent.partition, &sent.key)
+                && (other.excuses.contains(&Excuse::Repeat)
+                    || other.offset.is_none_or(|its| its > offset)
+                        && self.ending(other) != Ending::Uncommitted)
+        })
+    }
+
+    /// Notes that a topic goes on in a copy with the id `to`.
+    pub(crate) fn rename(&mut self, from: TopicId, to: TopicId) {
+        let renamed = |id| if id == from { to } else { id };
+        for sent in self.records.iter_mut().chain(self.scheduled.iter_mut().map(|it| &mut it.sent)) {
+            sent.topic_id = renamed(sent.topic_id);
+        }
+        for Scheduled { arrivals, .. } in &mut self.scheduled {
+            *arrivals = arrivals
+                .iter()
+                .map(|(at, ms)| (Place { topic_id: renamed(at.topic_id), ..*at }, *ms))
+                .collect();
+        }
     }
 
     pub(crate) fn ending(&self, record: &Sent) -> Ending {

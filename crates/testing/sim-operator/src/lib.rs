@@ -17,6 +17,7 @@ mod excuses;
 mod layout;
 mod ledger;
 mod load;
+mod mirror;
 mod operator;
 mod requests;
 mod settings;

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use crate::excuses::Excuses;
 use crate::layout::Layout;
 use crate::ledger::Shared;
 use crate::load::wire::Wire;
+use crate::mirror::Standby;
 use crate::settings::Settings;
 use crate::site::{Site, User};
 use crate::terminal::{self, Apis, Terminal};
@@ -64,7 +66,12 @@ pub struct Report {
     pub coverage: Coverage,
 }
 
+/// The operator at one cluster.
 pub(crate) struct Operator {
+    /// The name of its site.
+    pub(crate) name: String,
+    /// The other clusters, by name. Only the one with the applications has any.
+    pub(crate) standbys: BTreeMap<String, Standby>,
     pub(crate) site: Box<dyn Site>,
     pub(crate) layout: Layout,
     pub(crate) terminals: BTreeMap<User, Terminal>,
@@ -74,6 +81,7 @@ pub(crate) struct Operator {
     pub(crate) wire: Wire,
     /// The owner of the load.
     pub(crate) tasks: Arc<Tasks>,
+    pub(crate) table_reader: Arc<Tasks>,
     pub(crate) ledger: Shared,
     pub(crate) coverage: Coverage,
     pub(crate) settings: Settings,
@@ -106,6 +114,23 @@ pub(crate) struct Round {
     pub(crate) gives_up_replicas: bool,
     /// The topics whose tiering may have been switched off.
     pub(crate) untiered: BTreeSet<String>,
+    /// From when a topic may not have been a schedule.
+    pub(crate) unscheduled_ms: BTreeMap<String, i64>,
+}
+
+/// A violation that stays one, whatever a second look would find.
+#[derive(Debug)]
+struct Final(anyhow::Error);
+
+impl fmt::Display for Final {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:#}", self.0)
+    }
+}
+
+/// Marks a violation of safety, after which [`Operator::within`] does not try again.
+pub(crate) fn for_good(violation: anyhow::Error) -> anyhow::Error {
+    anyhow::Error::msg(Final(violation))
 }
 
 /// Runs a script on the site that `build` makes for its first line. A panic, also of a simulated node, is a violation.
@@ -138,7 +163,7 @@ fn carry_out(
     let cluster = given.next().context("the script is empty")?;
     let layout: Layout = cluster.parse()?;
     report.script.push(cluster);
-    let mut operator = Operator::new(build(&layout)?, layout);
+    let mut operator = Operator::new("east", build(&layout)?, layout, &Apis::default());
     operator.begin()?;
     while let Some(line) = given.next().or_else(|| draw.as_mut()?.next(&operator)) {
         report.script.push(line.clone());
@@ -155,8 +180,7 @@ fn carry_out(
 }
 
 impl Operator {
-    fn new(site: Box<dyn Site>, layout: Layout) -> Operator {
-        let apis = Apis::default();
+    pub(crate) fn new(name: &str, site: Box<dyn Site>, layout: Layout, apis: &Apis) -> Operator {
         let terminal = |user| Terminal {
             platform: site.platform(user),
             servers: site.servers(user),
@@ -166,6 +190,9 @@ impl Operator {
             BTreeMap::from([User::Admin, User::App, User::Alice].map(|user| (user, terminal(user))));
         let admin = &terminals[&User::Admin];
         Operator {
+            name: name.to_owned(),
+            standbys: BTreeMap::new(),
+            table_reader: Tasks::new(admin.platform.env()),
             client: admin.client(),
             wire: Wire::new(admin),
             tasks: Tasks::new(admin.platform.env()),
@@ -217,16 +244,22 @@ impl Operator {
         let began = self.now();
         loop {
             self.check_ends()?;
+            self.note_excuses();
             let outcome = attempt(self);
             let waited = self.now().saturating_sub(began);
             match outcome {
-                Err(error) if waited <= bound => {
+                Err(error) if waited <= bound && !error.is::<Final>() => {
                     self.site.note(&format!("  not yet: {:.300}", format!("{error:#}")));
                 }
                 outcome => return outcome,
             }
             self.client.sleep(Duration::from_millis(300) + waited / 8);
         }
+    }
+
+    /// Adds the new excuses to the history.
+    pub(crate) fn note_excuses(&mut self) {
+        self.excuses.notes.drain(..).for_each(|line| self.site.note(&line));
     }
 
     pub(crate) fn now(&self) -> Duration {
@@ -237,5 +270,6 @@ impl Operator {
 impl Drop for Operator {
     fn drop(&mut self) {
         self.tasks.cancel();
+        self.table_reader.cancel();
     }
 }

@@ -93,6 +93,25 @@ pub trait Site {
         None
     }
 
+    /// Whether further clusters can be built beside this one.
+    fn has_room(&self) -> bool {
+        false
+    }
+
+    /// Builds a cluster that can reach this one, and has a store of its own. Each knows the fault `cut-off`, which
+    /// parts it from the others, and the user `mirror`.
+    ///
+    /// # Errors
+    /// There is no room for it.
+    fn neighbour(&self, _layout: &crate::Layout) -> anyhow::Result<Box<dyn Site>> {
+        anyhow::bail!("only the simulation has several clusters")
+    }
+
+    /// Returns the files in which brokers have set aside what they have truncated.
+    fn set_aside(&self) -> Vec<Vec<u8>> {
+        Vec::new()
+    }
+
     /// Adds a line to the history of the run.
     fn note(&self, line: &str);
 

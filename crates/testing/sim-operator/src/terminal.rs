@@ -68,7 +68,9 @@ impl Terminal {
     /// Runs the command with the arguments `words` for at most `patience`. `commands` is from [`commands`].
     pub(crate) fn run(&self, commands: &mut clap::Command, words: &[&str], patience: Duration) -> Outcome {
         let servers = self.servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let timeout = format!("{}s", TIMEOUT.as_secs());
+        // A cut-over is called off after its timeout.
+        let timeout = if words.starts_with(&["mirror", "cutover"]) { patience.max(TIMEOUT) } else { TIMEOUT };
+        let timeout = format!("{}s", timeout.as_secs());
         let connect = ["--bootstrap-server", &servers, "--timeout", &timeout];
         let command =
             words.iter().take(2).fold(&*commands, |at, word| at.find_subcommand(word).unwrap_or(at));

@@ -8,8 +8,8 @@
 //! detected, except those in [`search::SLOW`] with `--skip-slow`, or only the one that `--planted` names.
 //!
 //! A failing seed of `operator`, `queues` or `tables` that is run alone is shrunk to a script, unless `--echo` is given.
-//! `--script FILE` runs a script with the timing of the seeds. `--cover` runs `operator` until nothing is missing
-//! from its summary, and fails if `--seeds` are not enough.
+//! `--script FILE` runs a script with the timing of the seeds. With `--cover`, `operator` also fails if anything is
+//! missing from its summary, or if more than one record in ten had an excuse.
 //!
 //! `--controller-cost PARTITIONS [--brokers N]` runs no scenario, and prints what such a cluster costs its controller.
 
@@ -31,8 +31,6 @@ use chronik_types::planted::{self, PlantedFault};
 
 /// One seed in this many is run twice, to detect nondeterminism.
 const TWICE: u64 = 16;
-/// How many seeds `--cover` runs between two looks at the summary.
-const COVER_BATCH: usize = 4;
 /// How many seeds `--quick` runs at most while it waits for a scenario's events.
 const QUICK_SEEDS_MAX: u64 = 30;
 
@@ -296,30 +294,16 @@ fn find_planted(options: &Arguments) -> bool {
 
 /// Runs the seeds of a scenario; true if no seed had a violation.
 fn run_seeds(name: &str, scenario: Scenario, options: &Arguments) -> Result<bool> {
-    let mut sum = Mutex::new((Tally::default(), Vec::new()));
-    let mut seeds = options.from..options.from + options.seeds;
-    let mut count = 0;
-    let mut missing = Vec::new();
-    while !seeds.is_empty() {
-        let covered = &sum.get_mut().expect("no thread runs").0.operator;
-        let wanted = seeds.by_ref().filter(|seed| !options.cover || covered.wants(*seed));
-        let batch: Vec<u64> = wanted.take(if options.cover { COVER_BATCH } else { usize::MAX }).collect();
-        count += batch.len() as u64;
-        in_parallel(0..batch.len() as u64, |at| {
-            let seed = batch[at as usize];
-            let (tally, passed) = run_seed(name, scenario, seed, options);
-            let mut sum = sum.lock().expect("no thread panics while it adds up results");
-            sum.0.add(&tally);
-            sum.1.extend((!passed).then_some(seed));
-        });
-        if options.cover {
-            missing = sum.get_mut().expect("all threads have ended").0.operator.missing();
-            if missing.is_empty() {
-                break;
-            }
-        }
-    }
+    let sum = Mutex::new((Tally::default(), Vec::new()));
+    let count = options.seeds;
+    in_parallel(options.from..options.from + count, |seed| {
+        let (tally, passed) = run_seed(name, scenario, seed, options);
+        let mut sum = sum.lock().expect("no thread panics while it adds up results");
+        sum.0.add(&tally);
+        sum.1.extend((!passed).then_some(seed));
+    });
     let (tally, failed) = sum.into_inner().expect("all threads have ended");
+    let missing = if options.cover { tally.operator.missing() } else { Vec::new() };
     let mut out = std::io::stdout().lock();
     writeln!(out, "{name}: {count} seeds from {}: {tally}", options.from)?;
     missing.iter().try_for_each(|what| writeln!(out, "{name}: never occurred: {what}"))?;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use chronik_admin::{Client, Executor};
 use chronik_client::Address;
 use chronik_runtime::env::Env;
+use chronik_types::NodeId;
 
 use crate::cluster::Cluster;
 use crate::env::{Machine, SimEnv};
@@ -45,19 +46,50 @@ pub fn servers(cluster: &Cluster, port: u16) -> Vec<Address> {
 
 /// A cluster that runs while a tool waits. A violated invariant unwinds the tool, with the violation as text.
 pub struct Tools {
-    cluster: Mutex<Cluster>,
+    cluster: Arc<Mutex<Cluster>>,
+    /// All clusters of its world.
+    all: Arc<Mutex<Vec<Arc<Mutex<Cluster>>>>>,
     outside: Outside,
 }
 
 impl Tools {
     /// Takes over the stepping of a cluster.
     pub fn new(cluster: Cluster) -> Arc<Tools> {
-        Arc::new(Tools { outside: Outside::of(&cluster, CLIENTS), cluster: Mutex::new(cluster) })
+        Tools::among(Arc::default(), cluster)
+    }
+
+    /// Adds a cluster of the same world. All of them run while a tool of any waits.
+    pub fn beside(&self, cluster: Cluster) -> Arc<Tools> {
+        Tools::among(Arc::clone(&self.all), cluster)
+    }
+
+    fn among(all: Arc<Mutex<Vec<Arc<Mutex<Cluster>>>>>, cluster: Cluster) -> Arc<Tools> {
+        let outside = Outside::of(&cluster, CLIENTS);
+        let cluster = Arc::new(Mutex::new(cluster));
+        lock(&all).push(Arc::clone(&cluster));
+        Arc::new(Tools { cluster, all, outside })
+    }
+
+    /// Returns the nodes of the other clusters.
+    pub(crate) fn neighbours(&self) -> Vec<NodeId> {
+        let all = lock(&self.all);
+        let others = all.iter().filter(|other| !Arc::ptr_eq(other, &self.cluster));
+        others.flat_map(|other| lock(other).nodes.keys().copied().collect::<Vec<_>>()).collect()
+    }
+
+    /// Runs the next step of the world, and checks the node that it belongs to.
+    pub(crate) fn step(&self) -> anyhow::Result<()> {
+        let all = lock(&self.all);
+        all.iter().try_for_each(|cluster| lock(cluster).repair_due())?;
+        let Some(step) = self.cluster().world.step() else {
+            anyhow::bail!("the simulation has no further events")
+        };
+        all.iter().try_for_each(|cluster| lock(cluster).check_step(step).map(drop))
     }
 
     /// Returns the cluster. No tool may run while it is held.
     pub fn cluster(&self) -> MutexGuard<'_, Cluster> {
-        self.cluster.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.cluster)
     }
 
     /// Returns the client that a command would use.
@@ -67,13 +99,17 @@ impl Tools {
     }
 }
 
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Executor for Tools {
     fn env(&self) -> Arc<dyn Env> {
         Arc::clone(&self.outside.env)
     }
 
     fn run(&self, future: Pin<&mut dyn Future<Output = ()>>) {
-        drive(future, || self.cluster().step());
+        drive(future, || self.step());
     }
 }
 

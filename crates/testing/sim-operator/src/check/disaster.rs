@@ -44,7 +44,7 @@ impl Operator {
         self.client.sleep(Duration::from_secs(1));
         self.settings.checked = self.within(BOUND, Operator::overrides)?;
         for excuse in [Excuse::Delete, Excuse::Tear, Excuse::Move, Excuse::Restore, Excuse::Outrun] {
-            self.excuses.give(excuse, ALL);
+            self.excuses.give(excuse, ALL, "tier restore");
         }
         let id_in = |topics: &[chronik_admin::Topic], name: &str| {
             topics.iter().find(|it| it.name == name).map(|it| it.id)
@@ -65,7 +65,7 @@ impl Operator {
             && [SCHEMAS, DEAD_LETTERS].iter().any(|name| id_in(&self.topics, name).is_none())
         {
             // Nothing is saved while no topic is tiered.
-            self.excuses.give(Excuse::Lose, SCHEMAS);
+            self.excuses.give(Excuse::Lose, SCHEMAS, "tier restore");
         }
         self.check(false)?;
         self.check_restored_tables(&tables)

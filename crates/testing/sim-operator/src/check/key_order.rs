@@ -14,7 +14,7 @@ impl Operator {
     pub(super) fn check_key_order(&mut self, job: &Job) -> Result<()> {
         let level = Level::Group(job.group.clone());
         if self.settings.constant(&level, "chronik.share.order", "none") != Some("key") {
-            self.excuses.give(Excuse::Reorder, &job.group);
+            self.excuses.give(Excuse::Reorder, &job.group, "chronik.share.order");
             return Ok(());
         }
         let ledger = &mut *self.ledger.lock();

@@ -3,14 +3,17 @@
 //! 1. With the faults over and the operator's changes still in place, whatever is not served raises the alarms.
 //! 2. Once the changes are undone, everything is served within a bound.
 //! 3. What was acknowledged is still there, unless the operator's words excuse it.
-//! 4. The alarms are silent.
+//! 4. Every standby has the same.
+//! 5. The alarms are silent.
+//!
+//! A check waits for what must happen in the end. What must never happen fails at the first look.
 
 mod alarms;
 mod disaster;
 mod key_order;
 mod pauses;
 mod queues;
-mod records;
+pub(crate) mod records;
 mod schedules;
 mod table_rows;
 mod tables;
@@ -19,7 +22,7 @@ mod undo;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use chronik_admin::health::Trouble;
 use chronik_admin::schemas::Registry;
 use chronik_types::ErrorCode;
@@ -27,7 +30,7 @@ use chronik_types::ErrorCode;
 use crate::coverage::pairs;
 use crate::excuses::{ALL, CATALOG, Excuse, OFFSETS, SCHEMAS};
 use crate::ledger::{Failure, Feature, Status};
-use crate::operator::{BOUND, Operator, Round};
+use crate::operator::{BOUND, Operator, Round, for_good};
 use crate::requests;
 use crate::settings::{Level, Settings};
 use crate::site::User;
@@ -49,6 +52,7 @@ impl Operator {
         self.check_commits()?;
         self.check_tables()?;
         self.within(BOUND, Operator::check_schemas)?;
+        self.check_copies()?;
         self.within(BOUND, |operator| {
             operator.remedy()?;
             let raised = operator.alarms(&mut Vec::new()).raised();
@@ -85,23 +89,13 @@ impl Operator {
 
     fn expect_service(&mut self) -> Result<()> {
         let since = self.now();
-        // These refusals may last: validation outlasts a check, and so does the deletion of a topic.
-        let may_last = |_: &Status, code| {
-            matches!(
-                code,
-                Some(
-                    ErrorCode::InvalidRecord
-                        | ErrorCode::UnknownTopicOrPartition
-                        | ErrorCode::InvalidTopicException
-                )
-            )
-        };
         self.within(BOUND, |operator| {
             if operator.now() > since + GRACE {
                 operator.remedy()?;
             }
-            if let Some(trouble) =
-                operator.partition_trouble().or_else(|| operator.waiting_clients(since, &may_last))
+            if let Some(trouble) = operator
+                .partition_trouble()
+                .or_else(|| operator.waiting_clients(since, &|_, code| may_last(code)))
             {
                 bail!("not served: all is undone, but {trouble}");
             }
@@ -112,7 +106,7 @@ impl Operator {
     }
 
     /// Describes a client without a successful cycle since `since`, whose latest error is not tolerated.
-    fn waiting_clients(
+    pub(crate) fn waiting_clients(
         &self,
         since: Duration,
         tolerates: &dyn Fn(&Status, Option<ErrorCode>) -> bool,
@@ -129,7 +123,7 @@ impl Operator {
     }
 
     /// Describes a partition that is not served, or lacks a replica.
-    fn partition_trouble(&mut self) -> Option<String> {
+    pub(crate) fn partition_trouble(&mut self) -> Option<String> {
         match self.client.all_topics() {
             Ok(topics) => self.topics = topics,
             Err(error) => return Some(error.to_string()),
@@ -142,7 +136,7 @@ impl Operator {
     }
 
     /// Gives the excuses that follow from the settings of this round.
-    fn settings_excuse(&mut self) {
+    pub(crate) fn settings_excuse(&mut self) {
         // A limit of an hour or 100 MB is not reached in a run.
         let is_short: fn(&str) -> bool =
             |value| value.parse().is_ok_and(|limit: i64| (0..3_600_000).contains(&limit));
@@ -166,32 +160,42 @@ impl Operator {
             }
             let is_unclean =
                 settings.may(topic, ["unclean.leader.election.enable"; 2], |value| value == "true");
-            for (excuse, applies) in [
-                (Excuse::Expire, limits("") || self.round.untiered.contains(topic) && limits("local.")),
+            for (excuse, word, applies) in [
+                (
+                    Excuse::Expire,
+                    "retention.*",
+                    limits("") || self.round.untiered.contains(topic) && limits("local."),
+                ),
                 (
                     Excuse::Compact,
+                    "cleanup.policy",
                     topic != SCHEMAS
                         && settings.may(topic, ["cleanup.policy", "log.cleanup.policy"], |value| {
                             value.contains("compact")
                         }),
                 ),
-                (Excuse::Lose, is_unclean || self.round.has_faults && self.relaxed.contains(topic)),
+                (Excuse::Lose, "unclean.leader.election.enable", is_unclean),
+                (
+                    Excuse::Lose,
+                    "flush.messages, and a fault",
+                    self.round.has_faults && self.relaxed.contains(topic),
+                ),
             ] {
                 if applies {
-                    excuses.give(excuse, topic);
+                    excuses.give(excuse, topic, word);
                 }
             }
         }
         let forgets_producers = settings.may_default("producer.id.expiration.ms", is_short);
         let is_unverified =
             settings.may_default("transaction.partition.verification.enable", |value| value == "false");
-        for (excuse, applies) in [
-            (Excuse::Lose, excuses.has(Excuse::Lose, CATALOG)),
-            (Excuse::Repeat, forgets_producers),
-            (Excuse::Tear, is_unverified),
+        for (excuse, word, applies) in [
+            (Excuse::Lose, "the tier's catalog may have lost records", excuses.has(Excuse::Lose, CATALOG)),
+            (Excuse::Repeat, "producer.id.expiration.ms", forgets_producers),
+            (Excuse::Tear, "transaction.partition.verification.enable", is_unverified),
         ] {
             if applies {
-                excuses.give(excuse, ALL);
+                excuses.give(excuse, ALL, word);
             }
         }
     }
@@ -201,6 +205,7 @@ impl Operator {
         for (client, text) in &ledger.lost_commits {
             let job = &ledger.clients[*client].job;
             let is_excused = self.excuses.has(Excuse::Move, &job.group)
+                || self.excuses.has(Excuse::Rewind, &job.group)
                 || self.excuses.has(Excuse::Delete, &job.topic)
                 || self.excuses.may_have_lost(OFFSETS, self.excuses.round);
             ensure!(is_excused, "lost commit: {job}: {text}");
@@ -225,12 +230,13 @@ impl Operator {
             self.schemas.iter().try_for_each(|(id, file)| {
                 let found = registry.find(&format!("/schemas/ids/{id}")).context("schemas")?;
                 let text = found.as_ref().and_then(|found| found.get("schema")?.as_str());
-                let is_kept = match text {
-                    Some(text) => std::fs::read_to_string(file)?.trim() == text,
-                    None => self.excuses.covers(Excuse::Compact, SCHEMAS, 0),
-                };
-                ensure!(is_kept, "schemas: the id {id} was given to {file}, and now has {text:?}");
-                Ok(())
+                let wrong = || anyhow!("schemas: the id {id} was given to {file}, and now has {text:?}");
+                match text {
+                    Some(text) if std::fs::read_to_string(file)?.trim() != text => Err(for_good(wrong())),
+                    // A registry may still be reading its topic.
+                    None if !self.excuses.covers(Excuse::Compact, SCHEMAS, 0) => Err(wrong()),
+                    _ => Ok(()),
+                }
             })
         })
     }
@@ -256,6 +262,16 @@ impl Operator {
         self.coverage.checks += 1;
         Ok(())
     }
+}
+
+/// Whether a refusal may last: validation outlasts a check, and so does the deletion of a topic.
+pub(crate) fn may_last(code: Option<ErrorCode>) -> bool {
+    matches!(
+        code,
+        Some(
+            ErrorCode::InvalidRecord | ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException
+        )
+    )
 }
 
 /// Whether an error tells the client why it is not served, as opposed to making it wait.

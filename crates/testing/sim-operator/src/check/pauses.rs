@@ -24,7 +24,7 @@ impl Operator {
                 .ok()
         });
         let [Some(first_ms @ 1.0..), Some(multiplier), Some(max_ms)]: [Option<f64>; 3] = settings else {
-            self.excuses.give(Excuse::Hurry, &job.group);
+            self.excuses.give(Excuse::Hurry, &job.group, "chronik.share.retry.backoff.*");
             return Ok(());
         };
         let ledger = &mut *self.ledger.lock();

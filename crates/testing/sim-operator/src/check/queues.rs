@@ -8,7 +8,7 @@ use chronik_admin::group::share;
 use super::records::Log;
 use crate::draw::DEAD_LETTERS;
 use crate::excuses::{Excuse, OFFSETS, SHARE_STATE};
-use crate::ledger::{Feature, Job, Sent};
+use crate::ledger::{Ending, Feature, Job, Sent};
 use crate::operator::{BOUND, Operator};
 use crate::settings::Level;
 
@@ -23,18 +23,19 @@ impl Operator {
         for job in &jobs {
             let mut rejected =
                 self.ledger.lock().queues.entry(job.group.clone()).or_default().rejected.clone();
-            let (_, mut logs) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
+            let (_, mut logs) = self.read(&job.topic)?;
             // The wait for the queue may end its pauses, which excuses all of this round.
             self.check_pauses(job)?;
             self.within(BOUND, |operator| operator.check_finished(job, &logs))?;
             // The cleaner or retention may have removed a record before the queue got to it.
-            let (_, later) = self.within(BOUND, |operator| operator.read_topic(&job.topic, false))?;
+            let (_, later) = self.read(&job.topic)?;
             for (log, later) in logs.iter_mut().zip(later) {
                 log.records.retain(|record| later.records.iter().any(|it| it.offset == record.offset));
             }
             self.check_pauses(job)?;
             self.check_key_order(job)?;
             self.check_delivered(job, &logs)?;
+            self.check_isolation(job)?;
             if self.excuses.has(Excuse::Compact, &job.topic) {
                 // A record that is compacted away while its letter waits gets none.
                 let has = |log: &Log, offset| log.records.iter().any(|record| record.offset == offset);
@@ -50,6 +51,7 @@ impl Operator {
     /// Whether a queue's state may have been moved or lost since `round` began.
     pub(super) fn may_start_over(&self, job: &Job, round: u32) -> bool {
         self.excuses.covers(Excuse::Move, &job.group, round)
+            || self.excuses.covers(Excuse::Rewind, &job.group, round)
             || self.excuses.covers(Excuse::Lose, &job.topic, round)
             || [SHARE_STATE, OFFSETS].iter().any(|topic| self.excuses.may_have_lost(topic, round))
     }
@@ -89,23 +91,40 @@ impl Operator {
         if resets != BTreeSet::from([Some("earliest")])
             || lost_fetches + 1 >= if is_limited { ATTEMPTS_MIN } else { ATTEMPTS }
         {
-            self.excuses.give(Excuse::Move, &job.group);
+            self.excuses.give(Excuse::Move, &job.group, "share.auto.offset.reset, or lost fetches");
         }
         for log in logs {
             for (serial, offset) in
                 log.records.iter().filter_map(|record| Some((record.serial()?, record.offset)))
             {
-                let Sent { round, transaction, .. } = ledger.records[serial];
+                let sent @ &Sent { round, .. } = &ledger.records[serial];
                 let is_fine = queue.delivered.contains(&serial)
                     || self.excuses.covers(Excuse::Move, &job.group, round)
                     || self.excuses.covers(Excuse::Revive, &job.topic, round)
-                    || transaction.is_some() && self.excuses.may_be_torn(&job.topic, round);
+                    || self.excuses.may_tear(sent);
                 ensure!(
                     is_fine,
                     "not delivered: {job} has passed offset {offset} of partition {}",
                     log.partition
                 );
             }
+        }
+        Ok(())
+    }
+
+    fn check_isolation(&self, job: &Job) -> Result<()> {
+        let level = Level::Group(job.group.clone());
+        if self.settings.constant(&level, "share.isolation.level", "") != Some("read_committed") {
+            return Ok(());
+        }
+        let ledger = self.ledger.lock();
+        for sent in ledger.queues[&job.group].delivered.iter().map(|serial| &ledger.records[*serial]) {
+            let is_aborted = ledger.ending(sent) == Ending::Uncommitted && !self.excuses.may_tear(sent);
+            ensure!(
+                !is_aborted || sent.round < ledger.round,
+                "aborted: {job} has got offset {:?}",
+                sent.offset
+            );
         }
         Ok(())
     }

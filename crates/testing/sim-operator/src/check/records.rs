@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail, ensure};
 use chronik_types::{ErrorCode, TopicId};
 
+use crate::coverage::Verdict;
 use crate::excuses::{Excuse, Excuses};
 use crate::ledger::{Ending, Failure, Feature, Ledger, Sent};
 use crate::load::read::{EARLIEST, Found, LATEST, LATEST_TIERED, Replica};
@@ -17,11 +18,11 @@ const POLL: Duration = Duration::from_millis(300);
 const POLLS_MAX: usize = 10;
 
 /// What one replica has of a partition.
-pub(super) struct Log {
-    pub(super) partition: i32,
-    pub(super) start: i64,
-    pub(super) end: i64,
-    pub(super) records: Vec<Found>,
+pub(crate) struct Log {
+    pub(crate) partition: i32,
+    pub(crate) start: i64,
+    pub(crate) end: i64,
+    pub(crate) records: Vec<Found>,
 }
 
 impl Operator {
@@ -29,14 +30,7 @@ impl Operator {
         let topics: BTreeSet<String> =
             self.ledger.lock().records.iter().map(|record| record.topic.clone()).collect();
         for topic in topics {
-            let mut is_repeated = false;
-            // A second look settles what only seems wrong, because retention or the cleaner overtook the reader.
-            self.within(BOUND / 2, |operator| {
-                if std::mem::replace(&mut is_repeated, true) {
-                    operator.remedy()?;
-                }
-                operator.check_topic(&topic, reads_followers)
-            })?;
+            self.check_topic(&topic, reads_followers)?;
         }
         Ok(())
     }
@@ -51,9 +45,15 @@ impl Operator {
             };
             (0..ledger.records.len()).filter(|serial| is_owed(&ledger.records[*serial])).collect()
         };
-        let (id, logs) = self.read_topic(topic, reads_followers)?;
-        let ledger = self.ledger.lock();
-        let judge = Judge { ledger: &ledger, excuses: &self.excuses, topic, id };
+        let mut has_failed = false;
+        let (id, logs) = self.within(BOUND / 2, |operator| {
+            if std::mem::replace(&mut has_failed, true) {
+                operator.remedy()?;
+            }
+            operator.read_topic(topic, reads_followers)
+        })?;
+        let ledger = &mut *self.ledger.lock();
+        let judge = Judge { ledger, excuses: &self.excuses, topic, id };
         for record in
             owed.iter().map(|serial| &ledger.records[*serial]).filter(|record| record.topic_id != id)
         {
@@ -64,11 +64,29 @@ impl Operator {
                 "lost: {topic} is gone, and was not deleted"
             );
         }
-        logs.iter().try_for_each(|log| judge.check(log, &owed))
+        logs.iter().try_for_each(|log| judge.check(log, &owed))?;
+        let found: BTreeSet<usize> =
+            logs.iter().flat_map(|log| &log.records).filter_map(Found::serial).collect();
+        for serial in owed {
+            let sent = &mut ledger.records[serial];
+            if !std::mem::replace(&mut sent.is_counted, true) {
+                *self
+                    .coverage
+                    .verdicts
+                    .entry(verdict(&self.excuses, sent, found.contains(&serial)))
+                    .or_default() += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a topic from its leaders, once they answer.
+    pub(crate) fn read(&mut self, topic: &str) -> Result<(TopicId, Vec<Log>)> {
+        self.within(BOUND, |operator| operator.read_topic(topic, false))
     }
 
     /// Reads a topic from its leaders, or from all its in-sync replicas. One that does not exist has the id zero.
-    pub(super) fn read_topic(&mut self, topic: &str, reads_followers: bool) -> Result<(TopicId, Vec<Log>)> {
+    pub(crate) fn read_topic(&mut self, topic: &str, reads_followers: bool) -> Result<(TopicId, Vec<Log>)> {
         let wire = &mut self.wire;
         let ledger = &self.ledger;
         wire.reset();
@@ -97,6 +115,17 @@ impl Operator {
             Ok((route.id, logs))
         });
         read.map_err(|failure: Failure| anyhow!("unreadable: {topic}: {failure}"))
+    }
+}
+
+/// Returns how a record has passed its first check. An excuse counts whether or not the record has needed it.
+fn verdict(excuses: &Excuses, sent: &Sent, is_found: bool) -> Verdict {
+    let excuse =
+        [Excuse::Restore, Excuse::Lose, Excuse::Repeat].into_iter().find(|it| excuses.allows(*it, sent));
+    match excuse.or(excuses.may_tear(sent).then_some(Excuse::Tear)) {
+        Some(excuse) => Verdict::Excused(excuse),
+        None if is_found => Verdict::Found,
+        None => Verdict::Removed,
     }
 }
 
@@ -150,15 +179,18 @@ impl Judge<'_> {
             {
                 ensure!(may_repeat, "repeated: record {serial} is at {place}@{at}, and was at {other}");
             }
-            let is_aborted = self.ledger.ending(sent) == Ending::Uncommitted
-                && !self.excuses.may_be_torn(self.topic, sent.round);
+            let is_aborted = self.ledger.ending(sent) == Ending::Uncommitted && !self.excuses.may_tear(sent);
             ensure!(
                 !is_aborted,
                 "aborted: record {serial} at {place}@{at} is visible, and was never committed"
             );
         }
-        let visible: BTreeSet<usize> =
-            found.keys().filter_map(|serial| self.ledger.records[*serial].transaction).collect();
+        let visible: BTreeSet<usize> = found
+            .keys()
+            .map(|serial| &self.ledger.records[*serial])
+            .filter(|sent| !self.excuses.may_tear(sent))
+            .filter_map(|sent| sent.transaction)
+            .collect();
         let is_in_visible = |sent: &Sent| {
             sent.offset.is_some_and(|at| at < log.end)
                 && sent.transaction.is_some_and(|it| visible.contains(&it))
@@ -178,7 +210,7 @@ impl Judge<'_> {
     fn check_missing(&self, log: &Log, serial: usize, sent: &Sent, place: &str) -> Result<()> {
         let at = sent.offset.unwrap_or_default();
         let is_excused = self.covers(Excuse::Lose, sent)
-            || sent.transaction.is_some() && self.excuses.may_be_torn(self.topic, sent.round)
+            || self.excuses.may_tear(sent)
             || !sent.is_sent_by_id && self.covers(Excuse::Delete, sent)
             || at < log.start
                 && (self.covers(Excuse::Expire, sent) || at < self.excuses.floor(self.topic, log.partition));
@@ -186,15 +218,10 @@ impl Judge<'_> {
             return Ok(());
         }
         if self.covers(Excuse::Compact, sent) {
-            let may_follow = |other: &Sent| {
-                (&other.topic, other.partition, &other.key) == (&sent.topic, log.partition, &sent.key)
-                    && other.offset.is_none_or(|offset| offset > at)
-                    && self.ledger.ending(other) != Ending::Uncommitted
-            };
             let latest = log.records.iter().rfind(|record| record.key == sent.key);
             // A copy of an older tombstone may have followed it too.
             if self.covers(Excuse::Repeat, sent)
-                || self.ledger.records.iter().any(may_follow)
+                || self.ledger.may_have_successor(sent, at)
                 || latest.is_some_and(|record| record.offset > at)
             {
                 return Ok(());
@@ -215,6 +242,6 @@ impl Judge<'_> {
     }
 
     fn covers(&self, excuse: Excuse, record: &Sent) -> bool {
-        self.excuses.covers(excuse, self.topic, record.round)
+        self.excuses.allows(excuse, record)
     }
 }

@@ -19,7 +19,7 @@ use crate::ledger::{Ending, Failure, Feature, Job, Ledger, Scheduled, Sent, When
 use crate::load::producer::LARGE_BYTES;
 use crate::load::read::Found;
 use crate::load::schedule::note_arrivals;
-use crate::operator::{BOUND, Operator};
+use crate::operator::{BOUND, Operator, for_good};
 use crate::settings::{Level, TARGET};
 
 /// A clock may tick between two readings.
@@ -66,16 +66,14 @@ impl Operator {
 
     pub(super) fn check_schedules(&mut self) -> Result<()> {
         for (schedule, target) in self.schedules() {
-            let is_in_force = self.is_schedule(&schedule, &target);
-            if !is_in_force {
-                self.excuses.give(Excuse::Cancel, &schedule);
-            }
+            let is_in_force =
+                self.is_schedule(&schedule, &target) || self.excuse_unscheduled(&schedule, &target)?;
             let may_refuse = LIMITS.iter().any(|keys| self.settings.may(&target, *keys, is_tight))
                 || ["chronik.key.validation", "chronik.value.validation"]
                     .iter()
                     .any(|key| self.settings.may(&target, [key; 2], |value| value != "off"));
             if may_refuse {
-                self.excuses.give(Excuse::Refuse, &target);
+                self.excuses.give(Excuse::Refuse, &target, "its limits, or its validation");
             }
             let since_ms = self.wire.env.now().0;
             self.within(BOUND, |operator| {
@@ -88,6 +86,19 @@ impl Operator {
         Ok(())
     }
 
+    /// Excuses the records that a topic has taken while it may not have been a schedule. Returns whether it is one now.
+    fn excuse_unscheduled(&mut self, schedule: &str, target: &str) -> Result<bool> {
+        let since_ms = self.round.unscheduled_ms.get(schedule).copied().unwrap_or(0);
+        let overrides = self.within(BOUND, Operator::overrides)?;
+        for record in self.ledger.lock().scheduled.iter_mut().filter(|it| it.sent.topic == schedule) {
+            if record.acknowledged_ms.is_none_or(|at| at >= since_ms) {
+                self.excuses.name(Excuse::Cancel, &mut record.sent, TARGET);
+            }
+        }
+        let now = overrides.get(&Level::Topic(schedule.to_owned())).and_then(|all| all.get(TARGET));
+        Ok(now.is_some_and(|now| now == target))
+    }
+
     /// What was due at `since_ms` must have arrived.
     fn check_schedule(
         &mut self,
@@ -96,7 +107,8 @@ impl Operator {
         is_in_force: bool,
         since_ms: i64,
     ) -> Result<()> {
-        let listed = if is_in_force { self.list(schedule)? } else { Listed::default() };
+        let id = self.topic_id(schedule).unwrap_or_default();
+        let listed = if is_in_force { self.list(schedule)? } else { Listed { id, ..Listed::default() } };
         let (target_id, logs) = self.read_topic(target, false)?;
         let now = self.wire.env.now();
         let ledger = &mut *self.ledger.lock();
@@ -115,12 +127,17 @@ impl Operator {
             error_ms: self.site.clock_error_ms() + ROUNDING_MS,
             may_restamp: self.settings.may(target, stamps, |value| value == "LogAppendTime"),
         };
-        logs.iter().try_for_each(|log| judge.check_log(log))?;
+        logs.iter().try_for_each(|log| judge.check_log(log)).map_err(for_good)?;
+        let own = || ledger.scheduled.iter().enumerate().filter(|(_, it)| it.sent.topic == schedule);
+        for (number, record) in own() {
+            judge
+                .check_arrivals(record)
+                .map_err(|error| for_good(anyhow!("{error}: {}", describe(number, record))))?;
+        }
         let mut has_delivered = false;
-        for (number, record) in
-            ledger.scheduled.iter().enumerate().filter(|(_, it)| it.sent.topic == schedule)
-        {
-            let checked = judge.check_arrivals(record).and_then(|()| judge.check_kept(record, &listed));
+        for (number, record) in own() {
+            // A leader lists a record only once it has read that far.
+            let checked = judge.check_kept(record, &listed);
             checked.map_err(|error| anyhow!("{error}: {}", describe(number, record)))?;
             has_delivered |= record.sent.round == ledger.round && !record.arrivals.is_empty();
         }
@@ -158,6 +175,14 @@ fn is_tight(value: &str) -> bool {
     value.parse().is_ok_and(|limit: i64| limit <= 1000)
 }
 
+/// Whether `later` has named `record` in another partition. Without a key, a producer does not choose one.
+fn follows_elsewhere(later: &Scheduled, record: &Scheduled) -> bool {
+    [later, record].iter().all(|it| it.sent.key.is_empty() && it.id.is_some() && it.sent.excuses.is_empty())
+        && later.id == record.id
+        && later.sent.partition != record.sent.partition
+        && record.acknowledged_ms.is_some_and(|at| at < later.sent_ms)
+}
+
 fn describe(number: usize, record: &Scheduled) -> String {
     let Scheduled { sent, when, id, sent_ms, acknowledged_ms, arrivals, .. } = record;
     format!(
@@ -188,7 +213,7 @@ impl Judge<'_> {
             let record = &self.ledger.scheduled[number];
             let sent = &record.sent;
             // `group redrive` writes a record again, with headers of its own.
-            if self.excuses.covers(Excuse::Repeat, self.target, sent.round) {
+            if sent.excuses.contains(&Excuse::Repeat) {
                 continue;
             }
             let checked = self.check_found(record, found, log.partition);
@@ -246,12 +271,10 @@ impl Judge<'_> {
         }
         let due_ms = self.due_ms_min(record);
         ensure!(first_ms + self.error_ms >= due_ms, "early: a reader has got it");
-        // A record takes effect only once the transactions up to it have ended, which may be at any time later.
-        let is_in_time = |it: &Scheduled| {
-            it.acknowledged_ms.is_some_and(|at| at + self.error_ms < due_ms)
-                && self.ledger.scheduled.iter().all(|other| other.sent.transaction.is_none())
-        };
-        let replacement = self.successors(record).find(|it| self.replaces(it, record) && is_in_time(it));
+        let is_in_time = |it: &Scheduled| it.acknowledged_ms.is_some_and(|at| at + self.error_ms < due_ms);
+        let elsewhere = self.ledger.scheduled.iter().filter(|it| follows_elsewhere(it, record));
+        let successors = self.successors(record).filter(|it| self.replaces(it, record));
+        let replacement = successors.chain(elsewhere).find(|it| is_in_time(it));
         ensure!(
             replacement.is_none(),
             "replaced: it has arrived, in spite of offset {:?}",
@@ -338,6 +361,7 @@ impl Judge<'_> {
         successor.sent.topic_id == record.sent.topic_id
             && record.sent.offset.is_some_and(|offset| successor.sent.offset > Some(offset))
             && self.is_committed(successor)
+            && [Excuse::Lose, Excuse::Cancel].iter().all(|it| !successor.sent.excuses.contains(it))
             && !self.may_repeat(record)
     }
 
@@ -350,11 +374,12 @@ impl Judge<'_> {
     }
 
     fn may_be_torn(&self, record: &Scheduled) -> bool {
-        record.sent.transaction.is_some() && self.excuses.may_be_torn(self.schedule, record.sent.round)
+        self.excuses.may_tear(&record.sent)
     }
 
     fn may_repeat(&self, record: &Scheduled) -> bool {
         self.covers(Excuse::Repeat, record)
+            || self.covers(Excuse::Lose, record)
             || self.excuses.may_have_lost(self.schedule, record.sent.round)
             || self.excuses.covers(Excuse::Lose, self.target, record.sent.round)
     }
@@ -378,7 +403,7 @@ impl Judge<'_> {
     }
 
     fn covers(&self, excuse: Excuse, record: &Scheduled) -> bool {
-        let mut subjects = record.id.as_deref().into_iter().chain([self.schedule]);
-        subjects.any(|subject| self.excuses.covers(excuse, subject, record.sent.round))
+        self.excuses.allows(excuse, &record.sent)
+            || record.id.as_ref().is_some_and(|id| self.excuses.covers(excuse, id, record.sent.round))
     }
 }

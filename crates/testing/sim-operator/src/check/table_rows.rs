@@ -68,7 +68,8 @@ impl<'a> Judge<'a> {
             table.entry.is_of(sent.topic_id)
                 && (sent.was_read || ledger.ending(sent) == Ending::Committed)
                 && (sent.is_sent_by_id || !excuses.covers(Excuse::Delete, topic, 0))
-                && (sent.transaction.is_none() || !excuses.may_be_torn(topic, sent.round))
+                && !excuses.may_tear(sent)
+                && !sent.excuses.contains(&Excuse::Lose)
         };
         let committed = ledger.records.iter().filter(is_certain).filter_map(|sent| {
             let Sent { partition, round, .. } = *sent;
@@ -127,7 +128,7 @@ impl<'a> Judge<'a> {
 
     fn check_gap(&self, gap: &Gap) -> Result<()> {
         let is_excused = if gap.is_divergence {
-            self.ever(Excuse::Lose) || self.ever(Excuse::Restore)
+            self.ever(Excuse::Lose) || self.ever(Excuse::Restore) || self.ever(Excuse::Truncate)
         } else {
             let is_in = |due: &&Due<'_>| {
                 due.partition == gap.partition && (gap.first..=gap.last).contains(&due.offset)
@@ -172,19 +173,29 @@ impl<'a> Judge<'a> {
         let is_here = |sent: &&Sent| {
             self.table.entry.is_of(sent.topic_id)
                 && (sent.partition, sent.offset) == (row.partition, Some(row.offset))
+                && !sent.excuses.contains(&Excuse::Lose)
         };
-        let placed = || self.ledger.records.iter().find(is_here).filter(|_| !may_move);
+        let placed = || {
+            self.ledger
+                .records
+                .iter()
+                .find(is_here)
+                .filter(|_| !may_move && !self.is_in_gap(row.partition, row.offset, true))
+        };
         let Some(sent) = named.filter(|sent| sent.topic == self.topic).or_else(placed) else { return Ok(()) };
         let place = self.place(row);
         let is_same =
             (sent.partition, &sent.key) == (row.partition, &row.key) && has_value(row, sent.value.as_deref());
         ensure!(is_same, "table differs: the row of {place} is not what was sent");
         ensure!(
-            may_move || sent.offset.is_none_or(|offset| offset == row.offset),
+            sent.excuses.contains(&Excuse::Repeat)
+                || may_move
+                || sent.offset.is_none_or(|offset| offset == row.offset),
             "table differs: the row of {place} has the record at {:?}",
             sent.offset
         );
-        let is_aborted = self.ledger.ending(sent) == Ending::Uncommitted && !is_torn;
+        let is_aborted =
+            self.ledger.ending(sent) == Ending::Uncommitted && !is_torn && !self.excuses.may_tear(sent);
         ensure!(!is_aborted, "table has an aborted record: {place} was never committed");
         Ok(())
     }
@@ -271,8 +282,11 @@ impl<'a> Judge<'a> {
         own.any(|sent| {
             sent.value.is_none()
                 && sent.key == due.key
-                && (may_move || sent.offset.is_none_or(|offset| (due.offset..next).contains(&offset)))
+                && (sent.excuses.contains(&Excuse::Repeat)
+                    || may_move
+                    || sent.offset.is_none_or(|offset| (due.offset..next).contains(&offset)))
                 && (self.ledger.ending(sent) != Ending::Uncommitted
+                    || self.excuses.may_tear(sent)
                     || self.excuses.may_be_torn(self.topic, 0))
         })
     }

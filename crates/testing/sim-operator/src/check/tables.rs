@@ -17,7 +17,7 @@ use crate::excuses::{Excuse, TABLES};
 use crate::load::table_files::Row;
 use crate::load::tables::{History, Reader, Seen, State};
 use crate::load::wire::Wire;
-use crate::operator::{BOUND, Operator};
+use crate::operator::{BOUND, Operator, for_good};
 use crate::settings::Level;
 use crate::site::User;
 
@@ -53,7 +53,7 @@ impl Operator {
             && !std::mem::replace(&mut self.ledger.lock().tables.is_reading, true)
         {
             let wire = Wire::new(&self.terminals[&User::Admin]);
-            self.tasks.spawn(Reader::new(wire, self.ledger.clone(), self.site.objects()).run());
+            self.table_reader.spawn(Reader::new(wire, self.ledger.clone(), self.site.objects()).run());
         }
     }
 
@@ -153,7 +153,7 @@ impl Operator {
                 (Excuse::Skip, may("chronik.table.bad.records", |action| action == Some("skip"))),
             ] {
                 if applies {
-                    self.excuses.give(excuse, topic);
+                    self.excuses.give(excuse, topic, "chronik.table*");
                 }
             }
         }
@@ -224,7 +224,10 @@ impl Operator {
             bail!("table lacks a file: {}", damage.text);
         }
         let Some(view) = table.views.last().filter(|_| !self.may_have_lost_tables()) else { return Ok(()) };
-        Judge::new(&ledger, &self.excuses, table, &one.logs).check_settled(view)?;
+        // A table whose topic has lost records seems to have caught up until it notices that.
+        let may_be_ahead = [Excuse::Lose, Excuse::Restore].iter().any(|it| self.excuses.has(*it, topic));
+        let settled = Judge::new(&ledger, &self.excuses, table, &one.logs).check_settled(view);
+        if may_be_ahead { settled } else { settled.map_err(for_good) }?;
         let (since, version, orphans) =
             one.caught_up.get_or_insert_with(|| (self.now(), view.version, view.orphans.clone()));
         let is_idle = *version == view.version && self.now() > *since + IDLE;
@@ -252,7 +255,8 @@ impl Operator {
 
     /// Checks that `table verify` finds no difference where there is no reason for one.
     fn check_verdict(&mut self, topic: &str) -> Result<()> {
-        let reasons = [Excuse::Lose, Excuse::Restore, Excuse::Outdate, Excuse::Skip, Excuse::Compact];
+        let reasons =
+            [Excuse::Lose, Excuse::Restore, Excuse::Truncate, Excuse::Outdate, Excuse::Skip, Excuse::Compact];
         if self.may_have_lost_tables() || reasons.iter().any(|it| self.excuses.covers(*it, topic, 0)) {
             return Ok(());
         }

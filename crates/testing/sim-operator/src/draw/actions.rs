@@ -27,7 +27,7 @@ const ACTIONS: &[(usize, &str)] = &[
         "chronik apply $FILES/declared.yaml; \
          chronik apply $FILES/emptied.yaml --prefix declared --prune topics,schemas,queues,quotas,acls",
     ),
-    (1, "replace-settings {topic} {|retention.ms=-1|cleanup.policy=compact}"),
+    (1, "replace-settings {topic} {|retention.ms=-1|retention.ms=2000|cleanup.policy=compact}"),
     (3, "reassign {topic} {partition} {brokers}"),
     (1, "reassign {topic} {partition} {brokers}; reassign {topic} {partition} cancel"),
     (2, "chronik cluster move {topic}-{partition} --to {brokers} --execute {|--throttle 2000}"),
@@ -114,7 +114,7 @@ const EXCUSED: &[(&str, &str)] = &[
     ("config set", "it is drawn from the table of keys"),
     ("group alter", "it is drawn from the table of keys"),
     ("schema import", "it needs the output of another registry"),
-    ("mirror", "it needs a second cluster, which the scenario `mirror` has"),
+    ("mirror", "it is drawn from a table of its own, in runs with a standby"),
     ("health", "it opens sockets of its own"),
     ("debug bundle", "it writes a file"),
     ("recover", "it works on a stopped node's files"),

@@ -7,6 +7,7 @@
 
 mod actions;
 pub(crate) mod keys;
+mod mirrors;
 mod names;
 mod queues;
 mod tables;
@@ -25,7 +26,7 @@ use crate::operator::{Focus, Length, Operator, SECRET};
 use crate::settings::Level;
 
 /// So many consecutive seeds share all dynamic keys among them.
-pub(crate) const SHARES: u64 = 24;
+const SHARES: u64 = 24;
 const ACTIONS_PER_ROUND: usize = 9;
 pub(crate) const DEAD_LETTERS: &str = "dlq.all";
 pub(crate) const DEAD_LETTER_SETTINGS: &str =
@@ -96,11 +97,17 @@ pub(crate) struct Draw {
 /// The values of the placeholders in one action.
 type Values = BTreeMap<String, String>;
 
+/// Whether a seed has several clusters, where the site has room for them. Each is then small.
+fn has_standby(seed: u64) -> bool {
+    seed % 5 >= 3
+}
+
 impl Draw {
     /// Returns the source of a seed's steps, and the line of its cluster.
     pub(crate) fn new(seed: u64, length: Length, focus: Focus) -> (Draw, String) {
         let mut dice = Dice::new(seed);
         let counts: &[usize] = match focus {
+            Focus::All if has_standby(seed) => &[1, 1, 2, 2, 3, 3],
             Focus::All => &[1, 2, 3, 3, 3, 4, 4, 4, 5, 6, 7],
             Focus::Queues => &[1, 2, 2, 3, 3, 3, 3],
             Focus::Tables => &[1, 2, 2, 2, 3, 3],
@@ -145,10 +152,14 @@ impl Draw {
             self.rounds += 1;
             self.pending.clear();
             match self.length {
-                Length::Rounds(rounds) if self.rounds >= rounds => return self.end(),
-                Length::Time(time) if operator.now() >= self.began? + time => return self.end(),
+                Length::Rounds(rounds) if self.rounds >= rounds => return self.end(operator),
+                Length::Time(time) if operator.now() >= self.began? + time => return self.end(operator),
                 Length::Time(_) if self.rounds.is_multiple_of(2) => self.weigh(operator),
                 _ => {}
+            }
+            if !operator.standbys.is_empty() {
+                self.move_applications(operator, false);
+                continue;
             }
             let is_lost = self.has_disaster && self.dice.chance(60);
             self.has_disaster &= !is_lost;
@@ -158,8 +169,11 @@ impl Draw {
     }
 
     /// Returns the first of the last steps. They switch features off, which so meets all that has happened to a topic.
-    fn end(&mut self) -> Option<String> {
+    fn end(&mut self, operator: &Operator) -> Option<String> {
         self.has_ended = true;
+        if !operator.standbys.is_empty() && self.dice.chance(40) {
+            self.move_applications(operator, true);
+        }
         for (topic, off) in self.topics.iter().flat_map(|topic| OFF.map(|off| (topic, off))) {
             let step = format!("chronik topic alter {topic} --set {}", off.replace(' ', " --set "));
             self.due.extend(self.dice.chance(50).then_some(step));
@@ -217,8 +231,11 @@ impl Draw {
             let user = if self.dice.chance(percent) { "as app " } else { "" };
             steps.push(format!("{user}load producer {topic}"));
             steps.extend(self.dice.chance(percent).then(|| format!("load transactions {topic}")));
-            let kind =
-                if self.dice.chance(percent) { "streams" } else { self.dice.pick(&["reader", "consumer"]) };
+            let kind = if self.dice.chance(percent) {
+                "streams"
+            } else {
+                self.dice.pick(&["reader", "consumer", "classic"])
+            };
             steps.push(format!("{user}load {kind} {topic} {}", groups[2 * at]));
             if self.dice.chance(percent + 10) {
                 steps.extend(self.queue(topic, &groups[2 * at + 1], if at == 0 { percent - 10 } else { 0 }));
@@ -233,6 +250,9 @@ impl Draw {
         );
         steps.push("wait 4000".to_owned());
         self.due.extend(steps);
+        if has_standby(self.seed) && operator.site.has_room() {
+            self.set_up_mirrors();
+        }
     }
 
     /// Returns the steps that start each kind of client of each real library, most of them on the first topic.
@@ -276,6 +296,11 @@ impl Draw {
                         && !step.contains("$STORE");
                 self.due.push_back(format!("{}{step}", if has_user { user } else { "" }));
             }
+        }
+        if !operator.standbys.is_empty() && self.dice.chance(40) {
+            let action = self.dice.pick(mirrors::ACTIONS);
+            let steps = self.fill(operator, action, &mut Values::new());
+            self.due.extend(steps.iter().flat_map(|steps| steps.split("; ")).map(String::from));
         }
         if self.count == 1 && self.focus == Focus::All {
             let names = names::of_files(&operator.site.file_names());
@@ -407,6 +432,14 @@ impl Draw {
                 self.of_partition(operator, name, values)?
             }
             "seat" | "committer" => tables::of_committer(operator, name),
+            "home" => vec![operator.name.clone()],
+            "standby" => operator.standbys.keys().cloned().collect(),
+            "its-node" | "tiering" | "own-settings" => {
+                mirrors::of_standby(operator, &self.value(operator, "standby", values)?, name)?
+            }
+            "new-name" => {
+                vec![format!("{}new-{}-{}", self.dice.pick(&["", "", "_"]), self.rounds, self.count)]
+            }
             "table" => vec![self.table()],
             "features" => vec![self.features(operator, 40)],
             "feature" => FEATURES

@@ -17,6 +17,7 @@ pub(super) const ACTIONS: &[(usize, &str)] = &[
     (1, "node {broker} replace-disk"),
     (3, "{setting}"),
     (2, "chronik topic alter {topic} {feature}"),
+    (1, "replace-settings {topic} {|retention.ms=2000}"),
     (1, "chronik tier recall {schedule} {|--disable}"),
     (2, "chronik topic alter {schedule} --set retention.ms={1|2000}"),
     (1, "chronik config set chronik.schedule.buffer.bytes={0|400|3000|50331648}"),
@@ -105,6 +106,7 @@ impl Draw {
             format!("load producer {name} for {target}"),
         ];
         steps.extend(self.dice.chance(percent).then(|| format!("load transactions {name} for {target}")));
+        steps.extend(self.dice.chance(20).then(|| format!("load careless {name} for {target}")));
         steps
     }
 }

@@ -13,10 +13,10 @@ use chronik_wire::messages::{
     ConsumerGroupHeartbeatRequest, OffsetCommitRequest, OffsetFetchRequest, StreamsGroupHeartbeatRequest,
 };
 
-use super::Client;
 use super::read::{EARLIEST, Replica};
 use super::schedule::note_arrivals;
 use super::wire::{GROUP, Route, check, only};
+use super::{Client, classic};
 use crate::ledger::{Failure, Feature};
 
 /// The member epochs with which a member joins and leaves.
@@ -28,6 +28,7 @@ const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 pub(super) enum Protocol {
     /// The consumer assigns itself the partitions, and is no member.
     Assigned,
+    Classic,
     /// KIP-848.
     Consumer,
     /// KIP-1071.
@@ -36,7 +37,10 @@ pub(super) enum Protocol {
 
 pub(super) struct Consumer {
     protocol: Protocol,
+    /// In a classic group: the generation.
     member_epoch: i32,
+    /// The id that a classic group has given it.
+    member_id: Name,
     topic_id: TopicId,
     positions: BTreeMap<i32, i64>,
     commits: u64,
@@ -51,6 +55,7 @@ impl Consumer {
         Consumer {
             protocol,
             member_epoch: JOINS,
+            member_id: Name::default(),
             topic_id: TopicId::ZERO,
             positions: BTreeMap::new(),
             commits: 0,
@@ -83,13 +88,19 @@ impl Consumer {
     }
 
     /// Returns the member's new epoch.
-    async fn heartbeat(&self, client: &mut Client, to: &Address, member_epoch: i32) -> Result<i32, Failure> {
+    async fn heartbeat(
+        &mut self,
+        client: &mut Client,
+        to: &Address,
+        member_epoch: i32,
+    ) -> Result<i32, Failure> {
         let joins = member_epoch == JOINS;
         let group_id = Name::from(&*client.job.group);
         let topics = vec![Name::from(&*client.job.topic)];
         let rebalance_timeout_ms = if joins { REBALANCE_TIMEOUT_MS } else { -1 };
         match self.protocol {
             Protocol::Assigned => Ok(LEAVES),
+            Protocol::Classic => classic::heartbeat(client, to, &mut self.member_id, member_epoch).await,
             Protocol::Consumer => {
                 let request = ConsumerGroupHeartbeatRequest {
                     group_id,
@@ -191,7 +202,10 @@ impl Consumer {
         let request = OffsetCommitRequest {
             group_id,
             generation_id_or_member_epoch: self.member_epoch,
-            member_id: if self.protocol == Protocol::Assigned { "".into() } else { client.name() },
+            member_id: match self.protocol {
+                Protocol::Assigned | Protocol::Classic => self.member_id.clone(),
+                Protocol::Consumer | Protocol::Streams => client.name(),
+            },
             topics: vec![topic],
             ..Default::default()
         };

@@ -6,6 +6,7 @@
 //! A kind such as `java-producer` is a real library's client. Where the site lacks that library, the built-in client
 //! takes its place, so that the simulation can run a script of real processes.
 
+mod classic;
 mod consumer;
 pub(crate) mod library;
 pub(crate) mod producer;
@@ -68,17 +69,25 @@ pub(crate) fn start(
         {
             Kind::Library(Library::new(program, role))
         }
-        "producer" => Kind::Producer(Producer::new(false)),
+        "producer" | "careless" => Kind::Producer(Producer::new(false)),
         "transactions" => Kind::Producer(Producer::new(true)),
         "reader" => Kind::Consumer(Consumer::new(Protocol::Assigned)),
         "consumer" => Kind::Consumer(Consumer::new(Protocol::Consumer)),
+        "classic" => Kind::Consumer(Consumer::new(Protocol::Classic)),
         "streams" => Kind::Consumer(Consumer::new(Protocol::Streams)),
         "queue" => Kind::Worker(Worker::new(false)),
         "worker" => Kind::Worker(Worker::new(true)),
         other => bail!("there is no client of the kind {other}"),
     };
     let index = ledger.lock().clients.len();
-    let status = Status { job: job.clone(), served: Duration::ZERO, failure: None, is_paused: false };
+    let status = Status {
+        job: job.clone(),
+        served: Duration::ZERO,
+        failure: None,
+        is_paused: false,
+        is_idle: false,
+        moves_to: None,
+    };
     ledger.lock().clients.push(status);
     let dice = Dice::new(index as u64);
     tasks.spawn(
@@ -99,9 +108,13 @@ impl Client {
     async fn run(mut self, mut kind: Kind) {
         loop {
             let began = self.wire.env.elapsed();
-            let is_paused = self.ledger.lock().clients[self.index].is_paused;
+            let is_paused = self.take_orders();
             let outcome = match (&mut kind, is_paused) {
-                (Kind::Producer(producer), _) => producer.cycle(&mut self).await,
+                (Kind::Producer(producer), false) => producer.cycle(&mut self).await,
+                (Kind::Producer(producer), true) => {
+                    producer.stop();
+                    Ok(())
+                }
                 (Kind::Consumer(consumer), false) => consumer.cycle(&mut self).await,
                 (Kind::Consumer(consumer), true) => consumer.leave(&mut self).await,
                 (Kind::Worker(worker), false) => worker.cycle(&mut self).await,
@@ -112,12 +125,24 @@ impl Client {
             if outcome.is_err() || self.dice.chance(25) {
                 self.wire.forget_routes();
             }
-            if !is_paused {
+            if is_paused {
+                self.ledger.lock().clients[self.index].is_idle = true;
+            } else {
                 self.record(began, outcome);
             }
             let pause = Duration::from_millis((PAUSE_MS + self.dice.below(PAUSE_MS)) as u64);
             self.wire.env.sleep(pause).await;
         }
+    }
+
+    /// Goes to the cluster that the operator has named. Returns whether the client is to pause.
+    fn take_orders(&mut self) -> bool {
+        let status = &mut self.ledger.lock().clients[self.index];
+        if let Some(terminal) = status.moves_to.take() {
+            self.wire = Wire::new(&terminal);
+        }
+        status.is_idle &= status.is_paused;
+        status.is_paused
     }
 
     fn record(&self, began: Duration, outcome: Result<(), Failure>) {

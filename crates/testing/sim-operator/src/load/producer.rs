@@ -3,7 +3,7 @@
 //! A batch without an answer is sent again in the next cycle. After any other failure, and after every failure in a
 //! transaction, the producer starts anew, which aborts what it has left open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -47,6 +47,11 @@ struct Session {
 impl Producer {
     pub(super) fn new(is_transactional: bool) -> Producer {
         Producer { is_transactional, session: None, count: 0 }
+    }
+
+    /// Gives up its producer id, and the batches that have no answer.
+    pub(super) fn stop(&mut self) {
+        self.session = None;
     }
 
     pub(super) async fn cycle(&mut self, client: &mut Client) -> Result<(), Failure> {
@@ -211,7 +216,8 @@ impl Producer {
         } else {
             client.dice.pick(&[None, None, Some(Codec::Snappy)]).unwrap_or(Codec::None)
         };
-        let count = 1 + client.dice.below(3);
+        // A careless record would have the others of its batch refused too.
+        let count = if client.job.kind == "careless" { 1 } else { 1 + client.dice.below(3) };
         let sequence = session.sequences.entry(partition).or_default();
         let mut batch =
             BatchBuilder::new(Compression::of(codec)).producer(session.id, session.epoch, *sequence);
@@ -270,6 +276,8 @@ impl Destination {
             offset: None,
             transaction,
             was_read: false,
+            excuses: BTreeSet::new(),
+            is_counted: false,
         }
     }
 }

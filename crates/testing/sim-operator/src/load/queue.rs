@@ -57,11 +57,9 @@ impl Worker {
     }
 
     pub(super) async fn leave(&mut self, client: &mut Client) -> Result<(), Failure> {
-        if self.member_epoch > JOINS {
-            self.heartbeat(client, LEAVES).await?;
-        }
+        let outcome = if self.member_epoch > JOINS { self.heartbeat(client, LEAVES).await } else { Ok(()) };
         *self = Worker::new(self.is_slow);
-        Ok(())
+        outcome
     }
 
     async fn heartbeat(&mut self, client: &mut Client, member_epoch: i32) -> Result<(), Failure> {
@@ -159,7 +157,9 @@ async fn work(client: &mut Client, at: Replica<'_>, is_slow: bool) -> Result<(),
     let rejected = verdicts.iter().filter(|(_, verdict)| **verdict == REJECT);
     queue.rejected.extend(rejected.map(|(offset, _)| (at.partition, *offset)));
     for index in entered {
-        queue.deliveries[index].acknowledged = Some(sent);
+        let delivery = &mut queue.deliveries[index];
+        delivery.acknowledged = Some(sent);
+        queue.accepted.extend((verdicts[&delivery.place.offset] == ACCEPT).then_some(delivery.place));
     }
     Ok(())
 }

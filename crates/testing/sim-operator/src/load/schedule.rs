@@ -1,5 +1,7 @@
 //! What a producer sends to a schedule: records that are due at once, within seconds or long after the run, some with
 //! an id, and records that replace or cancel those.
+//!
+//! A careless producer forgets keys and misspells headers. Such a record is refused, or else counts as it was meant.
 
 use chronik_records::batch::{BatchBuilder, NewRecord};
 use chronik_types::{Millis, TopicId, java};
@@ -27,6 +29,7 @@ pub(super) fn push(
 ) {
     let number = ledger.scheduled.len();
     let now = client.wire.env.now();
+    let is_careless = client.job.kind == "careless";
     let dice = &mut client.dice;
     let id = dice.chance(40).then(|| format!("{}-{}", client.index, dice.below(IDS)));
     let delay_ms = dice.pick(&DELAYS_MS);
@@ -38,7 +41,7 @@ pub(super) fn push(
     // Keys never repeat, so compaction removes no record from the target that has one.
     let mut keys = (0..u32::MAX).map(|attempt| format!("s{number}-{attempt}").into_bytes());
     let key = keys.find(|key| java::partition_of(key, partitions) == to.partition);
-    let key = key.filter(|_| !dice.chance(5) || id.is_some());
+    let key = key.filter(|_| if is_careless { dice.chance(40) } else { !dice.chance(5) || id.is_some() });
     let schema_id = client.job.target.as_ref().and_then(|it| ledger.schema_ids.get(&format!("{it}-value")));
     let text = format!("scheduled {number}.{}", "x".repeat(if is_large { LARGE_BYTES } else { 40 }));
     let value = (when != When::Never).then(|| frame(schema_id.copied(), &text));
@@ -46,6 +49,9 @@ pub(super) fn push(
     headers.extend(id.clone().map(|id| ("deliver-id", id)));
     headers.extend(match when {
         When::At(at_ms) => Some(("deliver-at", at_ms.to_string())),
+        When::After(delay_ms) if is_careless && dice.chance(30) => {
+            Some(("deliver_after", format!("{delay_ms}ms")))
+        }
         When::After(delay_ms) => Some(("deliver-after", format!("{delay_ms}ms"))),
         When::Never => None,
     });

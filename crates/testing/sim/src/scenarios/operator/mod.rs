@@ -73,5 +73,5 @@ fn drawn(seed: u64, focus: Focus) -> Script {
 }
 
 fn run_in(world: &World, script: Script) -> Report {
-    chronik_sim_operator::run(script, |layout| Ok(Box::new(SimSite::new(world, layout)?)))
+    chronik_sim_operator::run(script, |layout| Ok(Box::new(SimSite::new(world, layout, None)?)))
 }

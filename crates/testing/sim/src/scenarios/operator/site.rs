@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -27,10 +27,11 @@ use crate::node::{Death, SimNode};
 use crate::outside::Outside;
 use crate::plan::{self, BROKER_PORT, CLUSTER_ID, CONTROLLER_PORT, DATA, LOGIN_PORT, NodePlan, Plan};
 use crate::store::{Condition, SimStore};
-use crate::tools::{Tools, servers};
+use crate::tools::{Tools, lock, servers};
 use crate::world::{CLIENTS, World};
 
 const DIRS: [&str; LOG_DIRS] = [DATA, "/second"];
+const CLUSTER_IDS: [&str; 3] = [CLUSTER_ID, "dGhlLXNlY29uZC1zaXRlLg", "dGhlLXRoaXJkLXNpdGUuLg"];
 const STORE: &str = "s3://bucket/sim";
 const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT";
 /// How long a node may take to stop, before it is killed as a supervisor would.
@@ -59,16 +60,19 @@ const FAULTS: &[&str] = &[
 pub(super) struct SimSite {
     tools: Arc<Tools>,
     store: SimStore,
-    /// The offsets that clocks have had. That of the clients is 0.
-    skews_ms: BTreeSet<i64>,
+    /// The offsets that clocks have had, at any site. That of the clients is 0.
+    skews_ms: Arc<Mutex<BTreeSet<i64>>>,
 }
 
 impl SimSite {
-    pub(super) fn new(world: &World, layout: &Layout) -> Result<SimSite> {
-        let users = [User::App, User::Alice].map(|user| format!("user_{}={PASSWORD}", user.name())).join(" ");
+    pub(super) fn new(world: &World, layout: &Layout, beside: Option<&SimSite>) -> Result<SimSite> {
+        let number = layout.brokers()[0].0 / 10;
+        let users = [User::App.name(), User::Alice.name(), "mirror"]
+            .map(|user| format!("user_{user}={PASSWORD}"))
+            .join(" ");
         let mut common = layout.file.clone();
         for (key, value) in [
-            ("cluster.id", CLUSTER_ID),
+            ("cluster.id", CLUSTER_IDS[number as usize]),
             ("controller.listener.names", "CONTROLLER"),
             ("log.dirs", &DIRS.join(",")),
             ("listener.security.protocol.map", PROTOCOLS),
@@ -88,15 +92,23 @@ impl SimSite {
         });
         let plan = Plan { nodes: nodes.collect(), is_dynamic: layout.is_dynamic, common };
         let store = SimStore::new(world);
-        let tools = Tools::new(build(world, Network::new(world), plan, &store)?);
-        let mut site = SimSite { tools, store, skews_ms: BTreeSet::from([0]) };
+        let network =
+            beside.map_or_else(|| Network::new(world), |other| other.tools.cluster().network.clone());
+        let cluster = build(world, network, plan, &store)?;
+        let site = match beside {
+            Some(other) => {
+                SimSite { tools: other.tools.beside(cluster), store, skews_ms: other.skews_ms.clone() }
+            }
+            None => SimSite { tools: Tools::new(cluster), store, skews_ms: Arc::new(Mutex::new([0].into())) },
+        };
         site.note_skews();
         Ok(site)
     }
 
-    fn note_skews(&mut self) {
+    fn note_skews(&self) {
         let cluster = self.tools.cluster();
-        self.skews_ms.extend(cluster.nodes.values().map(|node| node.machine.skew_ms.load(Ordering::Relaxed)));
+        lock(&self.skews_ms)
+            .extend(cluster.nodes.values().map(|node| node.machine.skew_ms.load(Ordering::Relaxed)));
     }
 }
 
@@ -112,6 +124,17 @@ fn build(world: &World, network: Network, plan: Plan, store: &SimStore) -> Resul
         node.open_files_max = [8, 1000][world.below(2) as usize];
     }
     Ok(cluster)
+}
+
+/// Returns the files and folders in a node's log directories.
+fn paths(node: &SimNode) -> Vec<PathBuf> {
+    let mut paths = Vec::from(DIRS.map(PathBuf::from));
+    let mut next = 0;
+    while let Some(dir) = paths.get(next).cloned() {
+        paths.extend(node.disk.list(&dir).unwrap_or_default().iter().map(|entry| dir.join(&entry.name)));
+        next += 1;
+    }
+    paths.split_off(DIRS.len())
 }
 
 /// Ends the run if a step outside of any tool has failed.
@@ -171,7 +194,11 @@ impl Site for SimSite {
             cluster.set_paused(id, false);
             cluster.stop(id);
             let until = cluster.world.now() + STOP_MAX;
-            or_unwind(cluster.run_until(until, |cluster| cluster.down().contains(&id)));
+            while cluster.world.now() < until && cluster.nodes[&id].life.is_some() {
+                drop(cluster);
+                or_unwind(self.tools.step());
+                cluster = self.tools.cluster();
+            }
         }
         cluster.crash(id, Death::Killed);
     }
@@ -221,6 +248,15 @@ impl Site for SimSite {
                 cluster.repair_in(duration, Repair::Resume(id));
             }
             "partition" => cluster.partition(Some(id)),
+            "cut-off" => {
+                for theirs in self.tools.neighbours().into_iter().map(plan::host) {
+                    for own in cluster.nodes.values().map(|node| &node.machine.host) {
+                        cluster.network.cut(own, &theirs);
+                        cluster.network.cut(&theirs, own);
+                    }
+                }
+                cluster.repair_in(FAULT_MAX / 4 + duration, Repair::Network);
+            }
             "bad-network" => cluster.change_conditions(),
             "resets" => drop(cluster.network.reset_some(50)),
             "clock" => cluster.move_clock(id),
@@ -239,7 +275,8 @@ impl Site for SimSite {
     }
 
     fn clock_error_ms(&self) -> i64 {
-        self.skews_ms.last().zip(self.skews_ms.first()).map_or(0, |(most, least)| most - least)
+        let skews_ms = lock(&self.skews_ms);
+        skews_ms.last().zip(skews_ms.first()).map_or(0, |(most, least)| most - least)
     }
 
     fn heal(&mut self) {
@@ -266,15 +303,28 @@ impl Site for SimSite {
         let mut names: BTreeSet<String> =
             objects.iter().flat_map(|object| object.key.split('/')).map(String::from).collect();
         for node in self.tools.cluster().nodes.values() {
-            let mut dirs = Vec::from(DIRS.map(PathBuf::from));
-            while let Some(dir) = dirs.pop() {
-                for entry in node.disk.list(&dir).unwrap_or_default() {
-                    dirs.push(dir.join(&entry.name));
-                    names.insert(entry.name);
-                }
-            }
+            names.extend(paths(node).iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));
         }
         names
+    }
+
+    fn has_room(&self) -> bool {
+        true
+    }
+
+    fn neighbour(&self, layout: &Layout) -> Result<Box<dyn Site>> {
+        let world = self.tools.cluster().world.clone();
+        Ok(Box::new(SimSite::new(&world, layout, Some(self))?))
+    }
+
+    fn set_aside(&self) -> Vec<Vec<u8>> {
+        let mut files = Vec::new();
+        for node in self.tools.cluster().nodes.values() {
+            let aside =
+                paths(node).into_iter().filter(|path| path.extension().is_some_and(|it| it == "truncated"));
+            files.extend(aside.filter_map(|path| node.disk.content(&path).ok()));
+        }
+        files
     }
 
     fn objects(&self) -> Option<Arc<dyn Store>> {

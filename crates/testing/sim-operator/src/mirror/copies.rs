@@ -1,0 +1,187 @@
+//! A standby has every topic of its source, and in each the same records at the same offsets. The operator helps it
+//! only with the remedies that `mirror describe` names. A failback removes no record without setting it aside.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use chronik_records::batch::BatchIter;
+use serde_json::Value;
+
+use super::{Mirror, Standby, text};
+use crate::check::records::Log;
+use crate::excuses::{Excuse, SCHEMAS};
+use crate::ledger::Feature;
+use crate::load::read::{Found, records_of};
+use crate::operator::{BOUND, Operator, for_good};
+
+/// How long a copy takes to follow the start of its source.
+const TRIMMING_TIME: Duration = Duration::from_secs(2);
+
+impl Operator {
+    pub(crate) fn check_copies(&mut self) -> Result<()> {
+        for name in self.standbys.keys().cloned().collect::<Vec<_>>() {
+            self.with_standby(&name, |home, Standby { operator: copy, mirror }| {
+                copy.repair()?;
+                let Some(mirror) = mirror else { return Ok(()) };
+                copy.insist(&format!("mirror alter {} --throttle none", home.name))?;
+                let topics = home.catch_up(copy)?;
+                topics.iter().try_for_each(|topic| home.check_copy(copy, mirror, topic))
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the mirror says that it has all that the home has now. Returns the topics.
+    fn catch_up(&mut self, copy: &mut Operator) -> Result<Vec<String>> {
+        let topics = self.own_topics()?;
+        let since = self.now();
+        let name = self.name.clone();
+        self.within(BOUND, |home| {
+            let waited_ms = home.now().saturating_sub(since).as_millis() as i64;
+            let described = copy.order(&format!("mirror describe {name}"))?;
+            let rows = |list: &str| described[list].as_array().into_iter().flatten();
+            if rows("topics").any(|row| row["state"] == "paused") {
+                copy.order(&format!("mirror resume {name}"))?;
+            }
+            if let Some(topic) =
+                topics.iter().find(|topic| rows("partitions").all(|row| row["topic"] != **topic))
+            {
+                ensure!(topic == SCHEMAS, "left behind: {} has no copy of {topic}", copy.name);
+                copy.order(&format!("mirror start {name} --topic {topic}"))?;
+                bail!("copy is behind: {topic} has just begun");
+            }
+            if let Some(row) = rows("partitions").find(|row| row["failure"].is_string()) {
+                home.remedy_copy(copy, row)?;
+                bail!("copy fails: {row}");
+            }
+            let is_current = |row: &&Value| {
+                row["verified"] == true && row["lagMs"].as_i64().is_some_and(|it| it < waited_ms)
+            };
+            rows("partitions")
+                .find(|row| !is_current(row))
+                .map_or(Ok(()), |row| bail!("copy is behind: {row}"))
+        })?;
+        Ok(topics)
+    }
+
+    /// Applies the remedy of a partition that has failed, which it may only if its source has removed records.
+    fn remedy_copy(&self, copy: &mut Operator, row: &Value) -> Result<()> {
+        let topic = text(&row["topic"]);
+        let causes = [Excuse::Lose, Excuse::Delete, Excuse::Expire, Excuse::Compact];
+        let is_trimmed = self.excuses.floor(topic, row["partition"].as_i64().unwrap_or(0) as i32) > 0;
+        if !is_trimmed && !causes.iter().any(|cause| self.excuses.covers(*cause, topic, 0)) {
+            return Err(for_good(anyhow::anyhow!("copy fails: its source has removed nothing: {row}")));
+        }
+        let remedy = match text(&row["remedy"]).strip_prefix("chronik ") {
+            Some(remedy) => format!("{} --yes", remedy.replace("--accept-gaps", "--anew")),
+            None => format!("topic delete {topic} --execute"),
+        };
+        copy.order(&remedy).map(drop)
+    }
+
+    fn check_copy(&mut self, copy: &mut Operator, mirror: &Mirror, topic: &str) -> Result<()> {
+        let (id, before) = self.read(topic)?;
+        let copied = copy.within(BOUND, |copy| {
+            let (_, logs) = copy.read_topic(topic, false)?;
+            let has_all = logs.len() == before.len() && logs.iter().zip(&before).all(|(a, b)| a.end >= b.end);
+            ensure!(has_all, "copy is behind: {} lacks the end of {topic}", copy.name);
+            Ok(logs)
+        })?;
+        let is_compacted = topic == SCHEMAS || self.excuses.covers(Excuse::Compact, topic, 0);
+        for (source, log) in before.iter().zip(&copied) {
+            let place = format!("{topic}-{} at {}", log.partition, copy.name);
+            for record in log.records.iter().filter(|it| (source.start..source.end).contains(&it.offset)) {
+                let is_same = source.at(record.offset).map_or(is_compacted, |theirs| theirs == record);
+                ensure!(is_same, "copy differs: {place} has another record at {}", record.offset);
+            }
+            let floor = mirror.floors.get(&(id, log.partition)).copied().unwrap_or(0);
+            let is_missing =
+                |it: &&Found| (floor..source.end).contains(&it.offset) && log.at(it.offset).is_none();
+            if source.records.iter().any(|record| is_missing(&record)) {
+                // The source may have removed it between the two readings.
+                let after = self.read(topic)?.1.swap_remove(log.partition as usize);
+                let is_cleaned = |it: &Found| is_compacted && it.offset >= log.start && after.may_clean(it);
+                if let Some(record) = after.records.iter().filter(is_missing).find(|it| !is_cleaned(it)) {
+                    let [start, offset] = [log.start, record.offset];
+                    bail!(
+                        "copy lacks a record: {place} starts at {start}, and only its source has offset {offset}"
+                    );
+                }
+            }
+            self.coverage.copied += log.records.len() as u64;
+        }
+        self.ledger.lock().meet(topic, Feature::Mirrors);
+        Ok(())
+    }
+
+    /// Runs the command `start` as a failback.
+    pub(super) fn fail_back(&mut self, copy: &mut Operator, mirror: &mut Mirror, start: &str) -> Result<()> {
+        let mut before = BTreeMap::new();
+        for topic in copy.own_topics()? {
+            if copy.topic_id(&topic) == self.topic_id(&topic) {
+                before.insert(topic.clone(), copy.read(&topic)?.1);
+            } else {
+                // A failback needs the same id at both sites (docs/operate/mirroring.md).
+                copy.insist(&format!("topic delete {topic} --execute"))?;
+            }
+        }
+        copy.insist(&format!("{start} --failback"))?;
+        self.settings_excuse();
+        self.catch_up(copy)?;
+        self.client.sleep(TRIMMING_TIME);
+        let files = copy.site.set_aside();
+        let batches = files.iter().flat_map(|file| BatchIter::new(file).map_while(Result::ok));
+        let records = batches.filter(|batch| !batch.header().is_control()).flat_map(records_of);
+        let aside: BTreeSet<usize> = records.filter_map(|record| record.serial()).collect();
+        for (topic, before) in before {
+            let (id, after) = copy.read(&topic)?;
+            // Otherwise the operator was told to copy it anew.
+            if Some(id) == self.topic_id(&topic) {
+                for (before, after) in before.iter().zip(&after) {
+                    self.check_history(&topic, before, after, &aside)?;
+                    mirror.floors.insert((id, after.partition), after.start);
+                }
+            }
+        }
+        self.coverage.failbacks += 1;
+        Ok(())
+    }
+
+    fn check_history(&self, topic: &str, before: &Log, after: &Log, aside: &BTreeSet<usize>) -> Result<()> {
+        let ledger = self.ledger.lock();
+        for (serial, record) in before.records.iter().filter_map(|record| Some((record.serial()?, record))) {
+            let sent = &ledger.records[serial];
+            let is_removed = if record.offset < after.start {
+                self.excuses.has(Excuse::Expire, topic)
+            } else {
+                self.excuses.has(Excuse::Compact, topic)
+                    && (before.may_clean(record) || ledger.may_have_successor(sent, record.offset))
+            };
+            ensure!(
+                after.at(record.offset) == Some(record)
+                    || aside.contains(&serial)
+                    || is_removed
+                    || self.excuses.may_tear(sent),
+                "failback erases: {topic}-{}@{} is neither kept nor set aside; the log has {}..{}",
+                after.partition,
+                record.offset,
+                after.start,
+                after.end
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    fn at(&self, offset: i64) -> Option<&Found> {
+        self.records.binary_search_by_key(&offset, |record| record.offset).ok().map(|at| &self.records[at])
+    }
+
+    /// Whether compaction may remove one of its records.
+    fn may_clean(&self, record: &Found) -> bool {
+        let replaces = |later: &Found| later.offset > record.offset && later.key == record.key;
+        record.key.is_empty() || record.value.is_none() || self.records.iter().any(replaces)
+    }
+}

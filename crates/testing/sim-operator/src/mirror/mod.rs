@@ -1,0 +1,156 @@
+//! Further clusters, which mirror the one that has the applications.
+//!
+//! The applications' cluster is the *home*, and the others are *standbys*. The ledger and the excuses move with the
+//! applications, so after a cut-over or a failover every check holds the new home to all that the old one has promised.
+//! The commands are those of docs/use/leave-hosted-kafka.md and docs/use/second-site.md.
+
+mod copies;
+mod moves;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chronik_admin::text::joined;
+use chronik_types::{NodeId, TopicId};
+use serde_json::Value;
+
+use crate::excuses::SCHEMAS;
+use crate::layout::Layout;
+use crate::operator::{BOUND, Operator};
+use crate::site::User;
+
+/// What the login of a mirror may do at a source that hides its settings.
+const RIGHTS: [&str; 5] =
+    ["read topic:*", "read topic:_schemas", "write topic:*", "describe group:*", "write transactional-id:*"];
+
+/// A cluster without applications.
+pub(crate) struct Standby {
+    pub(crate) operator: Operator,
+    /// Its mirror of the home, which has the home's name.
+    pub(crate) mirror: Option<Mirror>,
+}
+
+/// What the operator has said of a mirror.
+#[derive(Default)]
+pub(crate) struct Mirror {
+    /// Whether its login may not read the source's settings.
+    pub(crate) is_blind: bool,
+    /// The topic that was started `--from latest`.
+    pub(crate) late: Option<String>,
+    /// The offsets below which the copy owes no records, by the source's topic and partition.
+    floors: BTreeMap<(TopicId, i32), i64>,
+}
+
+impl Operator {
+    /// Builds a cluster. `roles` is as in a script's first line. The second cluster's nodes are numbered from 11.
+    pub(crate) fn add_site(&mut self, name: &str, roles: &[&str]) -> Result<()> {
+        let mut layout: Layout = format!("cluster {}", roles.join(" ")).parse()?;
+        let first = 10 * (self.standbys.len() as i32 + 1);
+        layout.nodes = layout.nodes.into_iter().map(|(id, roles)| (NodeId(first + id.0), roles)).collect();
+        let site = self.site.neighbour(&layout)?;
+        let mut operator = Operator::new(name, site, layout, &self.terminals[&User::Admin].apis);
+        operator.begin()?;
+        self.standbys.insert(name.to_owned(), Standby { operator, mirror: None });
+        Ok(())
+    }
+
+    /// Lends a standby to `work`, which may have it trade places with the home.
+    pub(crate) fn with_standby<T>(
+        &mut self,
+        name: &str,
+        work: impl FnOnce(&mut Operator, &mut Standby) -> Result<T>,
+    ) -> Result<T> {
+        let mut standby = self.standbys.remove(name).with_context(|| format!("{name} is no standby"))?;
+        let outcome = work(self, &mut standby);
+        self.standbys.insert(standby.operator.name.clone(), standby);
+        outcome
+    }
+
+    /// Has a standby mirror all topics. If it has had them before, that is a failback.
+    pub(crate) fn start_mirror(&mut self, standby: &mut Standby, options: &[&str]) -> Result<()> {
+        let copy = &mut standby.operator;
+        let name = self.name.clone();
+        let late = options.iter().find_map(|option| option.strip_prefix("latest="));
+        let mut mirror = Mirror {
+            is_blind: options.contains(&"blind"),
+            late: late.map(String::from),
+            ..Mirror::default()
+        };
+        for former in copy.insist("mirror list")?.as_array().into_iter().flatten() {
+            let former = text(&former["name"]);
+            copy.insist(&format!("mirror stop {former} --yes"))?;
+            copy.insist(&format!("mirror delete {former}"))?;
+        }
+        let mut source =
+            joined(self.site.servers(if mirror.is_blind { User::App } else { User::Admin }), ",");
+        if mirror.is_blind {
+            for right in RIGHTS {
+                self.insist(&format!("acl add mirror {right}"))?;
+            }
+            source += " --source-config $FILES/mirror.properties --topic-config cleanup.policy=delete";
+        }
+        copy.insist(&format!("mirror create {name} --source {source}"))?;
+        if let Some(topic) = late {
+            copy.insist(&format!("mirror start {name} --topic {topic} --from latest"))?;
+            // The command's clock decides, and a broker's may have stamped the records.
+            self.client.sleep(Duration::from_millis(self.site.clock_error_ms() as u64));
+            let (id, logs) = self.read(topic)?;
+            mirror.floors.extend(logs.iter().map(|log| ((id, log.partition), log.end)));
+        }
+        let schemas = if self.topic_id(SCHEMAS).is_some() { " --topic _schemas" } else { "" };
+        let start = format!("mirror start {name} --topic *{schemas}");
+        if options.contains(&"failback") {
+            self.fail_back(copy, &mut mirror, &start)?;
+        } else {
+            copy.insist(&start)?;
+        }
+        standby.mirror = Some(mirror);
+        Ok(())
+    }
+
+    /// Runs a command of a guide, and returns what it prints. `line` lacks the word `chronik`.
+    fn order(&mut self, line: &str) -> Result<Value> {
+        self.site.note(&format!("> at {} chronik {line}", self.name));
+        let outcome = self.command(User::Admin, line);
+        let printed = outcome.json();
+        outcome.result.with_context(|| format!("a guide fails: `{line}` at {}", self.name)).map(|()| printed)
+    }
+
+    /// Repeats such a command until it succeeds.
+    fn insist(&mut self, line: &str) -> Result<Value> {
+        self.within(BOUND, |operator| operator.order(line))
+    }
+
+    pub(crate) fn topic_id(&self, name: &str) -> Option<TopicId> {
+        self.topics.iter().find(|topic| topic.name == name).map(|topic| topic.id)
+    }
+
+    /// Returns the topics that belong to applications, and the registry's.
+    fn own_topics(&mut self) -> Result<Vec<String>> {
+        self.topics = self.within(BOUND, |operator| Ok(operator.client.all_topics()?))?;
+        Ok(self
+            .topics
+            .iter()
+            .map(|topic| topic.name.clone())
+            .filter(|name| !name.starts_with("__"))
+            .collect())
+    }
+
+    /// Ends a standby's faults, and waits until all its partitions are served.
+    fn repair(&mut self) -> Result<()> {
+        self.site.heal();
+        for node in self.stopped.clone() {
+            self.act(&format!("node {node} start"))?;
+        }
+        self.within(BOUND, |operator| {
+            let trouble = operator.partition_trouble();
+            ensure!(trouble.is_none(), "not served: at {}, {trouble:?}", operator.name);
+            Ok(())
+        })
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

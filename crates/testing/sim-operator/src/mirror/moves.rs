@@ -1,0 +1,276 @@
+//! The applications move to a standby. A cut-over loses nothing, and a failover only what was not yet copied. After
+//! either, topics and queues behave as they did.
+
+use std::collections::BTreeMap;
+use std::mem::swap;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chronik_admin::Owner;
+use chronik_admin::group::share;
+use chronik_config::TableMode;
+use chronik_runtime::tasks::Tasks;
+
+use super::{Mirror, text};
+use crate::excuses::{Excuse, TABLES};
+use crate::ledger::{Ending, Job, Ledger, Place, Sent};
+use crate::load::tables::Seen;
+use crate::operator::{BOUND, Operator};
+use crate::settings::{Level, Overrides, Settings, TARGET, TIERING};
+
+/// How long it takes until settings and offsets have followed.
+const FOLLOWING_TIME: Duration = Duration::from_secs(6);
+/// The settings of a topic that its applications depend on.
+const PROMISED: [&str; 4] = ["cleanup.policy", "retention.ms", TARGET, "errors.deadletterqueue.group.enable"];
+/// How the settings of a topic begin that each site chooses for itself.
+const OF_SITE: [&str; 4] = [TableMode::KEY, TIERING, "local.retention.", "internal.segment.bytes"];
+
+/// The offset below which a queue has finished all records, by group and partition.
+type Finished = BTreeMap<(String, i32), i64>;
+
+impl Operator {
+    /// Makes a standby the home: by a cut-over, or by a failover after the sites were cut off for the time `apart`.
+    pub(crate) fn move_to(&mut self, name: &str, apart: Option<Duration>) -> Result<()> {
+        self.check(false)?;
+        self.settings_excuse();
+        let round = self.excuses.round;
+        let finished = self.with_standby(name, |home, standby| {
+            let mirror = standby.mirror.take().with_context(|| format!("{name} has no mirror"))?;
+            let next = &mut standby.operator;
+            let promised = home.promised();
+            if mirror.is_blind {
+                next.declare(&promised, |level, _| matches!(level, Level::Group(_)))?;
+            }
+            let finished = match apart {
+                None => home.cut_over(next, &mirror)?,
+                Some(apart) => home.fail_over(next, apart)?,
+            };
+            let former = home.trade_places(next, &mirror)?;
+            home.declare(&promised, |level, _| mirror.is_blind && matches!(level, Level::Topic(_)))?;
+            home.check_promised(&promised)?;
+            home.declare(&former, |_, key| OF_SITE.iter().any(|own| key.starts_with(own)))?;
+            home.settings = Settings::default();
+            home.settings.checked = home.within(BOUND, Operator::overrides)?;
+            home.restart_clients(home);
+            next.repair()?;
+            Ok(finished)
+        })?;
+        self.standbys.values_mut().for_each(|standby| standby.mirror = None);
+        self.check(false)?;
+        self.check_finished_stay(&finished, round)
+    }
+
+    fn cut_over(&mut self, next: &mut Operator, mirror: &Mirror) -> Result<Finished> {
+        let name = self.name.clone();
+        next.insist(&format!("mirror forward {name}"))?;
+        self.stop_clients(|job| job.kind != "transactions")?;
+        let finished = self.within(BOUND, Operator::finished)?;
+        for job in self.ledger.lock().jobs(Job::is_queue) {
+            self.excuses.give(Excuse::Rewind, &job.group, "mirror cutover");
+        }
+        let since = self.now();
+        self.restart_clients(next);
+        self.within(BOUND, |home| {
+            let waiting = home.waiting_clients(since, &|_, code| crate::check::may_last(code));
+            ensure!(waiting.is_none(), "not served: the mirror forwards, but {waiting:?}");
+            Ok(())
+        })?;
+        if mirror.is_blind {
+            self.stop_clients(|job| job.kind == "transactions")?;
+        }
+        let option = if mirror.is_blind { " --no-fence" } else { "" };
+        next.insist(&format!("mirror cutover {name} --yes{option}"))?;
+        self.stop_clients(|_| true)?;
+        next.insist(&format!("mirror delete {name}"))?;
+        self.coverage.cutovers += 1;
+        Ok(finished)
+    }
+
+    fn fail_over(&mut self, next: &mut Operator, apart: Duration) -> Result<Finished> {
+        let finished = self.within(BOUND, Operator::finished)?;
+        let endings = self.ledger.lock().transactions.clone();
+        let copied_ms = self.wire.env.now().0;
+        self.client.sleep(FOLLOWING_TIME);
+        self.site.inject("cut-off", self.layout.brokers()[0]);
+        self.client.sleep(apart);
+        for node in self.layout.nodes.keys().copied().collect::<Vec<_>>() {
+            self.stop(node, false);
+        }
+        self.stop_clients(|_| true)?;
+        let described = next.insist(&format!("mirror describe {}", self.name))?;
+        next.insist(&format!("mirror stop {} --yes", self.name))?;
+        let rows = described["partitions"].as_array().into_iter().flatten();
+        let ends = rows.filter_map(|row| {
+            let topic_id = self.topic_id(text(&row["topic"]))?;
+            Some(Place {
+                topic_id,
+                partition: row["partition"].as_i64()? as i32,
+                offset: row["end"].as_i64()?,
+            })
+        });
+        let ends: Vec<Place> = ends.collect();
+        self.excuse_uncopied(&ends, &endings, copied_ms);
+        self.coverage.failovers += 1;
+        Ok(finished)
+    }
+
+    /// Excuses what a failover leaves behind: the records of this round from the copy's `ends` on, the transactions
+    /// that were not committed according to `endings`, and the deliveries after `copied_ms`.
+    fn excuse_uncopied(&mut self, ends: &[Place], endings: &[Ending], copied_ms: i64) {
+        const WORD: &str = "mirror stop";
+        let is_behind = |topic_id, partition, offset| {
+            ends.iter()
+                .any(|end| (end.topic_id, end.partition) == (topic_id, partition) && offset >= end.offset)
+        };
+        let due_ms_max = self.wire.env.now().0 + self.site.clock_error_ms();
+        let Ledger { records, scheduled, queues, clients, transactions, round, .. } =
+            &mut *self.ledger.lock();
+        let is_new = |sent: &Sent| sent.round == *round;
+        for sent in records.iter_mut().chain(scheduled.iter_mut().map(|it| &mut it.sent)) {
+            if is_new(sent) && is_behind(sent.topic_id, sent.partition, sent.offset.unwrap_or(i64::MAX)) {
+                self.excuses.name(Excuse::Lose, sent, WORD);
+            }
+            let is_late = |at: usize| {
+                transactions[at] != Ending::Uncommitted && endings.get(at) != Some(&Ending::Committed)
+            };
+            if sent.transaction.is_some_and(is_late) {
+                self.excuses.name(Excuse::Tear, sent, WORD);
+            }
+        }
+        for record in scheduled {
+            if record.due_ms() <= due_ms_max && record.arrivals.values().all(|at| *at >= copied_ms) {
+                self.excuses.name(Excuse::Lose, &mut record.sent, WORD);
+            }
+        }
+        queues.values_mut().for_each(|queue| queue.rejected.clear());
+        for client in clients.iter().filter(|client| !client.job.group.is_empty()) {
+            self.excuses.give(Excuse::Rewind, &client.job.group, WORD);
+        }
+    }
+
+    /// Makes `next` the home, and this cluster the standby. Returns the settings of the former home.
+    fn trade_places(&mut self, next: &mut Operator, mirror: &Mirror) -> Result<Overrides> {
+        next.own_topics()?;
+        for topic in self.topics.iter().filter(|topic| !topic.name.starts_with("__")) {
+            let id = next.topic_id(&topic.name).with_context(|| format!("left behind: {}", topic.name))?;
+            self.ledger.lock().rename(topic.id, id);
+            for ((_, partition), floor) in mirror.floors.iter().filter(|((id, _), _)| *id == topic.id) {
+                if mirror.late.as_ref() == Some(&topic.name) {
+                    self.excuses.trim(&topic.name, *partition, *floor);
+                }
+            }
+            self.excuses.give(Excuse::Outrun, &topic.name, "the table begins at another site");
+            if next.topic_id(TABLES).is_some() {
+                self.excuses.give(Excuse::Truncate, &topic.name, "mirror start --failback");
+            }
+        }
+        std::mem::replace(&mut self.table_reader, Tasks::new(self.wire.env.clone())).cancel();
+        self.ledger.lock().tables = Seen::default();
+        swap(&mut self.name, &mut next.name);
+        swap(&mut self.site, &mut next.site);
+        swap(&mut self.layout, &mut next.layout);
+        swap(&mut self.terminals, &mut next.terminals);
+        swap(&mut self.client, &mut next.client);
+        swap(&mut self.wire, &mut next.wire);
+        swap(&mut self.topics, &mut next.topics);
+        swap(&mut self.stopped, &mut next.stopped);
+        swap(&mut self.lost_dirs, &mut next.lost_dirs);
+        swap(&mut self.relaxed, &mut next.relaxed);
+        Ok(std::mem::take(&mut self.settings.checked))
+    }
+
+    /// Returns the settings that must be in force wherever the applications are.
+    fn promised(&self) -> Overrides {
+        let queues = self.ledger.lock().jobs(Job::is_queue);
+        let mut promised = self.settings.checked.clone();
+        for (level, settings) in &mut promised {
+            settings.retain(|key, _| match level {
+                Level::Topic(topic) => !topic.starts_with("__") && PROMISED.contains(&&**key),
+                Level::Group(group) => queues.iter().any(|job| job.group == *group),
+                _ => false,
+            });
+        }
+        promised.retain(|_, settings| !settings.is_empty());
+        promised
+    }
+
+    /// Sets some of `settings` by hand.
+    fn declare(&mut self, settings: &Overrides, is_wanted: impl Fn(&Level, &str) -> bool) -> Result<()> {
+        for (level, settings) in settings {
+            let wanted = settings.iter().filter(|(key, _)| is_wanted(level, key));
+            let changes: Vec<_> = wanted.map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
+            if !changes.is_empty() {
+                self.act(&level.step(&changes))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_promised(&mut self, promised: &Overrides) -> Result<()> {
+        for (level, settings) in promised {
+            let owner = match level {
+                Level::Topic(name) => Owner::Topic(name.clone()),
+                Level::Group(name) => Owner::Group(name.clone()),
+                _ => continue,
+            };
+            let found = self.within(BOUND, |home| Ok(home.client.settings(&owner)?))?;
+            for (key, value) in settings {
+                let found = found.iter().find(|it| it.name == *key).and_then(|it| it.value.as_deref());
+                // The operator lets some mirrors keep records for ever.
+                ensure!(
+                    found == Some(value) || key == "retention.ms" && found == Some("-1"),
+                    "setting stays behind: {level:?} had {key}={value}, and has {found:?} at {}",
+                    self.name
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn finished(&mut self) -> Result<Finished> {
+        let mut finished = Finished::new();
+        let jobs = self.ledger.lock().jobs(Job::is_queue);
+        for job in jobs {
+            for ((topic, partition), start) in share::starts(&mut self.client, &job.group, None)? {
+                let offset = start.offset.filter(|_| topic == job.topic);
+                finished.extend(offset.map(|offset| ((job.group.clone(), partition), offset)));
+            }
+        }
+        Ok(finished)
+    }
+
+    /// Checks that the new home has not delivered, since `round` began, what the old one had finished.
+    fn check_finished_stay(&self, finished: &Finished, round: u32) -> Result<()> {
+        let brokers: Vec<String> =
+            self.terminals.values().flat_map(|it| &it.servers).map(ToString::to_string).collect();
+        for (group, queue) in &self.ledger.lock().queues {
+            for delivery in
+                queue.deliveries.iter().filter(|it| it.round >= round && brokers.contains(&it.leader))
+            {
+                let start = finished.get(&(group.clone(), delivery.place.partition));
+                ensure!(
+                    start <= Some(&delivery.place.offset),
+                    "finished, and delivered again: {group} was at {start:?}, and gets {delivery:?}"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops clients, and waits until they have left their groups.
+    fn stop_clients(&mut self, is_wanted: fn(&Job) -> bool) -> Result<()> {
+        self.ledger.lock().clients.iter_mut().for_each(|client| client.is_paused |= is_wanted(&client.job));
+        self.within(BOUND, |home| {
+            let is_done = home.ledger.lock().clients.iter().all(|client| client.is_idle || !client.is_paused);
+            is_done.then_some(()).context("not served: a client does not stop")
+        })
+    }
+
+    /// Starts the stopped clients with the address of `cluster`.
+    fn restart_clients(&self, cluster: &Operator) {
+        for client in self.ledger.lock().clients.iter_mut().filter(|client| client.is_paused) {
+            client.moves_to = Some(cluster.terminals[&client.job.user].clone());
+            client.is_paused = false;
+        }
+    }
+}
