@@ -14,6 +14,7 @@ use crate::excuses::{Excuse, SCHEMAS};
 use crate::ledger::Feature;
 use crate::load::read::{Found, records_of};
 use crate::operator::{BOUND, Operator, for_good};
+use crate::settings::Level;
 
 /// How long a copy takes to follow the start of its source.
 const TRIMMING_TIME: Duration = Duration::from_secs(2);
@@ -47,9 +48,7 @@ impl Operator {
             if let Some(topic) =
                 topics.iter().find(|topic| rows("partitions").all(|row| row["topic"] != **topic))
             {
-                ensure!(topic == SCHEMAS, "left behind: {} has no copy of {topic}", copy.name);
-                copy.order(&format!("mirror start {name} --topic {topic}"))?;
-                bail!("copy is behind: {topic} has just begun");
+                bail!("left behind: {} has no copy of {topic}: {}", copy.name, described["problems"]);
             }
             if let Some(row) = rows("partitions").find(|row| row["failure"].is_string()) {
                 home.remedy_copy(copy, row)?;
@@ -68,6 +67,11 @@ impl Operator {
     /// Applies the remedy of a partition that has failed, which it may only if its source has removed records.
     fn remedy_copy(&self, copy: &mut Operator, row: &Value) -> Result<()> {
         let topic = text(&row["topic"]);
+        if let Some((recall, recover)) = text(&row["remedy"]).replace("chronik ", "").split_once(" && ") {
+            return [recall, &format!("{recover} --yes"), &format!("{recall} --cancel")]
+                .iter()
+                .try_for_each(|line| copy.order(line).map(drop));
+        }
         let causes = [Excuse::Lose, Excuse::Delete, Excuse::Expire, Excuse::Compact];
         let is_trimmed = self.excuses.floor(topic, row["partition"].as_i64().unwrap_or(0) as i32) > 0;
         if !is_trimmed && !causes.iter().any(|cause| self.excuses.covers(*cause, topic, 0)) {
@@ -126,6 +130,10 @@ impl Operator {
                 copy.insist(&format!("topic delete {topic} --execute"))?;
             }
         }
+        // A failback does not make a topic remove more than it did, and a blind mirror had a policy of its own.
+        copy.declare(&self.settings.checked, |level, key| {
+            key == "cleanup.policy" && matches!(level, Level::Topic(topic) if before.contains_key(topic))
+        })?;
         copy.insist(&format!("{start} --failback"))?;
         self.settings_excuse();
         self.catch_up(copy)?;

@@ -6,16 +6,17 @@
 
 mod copies;
 mod moves;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::text::joined;
+use chronik_metadata::cluster::InternalTopic;
 use chronik_types::{NodeId, TopicId};
 use serde_json::Value;
 
-use crate::excuses::SCHEMAS;
 use crate::layout::Layout;
 use crate::operator::{BOUND, Operator};
 use crate::site::User;
@@ -98,8 +99,8 @@ impl Operator {
             let (id, logs) = self.read(topic)?;
             mirror.floors.extend(logs.iter().map(|log| ((id, log.partition), log.end)));
         }
-        let schemas = if self.topic_id(SCHEMAS).is_some() { " --topic _schemas" } else { "" };
-        let start = format!("mirror start {name} --topic *{schemas}");
+
+        let start = format!("mirror start {name} --topic *");
         if options.contains(&"failback") {
             self.fail_back(copy, &mut mirror, &start)?;
         } else {
@@ -129,12 +130,7 @@ impl Operator {
     /// Returns the topics that belong to applications, and the registry's.
     fn own_topics(&mut self) -> Result<Vec<String>> {
         self.topics = self.within(BOUND, |operator| Ok(operator.client.all_topics()?))?;
-        Ok(self
-            .topics
-            .iter()
-            .map(|topic| topic.name.clone())
-            .filter(|name| !name.starts_with("__"))
-            .collect())
+        Ok(self.topics.iter().map(|topic| topic.name.clone()).filter(|name| is_mirrored(name)).collect())
     }
 
     /// Ends a standby's faults, and waits until all its partitions are served.
@@ -149,6 +145,11 @@ impl Operator {
             Ok(())
         })
     }
+}
+
+/// Whether a topic is the applications' or the registry's, and not the brokers' own.
+fn is_mirrored(topic: &str) -> bool {
+    InternalTopic::find(topic, None).is_none()
 }
 
 fn text(value: &Value) -> &str {

@@ -11,7 +11,7 @@ use chronik_admin::group::share;
 use chronik_config::TableMode;
 use chronik_runtime::tasks::Tasks;
 
-use super::{Mirror, text};
+use super::{Mirror, is_mirrored, text};
 use crate::excuses::{Excuse, TABLES};
 use crate::ledger::{Ending, Job, Ledger, Place, Sent};
 use crate::load::tables::Seen;
@@ -21,7 +21,8 @@ use crate::settings::{Level, Overrides, Settings, TARGET, TIERING};
 /// How long it takes until settings and offsets have followed.
 const FOLLOWING_TIME: Duration = Duration::from_secs(6);
 /// The settings of a topic that its applications depend on.
-const PROMISED: [&str; 4] = ["cleanup.policy", "retention.ms", TARGET, "errors.deadletterqueue.group.enable"];
+pub(super) const PROMISED: [&str; 4] =
+    ["cleanup.policy", "retention.ms", TARGET, "errors.deadletterqueue.group.enable"];
 /// How the settings of a topic begin that each site chooses for itself.
 const OF_SITE: [&str; 4] = [TableMode::KEY, TIERING, "local.retention.", "internal.segment.bytes"];
 
@@ -79,8 +80,12 @@ impl Operator {
             self.stop_clients(|job| job.kind == "transactions")?;
         }
         let option = if mirror.is_blind { " --no-fence" } else { "" };
-        next.insist(&format!("mirror cutover {name} --yes{option}"))?;
+        self.within(BOUND, |home| {
+            let excluded = home.verify(next, mirror, "")?;
+            next.order(&format!("mirror cutover {name} --yes{option}{excluded}"))
+        })?;
         self.stop_clients(|_| true)?;
+        self.within(BOUND, |home| home.verify(next, mirror, " --batches"))?;
         next.insist(&format!("mirror delete {name}"))?;
         self.coverage.cutovers += 1;
         Ok(finished)
@@ -151,7 +156,7 @@ impl Operator {
     /// Makes `next` the home, and this cluster the standby. Returns the settings of the former home.
     fn trade_places(&mut self, next: &mut Operator, mirror: &Mirror) -> Result<Overrides> {
         next.own_topics()?;
-        for topic in self.topics.iter().filter(|topic| !topic.name.starts_with("__")) {
+        for topic in self.topics.iter().filter(|topic| is_mirrored(&topic.name)) {
             let id = next.topic_id(&topic.name).with_context(|| format!("left behind: {}", topic.name))?;
             self.ledger.lock().rename(topic.id, id);
             for ((_, partition), floor) in mirror.floors.iter().filter(|((id, _), _)| *id == topic.id) {
@@ -185,7 +190,7 @@ impl Operator {
         let mut promised = self.settings.checked.clone();
         for (level, settings) in &mut promised {
             settings.retain(|key, _| match level {
-                Level::Topic(topic) => !topic.starts_with("__") && PROMISED.contains(&&**key),
+                Level::Topic(topic) => is_mirrored(topic) && PROMISED.contains(&&**key),
                 Level::Group(group) => queues.iter().any(|job| job.group == *group),
                 _ => false,
             });
@@ -195,7 +200,11 @@ impl Operator {
     }
 
     /// Sets some of `settings` by hand.
-    fn declare(&mut self, settings: &Overrides, is_wanted: impl Fn(&Level, &str) -> bool) -> Result<()> {
+    pub(super) fn declare(
+        &mut self,
+        settings: &Overrides,
+        is_wanted: impl Fn(&Level, &str) -> bool,
+    ) -> Result<()> {
         for (level, settings) in settings {
             let wanted = settings.iter().filter(|(key, _)| is_wanted(level, key));
             let changes: Vec<_> = wanted.map(|(key, value)| (key.clone(), Some(value.clone()))).collect();

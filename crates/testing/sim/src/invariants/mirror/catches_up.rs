@@ -54,16 +54,6 @@ impl History {
         Ok(None)
     }
 
-    /// Returns a partition whose leader has no batch at the end of its log: it has compacted the log, and has then
-    /// truncated it to an offset in a gap.
-    pub fn ending_in_gap(&self, side: Side) -> Option<PartitionIndex> {
-        let topic = self.topic(side).filter(|_| self.was_compacted && self.may_lose[side])?;
-        self.logs.iter().find_map(|((_, key), log)| {
-            let is_leader = (key.0, key.1) == (side, topic.id) && log.view.leads;
-            (is_leader && log.read < log.view.log_end).then_some(key.2)
-        })
-    }
-
     /// Whether the epochs must show where a copy differs from its source, so that a recovery cannot fail.
     pub fn can_truncate(&self) -> bool {
         !self.was_compacted && self.trimmed.values().all(|start| *start == Offset::ZERO)

@@ -329,7 +329,7 @@ impl History {
         }
         let Some(term) = self.term(key, &log.view).filter(|_| log.view.leads) else { return Ok(()) };
         epoch_is_above::check(self, key, log)?;
-        read_only::check_start(self, origin, log, term)?;
+        read_only::check_start(self, (key, origin), log, term)?;
         if committed_stays::check(self, key, log, term, now)? {
             cutover_is_whole::check(self)?;
         }

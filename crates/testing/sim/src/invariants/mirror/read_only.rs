@@ -31,13 +31,15 @@ pub(super) fn check_append(history: &History, id: NodeId, key: Key, batch: &Batc
 /// Checks the start of a leader's log.
 pub(super) fn check_start(
     history: &mut History,
-    origin: Origin,
+    (key, origin): (Key, Origin),
     log: &Log,
     term: Term,
 ) -> Result<(), Violation> {
     let start = log.view.log_start;
+    // `--from` leaves out the offsets before the first batch that was copied, and no others.
+    let is_left_out = history.starts_late && history.filled.get(&key).is_some_and(|first| start <= *first);
     let allowed = history.trimmed.entry(origin).or_default();
-    if term.is_read_only && start > *allowed && !history.starts_late {
+    if term.is_read_only && start > *allowed && !is_left_out {
         return wrong(format!("it starts at offset {start}, and its source at {allowed}"));
     }
     *allowed = start.max(*allowed);

@@ -10,7 +10,7 @@ use chronik_sim_operator::Failure;
 use chronik_types::{NodeId, Offset, PartitionIndex};
 
 use super::Operator;
-use crate::clients::mirror::{App, Kind, Producer, committed, read_all, watch};
+use crate::clients::mirror::{App, Kind, committed, read_all, watch};
 use crate::invariants::mirror::{Case, Side};
 use crate::scenarios::cluster::is_fully_replicated;
 use crate::store::Condition;
@@ -133,7 +133,7 @@ impl Operator {
                 bail!("the mirror has not begun");
             }
         }
-        self.write_behind_gap()?;
+
         let mut wire = self.shells[self.copy].wire();
         let mut statuses = Vec::new();
         let brokers = self.sites.clusters()[self.copy].plan.broker_ids();
@@ -146,16 +146,6 @@ impl Operator {
         let is_current = statuses.iter().all(|status| status.lag_ms.is_some_and(|lag| lag < waited));
         ensure!(remedy.is_some() || is_current, "the source has not answered since the faults: {statuses:?}");
         Ok(remedy)
-    }
-
-    /// Writes a record to a partition of the source that ends in a gap. No reader passes the gap before that.
-    fn write_behind_gap(&self) -> Result<()> {
-        let source = 1 - self.copy;
-        let Some(index) = self.sites.history.lock().ending_in_gap(source) else { return Ok(()) };
-        let partition = usize::try_from(index.0)?;
-        let mut wire = self.shells[source].wire();
-        let mut producer = Producer::new(Kind::Plain, 0);
-        self.sites.block_on(producer.write_one(&self.apps, &mut wire, source, partition)).map_err(failed)
     }
 
     /// Reads all that a cluster has. That needs every transaction to end.

@@ -1,0 +1,38 @@
+//! The operator runs `mirror verify` before and after a cut-over. He excludes, each by its name, only the items that
+//! docs/operate/mirroring.md says do not follow. Any other that it names is a violation.
+
+use anyhow::{Context, Result, ensure};
+
+use super::moves::PROMISED;
+use super::{Mirror, text};
+use crate::operator::Operator;
+use crate::site::User;
+
+impl Operator {
+    /// Returns the options that exclude what stays behind.
+    pub(super) fn verify(&self, copy: &mut Operator, mirror: &Mirror, options: &str) -> Result<String> {
+        let line = format!("mirror verify {} --wait 0s{options}", self.name);
+        copy.site.note(&format!("> at {} chronik {line}", copy.name));
+        let outcome = copy.command(User::Admin, &line);
+        let printed = outcome.json();
+        let differences = printed["differences"]
+            .as_array()
+            .with_context(|| format!("a guide fails: `{line}`: {:?}", outcome.result))?;
+        let mut excluded = Vec::new();
+        for item in differences.iter().filter(|item| item["state"] == "blocks") {
+            let [kind, name, part] = ["kind", "name", "part"].map(|field| text(&item[field]));
+            let stays = match kind {
+                "topic" | "records" | "schema" => false,
+                _ if item["verdict"] == "not checked" => mirror.is_blind,
+                "topic-setting" => !PROMISED.contains(&part),
+                // Of a queue only the start follows.
+                "group" => text(&item["text"]).contains("finished"),
+                _ => ["acl", "user", "token", "quota", "client-metrics"].contains(&kind),
+            };
+            ensure!(stays, "stays behind: {item}");
+            let slash = if part.is_empty() { "" } else { "/" };
+            excluded.push(format!(" --exclude {kind}:{name}{slash}{part}"));
+        }
+        Ok(excluded.concat())
+    }
+}
