@@ -163,9 +163,9 @@ impl Operator {
         }
         let cause = outcome.result.as_ref().err().and_then(|error| error.downcast_ref::<Error>());
         let is_refused = matches!(cause, Some(Error::Refused { code, .. }) if !code.is_retriable());
-        if let ["topic", "alter", topic, ..] | ["replace-settings", topic, ..] = *words
+        if let ["topic", verb @ ("alter" | "delete"), topic, ..] = *words
             && !is_refused
-            && (words[0] != "topic" || changes.iter().any(|(key, _)| key == TARGET))
+            && (verb == "delete" || changes.iter().any(|(key, _)| key == TARGET))
         {
             self.round.unscheduled_ms.entry(topic.to_owned()).or_insert(began_ms);
         }

@@ -68,8 +68,12 @@ impl Terminal {
     /// Runs the command with the arguments `words` for at most `patience`. `commands` is from [`commands`].
     pub(crate) fn run(&self, commands: &mut clap::Command, words: &[&str], patience: Duration) -> Outcome {
         let servers = self.servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        // A cut-over is called off after its timeout.
-        let timeout = if words.starts_with(&["mirror", "cutover"]) { patience.max(TIMEOUT) } else { TIMEOUT };
+        // A cut-over is called off after its timeout, and a verification waits for the copy.
+        let timeout = if matches!(words, ["mirror", "cutover" | "verify", ..]) {
+            patience.max(TIMEOUT)
+        } else {
+            TIMEOUT
+        };
         let timeout = format!("{}s", timeout.as_secs());
         let connect = ["--bootstrap-server", &servers, "--timeout", &timeout];
         let command =

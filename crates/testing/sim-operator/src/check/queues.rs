@@ -98,7 +98,14 @@ impl Operator {
                 log.records.iter().filter_map(|record| Some((record.serial()?, record.offset)))
             {
                 let sent @ &Sent { round, .. } = &ledger.records[serial];
+                // A copy may still have what its source removed before the queue got there.
+                let was_removed = self.excuses.covers(Excuse::Rewind, &job.group, round)
+                    && (self.excuses.allows(Excuse::Expire, sent)
+                        || offset < self.excuses.floor(&job.topic, log.partition)
+                        || self.excuses.allows(Excuse::Compact, sent)
+                            && (sent.value.is_none() || ledger.may_have_successor(sent, offset)));
                 let is_fine = queue.delivered.contains(&serial)
+                    || was_removed
                     || self.excuses.covers(Excuse::Move, &job.group, round)
                     || self.excuses.covers(Excuse::Revive, &job.topic, round)
                     || self.excuses.may_tear(sent);

@@ -20,7 +20,7 @@ use crate::load::producer::LARGE_BYTES;
 use crate::load::read::Found;
 use crate::load::schedule::note_arrivals;
 use crate::operator::{BOUND, Operator, for_good};
-use crate::settings::{Level, TARGET};
+use crate::settings::{Level, Overrides, TARGET};
 
 /// A clock may tick between two readings.
 const ROUNDING_MS: i64 = 3;
@@ -88,15 +88,21 @@ impl Operator {
 
     /// Excuses the records that a topic has taken while it may not have been a schedule. Returns whether it is one now.
     fn excuse_unscheduled(&mut self, schedule: &str, target: &str) -> Result<bool> {
-        let since_ms = self.round.unscheduled_ms.get(schedule).copied().unwrap_or(0);
+        let level = Level::Topic(schedule.to_owned());
+        let has_target =
+            |all: &Overrides| all.get(&level).and_then(|all| all.get(TARGET)).is_some_and(|it| it == target);
+        let since_ms = if has_target(&self.settings.checked) {
+            self.round.unscheduled_ms.get(schedule).copied()
+        } else {
+            Some(0)
+        };
         let overrides = self.within(BOUND, Operator::overrides)?;
         for record in self.ledger.lock().scheduled.iter_mut().filter(|it| it.sent.topic == schedule) {
-            if record.acknowledged_ms.is_none_or(|at| at >= since_ms) {
+            if since_ms.is_some_and(|since_ms| record.acknowledged_ms.is_none_or(|at| at >= since_ms)) {
                 self.excuses.name(Excuse::Cancel, &mut record.sent, TARGET);
             }
         }
-        let now = overrides.get(&Level::Topic(schedule.to_owned())).and_then(|all| all.get(TARGET));
-        Ok(now.is_some_and(|now| now == target))
+        Ok(has_target(&overrides))
     }
 
     /// What was due at `since_ms` must have arrived.

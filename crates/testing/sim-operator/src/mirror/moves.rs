@@ -153,7 +153,7 @@ impl Operator {
         }
     }
 
-    /// Makes `next` the home, and this cluster the standby. Returns the settings of the former home.
+    /// Makes `next` the home, and this cluster the standby. Returns the topics' settings at the former home.
     fn trade_places(&mut self, next: &mut Operator, mirror: &Mirror) -> Result<Overrides> {
         next.own_topics()?;
         for topic in self.topics.iter().filter(|topic| is_mirrored(&topic.name)) {
@@ -181,7 +181,9 @@ impl Operator {
         swap(&mut self.stopped, &mut next.stopped);
         swap(&mut self.lost_dirs, &mut next.lost_dirs);
         swap(&mut self.relaxed, &mut next.relaxed);
-        Ok(std::mem::take(&mut self.settings.checked))
+        let mut former = std::mem::take(&mut self.settings.checked);
+        former.retain(|level, _| matches!(level, Level::Topic(topic) if is_mirrored(topic)));
+        Ok(former)
     }
 
     /// Returns the settings that must be in force wherever the applications are.
@@ -225,9 +227,10 @@ impl Operator {
             let found = self.within(BOUND, |home| Ok(home.client.settings(&owner)?))?;
             for (key, value) in settings {
                 let found = found.iter().find(|it| it.name == *key).and_then(|it| it.value.as_deref());
-                // The operator lets some mirrors keep records for ever.
+                // A mirror may have a longer retention of its own, and a failback keeps one.
+                let limit = |text: &str| text.parse().unwrap_or(u64::MAX);
                 ensure!(
-                    found == Some(value) || key == "retention.ms" && found == Some("-1"),
+                    found == Some(value) || key == "retention.ms" && found.map(limit) >= Some(limit(value)),
                     "setting stays behind: {level:?} had {key}={value}, and has {found:?} at {}",
                     self.name
                 );
