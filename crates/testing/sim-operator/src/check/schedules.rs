@@ -278,7 +278,12 @@ impl Judge<'_> {
         let due_ms = self.due_ms_min(record);
         ensure!(first_ms + self.error_ms >= due_ms, "early: a reader has got it");
         let is_in_time = |it: &Scheduled| it.acknowledged_ms.is_some_and(|at| at + self.error_ms < due_ms);
-        let elsewhere = self.ledger.scheduled.iter().filter(|it| follows_elsewhere(it, record));
+        let elsewhere = self
+            .ledger
+            .scheduled
+            .iter()
+            .take_while(|_| record.sent.key.is_empty())
+            .filter(|it| follows_elsewhere(it, record));
         let successors = self.successors(record).filter(|it| self.replaces(it, record));
         let replacement = successors.chain(elsewhere).find(|it| is_in_time(it));
         ensure!(

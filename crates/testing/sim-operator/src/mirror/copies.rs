@@ -64,13 +64,17 @@ impl Operator {
         Ok(topics)
     }
 
-    /// Applies the remedy of a partition that has failed, which it may only if its source has removed records.
+    /// Applies the remedy of a partition that has failed. One that gives records up needs a source that has removed some.
     fn remedy_copy(&self, copy: &mut Operator, row: &Value) -> Result<()> {
         let topic = text(&row["topic"]);
         if let Some((recall, recover)) = text(&row["remedy"]).replace("chronik ", "").split_once(" && ") {
             return [recall, &format!("{recover} --yes"), &format!("{recall} --cancel")]
                 .iter()
                 .try_for_each(|line| copy.order(line).map(drop));
+        }
+        if text(&row["failure"]).contains("raise the topic's segment.bytes") {
+            copy.order(&format!("topic alter {topic} --set internal.segment.bytes=1000000"))?;
+            return copy.order(&format!("mirror recover {} --topic {topic} --yes", self.name)).map(drop);
         }
         let causes = [Excuse::Lose, Excuse::Delete, Excuse::Expire, Excuse::Compact];
         let is_trimmed = self.excuses.floor(topic, row["partition"].as_i64().unwrap_or(0) as i32) > 0;
@@ -134,7 +138,11 @@ impl Operator {
         copy.declare(&self.settings.checked, |level, key| {
             key == "cleanup.policy" && matches!(level, Level::Topic(topic) if before.contains_key(topic))
         })?;
-        copy.insist(&format!("{start} --failback"))?;
+        copy.within(BOUND, |copy| match copy.order(&format!("{start} --failback")) {
+            // The failback has begun, and `catch_up` judges the partition that has failed.
+            Err(error) if format!("{error:#}").contains("no longer copied") => Ok(()),
+            outcome => outcome.map(drop),
+        })?;
         self.settings_excuse();
         self.catch_up(copy)?;
         self.client.sleep(TRIMMING_TIME);

@@ -26,7 +26,7 @@ impl Operator {
                 _ if item["verdict"] == "not checked" => mirror.is_blind,
                 "topic-setting" => !PROMISED.contains(&part),
                 // Of a queue only the start follows.
-                "group" => text(&item["text"]).contains("finished"),
+                "group" => part == "(finished)",
                 _ => ["acl", "user", "token", "quota", "client-metrics"].contains(&kind),
             };
             ensure!(stays, "stays behind: {item}");
