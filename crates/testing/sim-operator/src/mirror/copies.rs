@@ -64,7 +64,7 @@ impl Operator {
         Ok(topics)
     }
 
-    /// Applies the remedy of a partition that has failed. One that gives records up needs a source that has removed some.
+    /// Applies the remedy of a failed partition. One that gives records up needs a source that has removed some.
     fn remedy_copy(&self, copy: &mut Operator, row: &Value) -> Result<()> {
         let topic = text(&row["topic"]);
         if let Some((recall, recover)) = text(&row["remedy"]).replace("chronik ", "").split_once(" && ") {
