@@ -130,7 +130,7 @@ impl Sender {
         let mut backoff = Backoff::from_millis(10, 1000);
         loop {
             let problem = match self.target() {
-                Ok((name, target)) if target.id == round.target => {
+                Ok((name, target)) if self.continues(&name, target, round) => {
                     let Err(error) = self.attempt(&outbox, round, target, &mut outcomes).await else { break };
                     format!(
                         "the target {name} takes no records ({error}); see `chronik topic describe {name}`"
@@ -138,7 +138,13 @@ impl Sender {
                 }
                 // The former leader may have known of a newer topic than this broker does.
                 Ok(_) => match self.cluster.current_image().await {
-                    Ok(_) if self.target().is_ok_and(|(_, target)| target.id != round.target) => break,
+                    Ok(_)
+                        if self
+                            .target()
+                            .is_ok_and(|(name, target)| !self.continues(&name, target, round)) =>
+                    {
+                        break;
+                    }
                     _ => "the controller does not answer; see `chronik cluster status`".to_owned(),
                 },
                 Err(problem) => problem,
@@ -149,6 +155,13 @@ impl Sender {
             backoff.sleep(env).await;
         }
         outcomes
+    }
+
+    /// Whether `target` is the topic that the round was made for, or a mirror's copy of that under another id.
+    fn continues(&self, name: &str, target: Target, round: Round) -> bool {
+        let is_copy =
+            || self.cluster.image().state.mirrored(name).is_some_and(|of| of.source_id == round.target);
+        target.id == round.target || target.partitions >= round.partitions && is_copy()
     }
 
     fn target(&self) -> Result<(Name, Target), String> {
@@ -179,7 +192,7 @@ impl Sender {
         };
         batches.retain(|index, _| !outcomes.contains_key(index));
         let partitions: Vec<_> =
-            batches.keys().map(|index| TopicRef::Id(round.target).partition(*index)).collect();
+            batches.keys().map(|index| TopicRef::Id(target.id).partition(*index)).collect();
         let (indexes, batches): (Vec<_>, Vec<_>) = batches.into_iter().unzip();
         let retry = Retry { abandons_calls: false, ..Retry::within(PATIENCE) };
         let results = self.connections.client.produce(&partitions, &batches, Acks::ALL, None, retry).await;
