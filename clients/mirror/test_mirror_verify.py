@@ -95,7 +95,8 @@ def test_a_queue_that_is_declared_at_both_sites_moves_with_its_settings_and_prog
     assert [one.offset for one in proc.wait_until("there is a dead letter", queue.letters)] == [5]
 
 
-def test_a_queue_follows_after_a_failback_although_its_worker_has_not_left(servers):
+@pytest.mark.parametrize("is_copied_anew", [False, True])
+def test_a_queue_follows_after_a_failback_although_its_worker_has_not_left(servers, is_copied_anew):
     first, second = start(servers), start(servers)
     queue = shares.Queue(first.bootstrap, partitions=1)
     queue.write(["job"] * 5)
@@ -105,6 +106,8 @@ def test_a_queue_follows_after_a_failback_although_its_worker_has_not_left(serve
     there.wait_copied(first, [queue.topic])
     there("stop", "--yes")
     run(second, f"group reset {queue.group} --share --topic {queue.topic} --to-offset 3 --execute")
+    if is_copied_anew:
+        run(first, f"topic delete {queue.topic} --execute")
     back = sites.Mirror(first, "second", second.bootstrap)
     back.start("*", options=["--failback"])
     back.wait_until("the queue follows", lambda: queue.offsets() == {0: (3, 2)})

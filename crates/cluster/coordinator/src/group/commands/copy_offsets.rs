@@ -72,6 +72,8 @@ impl<T> GroupShard<T> {
     /// Whether a mirror may set the start offsets of a share group of this name.
     pub fn share_group_follows(&self, name: &str) -> bool {
         match self.state().share.get(name) {
+            // It has no progress of its own, as when its topics were deleted here to be copied anew.
+            Some(group) if group.own.partitions.topics().is_empty() => true,
             Some(group) => {
                 group.members.is_empty()
                     && [Mark::Copied as i64, Mark::Declared as i64].contains(&group.target_timestamp)

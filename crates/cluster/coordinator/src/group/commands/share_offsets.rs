@@ -71,6 +71,12 @@ impl<T> GroupShard<T> {
     ) {
         let name = &request.group_id;
         let follows = self.share_group_follows(name).then_some(()).ok_or(ErrorCode::NonEmptyGroup);
+        // Only a group without partitions can follow and have members. Those that are alive join again.
+        let group = self.state().share.get(name).filter(|_| follows.is_ok());
+        let members: Vec<Name> = group.into_iter().flat_map(|group| group.members.keys().cloned()).collect();
+        for id in &members {
+            self.member_timed_out(at, name, id);
+        }
         match follows.and_then(|()| self.plan_reset(at, request).map_err(|refused| refused.code)) {
             Ok(mut plan) => {
                 if let JobKind::Reset { state_epoch } = plan.kind {
