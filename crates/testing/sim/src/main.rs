@@ -63,7 +63,7 @@ const SCENARIOS: [(&str, Scenario, u64, Exercised); 22] = [
         let cases = [Case::Forwarded, Case::Cutover, Case::Failover, Case::Recovery];
         cases.into_iter().all(|case| sum.mirroring.0[case as usize] > 0)
     }),
-    ("operator", scenarios::operator::run, 15, |_| true),
+    ("operator", scenarios::operator::run, 24, |_| true),
     ("queues", scenarios::operator::run_queues, 4, |_| true),
     ("tables", scenarios::operator::run_tables, 4, |_| true),
 ];

@@ -110,8 +110,8 @@ impl Candidate {
                 |content: &Content| content.metadata.as_deref().and_then(Metadata::without_version);
             has_number
                 && own.format == other.format
-                && is_same_part(unnumbered(own).as_ref(), unnumbered(other).as_ref())
-                && is_same_part(own.rule_set.as_deref(), other.rule_set.as_deref())
+                && unnumbered(own) == unnumbered(other)
+                && are_same_rules(own.rule_set.as_deref(), other.rule_set.as_deref())
                 // A generated class knows no references.
                 && (own.references.is_empty() || own.references == other.references)
                 && (own.text == other.text
@@ -130,8 +130,8 @@ impl Candidate {
     }
 }
 
-/// Whether submitted metadata or rules equal the stored ones. Empty ones need not be submitted.
-fn is_same_part<T: Default + PartialEq>(submitted: Option<&T>, stored: Option<&T>) -> bool {
+/// Whether submitted rules equal the stored ones. Empty ones need not be submitted.
+fn are_same_rules<T: Default + PartialEq>(submitted: Option<&T>, stored: Option<&T>) -> bool {
     submitted == stored || submitted.is_none() && stored == Some(&T::default())
 }
 
