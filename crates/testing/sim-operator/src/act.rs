@@ -109,7 +109,7 @@ impl Operator {
             }
             ["cut-over", name] => self.move_to(name, None)?,
             ["fail-over", name, millis] => {
-                self.move_to(name, Some(Duration::from_millis(millis.parse()?)))?
+                self.move_to(name, Some(Duration::from_millis(millis.parse()?)))?;
             }
             _ => return self.request(user, words),
         }
@@ -251,7 +251,7 @@ impl Operator {
                 self.settings.ask(Level::Topic(topic.into()), vec![(TableMode::KEY.to_owned(), None)]);
             }
             ["schedule", "cancel", schedule, "--aside", ..] => {
-                self.excuses.give(Excuse::Discard, schedule, word)
+                self.excuses.give(Excuse::Discard, schedule, word);
             }
             ["group", "deliver", group, ..] => self.excuses.give(Excuse::Hurry, group, word),
             ["group", "reset" | "delete" | "delete-offsets" | "cancel", group, ..]

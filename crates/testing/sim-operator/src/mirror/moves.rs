@@ -147,7 +147,9 @@ impl Operator {
                 self.excuses.name(Excuse::Lose, &mut record.sent, WORD);
             }
         }
-        queues.values_mut().for_each(|queue| queue.rejected.clear());
+        for queue in queues.values_mut() {
+            queue.rejected.clear();
+        }
         for client in clients.iter().filter(|client| !client.job.group.is_empty()) {
             self.excuses.give(Excuse::Rewind, &client.job.group, WORD);
         }
