@@ -24,6 +24,7 @@ mod settings;
 mod shell;
 mod shrink;
 mod site;
+mod standby;
 mod terminal;
 
 pub use coverage::Coverage;

@@ -18,9 +18,9 @@ use crate::excuses::Excuses;
 use crate::layout::Layout;
 use crate::ledger::Shared;
 use crate::load::wire::Wire;
-use crate::mirror::Standby;
 use crate::settings::Settings;
 use crate::site::{Site, User};
+use crate::standby::Standby;
 use crate::terminal::{self, Apis, Terminal};
 
 /// The topic that [`User::Alice`] is denied.

@@ -8,7 +8,6 @@ mod copies;
 mod moves;
 mod verify;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -20,28 +19,11 @@ use serde_json::Value;
 use crate::layout::Layout;
 use crate::operator::{BOUND, Operator};
 use crate::site::User;
+use crate::standby::{Mirror, Standby};
 
 /// What the login of a mirror may do at a source that hides its settings.
 const RIGHTS: [&str; 5] =
     ["read topic:*", "read topic:_schemas", "write topic:*", "describe group:*", "write transactional-id:*"];
-
-/// A cluster without applications.
-pub(crate) struct Standby {
-    pub(crate) operator: Operator,
-    /// Its mirror of the home, which has the home's name.
-    pub(crate) mirror: Option<Mirror>,
-}
-
-/// What the operator has said of a mirror.
-#[derive(Default)]
-pub(crate) struct Mirror {
-    /// Whether its login may not read the source's settings.
-    pub(crate) is_blind: bool,
-    /// The topic that was started `--from latest`.
-    pub(crate) late: Option<String>,
-    /// The offsets below which the copy owes no records, by the source's topic and partition.
-    floors: BTreeMap<(TopicId, i32), i64>,
-}
 
 impl Operator {
     /// Builds a cluster. `roles` is as in a script's first line. The second cluster's nodes are numbered from 11.
