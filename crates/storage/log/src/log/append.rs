@@ -71,6 +71,11 @@ impl Log {
         if let Some(original) = self.check_producer(header, marker, origin)? {
             return Ok(self.duplicate(original));
         }
+        // Nobody can make a marker smaller, or a batch that a follower gets. Those get a segment of their own.
+        let segment_bytes = self.options.segment_bytes;
+        if batch.size() > segment_bytes as usize && !header.is_control() && !self.options.is_schedule {
+            return Err(AppendError::TooLarge { size: batch.size(), segment_bytes });
+        }
         batch.assign(self.end, epoch);
         let header = batch.header();
         debug_assert_eq!(header.base_offset(), self.end, "a leader leaves no gap in its log");
@@ -239,9 +244,6 @@ impl Log {
     /// Rolls the active segment if the next batch requires it. Returns whether it rolled.
     fn make_room(&mut self, extent: Extent, now: Millis) -> Result<bool, AppendError> {
         let segment_bytes = self.options.segment_bytes;
-        if extent.size > segment_bytes as usize && !self.options.is_schedule {
-            return Err(AppendError::TooLarge { size: extent.size, segment_bytes });
-        }
         if self.segments.is_empty() && !self.begin_first_buffered(extent, now) {
             self.begin_first(now)?;
         }
