@@ -14,7 +14,7 @@ import urllib.request
 
 import pytest
 
-from harness import install, proc
+from harness import client, install, proc
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER
 from harness.registry import Registry
@@ -46,6 +46,10 @@ def as_alice(broker, tmp_path):
         f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={LOGIN}\n")
     return lambda line, **process: chronik(
         *line.split(), "-b", broker.address("LOGIN"), "--command-config", config, **process)
+
+
+def metrics(broker):
+    return urllib.request.urlopen(f"{broker.console}/metrics").read().decode()
 
 
 def await_counts(run, name, **expected):
@@ -112,16 +116,28 @@ def test_declared_schedule_is_shown_and_changed_by_offset(run, tmp_path):
     assert_contains(run("topic delete bills.later"), "1 pending record, which will never reach bills")
 
 
-def test_missing_target_is_reported_until_it_exists(broker, run):
-    def metrics():
-        return urllib.request.urlopen(f"{broker.console}/metrics").read().decode()
+def test_a_cancellation_with_another_key_is_reported(broker, run):
+    run("topic create keyed")
+    run("topic create keyed.later -p 2 --config chronik.schedule.target=keyed")
+    for id_ in "ab":
+        run(f"produce keyed.later --delay 1h --deliver-id {id_} --key-separator :", stdin="21:x\n")
+    await_counts(run, "keyed.later", pending=2)
+    cancellations = [{"key": key, "headers": {"deliver-id": id_}} for id_, key in (("a", "21"), ("b", "abc"))]
+    client.produce(broker.bootstrap, "keyed.later", cancellations, partitioner="murmur2")
+    await_counts(run, "keyed.later", pending=1)
+    proc.eventually(lambda: assert_contains(metrics(broker), 'unmatched_cancellations_total{topic="keyed.later"} 1'))
+    proc.eventually(lambda: assert_contains(broker.output(), "a cancellation found no pending record"))
+    run("schedule cancel keyed.later --id b")
+    await_counts(run, "keyed.later", pending=0)
 
+
+def test_missing_target_is_reported_until_it_exists(broker, run):
     run("topic create lost.later --config chronik.schedule.target=lost")
     run("produce lost.later --delay 0s", stdin="x\n")
     proc.eventually(lambda: assert_contains(run("doctor", expect=None), "lost.later: due records wait"))
     assert re.search(r"lost.later +lost +1 .*lost", run("schedule list"))
     named = set(re.findall(r"chronik_schedule_\w+", RULES.read_text() + DASHBOARD.read_text()))
-    assert named and named <= set(re.findall(r'^(\w+){topic="lost.later"', metrics(), re.M))
+    assert named and named <= set(re.findall(r'^(\w+){topic="lost.later"', metrics(broker), re.M))
     run("topic create lost")
     await_counts(run, "lost.later", pending=0, problems=[])
 

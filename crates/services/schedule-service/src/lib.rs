@@ -75,6 +75,7 @@ impl Service for Schedules {
                     watch: Watch::new(None),
                     progress: Mutex::default(),
                     delivered: Counter::default(),
+                    unmatched: Counter::default(),
                     queries: Mutex::default(),
                 });
                 *handle.connections.lock() = Arc::clone(&connections);

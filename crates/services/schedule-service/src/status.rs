@@ -10,7 +10,7 @@ use chronik_calls::schedule::{Pending, Select, Status};
 use chronik_replica::watch::{PartitionEvent, Watch};
 use chronik_runtime::metrics::{Counter, Family, Page};
 use chronik_runtime::wait::Wait;
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, TopicId, TopicPartition};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset, TopicId, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::Schedules;
@@ -19,7 +19,7 @@ use crate::target::Connections;
 
 /// The most queries that wait for one partition.
 const QUERIES_MAX: usize = 16;
-/// The least time between two warnings of records that are set aside.
+/// The least time between two warnings of one kind.
 const WARNING_PAUSE: Duration = Duration::from_mins(1);
 /// The area of the problems that keep records from being delivered.
 const AREA: &str = "delivery";
@@ -39,6 +39,8 @@ pub(crate) struct Handle {
     pub(crate) watch: Arc<Watch>,
     pub(crate) progress: Mutex<Progress>,
     pub(crate) delivered: Counter,
+    /// Counts the cancellations whose id named no pending record.
+    pub(crate) unmatched: Counter,
     pub(crate) queries: Mutex<Vec<Arc<Query>>>,
 }
 
@@ -52,7 +54,23 @@ pub(crate) struct Progress {
     pub(crate) idle_at: Millis,
     /// The elapsed time at which the task began to load, or began its current pass.
     pub(crate) busy_since: Option<Duration>,
-    warned_at: Option<Duration>,
+    aside_warning: Warning,
+    unmatched_warning: Warning,
+}
+
+/// The elapsed time at which a warning was last logged.
+#[derive(Default)]
+struct Warning(Option<Duration>);
+
+impl Warning {
+    /// Returns whether to log it now.
+    fn admit(&mut self, now: Duration) -> bool {
+        let is_due = self.0.is_none_or(|at| now.saturating_sub(at) >= WARNING_PAUSE);
+        if is_due {
+            self.0 = Some(now);
+        }
+        is_due
+    }
 }
 
 /// A question to the task, which answers when it has ingested what was committed before.
@@ -110,12 +128,20 @@ impl Handle {
     }
 
     pub(crate) fn note_aside(&self, reason: &str, now: Duration) {
-        let mut progress = self.progress.lock();
-        if progress.warned_at.is_none_or(|at| now.saturating_sub(at) >= WARNING_PAUSE) {
-            progress.warned_at = Some(now);
+        if self.progress.lock().aside_warning.admit(now) {
             tracing::warn!(
                 partition = %self.name, reason,
                 "the target refuses scheduled records, which are set aside; see `chronik schedule describe`"
+            );
+        }
+    }
+
+    pub(crate) fn note_unmatched(&self, offset: Offset, now: Duration) {
+        if self.progress.lock().unmatched_warning.admit(now) {
+            tracing::warn!(
+                partition = %self.name, %offset,
+                "a cancellation found no pending record in its partition; if the record has another key, it is still \
+                 pending: give all records of an id the same key, or use `chronik schedule cancel --id`"
             );
         }
     }
@@ -146,8 +172,8 @@ impl Handle {
 
 /// Returns the schedules' part of the metrics page. The partitions of one topic are adjacent in `handles`.
 pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> Page {
-    type OfTopic = fn(&[(Status, u64)]) -> f64;
-    const METRICS: [(&str, &str, OfTopic); 5] = [
+    type OfTopic = fn(&[(Status, &Handle)]) -> f64;
+    const METRICS: [(&str, &str, OfTopic); 6] = [
         (
             "chronik_schedule_pending_records",
             "Records that wait in the partitions that this broker leads",
@@ -165,11 +191,16 @@ pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> Page {
             all.iter().filter(|(one, _)| one.problem.is_some()).count() as f64
         }),
         ("chronik_schedule_delivered_records_total", "Records appended to the target", |all| {
-            all.iter().map(|(_, delivered)| *delivered as f64).sum()
+            all.iter().map(|(_, handle)| handle.delivered.get() as f64).sum()
         }),
+        (
+            "chronik_schedule_unmatched_cancellations_total",
+            "Cancellations whose id named no pending record in their partition",
+            |all| all.iter().map(|(_, handle)| handle.unmatched.get() as f64).sum(),
+        ),
     ];
     let mut page = Page::default();
-    let all: Vec<_> = handles.iter().map(|handle| (handle.status(cluster), handle.delivered.get())).collect();
+    let all: Vec<_> = handles.iter().map(|handle| (handle.status(cluster), &**handle)).collect();
     for (name, help, read) in METRICS.into_iter().filter(|_| !all.is_empty()) {
         let mut family = Family::new(&mut page, name, help);
         for same in all.chunk_by(|(one, _), (next, _)| one.topic == next.topic) {

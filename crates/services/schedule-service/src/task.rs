@@ -49,6 +49,8 @@ struct Task<'a> {
     children: Arc<Tasks>,
     store: Store,
     kept: Kept,
+    /// The log's end when the store was loaded. The records before it may have been carried out already.
+    loaded_end: Offset,
     /// Gets the outcome of the round that is being sent.
     sending: Option<Settled>,
     /// The producer id and epoch of the last round that this task began.
@@ -144,6 +146,7 @@ async fn make_passes(
         children,
         store,
         kept: cluster.budget.keep(source.memory.owner.party.clone(), 0),
+        loaded_end: offsets.log_end,
         sending: None,
         producer: None,
         save_at: None,
@@ -253,6 +256,7 @@ impl Task<'_> {
             if !self.store.ingest(self.source, stable, bytes_max).await? {
                 break;
             }
+            self.report_unmatched();
             if self.store.is_full() && schedule.is_some() {
                 self.store.flush(self.source, self.now()).await?;
                 self.count();
@@ -301,6 +305,22 @@ impl Task<'_> {
         };
         let next = [due_at, maintain_at, report_at, self.save_at].into_iter().flatten().min();
         Ok(next.map(|at| Duration::from_millis(at.0.saturating_sub(now.0).max(0).unsigned_abs())))
+    }
+
+    /// A cancellation is acknowledged before its record is looked for, so its producer cannot be told that there is none.
+    fn report_unmatched(&mut self) {
+        let mut offsets = std::mem::take(&mut self.store.unmatched);
+        offsets.retain(|offset| *offset >= self.loaded_end);
+        let Some(&first) = offsets.first() else { return };
+        self.handle.unmatched.inc_by(offsets.len() as u64);
+        if self.partitions() > Some(1) {
+            self.handle.note_unmatched(first, self.cluster.env.elapsed());
+        }
+    }
+
+    /// Returns how many partitions the schedule has.
+    fn partitions(&self) -> Option<i32> {
+        self.cluster.image().state.topic(self.handle.topic_id).map(|topic| topic.partitions.len() as i32)
     }
 
     /// Reads the cancellations that are not stable yet. Before a round, that includes those which are not even
@@ -387,8 +407,7 @@ impl Task<'_> {
         self.producer = Some((producer, epoch));
         let keyless = PartitionIndex(self.handle.name.partition.0 % target.partitions.max(1));
         // With as many partitions, the producer has made the choice already, whatever its partitioner is.
-        let own =
-            self.cluster.image().state.topic(self.handle.topic_id).map(|topic| topic.partitions.len() as i32);
+        let own = self.partitions();
         let named = self.source.partition.settings().topic.schedule.as_ref().and_then(|it| it.partitioner);
         let partitioner = named.or((own != Some(target.partitions)).then_some(Partitioner::default()));
         let round = Round {

@@ -186,7 +186,11 @@ impl Store {
                 Change::SetAside(range) => {
                     Entry::all(&decoded.entries[range]).for_each(|entry| self.add(entry));
                 }
-                Change::CancelId(name) => self.cancel_id(log, name).await?,
+                Change::CancelId(name) => {
+                    if !self.cancel_id(log, name).await? {
+                        self.unmatched.push(offset);
+                    }
+                }
                 Change::Cancel(position) => drop(self.take_out(log, position).await?),
                 Change::DeliverNow(position, now) => self.deliver_now(log, position, offset, now).await?,
             }
@@ -206,11 +210,13 @@ impl Store {
         }
     }
 
-    async fn cancel_id(&mut self, log: &impl Log, name: NameHash) -> Result<(), Fault> {
-        if let Some(Named { position, is_tombstone: false }) = self.latest(log, name).await? {
-            self.cancel(position, name);
-        }
-        Ok(())
+    /// Returns whether a record with this id was pending.
+    async fn cancel_id(&mut self, log: &impl Log, name: NameHash) -> Result<bool, Fault> {
+        let Some(Named { position, is_tombstone: false }) = self.latest(log, name).await? else {
+            return Ok(false);
+        };
+        self.cancel(position, name);
+        Ok(true)
     }
 
     /// Cancels the record at `position`, which is pending.

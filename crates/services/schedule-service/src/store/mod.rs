@@ -128,6 +128,8 @@ pub(crate) struct Store {
     unstable: Unstable,
     /// Whether the first record is due, and waits for the outcome of a transaction.
     pub(crate) is_held: bool,
+    /// The offsets of the ingested cancellations whose id named no pending record, until the caller takes them.
+    pub(crate) unmatched: Vec<Offset>,
     pub(crate) counts: Counts,
     pub(crate) outbox: Outbox,
     /// The offset of the last checkpoint.
@@ -150,6 +152,7 @@ impl Store {
             ingested: flushed.until,
             unstable: Unstable::default(),
             is_held: false,
+            unmatched: Vec::new(),
             counts: Counts::default(),
             outbox: Outbox::default(),
             checkpoint: Offset::NONE,
