@@ -95,6 +95,8 @@ pub struct History {
     filled: BTreeMap<Key, Offset>,
     /// The serial numbers of the records that a replica has ever had.
     held: BTreeSet<(Key, usize)>,
+    /// The offset of the first of those records.
+    first_held: BTreeMap<Key, Offset>,
     /// The highest start that a log had while it took writes.
     trimmed: BTreeMap<Origin, Offset>,
     deleted: BTreeSet<(Side, TopicId)>,
@@ -319,6 +321,9 @@ impl History {
                 let batch = Batch::read(stored, key.0);
                 let next = batch.next;
                 self.held.extend(batch.records.iter().filter_map(|record| Some((key, record.serial()?))));
+                if let Some(record) = batch.records.first() {
+                    self.first_held.entry(key).or_insert(Offset(record.offset));
+                }
                 let placed = self.place(id, (key, origin), log, batch)?;
                 log.batches.extend(placed);
                 log.read = next;

@@ -36,10 +36,10 @@ pub(super) fn check_start(
     term: Term,
 ) -> Result<(), Violation> {
     let start = log.view.log_start;
-    // `--from` leaves out the offsets before the first batch that was copied. In a compacted log no filler need
-    // show where that is.
-    let is_left_out = history.starts_late
-        && (history.was_compacted || history.filled.get(&key).is_some_and(|first| start <= *first));
+    // `--from` leaves out the offsets before the first record that was copied. That record is inside its batch, and so
+    // beyond the filler, if the source had compacted the ones before it.
+    let first = history.filled.get(&key).max(history.first_held.get(&key));
+    let is_left_out = history.starts_late && first.is_some_and(|first| start <= *first);
     let allowed = history.trimmed.entry(origin).or_default();
     if term.is_read_only && start > *allowed && !is_left_out {
         return wrong(format!("it starts at offset {start}, and its source at {allowed}"));
