@@ -515,7 +515,8 @@ impl Copies {
             copy.last_record = last.or(copy.last_record.filter(|_| !may_be_truncated));
             copy.was_empty = is_empty.then(|| mirror.env().now()).or(copy.was_empty);
             copy.start = copy.start.max(filled.unwrap_or(Offset::ZERO));
-            if position.next > position.end {
+            // Until something is copied, each attempt looks the first offset up anew, and may find a lower one.
+            if position.next > position.end || position.end == Offset::ZERO {
                 copy.start = position.next;
             }
             let is_backlog =

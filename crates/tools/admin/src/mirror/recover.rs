@@ -9,7 +9,7 @@ use chronik_metadata::mirror::Survey;
 use super::{
     Mirror, MirrorState, Mirrored, PartitionStatus, Progress, Remedy, Start, ensure_accepted, names,
 };
-use crate::{Client, platform};
+use crate::{Client, Error, platform};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -20,7 +20,8 @@ pub enum Recovery {
     Truncate,
     /// The same, and it goes on although it may have missed tombstones.
     AcceptGaps,
-    /// Its topic is deleted and copied again.
+    /// Its topic is deleted and copied again from the source's start. The time of a former `--from` could now name a
+    /// later offset than it did, since timestamps need not ascend and the record that it found may be gone.
     Anew,
 }
 
@@ -93,12 +94,16 @@ impl Mirror {
                 || self.config.cluster_id.as_deref() == survey.cluster_id.as_deref(),
             "nothing was deleted: another cluster answers at the source's address"
         );
-        for Mirrored { topic, of } in topics {
+        for Mirrored { topic, .. } in topics {
             let name = &topic.name;
-            client.delete_topic(name)?;
+            match client.delete_topic(name) {
+                // An attempt whose response was lost may have deleted it.
+                Ok(()) | Err(Error::NothingToDelete { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
             let own = survey.topics.iter().filter(|one| one.name == *name).cloned().collect();
             let survey = Survey { cluster_id: survey.cluster_id.clone(), topics: own };
-            let created = self.create(client, &survey, &Start { from: of.from, ..Start::default() });
+            let created = self.create(client, &survey, &Start::default());
             created.map_err(Into::into).and_then(|refusals| ensure_accepted(&refusals)).with_context(
                 || {
                     format!(

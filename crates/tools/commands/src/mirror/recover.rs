@@ -36,7 +36,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         return printer.line(format!("no partition has failed: {}", mirror.states()));
     }
     let (recovery, effect) = match (arguments.anew, arguments.accept_gaps) {
-        (true, _) => (Recovery::Anew, "are deleted with their groups' offsets, and copied again"),
+        (true, _) => (Recovery::Anew, "are deleted with their groups' offsets, and copied again in full"),
         (_, true) => (Recovery::AcceptGaps, "go on, and may keep keys that the source has deleted"),
         _ => (Recovery::Truncate, "are truncated where they differ from the source"),
     };
@@ -47,7 +47,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         ))?;
     }
     mirror.recover(&mut client, &failed, recovery)?;
-    ensure_recovered(&mut client, name, &topics)?;
+    // A new copy has compared nothing yet, and a broker that lags would report the failure of the deleted one.
+    if recovery != Recovery::Anew {
+        ensure_recovered(&mut client, name, &topics)?;
+    }
     printer.document(&json!({ "name": name, "topics": topics }))?;
     printer.line(format!("following the source again: {}", named(&topics)))?;
     if recovery == Recovery::Truncate {
