@@ -75,7 +75,7 @@ def test_a_compacted_source_that_ends_in_a_gap_is_cut_over(servers):
     mirror = Mirror(target, "old", source.bootstrap)
     mirror.start(topic)
     mirror.wait_copied(source, [topic])
-    mirror("cutover", "--yes", "--exclude", "topic-setting:*/unclean.*")
+    mirror("cutover", "--yes")
     assert [one.value() for one in client.read_committed(target.bootstrap, topic)] == [b"kept"]
 
 

@@ -127,8 +127,7 @@ def test_verify_names_each_thing_that_is_held_back(servers, release):
 
     (password := servers.directory / "password").write_text("secret")
     for item, verdict, line in [
-        ("topic-setting:orders/unclean.leader.election.enable", "differs",
-         "topic alter orders --set unclean.leader.election.enable=true"),
+        ("topic-setting:orders/min.insync.replicas", "differs", "topic alter orders --set min.insync.replicas=2"),
         ("group-setting:other/share.isolation.level", "differs",
          "group alter other --set share.isolation.level=read_committed"),
         ("group:billing/orders", "missing", "group reset billing --topic orders --to-offset 2 --execute"),

@@ -60,7 +60,9 @@ fn compare_fetched(
     let own = unmatched_records(here, there, &range)?;
     let differs = |offset: &&Offset| match (theirs.get(offset), own.get(offset)) {
         (Some(there), Some(here)) => there != here,
-        _ => !is_compacted,
+        (Some(_), None) => !is_compacted,
+        // Only compaction leaves a gap at the source, whose policy may be hidden, or another than the copy's.
+        (None, _) => false,
     };
     Ok(ComparedBatches {
         next: range.end,
@@ -127,7 +129,7 @@ mod tests {
             ("abc", "ab", false, (2, 0, None)),
             ("abc", "axc", true, (3, 0, Some(1))),
             ("abc", "a c", false, (3, 0, Some(1))),
-            ("a c", "abc", false, (3, 0, Some(1))),
+            ("a c", "abc", false, (3, 0, None)),
             ("abc", "", false, (3, 0, Some(0))),
             (" bc", "a c", true, (3, 1, None)),
         ] {

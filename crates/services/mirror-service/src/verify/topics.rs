@@ -157,6 +157,7 @@ impl Verifier<'_> {
             }
             let is_harmless = self.view.config.topic_settings.contains_key(key)
                 || STORAGE.iter().any(|prefix| key.starts_with(prefix))
+                || key == "unclean.leader.election.enable" && here == Some("false")
                 || here.is_some_and(|here| MirrorConfig::is_lower_limit(key, there, here));
             let difference = self.found.add_values(topic, key, there, here);
             if is_harmless {
