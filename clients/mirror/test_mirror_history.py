@@ -54,6 +54,29 @@ def test_a_failback_keeps_what_the_second_site_never_had(servers):
     assert sites.committed(first, "audit", "ledger") == [3]
 
 
+def test_a_late_start_skips_nothing_that_is_written_after_it(servers):
+    source, target = two_sites(servers)
+    write(source, create_topic(source, "orders"), "before", 2, timestamp=hours_ago(2))
+    mirror = Mirror(target, "old", source.bootstrap)
+    mirror.start("orders", options=["--from", "latest"])
+    mirror.wait_copied(source, ["orders"])
+    mirror("pause")
+    command(source, "topic", "alter", "orders", "--partitions", "2")
+    added = write(source, "orders", "added", 2, partition=1, timestamp=hours_ago(1))
+    late = write(source, "orders", "late", 2, partition=0, timestamp=hours_ago(1))
+    mirror("resume")
+    mirror.wait_until("both partitions are copied", lambda: sorted(values(target, "orders")) == added + late)
+
+    mirror("pause")
+    late = write(source, "orders", "later", 2, partition=0, timestamp=hours_ago(1))
+    command(source, "topic", "trim", "orders", "--before", "5", "--partition", "0", "--execute")
+    mirror("resume")
+    mirror.wait_until("the copy fails", lambda: "--anew" in mirror("describe", expect=None))
+    mirror("recover", "--anew", "--yes")
+    mirror.wait_copied(source, ["orders"])
+    assert sorted(values(target, "orders")) == added + late[1:]
+
+
 def test_a_copy_expires_nothing_that_its_source_has(servers):
     source, target = two_sites(servers, {"log.retention.check.interval.ms": HOUR})
     create_topic(source, "orders", config={"retention.ms": HOUR})

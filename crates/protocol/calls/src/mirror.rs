@@ -52,6 +52,8 @@ crate::field::messages! {
         pub is_read_only: bool,
         /// Whether this cluster has a topic of that name, to which nothing was ever written.
         pub is_empty_here: bool,
+        /// Whether its copy was started at a time, and every partition has committed the offsets before that.
+        pub has_begun_here: bool,
         /// Whether it is a copy that has its id from this cluster.
         pub has_id_from_here: bool,
         /// An id in its subjects that is another schema in this cluster's registry.

@@ -12,7 +12,7 @@ use chronik_config::MirrorState;
 use chronik_metadata::cluster::ClusterState;
 use chronik_metadata::mirror::{self, PartitionStatus, Refusal, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
-use chronik_types::{Name, NodeId};
+use chronik_types::{Millis, Name, NodeId};
 use futures_util::future::{join_all, join5};
 
 use crate::check::list;
@@ -89,6 +89,7 @@ async fn follow_once(
     let found = survey(&mirror.source, named, |name| is_known(name) || is_new(name)).await;
     let Survey { cluster_id, topics } = found?;
     let (mut changed, new): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| is_known(&topic.name));
+    note_begun(mirror, view, &mut changed).await;
     followed.retain(|name, _| is_known(name));
     changed.retain(|topic| followed.get(&topic.name) != Some(topic));
     let mut new = Survey { cluster_id, topics: new };
@@ -117,6 +118,19 @@ async fn follow_once(
             .extend(mirror.change(StartMatchingTopics { mirror: mirror.name.to_string(), survey }).await?);
     }
     Error::check_accepted(&refusals)
+}
+
+/// Sets [`SourceTopic::has_begun_here`]. The controller then replaces the time of `--from` with 0, which skips nothing.
+async fn note_begun(mirror: &Mirror, view: &View, topics: &mut [SourceTopic]) {
+    let timed = view.topics.iter().filter(|(_, of)| follows(of.state) && of.from > Some(Millis(0)));
+    let timed: Vec<Name> = timed.map(|(name, _)| name.clone()).collect();
+    let partitions = mirror.partitions(&timed).await.unwrap_or_default();
+    let has_begun = |one: &Option<PartitionStatus>| {
+        one.as_ref().is_some_and(|one| one.end > 0 || one.source_end == Some(0))
+    };
+    for topic in topics {
+        topic.has_begun_here = partitions.get(&*topic.name).is_some_and(|all| all.iter().all(has_begun));
+    }
 }
 
 /// Gives topics the source's present settings and partitions. Refusals are left to the periodic survey to report.

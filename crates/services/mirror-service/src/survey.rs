@@ -95,6 +95,7 @@ pub(crate) async fn survey(
             defaults_here: BTreeMap::new(),
             is_read_only,
             is_empty_here: false,
+            has_begun_here: false,
             has_id_from_here,
             clashing_schema: None,
         }

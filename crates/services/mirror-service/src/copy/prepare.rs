@@ -253,14 +253,15 @@ async fn locate(mirror: &Mirror, all: &[(Assigned, History)], prepared: &mut [Re
             prepared[at] = Err(error);
         }
     }
-    let from = |at: usize| all[at].0.of.from.filter(|_| prepared[at].as_ref().is_ok_and(is_new));
+    let from =
+        |at: usize| all[at].0.of.from.filter(|from| from.0 > 0 && prepared[at].as_ref().is_ok_and(is_new));
     let mut timed: Vec<_> = asked.iter().filter_map(|&at| Some((from(at)?, at))).collect();
     timed.sort_unstable();
     for same in timed.chunk_by(|a, b| a.0 == b.0) {
         let places: Vec<_> = same.iter().map(|(_, at)| *at).collect();
         // In this order, a record that arrives in between is not skipped. No open transaction loses its beginning.
         let stable = look_up(&places, Lookup { is_committed: true, ..Lookup::at(LATEST) }).await;
-        let found = look_up(&places, Lookup::at(same[0].0.0.max(0))).await;
+        let found = look_up(&places, Lookup::at(same[0].0.0)).await;
         for (&at, (stable, found)) in places.iter().zip(stable.zip(found)) {
             let first = stable
                 .and_then(|stable| found.map(|found| if found.0 < 0 { stable } else { found.min(stable) }));

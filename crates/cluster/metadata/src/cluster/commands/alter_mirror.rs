@@ -302,9 +302,10 @@ impl<'a> Planner<'a> {
         mirror_settings::adopt_limit(state, name, &mut keys);
         let max_message_bytes = take_limit(&mut keys)?;
         keys.insert(LIMIT.to_owned(), Some("0".to_owned()));
+        let began_late = first == Recovering && before.as_ref().is_some_and(|before| before.from.is_some());
         let mut mirrored = MirroredTopic {
             source_id: source.id,
-            from: from_ms.map(Millis).or_else(|| before.as_ref().filter(|_| first == Recovering)?.from),
+            from: from_ms.or(began_late.then_some(0)).map(Millis),
             id_from_cluster: before.and_then(|before| before.id_from_cluster),
             // Nothing is known of when a log that has records was last complete.
             since: if existing.is_none() || source.is_empty_here { self.now } else { Millis(0) },
@@ -414,6 +415,10 @@ impl<'a> Planner<'a> {
             mirror_settings::keep_limits(self.context.state, source, &mut keys);
         }
         mirror_settings::note_source(&mut mirrored, source);
+        // A partition that is still empty, or new, must get every record, however old its timestamp is.
+        if source.has_begun_here || source.partitions > topic.partitions.len() as i32 {
+            mirrored.from = mirrored.from.and(Some(Millis(0)));
+        }
         let mut changes =
             mirror_settings::alter_copy(self.context, &self.policy, &topic.name, mirrored, keys)?;
         changes.extend(self.raise(topic, epoch, |own| own.0 < epoch.0 - EPOCH_GAP / 2));
