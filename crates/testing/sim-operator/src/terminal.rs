@@ -80,7 +80,9 @@ impl Terminal {
             words.iter().take(2).fold(&*commands, |at, word| at.find_subcommand(word).unwrap_or(at));
         let connects = command.get_arguments().any(|argument| argument.get_id() == "bootstrap_server");
         let line = ["chronik"].iter().chain(words).chain(connect.iter().filter(|_| connects));
-        let line = commands.try_get_matches_from_mut(line).and_then(|found| Line::from_arg_matches(&found));
+        // Arguments such as `--from latest` read the clock.
+        let found = platform::with(self.platform.clone(), || commands.try_get_matches_from_mut(line));
+        let line = found.and_then(|found| Line::from_arg_matches(&found));
         let line = line.unwrap_or_else(|error| panic!("usage: {error}"));
         let output = Captured::default();
         let session = Session { terminal: self.clone(), deadline: self.platform.env().elapsed() + patience };
