@@ -55,8 +55,8 @@ fn describe(replicas: &Replicas, dir: &Dir, partitions: &[Arc<Partition>]) -> De
         error_code: code,
         log_dir: dir.data.path.to_string_lossy().as_ref().into(),
         topics: topics.collect(),
-        total_bytes: space.as_ref().map_or(-1, |space| space.total_bytes as i64),
-        usable_bytes: space.as_ref().map_or(-1, |space| space.available_bytes as i64),
+        total_bytes: space.as_ref().map_or(-1, |space| space.total_bytes.try_into().unwrap_or(i64::MAX)),
+        usable_bytes: space.as_ref().map_or(-1, |space| space.available_bytes.try_into().unwrap_or(i64::MAX)),
         is_cordoned: has_cordons && replicas.cluster.config.load().log_dirs.is_cordoned(&dir.data.path),
     }
 }
