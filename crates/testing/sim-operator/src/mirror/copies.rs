@@ -88,7 +88,17 @@ impl Operator {
         copy.order(&remedy).map(drop)
     }
 
+    /// Copies a topic anew if it starts later than its source, as `mirror describe` advises. A log's start never moves
+    /// back, so that can follow a failback, or a loss at the source.
+    fn complete(&mut self, copy: &mut Operator, topic: &str) -> Result<()> {
+        copy.insist(&format!("mirror recover {} --topic {topic} --anew --yes", self.name))?;
+        self.catch_up(copy).map(drop)
+    }
+
     fn check_copy(&mut self, copy: &mut Operator, mirror: &Mirror, topic: &str) -> Result<()> {
+        if self.excuses.has(Excuse::Lose, topic) {
+            self.complete(copy, topic)?;
+        }
         let (id, before) = self.read(topic)?;
         let copied = copy.within(BOUND, |copy| {
             let (_, logs) = copy.read_topic(topic, false)?;
@@ -124,7 +134,7 @@ impl Operator {
     }
 
     /// Runs the command `start` as a failback.
-    pub(super) fn fail_back(&mut self, copy: &mut Operator, mirror: &mut Mirror, start: &str) -> Result<()> {
+    pub(super) fn fail_back(&mut self, copy: &mut Operator, start: &str) -> Result<()> {
         let mut before = BTreeMap::new();
         for topic in copy.own_topics()? {
             if copy.topic_id(&topic) == self.topic_id(&topic) {
@@ -156,7 +166,9 @@ impl Operator {
             if Some(id) == self.topic_id(&topic) {
                 for (before, after) in before.iter().zip(&after) {
                     self.check_history(&topic, before, after, &aside)?;
-                    mirror.floors.insert((id, after.partition), after.start);
+                }
+                if before.iter().any(|log| log.start > 0) {
+                    self.complete(copy, &topic)?;
                 }
             }
         }

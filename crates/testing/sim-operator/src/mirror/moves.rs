@@ -158,14 +158,15 @@ impl Operator {
     /// Makes `next` the home, and this cluster the standby. Returns the topics' settings at the former home.
     fn trade_places(&mut self, next: &mut Operator, mirror: &Mirror) -> Result<Overrides> {
         next.own_topics()?;
+        // Also if the topic is deleted by now, since its table stays.
+        if let Some(topic) = &mirror.late {
+            for ((_, partition), floor) in &mirror.floors {
+                self.excuses.trim(topic, *partition, *floor);
+            }
+        }
         for topic in self.topics.iter().filter(|topic| is_mirrored(&topic.name)) {
             let id = next.topic_id(&topic.name).with_context(|| format!("left behind: {}", topic.name))?;
             self.ledger.lock().rename(topic.id, id);
-            for ((_, partition), floor) in mirror.floors.iter().filter(|((id, _), _)| *id == topic.id) {
-                if mirror.late.as_ref() == Some(&topic.name) {
-                    self.excuses.trim(&topic.name, *partition, *floor);
-                }
-            }
             self.excuses.give(Excuse::Outrun, &topic.name, "the table begins at another site");
             if next.topic_id(TABLES).is_some() {
                 self.excuses.give(Excuse::Truncate, &topic.name, "mirror start --failback");
