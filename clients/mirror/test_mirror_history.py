@@ -92,6 +92,9 @@ def test_a_copy_expires_nothing_that_its_source_has(servers):
     mirror("alter", "--topic-config", "retention.ms=-1")
     assert_contains(mirror("describe"), "copies start later than their source")
     assert_contains(mirror("cutover", "--yes", "--force", "--wait", "1ms", expect="failure"), "orders")
+    mirror("recover", "--topic", "orders", "--anew", "--yes")
+    mirror.wait_copied(source, ["orders"])
+    assert values(target, "orders") == written
 
 
 @pytest.mark.long

@@ -186,7 +186,8 @@ fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Pre
     }
     let filled = || {
         let first = batch_at(&one.partition, one.epoch, start).ok()??;
-        is_filler(first.view()).then(|| first.view().next_offset())
+        // What compaction has left of a batch keeps its timestamp.
+        (is_filler(first.view()) && first.view().max_timestamp().0 < 0).then(|| first.view().next_offset())
     };
     // Only a filler behind the records of a compacted log has the source's epoch.
     let is_made_up =

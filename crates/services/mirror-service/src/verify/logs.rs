@@ -120,7 +120,7 @@ impl Verifier<'_> {
         } else if self.view.config.limits_retention() {
             (Impact::Shutdown, "the copy has its own retention")
         } else if of.state.is_read_only() {
-            (Impact::Cutover, "`chronik mirror recover --anew` copies the topic again")
+            (Impact::Cutover, "`chronik mirror recover --anew` copies it again if --topic names it")
         } else {
             (Impact::Nothing, "the topic takes writes here, and has deleted them")
         };

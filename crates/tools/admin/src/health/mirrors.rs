@@ -79,7 +79,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
             .map(|one| format!("{}-{} by {} offsets", one.topic, one.partition, one.missing_at_start))
             .collect(),
         "copies start later than their source",
-        format!("to copy all of a topic, delete it here and run `chronik mirror start {name}` for it"),
+        format!("to copy all of a topic, run `chronik mirror recover {name} --topic TOPIC --anew`"),
     );
     let retried = copied().flat_map(|topic| topic.partitions.iter().flatten());
     let retried =

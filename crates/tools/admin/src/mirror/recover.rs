@@ -40,8 +40,16 @@ pub fn remedy(mirror: &str, one: &PartitionStatus) -> Option<String> {
 impl Mirror {
     /// Returns the topics that have a failed partition. `progress` is this mirror's.
     pub fn failed(&self, progress: &Progress) -> Vec<&Mirrored> {
+        self.failed_or_short(progress, &[])
+    }
+
+    /// Like [`Mirror::failed`], with those of the `named` topics that start later than their source.
+    pub fn failed_or_short(&self, progress: &Progress, named: &[String]) -> Vec<&Mirrored> {
+        let is_due = |one: &PartitionStatus| {
+            one.failure.is_some() || one.missing_at_start > 0 && named.contains(&one.topic)
+        };
         let pairs = self.topics.iter().zip(&progress.topics);
-        pairs.filter(|(_, progress)| progress.failed().next().is_some()).map(|(topic, _)| topic).collect()
+        pairs.filter(|(_, its)| its.partitions.iter().flatten().any(is_due)).map(|(topic, _)| topic).collect()
     }
 
     /// Recovers topics, and waits until their leaders have compared them with the source. Those that forwarded do so

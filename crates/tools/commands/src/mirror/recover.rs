@@ -15,7 +15,7 @@ use crate::terminal::confirm::confirm;
 pub struct Arguments {
     #[command(flatten)]
     selection: Selection,
-    /// Delete the topics that have failed, and copy them again
+    /// Delete and copy again the topics that have failed, and named ones that start later than their source
     #[arg(long, conflicts_with = "accept_gaps")]
     anew: bool,
     /// Go on although the source may have compacted away tombstones that were not copied
@@ -29,7 +29,8 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let (mut client, mirror) = arguments.selection.open()?;
     let name = mirror.name();
-    let failed = mirror.failed(&mirror.progress(&mut client)?);
+    let wanted_whole = if arguments.anew { &arguments.selection.topics[..] } else { &[] };
+    let failed = mirror.failed_or_short(&mirror.progress(&mut client)?, wanted_whole);
     let topics = names(&failed);
     if topics.is_empty() {
         printer.document(&json!({ "name": name, "topics": topics }))?;
