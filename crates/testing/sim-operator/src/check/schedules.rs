@@ -19,11 +19,15 @@ use crate::ledger::{Ending, Failure, Feature, Job, Ledger, Scheduled, Sent, When
 use crate::load::producer::LARGE_BYTES;
 use crate::load::read::Found;
 use crate::load::schedule::note_arrivals;
+use crate::load::wire::Wire;
 use crate::operator::{BOUND, Operator, for_good};
 use crate::settings::{Level, Overrides, TARGET};
+use crate::site::User;
 
 /// A clock may tick between two readings.
 const ROUNDING_MS: i64 = 3;
+/// As long as the broker waits. With the smallest buffer, each pending record may take a request to the object store.
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The settings with which a target may refuse an ordinary record, each with the broker's key.
 const LIMITS: [[&str; 2]; 5] = [
     ["max.message.bytes", "message.max.bytes"],
@@ -155,8 +159,8 @@ impl Operator {
     }
 
     fn list(&mut self, schedule: &str) -> Result<Listed> {
-        let wire = &mut self.wire;
-        wire.reset();
+        let mut wire = Wire::new(&self.terminals[&User::Admin]);
+        wire.timeout = LIST_TIMEOUT;
         let listed = self.client.block_on(async {
             let route = wire.route(schedule).await?;
             let mut pending = BTreeMap::new();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_admin::Address;
@@ -40,6 +41,8 @@ impl Route {
 /// The connections of one client to one cluster.
 pub struct Wire {
     pub env: Arc<dyn Env>,
+    /// How long it waits for a response.
+    pub(crate) timeout: Duration,
     connector: Arc<dyn Connector>,
     servers: Vec<Address>,
     links: BTreeMap<String, Box<dyn Link>>,
@@ -67,6 +70,7 @@ impl Wire {
     pub(crate) fn new(terminal: &Terminal) -> Wire {
         Wire {
             env: terminal.platform.env(),
+            timeout: TIMEOUT,
             connector: terminal.connector(),
             servers: terminal.servers.clone(),
             links: BTreeMap::new(),
@@ -120,7 +124,7 @@ impl Wire {
             response.map(|response| (link, response))
         };
         let lost = |reason: String| Failure::Lost(format!("{api} at {to}: {reason}"));
-        let exchanged = unless(exchange, self.env.sleep(TIMEOUT)).await;
+        let exchanged = unless(exchange, self.env.sleep(self.timeout)).await;
         let exchanged = exchanged.ok_or_else(|| lost("no response".to_owned()))?;
         let (link, response) = exchanged.map_err(|error| lost(error.to_string()))?;
         self.links.insert(to.to_string(), link);
