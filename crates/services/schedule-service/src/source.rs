@@ -65,7 +65,12 @@ impl Source {
             reaches_log_end: false,
             inline_bytes_max: if may_be_inline { INLINE_BYTES_MAX } else { 0 },
         };
-        let batches = match self.replicas.read(read, None).await {
+        let mut batches = self.replicas.read(read, None).await;
+        // This is also the error if local retention has removed the segment during the read.
+        if matches!(batches, Err(ReadError::Local(ErrorCode::NotLeaderOrFollower))) {
+            batches = self.replicas.read(read, None).await;
+        }
+        let batches = match batches {
             Err(ReadError::BeforeStart(until)) => Batches { until, ..Batches::default() },
             batches => batches.map_err(ReadError::code)?,
         };

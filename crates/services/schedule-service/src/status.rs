@@ -83,6 +83,11 @@ pub(crate) struct Query {
 }
 
 impl Query {
+    /// Whether the request still holds it.
+    fn is_awaited(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) > 1
+    }
+
     pub(crate) fn answer(&self, listed: Result<Vec<Pending>, Fault>) {
         let refusal = |fault: Fault| Refusal::new(ErrorCode::KafkaStorageError, fault.to_string());
         *self.reply.lock() = Some(listed.map_err(refusal));
@@ -99,7 +104,7 @@ impl Handle {
     pub(crate) fn ask(&self, select: Option<Select>, limit: usize) -> Arc<Query> {
         let query = Arc::new(Query { select, limit, reply: Mutex::default(), answered: Wait::new() });
         let mut queries = self.queries.lock();
-        queries.retain(|query| Arc::strong_count(query) > 1);
+        queries.retain(Query::is_awaited);
         if queries.len() < QUERIES_MAX {
             queries.push(Arc::clone(&query));
         } else {
@@ -110,8 +115,18 @@ impl Handle {
         query
     }
 
+    /// Returns the queries for one pass. Only one of them lists records, since due records wait while it reads.
     pub(crate) fn take_queries(&self) -> Vec<Arc<Query>> {
-        std::mem::take(&mut self.queries.lock())
+        let mut queries = self.queries.lock();
+        queries.retain(Query::is_awaited);
+        let mut has_listing = false;
+        let is_taken =
+            |query: &mut Arc<Query>| query.select.is_none() || !std::mem::replace(&mut has_listing, true);
+        let taken = queries.extract_if(.., is_taken).collect();
+        if !queries.is_empty() {
+            self.wake();
+        }
+        taken
     }
 
     /// Reports why records wait, or that they no longer do.

@@ -265,9 +265,15 @@ impl Table {
         Ok(())
     }
 
-    /// Returns the memory that the filter takes, if it is loaded.
+    /// Returns the memory that the filter takes of the cache, if it is loaded.
     pub(crate) fn cached_filter_bytes(&self) -> usize {
-        self.filter.as_ref().map_or(0, Bytes::len)
+        if self.filter.is_some() { self.filter_cost() } else { 0 }
+    }
+
+    /// A filter of one line is smaller than the table's description, and counts as a part of that. Otherwise a small
+    /// buffer, which makes many small tables, would have each lookup read a page of nearly every one.
+    fn filter_cost(&self) -> usize {
+        (self.filter_bytes as usize).saturating_sub(LINE_BYTES)
     }
 
     pub(crate) fn unload_filter(&mut self) {
@@ -287,9 +293,10 @@ impl Table {
         name: NameHash,
         room: usize,
     ) -> Result<Option<Named>, Fault> {
-        if self.filter.is_none() && self.filter_bytes as usize <= room {
-            self.filter =
-                Kind::Page.read(log, self.offset_of(self.blocks.saturating_add(self.buckets))).await?;
+        if self.filter.is_none() && self.filter_cost() <= room {
+            let page = Kind::Page.read(log, self.offset_of(self.blocks.saturating_add(self.buckets))).await?;
+            // A slice would keep all that was read in memory.
+            self.filter = page.as_deref().map(Bytes::copy_from_slice);
         }
         if !self.may_have(name) {
             return Ok(None);

@@ -374,6 +374,24 @@ fn a_cancellation_counts_before_it_is_stable() {
     }
 }
 
+#[test]
+fn the_smallest_buffer_keeps_the_filters_of_its_tables() {
+    let test = async {
+        let mut world = new_world(0).await;
+        for id in 0..20 {
+            world.step(&Action::Produce(vec![(50, Some(id))])).await;
+            world.step(&Action::Flush).await;
+        }
+        let World { log, store, .. } = &mut world;
+        assert!(store.tables.len() > 10);
+        store.latest(log, entry::hash_id(b"new")).await.unwrap();
+        store.trim();
+        log.0.lock().reads_left = Some(0);
+        assert_eq!(store.latest(log, entry::hash_id(b"another")).await.unwrap(), None);
+    };
+    test.now_or_never().unwrap();
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
