@@ -15,7 +15,7 @@ use chronik_config::Writer;
 use chronik_coordinator::TransactionResult;
 use chronik_coordinator::engine::Shard;
 use chronik_coordinator::group::{GroupCall, Groups};
-use chronik_coordinator::transaction::{Markers, TransactionRequest, TransactionShard};
+use chronik_coordinator::transaction::{Markers, TransactionReply, TransactionRequest, TransactionShard};
 use chronik_log::ProducerSummary;
 use chronik_records::batch::{EndTxnMarker, Origin};
 use chronik_replica::partition::{AppendOptions, Partition, make_durable_together};
@@ -53,7 +53,8 @@ pub(super) async fn send_markers(
     let mut backoff = BACKOFF;
     loop {
         let written = TransactionRequest::MarkersWritten(markers.id.clone(), markers.producer);
-        let Err(code) = shard.ask(&**coordinators, written).await else { return };
+        let reply = shard.ask(&**coordinators, written).await;
+        let (Err(code) | Ok(TransactionReply::Refused(code))) = reply else { return };
         tracing::debug!(transactional_id = %markers.id, %code, "completing the transaction failed and will be retried");
         backoff.sleep(&*cluster.env).await;
     }

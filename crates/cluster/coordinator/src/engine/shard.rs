@@ -162,6 +162,17 @@ impl<C: Coordinator> Shard<C> {
         self.partition.settings().topic.max_message_bytes as usize
     }
 
+    /// Gives the coordinator the settings that have changed.
+    fn reconfigure<B: Broker>(&self, serving: &mut Serving<C>, broker: &B) {
+        let config = broker.config();
+        let batch_bytes_max = self.batch_bytes_max();
+        if !Arc::ptr_eq(&config, &serving.config) || batch_bytes_max != serving.batch_bytes_max {
+            serving.coordinator.reconfigure(&config, batch_bytes_max);
+            serving.config = config;
+            serving.batch_bytes_max = batch_bytes_max;
+        }
+    }
+
     /// Decides a request, or parks it. `timeout` limits the wait for the reply; all callers that set it must use the
     /// same value.
     ///
@@ -186,13 +197,7 @@ impl<C: Coordinator> Shard<C> {
                 can_commit.map_err(coordinator_error)?;
             }
         }
-        let config = broker.config();
-        let batch_bytes_max = self.batch_bytes_max();
-        if !Arc::ptr_eq(&config, &serving.config) || batch_bytes_max != serving.batch_bytes_max {
-            serving.coordinator.reconfigure(&config, batch_bytes_max);
-            serving.config = config;
-            serving.batch_bytes_max = batch_bytes_max;
-        }
+        self.reconfigure(serving, broker);
         C::admit(&self.partition, &request)?;
         let pending = PendingReply::new();
         serving.coordinator.handle(&at, request, Arc::clone(&pending));
@@ -349,6 +354,7 @@ impl<C: Coordinator> Shard<C> {
         if serving.check_can_commit(self, now.clock).is_err() {
             return true;
         }
+        self.reconfigure(serving, broker);
         serving.coordinator.topics_deleted(&std::mem::take(&mut *deleted));
         drop(deleted);
         serving.coordinator.tick(&now);

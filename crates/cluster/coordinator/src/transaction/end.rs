@@ -140,7 +140,7 @@ impl<T> Transactions<T> {
                 if let Err(Some(token)) =
                     self.write(id, vec![completed], Some((token, TransactionReply::Done)))
                 {
-                    self.reply(token, TransactionReply::Done);
+                    self.refuse(token, ErrorCode::CoordinatorNotAvailable);
                 }
             }
         }

@@ -380,6 +380,20 @@ fn a_new_coordinator_resends_markers() {
 }
 
 #[test]
+fn a_completion_that_cannot_be_stored_is_refused() {
+    let mut world = World::new(2);
+    let producer = world.init(None).unwrap();
+    world.add(producer, 0, true);
+    world.end(producer, true, true).unwrap();
+    let limit = std::mem::replace(&mut world.shard.batch_bytes_max, 1);
+    let reply = world.ask(TransactionRequest::MarkersWritten(ID.into(), raised(producer)));
+    assert_eq!(reply, TransactionReply::Refused(ErrorCode::CoordinatorNotAvailable));
+    world.shard.batch_bytes_max = limit;
+    world.write_markers();
+    assert_eq!(world.status(), Status::CompleteCommit);
+}
+
+#[test]
 fn a_refused_append_is_rolled_back() {
     let mut world = World::new(2);
     let producer = world.init(None).unwrap();
