@@ -66,6 +66,8 @@ pub(super) struct Fetcher {
     /// Partitions whose fetch offset is below the source's high watermark: the next response should have records.
     pub(super) behind: BTreeSet<Key>,
     pub(super) is_busy: bool,
+    /// Whether it knows a topic that was made again. It then takes no partitions, so that it ends with its request.
+    pub(super) is_outdated: bool,
     /// The commits of the last response's records.
     pub(super) commits: Vec<Arc<Wait>>,
     /// When the last request was sent whose response has been applied.
@@ -95,6 +97,7 @@ impl Fetcher {
             due: Vec::new(),
             behind: BTreeSet::new(),
             is_busy: false,
+            is_outdated: false,
             commits: Vec::new(),
             answered: None,
             throttled_until: Duration::ZERO,

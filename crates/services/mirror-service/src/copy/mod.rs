@@ -535,10 +535,11 @@ impl Copies {
     ) {
         let id = FetcherId::of(leader, is_backlog);
         let fetcher = self.fetchers.entry(id).or_insert_with(|| Fetcher::new(mirror, id, leader));
-        if !fetcher.learn(ticket.0.0, &leader.partition) {
-            // The fetcher ends when it has no partitions left.
+        if fetcher.is_outdated || !fetcher.learn(ticket.0.0, &leader.partition) {
             let error = "a topic was made again, so the fetch session is renewed";
-            self.restart_all(mirror, id, error);
+            if !std::mem::replace(&mut fetcher.is_outdated, true) {
+                self.restart_all(mirror, id, error);
+            }
             return self.restart(mirror, ticket, CopyError::Retriable(error.to_owned()));
         }
         fetcher.due.push(ticket.0);
