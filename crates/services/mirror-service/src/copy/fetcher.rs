@@ -226,7 +226,11 @@ fn apply_one(
     }
     let end = position.end;
     let gaps =
-        if chronik_types::planted!(IgnoreCompactedGaps) && gaps == Gaps::Refused { Gaps::Kept } else { gaps };
+        if chronik_types::planted!(IgnoreCompactedGaps) && gaps == (Gaps::Refused { is_compacted: true }) {
+            Gaps::Kept
+        } else {
+            gaps
+        };
     if chronik_types::planted!(LeaveGapUnfilled) {
         position.end = position.next;
     }

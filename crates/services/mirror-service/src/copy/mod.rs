@@ -174,11 +174,10 @@ impl Copy {
 
     fn gaps(&self, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Gaps {
         let settings = self.assigned.partition.settings();
-        if !settings.topic.cleanup_compact {
-            return Gaps::Filled;
-        }
+        let is_compacted = settings.topic.cleanup_compact;
+        let accepted = if is_compacted { Gaps::Kept } else { Gaps::Filled };
         if self.assigned.of.accepts_gaps_until > Some(now) {
-            return Gaps::Kept;
+            return accepted;
         }
         // A tombstone that the copy lacks was written after each of these times.
         let complete = self.lag.as_of(self.committed(), self.unchanged(fetchers));
@@ -189,7 +188,7 @@ impl Copy {
         let behind = now.0.saturating_sub(since.map_or(0, |since| since.0));
         let retention_ms =
             self.assigned.of.source_delete_retention_ms.unwrap_or(settings.log.delete_retention_ms);
-        if behind > retention_ms { Gaps::Refused } else { Gaps::Kept }
+        if behind > retention_ms { Gaps::Refused { is_compacted } } else { accepted }
     }
 
     /// The start that the source's deletions give the log.

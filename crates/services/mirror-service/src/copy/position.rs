@@ -49,7 +49,10 @@ pub(super) enum Gaps {
     Filled,
     Kept,
     /// The copy has been behind for longer than `delete.retention.ms`, so a gap may hide a tombstone or a marker.
-    Refused,
+    /// That holds whatever the policy is here: the source's may be hidden, or have changed.
+    Refused {
+        is_compacted: bool,
+    },
 }
 
 /// The offsets at the end of the source's log, if it has no batch for them.
@@ -156,7 +159,7 @@ impl Position {
             .filter(|gap| gap.until == high_watermark && (gap.from..gap.until).contains(&self.next));
         let appended = self.accept_batches(records, high_watermark, gaps)?;
         let Some(gap) = gap.filter(|_| appended.is_empty() && self.is_confirmed) else { return Ok(appended) };
-        if gaps == Gaps::Refused {
+        if matches!(gaps, Gaps::Refused { .. }) {
             return Err(may_miss_tombstones(self.end));
         }
         let mut runs = Runs::default();
@@ -242,7 +245,7 @@ impl Position {
     /// it there: the next fetch then asks with the epoch.
     fn confirm(&mut self, theirs: Header<'_>, gaps: Gaps) -> Result<bool, CopyError> {
         let Some(anchor) = self.anchor.take() else { return Ok(true) };
-        let is_compacted = gaps != Gaps::Filled;
+        let is_compacted = matches!(gaps, Gaps::Kept | Gaps::Refused { is_compacted: true });
         let mismatch = self.mismatch.take();
         if is_same(anchor.view(), theirs, is_compacted) {
             self.sends_epoch &= mismatch.is_none();
@@ -259,7 +262,7 @@ impl Position {
             return Err(differs(end));
         }
         let has_gap = batch.base_offset() > self.next || batch.record_count() <= batch.last_offset_delta();
-        if has_gap && gaps == Gaps::Refused {
+        if has_gap && matches!(gaps, Gaps::Refused { .. }) {
             return Err(may_miss_tombstones(end));
         }
         if batch.next_offset().0.saturating_sub(end.0) > GAP_MAX {
@@ -441,7 +444,12 @@ mod tests {
             Ok(vec![(5, 6, 2), (7, 7, 2), (8, 8, 3)])
         );
         assert_eq!(accept(&mut confirmed(), &batches, Gaps::Kept), Ok(vec![(7, 7, 2), (8, 8, 3)]));
-        assert_eq!(accept(&mut confirmed(), &batches, Gaps::Refused), Err(Remedy::AcceptGaps));
+        for is_compacted in [false, true] {
+            assert_eq!(
+                accept(&mut confirmed(), &batches, Gaps::Refused { is_compacted }),
+                Err(Remedy::AcceptGaps)
+            );
+        }
     }
 
     #[test]
@@ -458,7 +466,7 @@ mod tests {
         let batches = [batch(4, 2, "a"), batch(6, 2, "b")];
         for (mut position, count, gaps, appended) in [
             (found(9), 1, Gaps::Kept, Ok(vec![(5, 8, 3)])),
-            (found(9), 1, Gaps::Refused, Err(Remedy::AcceptGaps)),
+            (found(9), 1, Gaps::Refused { is_compacted: true }, Err(Remedy::AcceptGaps)),
             (found(9), 2, Gaps::Kept, Ok(vec![(6, 6, 2)])),
             (found(9), 0, Gaps::Kept, Ok(vec![])),
             (found(8), 1, Gaps::Kept, Ok(vec![])),
