@@ -10,13 +10,15 @@ use std::time::Duration;
 use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::grants::GrantError;
 use chronik_client::Error;
-use chronik_client::peers::{Peers, Purpose};
+use chronik_client::offsets::{DEBUGGING_REPLICA, LATEST, Lookup};
+use chronik_client::peers::{Channel, Peers, Purpose};
 use chronik_client::produce::Acks;
-use chronik_client::route::{PartitionRef, TopicRef};
+use chronik_client::route::{PartitionRef, Routed, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Retry, TopicClient};
 use chronik_config::{GrantKind, TopicConfig, Writer};
 use chronik_records::batch::HEADER_LEN;
 use chronik_runtime::backoff::Backoff;
+use chronik_runtime::env::Env;
 use chronik_runtime::heavy;
 use chronik_runtime::owner::Owner;
 use chronik_runtime::tasks::Tasks;
@@ -243,11 +245,14 @@ impl Sender {
         Ok(self.target().is_err())
     }
 
-    /// Whether a partition of the target holds a batch of this round, or of a later one.
+    /// Whether a partition of the target holds a batch of this round, or of a later one. Fails while that batch may not
+    /// be committed, since the next leader could lack it.
     async fn has_round(&self, partition: PartitionRef, round: Round) -> Result<bool, Error> {
         let timeout = self.connections.client.request_timeout;
         let call = |led: &Led| -> Attempt<bool> {
-            let one = &led.partitions[0];
+            let one = led.partitions[0].clone();
+            let channel = Arc::clone(&led.channel);
+            let env = Arc::clone(&self.cluster.env);
             let topics = vec![TopicRequest { name: one.topic.clone(), partition_indexes: vec![one.index] }];
             let response = led.channel.request(0, timeout, DescribeProducersRequest { topics });
             Box::pin(async move {
@@ -255,10 +260,29 @@ impl Sender {
                 let answer = answer.ok_or(ErrorCode::UnknownServerError)?;
                 Error::check(answer.error_code, answer.error_message.as_ref())?;
                 let mut own = answer.active_producers.iter().filter(|one| one.producer_id == round.producer);
-                Ok(vec![Ok(own.any(|one| one.producer_epoch >= round.epoch.0.into()))])
+                let has_round = own.any(|one| one.producer_epoch >= round.epoch.0.into());
+                if has_round {
+                    await_commit(&*env, &channel, one).await?;
+                }
+                Ok(vec![Ok(has_round)])
             })
         };
         let purpose = Purpose::TopicRequests(self.connections.client.user);
         self.connections.client.scatter(&[partition], purpose, Retry::NEVER, &call).await.swap_remove(0)
     }
+}
+
+/// Waits until a leader has committed all that it has now. Each lookup names its epoch, and so fails after an election.
+async fn await_commit(env: &dyn Env, leader: &Arc<Channel>, partition: Routed) -> Result<(), Error> {
+    let ask = |lookup: Lookup| lookup.ask_one(leader, PATIENCE, partition.clone());
+    let log_end = ask(Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(LATEST) }).await?;
+    let deadline = env.elapsed() + PATIENCE;
+    let mut backoff = Backoff::from_millis(10, 200);
+    while ask(Lookup::at(LATEST)).await? < log_end {
+        if env.elapsed() >= deadline {
+            return Err(ErrorCode::NotEnoughReplicasAfterAppend.into());
+        }
+        backoff.sleep(env).await;
+    }
+    Ok(())
 }
