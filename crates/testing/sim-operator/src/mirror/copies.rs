@@ -133,6 +133,20 @@ impl Operator {
         Ok(())
     }
 
+    /// Whether the copy lacks a record that a `cleanup.policy` of some time has let it remove.
+    pub(super) fn was_compacted_at(
+        &mut self,
+        copy: &mut Operator,
+        topic: &str,
+        partition: usize,
+        offset: i64,
+    ) -> Result<bool> {
+        let source = self.read(topic)?.1.swap_remove(partition);
+        Ok(self.excuses.covers(Excuse::Compact, topic, 0)
+            && source.at(offset).is_none_or(|record| source.may_clean(record))
+            && copy.read(topic)?.1[partition].at(offset).is_none())
+    }
+
     /// Runs the command `start` as a failback.
     pub(super) fn fail_back(&mut self, copy: &mut Operator, start: &str) -> Result<()> {
         let mut before = BTreeMap::new();

@@ -1,5 +1,6 @@
 //! The operator runs `mirror verify` before and after a cut-over. He excludes, each by its name, only the items that
-//! docs/operate/mirroring.md says do not follow. Any other that it names is a violation.
+//! docs/operate/mirroring.md says do not follow, and records that the copy has compacted under a former policy. Any
+//! other that it names is a violation.
 
 use anyhow::{Context, Result, ensure};
 
@@ -10,7 +11,7 @@ use crate::site::User;
 
 impl Operator {
     /// Returns the options that exclude what stays behind.
-    pub(super) fn verify(&self, copy: &mut Operator, mirror: &Mirror, options: &str) -> Result<String> {
+    pub(super) fn verify(&mut self, copy: &mut Operator, mirror: &Mirror, options: &str) -> Result<String> {
         let line = format!("mirror verify {} --wait 0s{options}", self.name);
         copy.site.note(&format!("> at {} chronik {line}", copy.name));
         let outcome = copy.command(User::Admin, &line);
@@ -22,7 +23,11 @@ impl Operator {
         for item in differences.iter().filter(|item| item["state"] == "blocks") {
             let [kind, name, part] = ["kind", "name", "part"].map(|field| text(&item[field]));
             let stays = match kind {
-                "topic" | "records" | "schema" => false,
+                "topic" | "schema" => false,
+                "records" => match text(&item["text"]).strip_prefix("first at offset ") {
+                    Some(offset) => self.was_compacted_at(copy, name, part.parse()?, offset.parse()?)?,
+                    None => false,
+                },
                 _ if item["verdict"] == "not checked" => mirror.is_blind,
                 "topic-setting" => !PROMISED.contains(&part),
                 // Of a queue only the start follows.
