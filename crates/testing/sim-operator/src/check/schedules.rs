@@ -375,6 +375,8 @@ impl Judge<'_> {
     fn replaces(&self, successor: &Scheduled, record: &Scheduled) -> bool {
         successor.sent.topic_id == record.sent.topic_id
             && record.sent.offset.is_some_and(|offset| successor.sent.offset > Some(offset))
+            // A log that has lost its end gives the same offsets again.
+            && successor.acknowledged_ms.is_some_and(|at| at + ROUNDING_MS >= record.sent_ms)
             && self.is_committed(successor)
             && [Excuse::Lose, Excuse::Cancel].iter().all(|it| !successor.sent.excuses.contains(it))
             && !self.may_repeat(record)
