@@ -36,6 +36,15 @@ const LIMITS: [[&str; 2]; 5] = [
     ["message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms"],
     ["message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms"],
 ];
+/// The settings that switch a target's validation on.
+const VALIDATION: [&str; 6] = [
+    "chronik.key.validation",
+    "chronik.value.validation",
+    "confluent.key.schema.validation",
+    "confluent.value.schema.validation",
+    "redpanda.key.schema.id.validation",
+    "redpanda.value.schema.id.validation",
+];
 
 /// What the leaders of a schedule list.
 #[derive(Default)]
@@ -73,9 +82,9 @@ impl Operator {
             let is_in_force =
                 self.is_schedule(&schedule, &target) || self.excuse_unscheduled(&schedule, &target)?;
             let may_refuse = LIMITS.iter().any(|keys| self.settings.may(&target, *keys, is_tight))
-                || ["chronik.key.validation", "chronik.value.validation"]
-                    .iter()
-                    .any(|key| self.settings.may(&target, [key; 2], |value| value != "off"));
+                || VALIDATION.iter().any(|key| {
+                    self.settings.may(&target, [key; 2], |value| !matches!(value, "off" | "false"))
+                });
             if may_refuse {
                 self.excuses.give(Excuse::Refuse, &target, "its limits, or its validation");
             }
