@@ -26,7 +26,7 @@ impl Operator {
                 copy.repair()?;
                 let Some(mirror) = mirror else { return Ok(()) };
                 copy.insist(&format!("mirror alter {} --throttle none", home.name))?;
-                let topics = home.catch_up(copy)?;
+                let topics = home.catch_up(copy, false)?;
                 topics.iter().try_for_each(|topic| home.check_copy(copy, mirror, topic))
             })?;
         }
@@ -34,7 +34,7 @@ impl Operator {
     }
 
     /// Waits until the mirror says that it has all that the home has now. Returns the topics.
-    fn catch_up(&mut self, copy: &mut Operator) -> Result<Vec<String>> {
+    fn catch_up(&mut self, copy: &mut Operator, is_failback: bool) -> Result<Vec<String>> {
         let topics = self.own_topics()?;
         let since = self.now();
         let name = self.name.clone();
@@ -51,7 +51,7 @@ impl Operator {
                 bail!("left behind: {} has no copy of {topic}: {}", copy.name, described["problems"]);
             }
             if let Some(row) = rows("partitions").find(|row| row["failure"].is_string()) {
-                home.remedy_copy(copy, row)?;
+                home.remedy_copy(copy, row, is_failback)?;
                 bail!("copy fails: {row}");
             }
             let is_current = |row: &&Value| {
@@ -65,7 +65,7 @@ impl Operator {
     }
 
     /// Applies the remedy of a failed partition. One that gives records up needs a source that has removed some.
-    fn remedy_copy(&self, copy: &mut Operator, row: &Value) -> Result<()> {
+    fn remedy_copy(&self, copy: &mut Operator, row: &Value, is_failback: bool) -> Result<()> {
         let topic = text(&row["topic"]);
         if let Some((recall, recover)) = text(&row["remedy"]).replace("chronik ", "").split_once(" && ") {
             return [recall, &format!("{recover} --yes"), &format!("{recall} --cancel")]
@@ -78,7 +78,9 @@ impl Operator {
         }
         let causes = [Excuse::Lose, Excuse::Delete, Excuse::Expire, Excuse::Compact];
         let is_trimmed = self.excuses.floor(topic, row["partition"].as_i64().unwrap_or(0) as i32) > 0;
-        if !is_trimmed && !causes.iter().any(|cause| self.excuses.covers(*cause, topic, 0)) {
+        // A new leader does not know what has kept the failback from truncating, and asks for another attempt.
+        let is_repeated = is_failback && text(&row["remedy"]).ends_with(&format!("--topic {topic}"));
+        if !is_repeated && !is_trimmed && !causes.iter().any(|cause| self.excuses.covers(*cause, topic, 0)) {
             return Err(for_good(anyhow::anyhow!("copy fails: its source has removed nothing: {row}")));
         }
         let remedy = match text(&row["remedy"]).strip_prefix("chronik ") {
@@ -92,7 +94,7 @@ impl Operator {
     /// back, so that can follow a failback, or a loss at the source.
     fn complete(&mut self, copy: &mut Operator, topic: &str) -> Result<()> {
         copy.insist(&format!("mirror recover {} --topic {topic} --anew --yes", self.name))?;
-        self.catch_up(copy).map(drop)
+        self.catch_up(copy, false).map(drop)
     }
 
     fn check_copy(&mut self, copy: &mut Operator, mirror: &Mirror, topic: &str) -> Result<()> {
@@ -168,7 +170,7 @@ impl Operator {
             outcome => outcome.map(drop),
         })?;
         self.settings_excuse();
-        self.catch_up(copy)?;
+        self.catch_up(copy, true)?;
         self.client.sleep(TRIMMING_TIME);
         let files = copy.site.set_aside();
         let batches = files.iter().flat_map(|file| BatchIter::new(file).map_while(Result::ok));
