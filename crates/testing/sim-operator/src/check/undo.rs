@@ -176,8 +176,12 @@ impl Operator {
                 self.act(&format!("elect unclean {}", topic.name))?;
             }
         }
-        // Offsets that are committed after a share group's deletion make a consumer group of that name.
-        let is_displaced = |client: &&Status| matches!(client.failure, Some((at, Failure::Refused(_, ErrorCode::GroupIdNotFound))) if at > client.served);
+        // After a group's deletion, a commit or a queue's setting may make a group of another type with that name.
+        let is_displaced = |client: &&Status| {
+            let Some((at, Failure::Refused(_, code))) = client.failure else { return false };
+            at > client.served
+                && matches!(code, ErrorCode::GroupIdNotFound | ErrorCode::InconsistentGroupProtocol)
+        };
         let displaced: Vec<_> =
             self.ledger.lock().clients.iter().filter(is_displaced).map(|it| it.job.group.clone()).collect();
         for group in displaced {
