@@ -167,6 +167,15 @@ impl Operator {
         copy.within(BOUND, |copy| match copy.order(&format!("{start} --failback")) {
             // The failback has begun, and `catch_up` judges the partition that has failed.
             Err(error) if format!("{error:#}").contains("no longer copied") => Ok(()),
+            // An unlimited retention follows, with which a compacted, tiered topic needs a local one.
+            Err(error) if format!("{error:#}").contains("without a limit in local.retention.ms") => {
+                for topic in
+                    before.keys().filter(|topic| format!("{error:#}").contains(&format!(" {topic}: ")))
+                {
+                    copy.order(&format!("topic alter {topic} --set local.retention.ms=3600000"))?;
+                }
+                Err(error)
+            }
             outcome => outcome.map(drop),
         })?;
         self.settings_excuse();
