@@ -45,6 +45,8 @@ const LONG: [&str; 6] =
     ["tier restore", "tier rebuild", "mirror start", "mirror recover", "mirror verify", "mirror cutover"];
 /// How long the operator waits for other replicas to take over from a node whose disk he replaces.
 const TAKEOVER: Duration = Duration::from_secs(8);
+/// The faults that leave every node its memory and its disks.
+const DELAYS: [&str; 6] = ["freeze", "partition", "bad-network", "resets", "clock", "slow-disk"];
 
 impl Operator {
     /// Carries out a line of the script.
@@ -89,6 +91,9 @@ impl Operator {
             ["fault", name, id] => {
                 let node = NodeId(id.parse()?);
                 self.round.has_faults = true;
+                let is_outside = name.starts_with("store-") || name == "cut-off";
+                self.round.has_outage |= !is_outside;
+                self.round.loses_unsynced |= !is_outside && !DELAYS.contains(&name);
                 self.round.faulty_disks.extend(name.starts_with("disk-").then_some(node));
                 match name {
                     "clock" => self.excuses.give(Excuse::Jump, ALL, &line),
@@ -394,6 +399,7 @@ impl Operator {
 
     pub(crate) fn stop(&mut self, node: NodeId, is_clean: bool) {
         if self.stopped.insert(node) {
+            self.round.has_outage = true;
             self.site.stop(node, is_clean);
         }
     }

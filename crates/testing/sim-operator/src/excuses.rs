@@ -95,7 +95,8 @@ impl Excuses {
 
     /// Whether the excuse was given for a record, or for its topic.
     pub(crate) fn allows(&self, excuse: Excuse, record: &Sent) -> bool {
-        record.excuses.contains(&excuse) || self.covers(excuse, &record.topic, record.round)
+        let applies = excuse != Excuse::Repeat || !record.is_sent_once;
+        record.excuses.contains(&excuse) || applies && self.covers(excuse, &record.topic, record.round)
     }
 
     /// Whether a record is in a transaction that may be torn.

@@ -60,6 +60,8 @@ pub(crate) struct Sent {
     pub(crate) transaction: Option<usize>,
     /// Whether a `read_committed` consumer has got it.
     pub(crate) was_read: bool,
+    /// Whether it is known to have been in one request only.
+    pub(crate) is_sent_once: bool,
     /// The excuses that name it.
     pub(crate) excuses: BTreeSet<Excuse>,
     /// Whether the summary has it.

@@ -107,6 +107,10 @@ pub(crate) struct Round {
     /// The lines that were added to each node's file.
     pub(crate) files: BTreeMap<NodeId, BTreeMap<String, String>>,
     pub(crate) has_faults: bool,
+    /// Whether a node was stopped, or had a fault after which it may be fenced.
+    pub(crate) has_outage: bool,
+    /// Whether a fault may have discarded writes that were not synced.
+    pub(crate) loses_unsynced: bool,
     pub(crate) faulty_disks: BTreeSet<NodeId>,
     /// Whether ACLs or quotas may keep [`User::App`] from working.
     pub(crate) restricts_app: bool,

@@ -142,6 +142,8 @@ impl Operator {
             |value| value.parse().is_ok_and(|limit: i64| (0..3_600_000).contains(&limit));
         let is_small: fn(&str) -> bool =
             |value| value.parse().is_ok_and(|limit: i64| (0..100_000_000).contains(&limit));
+        let may_elect =
+            self.layout.brokers().len() > 1 && (self.round.has_outage || self.round.gives_up_replicas);
         let settings = &self.settings;
         let excuses = &mut self.excuses;
         for topic in self.topics.iter().map(|topic| &*topic.name) {
@@ -158,8 +160,8 @@ impl Operator {
             if settings.may(topic, ["flush.messages", "log.flush.interval.messages"], |value| value != "1") {
                 self.relaxed.insert(topic.to_owned());
             }
-            let is_unclean =
-                settings.may(topic, ["unclean.leader.election.enable"; 2], |value| value == "true");
+            let is_unclean = may_elect
+                && settings.may(topic, ["unclean.leader.election.enable"; 2], |value| value == "true");
             for (excuse, word, applies) in [
                 (
                     Excuse::Expire,
@@ -178,7 +180,7 @@ impl Operator {
                 (
                     Excuse::Lose,
                     "flush.messages, and a fault",
-                    self.round.has_faults && self.relaxed.contains(topic),
+                    self.round.loses_unsynced && self.relaxed.contains(topic),
                 ),
             ] {
                 if applies {

@@ -221,6 +221,8 @@ impl Judge<'_> {
             let latest = log.records.iter().rfind(|record| record.key == sent.key);
             // A copy of an older tombstone may have followed it too.
             if self.covers(Excuse::Repeat, sent)
+                || self.excuses.covers(Excuse::Repeat, self.topic, sent.round)
+                    && self.ledger.records.iter().any(|it| it.key == sent.key && !it.is_sent_once)
                 || self.ledger.may_have_successor(sent, at)
                 || latest.is_some_and(|record| record.offset > at)
             {

@@ -40,7 +40,11 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik cluster rebalance --execute {|--disks}"),
     (1, "chronik cluster resize --keep {brokers} --execute"),
     (1, "chronik cluster remove-voter {controller}"),
-    (1, "chronik cluster add-voter {controller} --address $CONTROLLER_{controller}"),
+    (
+        1,
+        "chronik cluster remove-voter {controller}; wait 1000; \
+         chronik cluster add-voter {controller} --address $CONTROLLER_{controller}",
+    ),
     (1, "node {broker} stop; chronik cluster unregister {broker} {|--force}"),
     (1, "chronik cluster remove-voter {controller}; chronik cluster unregister {controller} --controller"),
     (1, "chronik cluster features --downgrade {level} --execute"),

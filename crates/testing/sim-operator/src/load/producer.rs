@@ -162,11 +162,17 @@ impl Producer {
         transaction: Option<usize>,
     ) -> Result<(), Failure> {
         for (partition, leader) in route.leaders() {
-            if !session.unanswered.contains_key(&partition) {
+            let is_new = !session.unanswered.contains_key(&partition);
+            if is_new {
                 let batch = self.make_batch(client, route, session, partition, transaction);
                 session.unanswered.insert(partition, batch);
             }
             let (batch, serials) = session.unanswered[&partition].clone();
+            if client.job.target.is_none() {
+                for sent in &mut client.ledger.lock().records[serials.clone()] {
+                    sent.is_sent_once = is_new;
+                }
+            }
             let data = PartitionProduceData { index: PartitionIndex(partition), records: Some(batch) };
             let topic =
                 TopicProduceData { name: route.name.clone(), topic_id: route.id, partition_data: vec![data] };
@@ -276,6 +282,7 @@ impl Destination {
             offset: None,
             transaction,
             was_read: false,
+            is_sent_once: false,
             excuses: BTreeSet::new(),
             is_counted: false,
         }
