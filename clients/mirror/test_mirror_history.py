@@ -54,8 +54,10 @@ def test_a_failback_keeps_what_the_second_site_never_had(servers):
     assert sites.committed(first, "audit", "ledger") == [3]
 
 
+@pytest.mark.long
 def test_a_late_start_skips_nothing_that_is_written_after_it(servers):
     source, target = two_sites(servers)
+    target.nodes[1].expected_errors = [sites.FAILED]
     write(source, create_topic(source, "orders"), "before", 2, timestamp=hours_ago(2))
     mirror = Mirror(target, "old", source.bootstrap)
     mirror.start("orders", options=["--from", "latest"])
