@@ -380,6 +380,7 @@ fn the_smallest_buffer_keeps_the_filters_of_its_tables() {
         let mut world = new_world(0).await;
         for id in 0..20 {
             world.step(&Action::Produce(vec![(50, Some(id))])).await;
+            world.catch_up().await.unwrap();
             world.step(&Action::Flush).await;
         }
         let World { log, store, .. } = &mut world;
