@@ -1,5 +1,7 @@
 //! How far a table has read its topic. It is kept in the table's properties, and changes only together with its rows.
 
+use std::collections::BTreeMap;
+
 use chronik_types::{LeaderEpoch, Offset, PartitionIndex};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -12,6 +14,10 @@ const BAD: &str = "chronik.bad-records";
 const MISSED: &str = "chronik.missed-offsets";
 const DIVERGED: &str = "chronik.diverged-offsets";
 const GAPS: &str = "chronik.gaps";
+const WARNINGS: &str = "chronik.warnings";
+/// How many warnings are kept, and the length of each.
+const WARNINGS_MAX: usize = 20;
+const WARNING_CHARS_MAX: usize = 500;
 /// How many of the last gaps are described.
 const GAPS_MAX: usize = 20;
 /// How many epochs of a partition are remembered.
@@ -26,6 +32,8 @@ pub struct Progress {
     pub missed_offsets: u64,
     pub diverged_offsets: u64,
     gaps: Vec<String>,
+    /// How queries may differ from the source, with the remedy, by subject. `chronik table rebuild` begins without any.
+    pub warnings: BTreeMap<String, String>,
 }
 
 /// Where a partition is read next.
@@ -90,6 +98,7 @@ impl Progress {
             missed_offsets: read(properties, MISSED)?,
             diverged_offsets: read(properties, DIVERGED)?,
             gaps: read(properties, GAPS)?,
+            warnings: read(properties, WARNINGS)?,
         })
     }
 
@@ -110,8 +119,17 @@ impl Progress {
             (MISSED, json!(self.missed_offsets)),
             (DIVERGED, json!(self.diverged_offsets)),
             (GAPS, json!(self.gaps)),
+            (WARNINGS, json!(self.warnings)),
         ];
         all.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect()
+    }
+
+    /// Adds a warning, unless there is one about `subject`. It must not quote a value, which could not be erased.
+    pub fn warn(&mut self, subject: &str, text: &str) {
+        if self.warnings.len() < WARNINGS_MAX {
+            let [subject, text] = [subject, text].map(|long| format!("{long:.WARNING_CHARS_MAX$}"));
+            self.warnings.entry(subject).or_insert(text);
+        }
     }
 
     pub fn next_offsets(&self) -> Vec<i64> {
