@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Debezium's connector for PostgreSQL: "mvn -B -q package" fills libs/. -->
+<!-- Debezium's connectors for PostgreSQL and MariaDB: "mvn -B -q package" fills libs/. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>local.clients</groupId>
@@ -8,6 +8,7 @@
   <packaging>pom</packaging>
   <dependencies>
     <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-postgres</artifactId><version>3.7.1.Final</version></dependency>
+    <dependency><groupId>io.debezium</groupId><artifactId>debezium-connector-mariadb</artifactId><version>3.7.1.Final</version></dependency>
   </dependencies>
   <build>
     <plugins>
