@@ -88,3 +88,15 @@ fn a_schedule_ends_only_with_consent_and_its_keys_never_move() {
     alter(&mut cluster, &topic, "chronik.schedule.target chronik.schedule.delete.on.disable=true").unwrap();
     cluster.ask(grow).remove(0).1.unwrap();
 }
+
+#[test]
+fn the_keys_of_an_upsert_table_never_move() {
+    let mut cluster = cluster();
+    for (topic, mode, refusal) in [("a", "upsert", Some(ErrorCode::InvalidPartitions)), ("b", "append", None)]
+    {
+        alter(&mut cluster, &ConfigResource::topic(topic), &format!("chronik.table={mode}")).unwrap();
+        let topics = vec![MorePartitions { name: name(topic), count: 3, assignments: None }];
+        let grow = CreatePartitions { principal: None, topics, validate_only: false, seed: Seed(1) };
+        assert_eq!(cluster.ask(grow).remove(0).1.err().map(|error| error.code), refusal);
+    }
+}

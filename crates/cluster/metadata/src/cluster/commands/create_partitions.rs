@@ -76,6 +76,7 @@ fn extend(
         };
         return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
     }
+    super::guard_tables::check_extension(context, &more.name)?;
     policy.check(&more.name, TopicChange::Partitions(more.count as usize))?;
     let additional = more.count - existing;
     if i64::from(additional) + changes.len() as i64 > PARTITIONS_MAX {

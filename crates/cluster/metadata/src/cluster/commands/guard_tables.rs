@@ -4,7 +4,7 @@ use chronik_config::{Lookup, Schedule, TableMode};
 use chronik_types::ErrorCode;
 
 use super::{CommandError, Context, guard_internal_topics};
-use crate::cluster::has_tier_feature;
+use crate::cluster::{ConfigResource, has_tier_feature};
 
 /// Checks a topic's new overrides. `before` is `None` for a new topic.
 pub(super) fn check_topic(
@@ -38,4 +38,17 @@ pub(super) fn check_topic(
         }
         None => Ok(()),
     }
+}
+
+/// Refuses more partitions for a topic with an upsert table. One that gets them while it is off, or from a mirror, warns.
+pub(super) fn check_extension(context: &Context<'_>, name: &str) -> Result<(), CommandError> {
+    let overrides = context.state.config(&ConfigResource::topic(name));
+    if overrides.and_then(|overrides| TableMode::of(overrides)) != Some(TableMode::Upsert) {
+        return Ok(());
+    }
+    let message = format!(
+        "{name} has an upsert table, and cannot get more partitions: keys would move, and leave their old rows behind. \
+         Copy its records to a new topic with more partitions."
+    );
+    Err(CommandError::new(ErrorCode::InvalidPartitions, message))
 }
