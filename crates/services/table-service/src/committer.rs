@@ -14,7 +14,7 @@ use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
 use chronik_table::committer::{Action, Catalog, Event, Input, Job, JobResult, Machine, Partitions};
 use chronik_table::maintenance::Plan;
-use chronik_table::manifest::{Content, Manifest};
+use chronik_table::manifest::Manifest;
 use chronik_table::metadata::Update;
 use chronik_table::progress::Progress;
 use chronik_table::table::{Change, Table};
@@ -22,11 +22,9 @@ use chronik_table::{maintenance, names};
 use chronik_types::acl::Operation::Read;
 use tokio::sync::oneshot;
 
-use crate::ingest::Ingest;
-use crate::output::Output;
 use crate::outside::Client;
 use crate::status::{Handle, Round};
-use crate::upsert::{KeyCache, Upsert};
+use crate::upsert::KeyCache;
 use crate::{CatalogError, Entry, Failure, Tables, config_of};
 
 struct Committer<'a> {
@@ -266,26 +264,13 @@ impl<'a> Committer<'a> {
         let due = self.partitions.due(&progress, &epochs, &ends);
         let mut left = Vec::new();
         if !due.is_empty() {
-            let _permit = tables.rounds.acquire().await;
-            let table = Arc::clone(&self.table);
-            let output = Some(Output::new(tables, &table, Content::Data));
-            let topic = (handle.topic_id, &handle.topic);
-            let mut ingest =
-                Ingest::new(tables, topic, (&table, config), (progress, self.cache.hasher), output);
-            left = ingest.read(due).await?;
-            let (added, batch) = ingest.finish().await?;
-            let mut change =
-                Change { columns: Some(Arc::clone(batch.converter.columns())), added, ..Change::default() };
-            if !batch.changes.is_empty() {
-                Upsert { tables, table: &table, cache: &self.cache }
-                    .apply(&mut change, batch.changes)
-                    .await?;
+            let round = tables.ingest(handle, (&self.table, config), &self.cache, progress, due).await?;
+            if round.progress != self.progress {
+                self.commit(round.change, Some(round.progress)).await?;
             }
-            if ingest.progress != self.progress {
-                self.commit(change, Some(ingest.progress)).await?;
-            }
-            self.partitions.end_round(&epochs, &ingest.reached, &left);
-            problem = problem.or(ingest.problem);
+            left = round.left;
+            self.partitions.end_round(&epochs, &round.reached, &left);
+            problem = problem.or(round.problem);
         }
         Ok(Round { began, is_complete: left.is_empty(), problem })
     }

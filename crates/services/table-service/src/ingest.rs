@@ -22,14 +22,16 @@ use chronik_runtime::env::Env;
 use chronik_runtime::owner::{Owner, Party};
 use chronik_table::convert::{self, Converter, Halt};
 use chronik_table::maintenance::day;
-use chronik_table::manifest::{DataFile, PartitionValue};
+use chronik_table::manifest::{Content, DataFile, PartitionValue};
 use chronik_table::progress::{Position, Progress};
 use chronik_table::rows::Rows;
-use chronik_table::table::Table;
+use chronik_table::table::{Change, Table};
 use chronik_table::upsert::{Changes, Hasher, Key};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
 
 use crate::output::Output;
+use crate::status::Handle;
+use crate::upsert::{KeyCache, Upsert};
 use crate::{Failure, SchemaLookup, Tables};
 
 /// The name under which tables take turns, and keep memory.
@@ -106,7 +108,49 @@ enum Answer {
     Diverged(LeaderEpoch, Offset),
 }
 
+/// What a round has written. None of it counts until `change` and `progress` are committed together.
+pub(crate) struct Ingested {
+    pub(crate) change: Change,
+    pub(crate) progress: Progress,
+    /// The partitions that were read up to their ends.
+    pub(crate) reached: Vec<PartitionIndex>,
+    /// Those with which the next round goes on at once.
+    pub(crate) left: Vec<PartitionIndex>,
+    /// Why the first of the others has failed.
+    pub(crate) problem: Option<String>,
+}
+
 impl Tables {
+    /// Makes one round, which reads each of the partitions `due` up to its offset, and commits nothing. An upsert table
+    /// may already have rows for the records.
+    pub(crate) async fn ingest(
+        &self,
+        handle: &Handle,
+        (table, config): (&Table, &TableConfig),
+        cache: &KeyCache,
+        progress: Progress,
+        due: VecDeque<(PartitionIndex, Offset)>,
+    ) -> Result<Ingested, Failure> {
+        let _permit = self.rounds.acquire().await;
+        let output = Some(Output::new(self, table, Content::Data));
+        let topic = (handle.topic_id, &handle.topic);
+        let mut ingest = Ingest::new(self, topic, (table, config), (progress, cache.hasher), output);
+        let left = ingest.read(due).await?;
+        let (added, batch) = ingest.finish().await?;
+        let mut change =
+            Change { columns: Some(Arc::clone(batch.converter.columns())), added, ..Change::default() };
+        if !batch.changes.is_empty() {
+            Upsert { tables: self, table, cache }.apply(&mut change, batch.changes).await?;
+        }
+        Ok(Ingested {
+            change,
+            progress: ingest.progress,
+            reached: ingest.reached,
+            left,
+            problem: ingest.problem,
+        })
+    }
+
     /// Returns where the first `count` partitions of a topic end for a reader of committed records.
     pub(crate) async fn stable_offsets(&self, topic_id: TopicId, count: usize) -> Results<Offset> {
         let all: Vec<_> =

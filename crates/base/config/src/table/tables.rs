@@ -27,7 +27,7 @@ keys! { TABLES, Broker;
     "chronik.tables.buffer.bytes", Long = "67108864", Min(4096), Low, ClusterWide, public, Acts,
         "Memory for the rows that a broker has not yet written to the files of its tables.";
     "chronik.tables.cache.bytes", Long = "67108864", Min(0), Low, ClusterWide, public, Acts,
-        "Memory for the keys of upsert tables, 16 bytes a row. The others are read from the store for each commit.";
+        "Memory for the key filters of upsert tables, under 2 bytes a row. Beyond it, commits read more from the store.";
     "chronik.tables.overhead.bytes", Long = "8388608", Min(0), Low, ClusterWide, public, Acts,
         "What a table's files for sparsely filled days may take in ten minutes. Further such records are refused.";
     "chronik.tables.unencrypted.enable", Boolean = "false", Any, Low, ClusterWide, public, Acts,
