@@ -20,7 +20,7 @@ pub enum TableMode {
 pub enum Decoding {
     Binary,
     String,
-    /// By the schema that they name. Those that name none stay binary.
+    /// By the schema that they name. Objects of JSON need none, and anything else stays binary.
     Schema,
 }
 
@@ -73,6 +73,9 @@ settings! { Reader, Topic;
         pub mode: Option<TableMode> = TableMode::of(read.overrides),
         pub interval_ms: u64 = "chronik.table.interval.ms",
         pub value: Decoding = Decoding::named(&read.get::<String>(key!(Topic, "chronik.table.value"))),
+        pub value_subject: Option<Arc<str>> = "chronik.table.value.subject",
+        /// The paths of the fields that are left out.
+        pub excluded: Vec<String> = "chronik.table.exclude",
         pub key: Decoding = Decoding::named(&read.get::<String>(key!(Topic, "chronik.table.key"))),
         pub unwraps_debezium: bool = read.get::<String>(key!(Topic, "chronik.table.unwrap")) == "debezium",
         pub bad_records: BadRecords = match read.get::<String>(key!(Topic, "chronik.table.bad.records")).as_str() {

@@ -224,6 +224,8 @@ faults! {
     CompareKeyBytes,
     /// A merge of a table's files ignores their position deletes.
     MergeWithoutDeletes,
+    /// A table's column of decimals keeps its scale when a later schema has a larger one, and its values are cut.
+    KeepColumnScale,
     /// A table's committer does not check what it reads from the store against its checksums.
     TrustTableFiles,
     /// A table goes on at its next offset without asking whether the log still has its last epoch.

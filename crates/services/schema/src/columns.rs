@@ -2,14 +2,25 @@
 //!
 //! A schema is compiled once into a [`crate::Plan`]. Its [`Shape`] is a finite tree of types that all three formats share, and
 //! reading a payload tells a [`Sink`] which nodes of that tree have a value. What is null is not mentioned.
-//! docs/use/tables.md lists the type that each type of a schema becomes.
+//! docs/reference/table-columns.md lists the type that each type of a schema becomes.
+
+use std::ops::Range;
+
+use crate::Json;
+pub use crate::avro::decimal;
+
+/// The years 1 to 9999, in microseconds and in days since 1970. Some readers fail on any other.
+pub const MICROS: Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;
+pub const DAYS: Range<i64> = -719_162..2_932_897;
+/// The first type of a decimal whose values each have their own scale. Its column is widened as they need.
+pub const ANY_DECIMAL: Primitive = Primitive::Decimal { precision: 18, scale: 6 };
 
 /// The most nodes of a shape.
 const NODES_MAX: usize = 4000;
 /// The most memory for the names of a shape's fields.
 const NAME_BYTES_MAX: usize = 512 << 10;
 /// A value that is nested deeper becomes a string of JSON.
-pub(crate) const DEPTH_MAX: usize = 16;
+pub const DEPTH_MAX: usize = 16;
 
 /// A position in [`Shape::nodes`].
 pub type NodeId = usize;
@@ -54,6 +65,8 @@ pub struct Field {
     pub number: Option<String>,
     /// The former names of an Avro field.
     pub aliases: Vec<String>,
+    /// Whether it has a default, or is never null. Only Avro and Connect tell.
+    pub is_filled: bool,
     pub node: NodeId,
 }
 
@@ -62,8 +75,10 @@ pub struct Field {
 pub struct Shape {
     pub nodes: Vec<Node>,
     pub root: NodeId,
-    /// A string beside the root, with the members of a JSON value that its schema does not declare.
-    pub extra: Option<NodeId>,
+    /// The full name of the record or the message, or the title of a JSON Schema.
+    pub name: Option<String>,
+    /// The structs that stand for a union, with a field for each branch.
+    pub unions: Vec<NodeId>,
     /// The memory that the names of its fields take, as far as a compiler has counted it.
     pub name_bytes: usize,
 }
@@ -104,6 +119,13 @@ pub trait Sink {
     /// # Errors
     /// The sink takes no more of this payload.
     fn value(&mut self, node: NodeId, value: Value<'_>) -> Result<(), TooLarge>;
+    /// Takes a whole value that is not converted to its node's type, and may not fit it.
+    ///
+    /// # Errors
+    /// The sink takes no more of this payload.
+    fn json(&mut self, node: NodeId, value: Json) -> Result<(), TooLarge>;
+    /// Notes that a valid payload has a part for which its shape has no place.
+    fn omit(&mut self, why: &'static str);
 }
 
 /// A schema has too many fields for columns.
@@ -113,7 +135,7 @@ pub struct TooWide;
 
 impl Field {
     pub fn new(name: &str, node: NodeId) -> Field {
-        Field { name: name.to_owned(), number: None, aliases: Vec::new(), node }
+        Field { name: name.to_owned(), number: None, aliases: Vec::new(), is_filled: false, node }
     }
 }
 
@@ -123,7 +145,9 @@ impl Shape {
         Shape { nodes: vec![Node::Primitive(primitive)], ..Shape::default() }
     }
 
-    pub(crate) fn add(&mut self, node: Node) -> Result<NodeId, TooWide> {
+    /// # Errors
+    /// The shape has too many nodes.
+    pub fn add(&mut self, node: Node) -> Result<NodeId, TooWide> {
         self.nodes.push(node);
         if self.nodes.len() > NODES_MAX { Err(TooWide) } else { Ok(self.nodes.len() - 1) }
     }
@@ -138,6 +162,16 @@ impl Shape {
     pub(crate) fn leaf(&mut self, primitive: Primitive) -> Result<NodeId, TooWide> {
         self.add(Node::Primitive(primitive))
     }
+}
+
+/// Prints a time of day that is counted in seconds with `digits` decimal places. Milliseconds are printed as
+/// microseconds, so that a field's values stay equal when it is widened. MySQL's may be negative, or exceed a day.
+pub fn time_of_day(count: i64, digits: usize) -> String {
+    let sign = if count < 0 { "-" } else { "" };
+    let unit = 10_u64.pow(digits as u32);
+    let seconds = count.unsigned_abs() / unit;
+    let fraction = format!("{:0digits$}", count.unsigned_abs() % unit);
+    format!("{sign}{:02}:{:02}:{:02}.{fraction:0<6}", seconds / 3600, seconds / 60 % 60, seconds % 60)
 }
 
 /// Returns a big-endian number in two's complement, if it has at most 128 bits.

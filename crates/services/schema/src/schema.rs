@@ -146,7 +146,7 @@ pub struct Plan {
 #[derive(Debug)]
 enum Steps {
     Avro(avro::columns::Step),
-    Json(json_schema::columns::Step),
+    Json,
     Protobuf(protobuf::Step),
 }
 
@@ -354,20 +354,21 @@ impl Schema {
         }
     }
 
-    /// Compiles the plan for payloads of which [`Schema::message_of`] has returned `message`.
+    /// Compiles the plan for payloads of which [`Schema::message_of`] has returned `message`. What is nested
+    /// deeper than `depth_max` is a string of JSON.
     ///
     /// # Errors
     /// The schema has too many fields for columns.
-    pub fn plan(&self, message: usize) -> Result<Plan, TooWide> {
+    pub fn plan(&self, message: usize, depth_max: usize) -> Result<Plan, TooWide> {
         match &self.0 {
-            Parsed::Avro(schema) => {
-                avro::columns::plan(schema).map(|(shape, step)| Plan { shape, steps: Steps::Avro(step) })
+            Parsed::Avro(schema) => avro::columns::plan(schema, depth_max)
+                .map(|(shape, step)| Plan { shape, steps: Steps::Avro(step) }),
+            Parsed::Json(schema) => {
+                json_schema::columns::shape(schema, depth_max).map(|shape| Plan { shape, steps: Steps::Json })
             }
-            Parsed::Json(schema) => json_schema::columns::plan(schema)
-                .map(|(shape, step)| Plan { shape, steps: Steps::Json(step) }),
-            Parsed::Protobuf(schema) => {
-                schema.plan(message).map(|(shape, step)| Plan { shape, steps: Steps::Protobuf(step) })
-            }
+            Parsed::Protobuf(schema) => schema
+                .plan(message, depth_max)
+                .map(|(shape, step)| Plan { shape, steps: Steps::Protobuf(step) }),
         }
     }
 
@@ -383,9 +384,7 @@ impl Schema {
     ) -> Result<(), InvalidPayload> {
         match (&self.0, &plan.steps) {
             (Parsed::Avro(schema), Steps::Avro(step)) => avro::columns::read(schema, step, payload, sink),
-            (Parsed::Json(_), Steps::Json(step)) => {
-                json_schema::columns::read(step, plan.shape.extra, payload, sink)
-            }
+            (Parsed::Json(_), Steps::Json) => json_schema::columns::read(plan.shape.root, payload, sink),
             (Parsed::Protobuf(schema), Steps::Protobuf(step)) => schema.read_columns(step, payload, sink),
             _ => unreachable!("a plan is used with the schema that made it"),
         }

@@ -8,7 +8,11 @@ keys! { TABLE, Topic;
     "chronik.table.interval.ms", Long = "60000", Min(100), Medium, ClusterWide, internal, Acts,
         "How often new records are committed to the table.";
     "chronik.table.value", String = "schema", OneOf(&["schema", "binary", "string"]), Low, ClusterWide, internal, Acts,
-        "How values become columns: by the schema that they name, if any, or as the one column value.";
+        "How values become columns: by their schema or their members of JSON, or as the one column value.";
+    "chronik.table.value.subject", String = null, Any, Low, ClusterWide, internal, Acts,
+        "The subject whose schemas decode the values that name none.";
+    "chronik.table.exclude", List = "", Any, Low, ClusterWide, internal, Acts,
+        "The fields that are left out of the table, such as password,customer.email.";
     "chronik.table.key", String = "binary", OneOf(&["binary", "string", "schema"]), Low, ClusterWide, internal, Acts,
         "Unless binary, keys are also decoded into the column _kafka_decoded_key.";
     "chronik.table.unwrap", String = "none", OneOf(&["none", "debezium"]), Low, ClusterWide, internal, Acts,

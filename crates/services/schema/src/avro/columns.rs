@@ -5,7 +5,7 @@ use super::logical::{Clock, Logical};
 use super::types::{Kind, Record, TypeId, Types};
 use super::{Schema, decode};
 use crate::columns::{
-    self, DEPTH_MAX, Field, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value,
+    self, ANY_DECIMAL, DAYS, Field, MICROS, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value,
 };
 use crate::{InvalidPayload, Json, Notation};
 
@@ -21,18 +21,20 @@ enum How {
     Null,
     Boolean,
     Int,
-    /// Multiplied by this.
-    Long(i64),
+    Long,
+    Date,
+    /// With the microseconds of its unit.
+    Timestamp(i64),
+    /// With the decimal places of its unit.
+    TimeOfDay(usize),
     Float,
     Double,
     String,
     /// With the size of a fixed type.
     Bytes(Option<usize>),
-    /// With that size, and the first value that has too many digits.
-    Decimal(Option<usize>, u128),
+    /// With that size, the first value that has too many digits, and the scale.
+    Decimal(Option<usize>, u128, usize),
     Enum(TypeId),
-    /// As people write a value of a logical type.
-    Text(TypeId),
     Json(TypeId),
     /// A record without fields.
     Present,
@@ -46,10 +48,12 @@ enum How {
     Union(Vec<Option<Step>>),
 }
 
-pub(crate) fn plan(schema: &Schema) -> Result<(Shape, Step), TooWide> {
-    let mut compiler = Compiler { types: &schema.types, shape: Shape::default(), open: Vec::new() };
+pub(crate) fn plan(schema: &Schema, depth_max: usize) -> Result<(Shape, Step), TooWide> {
+    let mut compiler =
+        Compiler { types: &schema.types, shape: Shape::default(), open: Vec::new(), depth_max };
     let step = compiler.step(schema.root, 0)?;
-    Ok((Shape { root: step.node, ..compiler.shape }, step))
+    let name = schema.types[schema.root].named.as_ref().map(|named| named.name.full().to_owned());
+    Ok((Shape { root: step.node, name, ..compiler.shape }, step))
 }
 
 struct Compiler<'a> {
@@ -57,6 +61,7 @@ struct Compiler<'a> {
     shape: Shape,
     /// The records around the current type.
     open: Vec<TypeId>,
+    depth_max: usize,
 }
 
 impl Compiler<'_> {
@@ -68,6 +73,10 @@ impl Compiler<'_> {
         matches!(self.types.kind(id), Kind::Null)
     }
 
+    fn connect_name(&self, id: TypeId) -> Option<&str> {
+        self.types[id].properties.get("connect.name")?.as_str()
+    }
+
     fn step(&mut self, id: TypeId, depth: usize) -> Result<Step, TooWide> {
         if let Some(logical) = Logical::of(&self.types[id]) {
             return self.logical(id, logical);
@@ -76,15 +85,20 @@ impl Compiler<'_> {
             Kind::Null => self.leaf(Primitive::String, How::Null),
             Kind::Boolean => self.leaf(Primitive::Boolean, How::Boolean),
             Kind::Int => self.leaf(Primitive::Int, How::Int),
-            Kind::Long => self.leaf(Primitive::Long, How::Long(1)),
+            Kind::Long => self.leaf(Primitive::Long, How::Long),
             Kind::Float => self.leaf(Primitive::Float, How::Float),
             Kind::Double => self.leaf(Primitive::Double, How::Double),
+            Kind::String if self.connect_name(id) == Some("io.debezium.time.ZonedTimestamp") => {
+                self.leaf(Primitive::Timestamp { is_utc: true }, How::Json(id))
+            }
             Kind::String => self.leaf(Primitive::String, How::String),
             Kind::Bytes => self.leaf(Primitive::Binary, How::Bytes(None)),
             Kind::Fixed(size) => self.leaf(Primitive::Binary, How::Bytes(Some(*size))),
             Kind::Enum(_) => self.leaf(Primitive::String, How::Enum(id)),
             Kind::Union(branches) => self.union(branches, depth),
-            _ if depth >= DEPTH_MAX || self.open.contains(&id) => self.leaf(Primitive::String, How::Json(id)),
+            _ if depth >= self.depth_max || self.open.contains(&id) => {
+                self.leaf(Primitive::String, How::Json(id))
+            }
             Kind::Record(record) => self.record(id, record, depth),
             Kind::Array(item) => {
                 let item = self.step(*item, depth + 1)?;
@@ -105,17 +119,25 @@ impl Compiler<'_> {
         match logical {
             Logical::Decimal { precision: precision @ 1..=38, scale, size } if scale <= precision => {
                 let decimal = Primitive::Decimal { precision: precision as u8, scale: scale as u8 };
-                self.leaf(decimal, How::Decimal(size, 10_u128.pow(precision as u32)))
+                self.leaf(decimal, How::Decimal(size, 10_u128.pow(precision as u32), scale))
             }
-            Logical::Date => self.leaf(Primitive::Date, How::Int),
+            // Connect's converters write 64 where the source names no precision.
+            Logical::Decimal { precision: 64, .. } if self.connect_name(id).is_some() => {
+                self.leaf(ANY_DECIMAL, How::Json(id))
+            }
+            Logical::VariableDecimal => self.leaf(ANY_DECIMAL, How::Json(id)),
+            Logical::Date => self.leaf(Primitive::Date, How::Date),
+            Logical::Clock { clock: Clock::TimeOfDay, digits } => {
+                self.leaf(Primitive::String, How::TimeOfDay(digits))
+            }
             Logical::Clock { clock: Clock::Local | Clock::Utc, digits: 9 } => {
-                self.leaf(Primitive::Long, How::Long(1))
+                self.leaf(Primitive::Long, How::Long)
             }
             Logical::Clock { clock: clock @ (Clock::Local | Clock::Utc), digits } => {
                 let timestamp = Primitive::Timestamp { is_utc: clock == Clock::Utc };
-                self.leaf(timestamp, How::Long(10_i64.pow(6 - digits as u32)))
+                self.leaf(timestamp, How::Timestamp(10_i64.pow(6 - digits as u32)))
             }
-            _ => self.leaf(Primitive::String, How::Text(id)),
+            _ => self.leaf(Primitive::String, How::Json(id)),
         }
     }
 
@@ -127,7 +149,11 @@ impl Compiler<'_> {
             if !self.is_null(field.ty) {
                 let step = self.step(field.ty, depth + 1)?;
                 let aliases = field.aliases.iter().cloned().collect();
-                fields.push(self.shape.field(Field { aliases, ..Field::new(name, step.node) })?);
+                let is_filled = field
+                    .default
+                    .as_ref()
+                    .map_or(!matches!(step.how, How::Optional(_)), |own| !own.is_null());
+                fields.push(self.shape.field(Field { aliases, is_filled, ..Field::new(name, step.node) })?);
                 steps.push((position, step));
             }
         }
@@ -148,6 +174,7 @@ impl Compiler<'_> {
             let ty = &self.types[branch];
             // The full name tells two branches apart that differ only in their namespace.
             let name = ty.named.as_ref().map_or(ty.label(), |named| named.name.simple());
+            let name = if fields.iter().any(|other: &Field| other.name == name) { ty.label() } else { name };
             let number = ty.named.as_ref().map(|named| format!("{}#", named.name.full()));
             if let Some(step) = &step {
                 let field = Field { number, ..Field::new(name, step.node) };
@@ -158,7 +185,11 @@ impl Compiler<'_> {
         Ok(match fields.as_slice() {
             [] => Step { node: self.shape.leaf(Primitive::String)?, how: How::Optional(steps) },
             [only] => Step { node: only.node, how: How::Optional(steps) },
-            _ => Step { node: self.shape.add(Node::Struct(fields))?, how: How::Union(steps) },
+            _ => {
+                let node = self.shape.add(Node::Struct(fields))?;
+                self.shape.unions.push(node);
+                Step { node, how: How::Union(steps) }
+            }
         })
     }
 }
@@ -203,21 +234,30 @@ impl<'a> Reader<'a, '_> {
             How::Boolean => Value::Integer(self.input.boolean()?.into()),
             How::Present => Value::Integer(1),
             How::Int => Value::Integer(self.input.int()?.into()),
-            How::Long(factor) => {
-                let value = self.input.long()?.checked_mul(*factor);
-                Value::Integer(
-                    value.ok_or_else(|| Fault::new("the time does not fit 64 bits as microseconds"))?,
-                )
+            How::Long => Value::Integer(self.input.long()?),
+            How::Date => match i64::from(self.input.int()?) {
+                days if DAYS.contains(&days) => Value::Integer(days),
+                days => return Ok(self.sink.json(node, days.into())?),
+            },
+            How::Timestamp(unit) => match self.input.long()? {
+                count if MICROS.contains(&count.saturating_mul(*unit)) => Value::Integer(count * unit),
+                count => return Ok(self.sink.json(node, count.into())?),
+            },
+            How::TimeOfDay(digits) => {
+                let text = columns::time_of_day(self.input.long()?, *digits);
+                return Ok(self.sink.value(node, Value::Bytes(text.as_bytes()))?);
             }
             How::Float => Value::Real(f32::from_le_bytes(self.input.array()?).into()),
             How::Double => Value::Real(f64::from_le_bytes(self.input.array()?)),
             How::String => Value::Bytes(self.input.string_bytes()?),
             How::Bytes(size) => Value::Bytes(self.bytes(*size)?),
-            How::Decimal(size, limit) => {
-                let value = columns::signed(self.bytes(*size)?).filter(|value| value.unsigned_abs() < *limit);
-                Value::Decimal(
-                    value.ok_or_else(|| Fault::new("the decimal is empty, or exceeds its precision"))?,
-                )
+            How::Decimal(size, limit, scale) => {
+                let bytes = self.bytes(*size)?;
+                let Some(value) = columns::signed(bytes).filter(|value| value.unsigned_abs() < *limit) else {
+                    let number = columns::decimal(bytes.to_vec(), *scale);
+                    return Ok(self.sink.json(node, number.unwrap_or_else(|| decode::latin1(bytes)))?);
+                };
+                Value::Decimal(value)
             }
             How::Enum(id) => {
                 let Kind::Enum(values) = self.types.kind(*id) else {
@@ -225,14 +265,10 @@ impl<'a> Reader<'a, '_> {
                 };
                 Value::Bytes(values.symbols[self.input.index(values.symbols.len(), "symbol")?].as_bytes())
             }
-            How::Text(id) | How::Json(id) => {
+            How::Json(id) => {
                 let (value, steps) = decode::next(self.types, *id, &mut self.input, Notation::Plain)?;
                 self.steps_left = self.steps_left.checked_sub(steps).ok_or(TooLarge)?;
-                let text = match value {
-                    Json::String(text) if matches!(step.how, How::Text(_)) => text,
-                    other => other.to_string(),
-                };
-                return Ok(self.sink.value(node, Value::Bytes(text.as_bytes()))?);
+                return Ok(self.sink.json(node, value)?);
             }
             How::Record(id, fields) => return self.record(node, *id, fields),
             How::Array(item) => {
@@ -297,9 +333,9 @@ impl<'a> Reader<'a, '_> {
             reader.read(value).map_err(|fault| fault.in_entry(key))
         })?;
         keys.sort_unstable();
-        match keys.windows(2).find(|pair| pair[0] == pair[1]) {
-            Some(pair) => Err(Fault::new("the map has this key twice").in_entry(pair[0])),
-            None => Ok(()),
+        if keys.windows(2).any(|pair| pair[0] == pair[1]) {
+            self.sink.omit("a map has a key twice, and the last value counts");
         }
+        Ok(())
     }
 }

@@ -214,7 +214,7 @@ fn rebase(digits: impl Iterator<Item = u8>, from: u32, to: u32) -> Vec<u8> {
 }
 
 /// Returns the number whose unscaled value is `bytes`, in two's complement.
-fn decimal(mut bytes: Vec<u8>, scale: usize) -> Option<Json> {
+pub fn decimal(mut bytes: Vec<u8>, scale: usize) -> Option<Json> {
     let is_negative =
         *bytes.first().filter(|_| bytes.len() <= DECIMAL_BYTES_MAX && scale <= DIGITS_MAX)? >= 0x80;
     if is_negative {

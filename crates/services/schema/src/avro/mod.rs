@@ -31,6 +31,7 @@ use crate::{
     Rendering, Tagged, UnknownMembers,
 };
 
+pub use self::logical::decimal;
 pub use self::number::respell_as_java;
 
 #[derive(Debug)]

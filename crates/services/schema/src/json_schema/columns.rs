@@ -1,253 +1,193 @@
-//! The [`crate::Plan`] of a JSON Schema.
+//! The [`Shape`] of a JSON Schema.
 //!
-//! Only a subschema that allows one type besides null gets a type of its own. A payload is checked against those types,
-//! and against no other keyword.
+//! An object has the properties of all subschemas that may apply to it: through `$ref`, `allOf`, `anyOf`, `oneOf`,
+//! `then`, `else` and `dependentSchemas`. A value gets a type of its own if those allow only one besides null.
+
+use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
-use jiff::civil::{DateTime, datetime};
-use jiff::fmt::temporal::Pieces;
 
 use super::graph::{self, Combinator, Graph, Type};
 use super::{Schema, invalid};
-use crate::columns::{DEPTH_MAX, Field, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value};
-use crate::json::Members;
+use crate::columns::{Field, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide};
 use crate::{InvalidPayload, Json};
 
 /// The most references and alternatives that are followed to find a subschema's type.
 const HOPS_MAX: usize = 32;
-/// The most bytes that the paths of a payload's undeclared members may have together.
-const PATH_BYTES_MAX: usize = 16 << 20;
-const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
+/// The most subschemas and properties that are visited for one shape.
+const VISITS_MAX: usize = 500_000;
 
-/// Reads one value into a node.
-#[derive(Debug)]
-pub(crate) struct Step {
-    node: NodeId,
-    how: How,
+/// A set of the kinds of values besides null.
+type Kinds = u8;
+const BOOLEAN: Kinds = 1;
+const INTEGER: Kinds = 2;
+const NUMBER: Kinds = 4 | INTEGER;
+const DATE_TIME: Kinds = 8;
+const STRING: Kinds = 16 | DATE_TIME;
+const ARRAY: Kinds = 32;
+const OBJECT: Kinds = 64;
+const ANY: Kinds = 127;
+
+/// The subschemas for one value, each with whether it always applies.
+type Applying = IndexMap<graph::NodeId, bool>;
+
+pub(crate) fn shape(schema: &Schema, depth_max: usize) -> Result<Shape, TooWide> {
+    let mut compiler = Compiler {
+        graph: &schema.graph,
+        shape: Shape::default(),
+        kinds: BTreeMap::new(),
+        open: Vec::new(),
+        visits: 0,
+        depth_max,
+    };
+    let root = compiler.node(&Applying::from([(schema.graph.root, true)]))?;
+    let root = root.map_or_else(|| compiler.shape.leaf(Primitive::String), Ok)?;
+    let name = ["title", "$id"].iter().find_map(|key| schema.document.get(key)?.as_str());
+    Ok(Shape { root, name: name.map(str::to_owned), ..compiler.shape })
 }
 
-#[derive(Debug)]
-enum How {
-    Boolean,
-    Integer,
-    Number,
-    String,
-    DateTime,
-    Json,
-    Array(Box<Step>),
-    Object(IndexMap<String, Step>),
+pub(crate) fn read(root: NodeId, payload: &[u8], sink: &mut dyn Sink) -> Result<(), InvalidPayload> {
+    let text = str::from_utf8(payload).map_err(|_| invalid("the payload is not UTF-8".to_owned()))?;
+    let value = Json::parse(text).map_err(|error| invalid(format!("the payload is not JSON: {error}")))?;
+    sink.json(root, value).map_err(|_| invalid(TooLarge::PROBLEM.to_owned()))
 }
 
-pub(crate) fn plan(schema: &Schema) -> Result<(Shape, Step), TooWide> {
-    let mut compiler = Compiler { graph: &schema.graph, shape: Shape::default(), open: Vec::new() };
-    let step = compiler.step(schema.graph.root)?;
-    let mut shape = Shape { root: step.node, ..compiler.shape };
-    if shape.nodes.iter().any(|node| matches!(node, Node::Struct(_))) {
-        shape.extra = Some(shape.leaf(Primitive::String)?);
+fn kinds_of(ty: Type) -> Kinds {
+    match ty {
+        Type::Null => 0,
+        Type::Boolean => BOOLEAN,
+        Type::Integer => INTEGER,
+        Type::Number => NUMBER,
+        Type::String => STRING,
+        Type::Array => ARRAY,
+        Type::Object => OBJECT,
     }
-    Ok((shape, step))
 }
 
 struct Compiler<'a> {
     graph: &'a Graph,
     shape: Shape,
-    /// The objects and arrays around the current subschema.
-    open: Vec<graph::NodeId>,
+    kinds: BTreeMap<graph::NodeId, Kinds>,
+    /// The subschemas of each object and array around the current value.
+    open: Vec<Vec<graph::NodeId>>,
+    visits: usize,
+    depth_max: usize,
 }
 
 impl Compiler<'_> {
-    /// Returns the subschema that names the one type of another's values besides null, and that type.
-    fn typed(&self, mut id: graph::NodeId) -> Option<(graph::NodeId, Type)> {
-        for _ in 0..HOPS_MAX {
-            let node = &self.graph[id];
-            let mut types = node.types.clone();
-            if types.is_empty() {
-                let values = node.enumeration.iter().chain(&node.constant).flat_map(|values| &values.list);
-                types.extend(values.map(|value| match value {
-                    Json::Number(text) if text.parse::<i64>().is_ok() => Type::Integer,
-                    other => Type::of(other),
-                }));
-                if types.contains(&Type::Number) {
-                    types.retain(|one| *one != Type::Integer);
-                }
-                types.extend(node.object.is_some().then_some(Type::Object));
-            }
-            types.retain(|one| *one != Type::Null);
-            types.dedup();
-            id = match (types.as_slice(), node.reference, node.combinations.as_slice()) {
-                ([Type::Object], Some(target), _) if node.object.is_none() => target,
-                ([only], ..) => return Some((id, *only)),
-                ([Type::Integer, Type::Number] | [Type::Number, Type::Integer], ..) => {
-                    return Some((id, Type::Number));
-                }
-                ([], Some(target), []) => target,
-                ([], None, [(combinator, branches)]) => {
-                    let is_null = |branch: &&graph::NodeId| {
-                        *combinator != Combinator::All && self.graph[**branch].types == [Type::Null]
-                    };
-                    let mut others = branches.iter().filter(|branch| !is_null(branch));
-                    others.next().copied().filter(|_| others.next().is_none())?
-                }
-                _ => return None,
-            };
-        }
-        None
-    }
-
-    fn leaf(&mut self, primitive: Primitive, how: How) -> Result<Step, TooWide> {
-        Ok(Step { node: self.shape.leaf(primitive)?, how })
-    }
-
-    fn step(&mut self, id: graph::NodeId) -> Result<Step, TooWide> {
-        let Some((id, ty)) = self.typed(id) else { return self.leaf(Primitive::String, How::Json) };
+    /// Returns what a subschema allows.
+    fn kinds(&mut self, id: graph::NodeId, hops: usize) -> Kinds {
+        match self.kinds.get(&id) {
+            Some(known) => return *known,
+            None if id == graph::NOTHING => return 0,
+            None if hops == HOPS_MAX => return ANY,
+            None => self.kinds.insert(id, ANY),
+        };
         let node = &self.graph[id];
-        let items = node.array.as_ref().filter(|array| array.tuple.is_none()).and_then(|array| array.items);
-        let properties = node.object.as_ref().map(|object| &object.properties).filter(|all| !all.is_empty());
-        let may_nest = self.open.len() < DEPTH_MAX && !self.open.contains(&id);
-        self.open.push(id);
-        let step = match (ty, items, properties) {
-            (Type::Boolean, ..) => self.leaf(Primitive::Boolean, How::Boolean)?,
-            (Type::Integer, ..) => self.leaf(Primitive::Long, How::Integer)?,
-            (Type::Number, ..) => self.leaf(Primitive::Double, How::Number)?,
-            (Type::String, ..) if node.is_date_time => {
-                self.leaf(Primitive::Timestamp { is_utc: true }, How::DateTime)?
-            }
-            (Type::String, ..) => self.leaf(Primitive::String, How::String)?,
-            (Type::Array, Some(items), _) if may_nest => {
-                let item = self.step(items)?;
-                Step { node: self.shape.add(Node::List(item.node))?, how: How::Array(Box::new(item)) }
-            }
-            (Type::Object, _, Some(properties)) if may_nest => {
-                let mut steps = IndexMap::new();
-                let mut fields = Vec::new();
-                for (name, id) in properties {
-                    let step = self.step(*id)?;
-                    fields.push(self.shape.field(Field::new(name, step.node))?);
-                    steps.insert(name.clone(), step);
-                }
-                Step { node: self.shape.add(Node::Struct(fields))?, how: How::Object(steps) }
-            }
-            _ => self.leaf(Primitive::String, How::Json)?,
-        };
-        self.open.pop();
-        Ok(step)
-    }
-}
-
-pub(crate) fn read(
-    step: &Step,
-    extra: Option<NodeId>,
-    payload: &[u8],
-    sink: &mut dyn Sink,
-) -> Result<(), InvalidPayload> {
-    let text = str::from_utf8(payload).map_err(|_| invalid("the payload is not UTF-8".to_owned()))?;
-    let value = Json::parse(text).map_err(|error| invalid(format!("the payload is not JSON: {error}")))?;
-    let mut reader = Reader { sink, path: Vec::new(), extra: Members::new(), path_bytes: 0 };
-    reader.read(step, value).map_err(|problem| InvalidPayload { path: reader.path(), problem })?;
-    let Some(node) = extra.filter(|_| !reader.extra.is_empty()) else { return Ok(()) };
-    let text = Json::from(reader.extra).to_string();
-    sink.value(node, Value::Bytes(text.as_bytes())).map_err(|full| invalid(too_large(full)))
-}
-
-fn too_large(_: TooLarge) -> String {
-    TooLarge::PROBLEM.to_owned()
-}
-
-struct Reader<'a, 's> {
-    sink: &'s mut dyn Sink,
-    /// The names and positions that lead to the current value. After an error, they lead to the wrong one.
-    path: Vec<Result<&'a str, usize>>,
-    /// The undeclared members, by their paths.
-    extra: Members,
-    path_bytes: usize,
-}
-
-impl<'a> Reader<'a, '_> {
-    fn path(&self) -> String {
-        let step =
-            |step: &Result<&str, usize>| step.map_or_else(|at| format!("[{at}]"), |name| format!(".{name}"));
-        let path: String = self.path.iter().map(step).collect();
-        path.strip_prefix('.').unwrap_or(&path).to_owned()
-    }
-
-    fn read(&mut self, step: &'a Step, value: Json) -> Result<(), String> {
-        let node = step.node;
-        let text;
-        let value = match (&step.how, value) {
-            (_, Json::Null) => return Ok(()),
-            (How::Boolean, Json::Bool(value)) => Value::Integer(value.into()),
-            (How::Integer, Json::Number(text)) => {
-                // `1e3` and `2.0` are integers too, as far as a double holds them exactly.
-                let exact =
-                    || text.parse::<f64>().ok().filter(|real| real.fract() == 0.0 && real.abs() < 9e15);
-                let value = text.parse().ok().or_else(|| exact().map(|real| real as i64));
-                Value::Integer(value.ok_or_else(|| format!("{text:.40} is no integer of 64 bits"))?)
-            }
-            (How::Number, Json::Number(text)) => {
-                let value = text.parse::<f64>().ok().filter(|real| real.is_finite());
-                Value::Real(value.ok_or_else(|| format!("{text:.40} does not fit a double"))?)
-            }
-            (How::DateTime, Json::String(text)) => Value::Integer(
-                micros(&text).ok_or_else(|| format!("{text:.40} is no date and time with an offset"))?,
-            ),
-            (How::String, Json::String(value)) => {
-                text = value;
-                Value::Bytes(text.as_bytes())
-            }
-            (How::Json, value) => {
-                text = value.to_string();
-                Value::Bytes(text.as_bytes())
-            }
-            (How::Array(item), Json::Array(items)) => return self.array(node, item, items),
-            (How::Object(steps), Json::Object(members)) => return self.object(node, steps, *members),
-            (_, value) => {
-                return Err(format!("the schema has another type than {}", Type::of(&value).name()));
-            }
-        };
-        self.sink.value(node, value).map_err(too_large)
-    }
-
-    fn array(&mut self, node: NodeId, step: &'a Step, items: Vec<Json>) -> Result<(), String> {
-        self.sink.open(node).map_err(too_large)?;
-        for (at, item) in items.into_iter().enumerate() {
-            self.sink.item(node).map_err(too_large)?;
-            self.path.push(Err(at));
-            self.read(step, item)?;
-            self.path.pop();
+        let implied = if node.object.is_some() { OBJECT } else { ANY };
+        let mut kinds =
+            node.types.iter().copied().map(kinds_of).reduce(|all, one| all | one).unwrap_or(implied);
+        if node.is_date_time {
+            kinds &= !STRING | DATE_TIME;
         }
-        Ok(())
+        for values in node.enumeration.iter().chain(&node.constant) {
+            let of = |value: &Json| value.as_i64().map_or(kinds_of(Type::of(value)), |_| INTEGER);
+            kinds &= values.list.iter().fold(0, |all, value| all | of(value));
+        }
+        for (combinator, branches) in &node.combinations {
+            let each = branches.iter().map(|branch| self.kinds(*branch, hops + 1));
+            let combine = |all, one| if *combinator == Combinator::All { all & one } else { all | one };
+            kinds &= each.reduce(combine).unwrap_or(ANY);
+        }
+        kinds &= node.reference.map_or(ANY, |target| self.kinds(target, hops + 1));
+        self.kinds.insert(id, kinds);
+        kinds
     }
 
-    fn object(
-        &mut self,
-        node: NodeId,
-        steps: &'a IndexMap<String, Step>,
-        members: Members,
-    ) -> Result<(), String> {
-        self.sink.open(node).map_err(too_large)?;
-        for (name, value) in members {
-            if let Some((name, step)) = steps.get_key_value(&name) {
-                self.path.push(Ok(name));
-                self.read(step, value)?;
-                self.path.pop();
-            } else {
-                // Otherwise two members could have one path.
-                let name = if name.contains(['.', '[', '"']) { Json::String(name).to_string() } else { name };
-                let path = if self.path.is_empty() { name } else { format!("{}.{name}", self.path()) };
-                self.path_bytes += path.len();
-                if self.path_bytes > PATH_BYTES_MAX {
-                    return Err(too_large(TooLarge));
-                }
-                self.extra.insert(path, value);
+    fn visit(&mut self, all: &mut Applying, id: graph::NodeId, always: bool) -> Result<(), TooWide> {
+        *all.entry(id).or_default() |= always;
+        self.visits += 1;
+        if self.visits > VISITS_MAX { Err(TooWide) } else { Ok(()) }
+    }
+
+    /// Adds the subschemas that apply to the same value as these.
+    fn expand(&mut self, mut all: Applying) -> Result<Applying, TooWide> {
+        let mut next = 0;
+        while let Some((&id, &always)) = all.get_index(next) {
+            next += 1;
+            let node = &self.graph[id];
+            let combined = node.combinations.iter().flat_map(|(combinator, branches)| {
+                branches.iter().map(move |branch| (*branch, always && *combinator == Combinator::All))
+            });
+            let conditional = node.condition.iter().flat_map(|both| [both.then, both.otherwise]).flatten();
+            let dependent = node.object.iter().flat_map(|object| object.dependent_schemas.values().copied());
+            let others = conditional.chain(dependent).map(|id| (id, false));
+            for (id, always) in
+                node.reference.map(|id| (id, always)).into_iter().chain(combined).chain(others)
+            {
+                self.visit(&mut all, id, always)?;
             }
         }
-        Ok(())
+        Ok(all)
     }
-}
 
-/// Returns a time of RFC 3339 in microseconds since 1970. A `Timestamp` would end before 9999-12-31.
-fn micros(text: &str) -> Option<i64> {
-    let pieces = Pieces::parse(text).ok()?;
-    let local = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH).as_nanos().div_euclid(1000);
-    Some(i64::try_from(local).ok()? - i64::from(pieces.to_numeric_offset()?.seconds()) * 1_000_000)
+    /// Returns `None` for a value that is always null: another schema may give it any type.
+    fn node(&mut self, applying: &Applying) -> Result<Option<NodeId>, TooWide> {
+        let mut certain = ANY;
+        let mut possible = None;
+        for (id, always) in applying {
+            match self.kinds(*id, 0) {
+                ANY => {}
+                kinds if *always => certain &= kinds,
+                kinds => *possible.get_or_insert(0) |= kinds,
+            }
+        }
+        let primitive = match possible.filter(|_| certain == ANY).unwrap_or(certain) {
+            0 => return Ok(None),
+            BOOLEAN => Primitive::Boolean,
+            INTEGER => Primitive::Long,
+            NUMBER => Primitive::Double,
+            DATE_TIME => Primitive::Timestamp { is_utc: true },
+            kinds @ (ARRAY | OBJECT) => return self.nested(applying, kinds).map(Some),
+            _ => Primitive::String,
+        };
+        self.shape.leaf(primitive).map(Some)
+    }
+
+    fn nested(&mut self, applying: &Applying, kinds: Kinds) -> Result<NodeId, TooWide> {
+        let mut all = self.expand(applying.clone())?;
+        all.retain(|id, _| self.graph[*id].object.is_some() || self.graph[*id].array.is_some());
+        let ids: Vec<_> = all.keys().copied().collect();
+        let mut node = None;
+        if self.open.len() < self.depth_max && !self.open.contains(&ids) {
+            self.open.push(ids);
+            node = if kinds == ARRAY { self.list(&all)? } else { self.object(&all)? };
+            self.open.pop();
+        }
+        self.shape.add(node.unwrap_or(Node::Primitive(Primitive::String)))
+    }
+
+    fn list(&mut self, all: &Applying) -> Result<Option<Node>, TooWide> {
+        let of =
+            |(id, always): (&graph::NodeId, &bool)| Some((self.graph[*id].array.as_ref()?.items?, *always));
+        let items: Applying = all.iter().filter_map(of).collect();
+        Ok(if items.is_empty() { None } else { self.node(&items)?.map(Node::List) })
+    }
+
+    fn object(&mut self, all: &Applying) -> Result<Option<Node>, TooWide> {
+        let graph = self.graph;
+        let mut properties = IndexMap::<&str, Applying>::new();
+        for (id, always) in all {
+            for (name, property) in graph[*id].object.iter().flat_map(|object| &object.properties) {
+                self.visit(properties.entry(name).or_default(), *property, *always)?;
+            }
+        }
+        let mut fields = Vec::new();
+        for (name, applying) in properties {
+            if let Some(node) = self.node(&applying)? {
+                fields.push(self.shape.field(Field::new(name, node))?);
+            }
+        }
+        Ok((!fields.is_empty()).then_some(Node::Struct(fields)))
+    }
 }

@@ -168,8 +168,8 @@ impl Schema {
         self.codec().message_of(message, payload)
     }
 
-    pub(crate) fn plan(&self, message: usize) -> Result<(Shape, Step), TooWide> {
-        self.codec().plan(message)
+    pub(crate) fn plan(&self, message: usize, depth_max: usize) -> Result<(Shape, Step), TooWide> {
+        self.codec().plan(message, depth_max)
     }
 
     pub(crate) fn read_columns(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::decode::{self, Found, last, values};
 use super::scalar::unzigzag;
 use super::*;
-use crate::columns::{DEPTH_MAX, Field, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value};
+use crate::columns::{Field, MICROS, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value};
 use crate::protobuf::wire::{Raw, Reader};
 
 /// Reads the values of one field into a node.
@@ -47,10 +47,15 @@ impl Codec {
         self.choose(indexes, payload).map_err(|fault| *fault.0)
     }
 
-    pub(in crate::protobuf) fn plan(&self, message: MessageId) -> Result<(Shape, Step), TooWide> {
-        let mut compiler = Compiler { codec: self, shape: Shape::default(), open: Vec::new() };
+    pub(in crate::protobuf) fn plan(
+        &self,
+        message: MessageId,
+        depth_max: usize,
+    ) -> Result<(Shape, Step), TooWide> {
+        let mut compiler = Compiler { codec: self, shape: Shape::default(), open: Vec::new(), depth_max };
         let step = compiler.single(Kind::Message(message), 0)?;
-        Ok((Shape { root: step.node, ..compiler.shape }, step))
+        let name = Some(self.messages[message].name.to_string());
+        Ok((Shape { root: step.node, name, ..compiler.shape }, step))
     }
 
     pub(in crate::protobuf) fn read_columns(
@@ -59,6 +64,11 @@ impl Codec {
         payload: &[u8],
         sink: &mut dyn Sink,
     ) -> Result<(), InvalidPayload> {
+        if let How::Message(id, _) = step.how
+            && self.check(id, payload, 1).is_ok_and(|known| known == validate::Known::NotAll)
+        {
+            sink.omit("the message has fields that its schema does not declare");
+        }
         self.read(step, &[(0, Raw::Bytes(payload))], sink).map_err(|fault| *fault.0)
     }
 
@@ -67,7 +77,13 @@ impl Codec {
         let node = step.node;
         let text;
         let value = match &step.how {
-            How::Scalar(scalar) => scalar_value(*scalar, last(found))?,
+            How::Scalar(scalar) => {
+                let Ok(value) = scalar_value(*scalar, last(found)) else {
+                    sink.omit("a string is not UTF-8");
+                    return Ok(());
+                };
+                value
+            }
             How::Enum(index) => {
                 let number = last(found).bits() as i32;
                 let name = self.enums[*index].names.get(&number);
@@ -80,18 +96,17 @@ impl Codec {
                 let parts = decode::read(message, found)?;
                 let [seconds, nanos] =
                     [1, 2].map(|number| last(values(message, &parts, number)).bits() as i64);
-                let rest = i64::from(nanos as i32).div_euclid(1000);
-                let micros = seconds.checked_mul(1_000_000).and_then(|micros| micros.checked_add(rest));
-                Value::Integer(micros.ok_or("the time does not fit 64 bits as microseconds")?)
+                let micros = seconds.saturating_mul(1_000_000).saturating_add(nanos / 1000);
+                if !MICROS.contains(&micros) || nanos % 1000 != 0 || !(0..1_000_000_000).contains(&nanos) {
+                    return Ok(sink.json(node, decode::merged(self, *id, found)?)?);
+                }
+                Value::Integer(micros)
             }
             How::Wrapper(id, scalar) => {
                 let message = &self.messages[*id];
                 scalar_value(*scalar, last(values(message, &decode::read(message, found)?, 1)))?
             }
-            How::Json(id) => {
-                text = decode::merged(self, *id, found)?.to_string();
-                Value::Bytes(text.as_bytes())
-            }
+            How::Json(id) => return Ok(sink.json(node, decode::merged(self, *id, found)?)?),
             How::Message(id, steps) => {
                 return self.read_message(node, &self.messages[*id], steps, found, sink);
             }
@@ -216,6 +231,7 @@ struct Compiler<'a> {
     shape: Shape,
     /// The messages around the current field.
     open: Vec<MessageId>,
+    depth_max: usize,
 }
 
 impl Compiler<'_> {
@@ -241,7 +257,9 @@ impl Compiler<'_> {
                 self.leaf(Primitive::String, How::Json(id))
             }
             (_, []) => self.leaf(Primitive::Boolean, How::Present),
-            _ if depth >= DEPTH_MAX || self.open.contains(&id) => self.leaf(Primitive::String, How::Json(id)),
+            _ if depth >= self.depth_max || self.open.contains(&id) => {
+                self.leaf(Primitive::String, How::Json(id))
+            }
             (_, declared) => {
                 self.open.push(id);
                 let steps: Vec<_> =
