@@ -41,11 +41,11 @@ use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::{NoOverrides, TableConfig, TableMode};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, TABLES_TOPIC};
-use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::framing::Part;
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Page;
 use chronik_runtime::wait::Changes;
-use chronik_table::convert::Lookup;
+use chronik_table::convert::{Lookup, Named};
 use chronik_types::{Name, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -67,7 +67,7 @@ const CATALOG: Kind = Kind::single("table-catalog");
 const HOLDS: Kind = Kind::single("table-retention");
 
 /// Looks up the schema of a key or a value in one state of a registry.
-pub type SchemaLookup = Arc<dyn Fn(Part, Identifier) -> Lookup + Send + Sync>;
+pub type SchemaLookup = Arc<dyn Fn(Part, Named<'_>) -> Lookup + Send + Sync>;
 
 /// The schema registry of this node.
 pub trait SchemaSource: Send + Sync {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use chronik_schema::columns::Primitive;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::Error;
@@ -13,6 +14,15 @@ pub const PARTITION: &str = "_kafka_partition";
 pub const OFFSET: &str = "_kafka_offset";
 pub const TIMESTAMP: &str = "_kafka_timestamp";
 pub const KEY: &str = "_kafka_key";
+pub const HEADERS: &str = "_kafka_headers";
+pub const TOMBSTONE: &str = "_kafka_tombstone";
+pub const ERROR: &str = "_kafka_error";
+pub const VALUE: &str = "_kafka_value";
+/// The columns that a table gets with their first value.
+pub const SCHEMA: &str = "_kafka_schema";
+pub const EXTRA: &str = "_kafka_extra";
+pub const DECODED_KEY: &str = "_kafka_decoded_key";
+pub const EVENT: &str = "_kafka_event";
 /// What the names of those, and of the other columns that no schema declares, begin with.
 pub const OWN_PREFIX: &str = "_kafka_";
 
@@ -45,8 +55,28 @@ pub struct Column {
     pub is_required: bool,
     pub ty: Type,
     pub doc: Option<String>,
-    /// The names and Protobuf numbers of the fields that it holds.
+    /// The name of the field that it holds, and then that field's other names and its Protobuf numbers.
     pub sources: Vec<String>,
+    pub notes: Notes,
+    /// The ids and types that it has had since the last commit, the oldest first.
+    pub former: Vec<(ColumnId, Primitive)>,
+}
+
+/// What a table remembers of a column besides its type.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Notes {
+    /// The highest id of a schema that has declared it.
+    pub(crate) age: i32,
+    /// Whether it is a struct with a field for each branch of a union.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_union: bool,
+    /// Whether it has an integer that a double may not hold.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_large: bool,
+    /// Whether the newest schema of Debezium's events lacks it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_dropped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,8 +95,8 @@ pub struct Columns {
     pub last_id: ColumnId,
 }
 
-/// The [`Column::sources`] that are not just the column's name, by id.
-pub(crate) type Sources = BTreeMap<i32, Vec<String>>;
+/// [`Column::sources`] and [`Column::notes`] by id, unless they say no more than the column's name.
+pub(crate) type Sources = BTreeMap<i32, (Vec<String>, Notes)>;
 
 impl Column {
     pub(crate) fn new(id: ColumnId, name: &str, ty: Type) -> Column {
@@ -77,7 +107,14 @@ impl Column {
             ty,
             doc: None,
             sources: vec![name.to_owned()],
+            notes: Notes::default(),
+            former: Vec::new(),
         }
+    }
+
+    /// Returns the name of the field that it holds.
+    pub fn source(&self) -> &str {
+        self.sources.first().unwrap_or(&self.name)
     }
 
     pub(crate) fn children(&self) -> &[Column] {
@@ -143,7 +180,8 @@ impl Column {
             ),
         };
         let column = Column::new(ColumnId(id), name, ty);
-        Ok(Column { sources: sources.get(&id).unwrap_or(&column.sources).clone(), ..column })
+        let Some((sources, notes)) = sources.get(&id).cloned() else { return Ok(column) };
+        Ok(Column { sources, notes, ..column })
     }
 }
 
@@ -211,6 +249,16 @@ impl Columns {
         all
     }
 
+    /// Whether a column has got a type that Iceberg cannot promote to: one with an id up to `last_id`.
+    pub fn has_retyped(&self, last_id: ColumnId) -> bool {
+        self.all().iter().flat_map(|column| &column.former).any(|(id, _)| *id <= last_id)
+    }
+
+    /// Returns a top-level column.
+    pub fn named(&self, name: &str) -> Option<&Column> {
+        self.fields.iter().rfind(|field| field.name == name)
+    }
+
     /// Returns only the top-level columns with these ids.
     pub fn select(&self, ids: &[ColumnId]) -> Arc<Columns> {
         let fields = self.fields.iter().filter(|field| ids.contains(&field.id)).cloned().collect();
@@ -218,8 +266,11 @@ impl Columns {
     }
 
     pub(crate) fn sources(&self) -> Sources {
-        let special = self.all().into_iter().filter(|column| column.sources != [column.name.as_str()]);
-        special.map(|column| (column.id.0, column.sources.clone())).collect()
+        let special = self
+            .all()
+            .into_iter()
+            .filter(|column| column.sources != [column.name.as_str()] || column.notes != Notes::default());
+        special.map(|column| (column.id.0, (column.sources.clone(), column.notes))).collect()
     }
 
     /// Returns the id of one of the columns that every table has.
@@ -227,8 +278,7 @@ impl Columns {
     /// # Errors
     /// [`Error::Incompatible`] if another engine has dropped the column.
     pub fn own(&self, name: &str) -> Result<ColumnId, Error> {
-        let found = self.fields.iter().find(|field| field.name == name);
-        found.map(|field| field.id).ok_or_else(|| {
+        self.named(name).map(|field| field.id).ok_or_else(|| {
             Error::Incompatible(format!("the column {name} is gone: undo that in the catalog"))
         })
     }

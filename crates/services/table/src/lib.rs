@@ -1,6 +1,7 @@
 //! Iceberg tables of format version 2, without I/O (docs/design/tables.md).
 //!
 //! - [`convert`] turns records into [`rows`], and [`evolve`] gives a table the [`columns`] that they need.
+//!   What does not go straight in is a [`cell`] first. [`verify`] compares rows with records.
 //! - [`parquet`] writes rows to files and reads them back. [`upsert`] finds the rows that records replace.
 //! - [`manifest`] and [`metadata`] are the files that name those, and [`names`] says what each is called.
 //! - [`table`] decides what a commit writes, and [`maintenance`] what is merged, dropped and expired.
@@ -9,21 +10,27 @@
 //! What is read here may be damaged, or written by another engine. It is checked and never trusted.
 
 mod avro;
+mod cast;
+pub mod cell;
 pub mod columns;
 pub mod committer;
+mod connect;
 pub mod convert;
 mod evolve;
+mod exclude;
 pub mod maintenance;
 pub mod manifest;
 pub mod metadata;
 pub mod names;
 pub mod parquet;
+mod place;
 pub mod progress;
 pub mod rows;
 pub mod table;
 #[cfg(test)]
 mod tests;
 pub mod upsert;
+pub mod verify;
 
 /// Why a file cannot be read or written, or a table cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

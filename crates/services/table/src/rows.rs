@@ -4,9 +4,12 @@
 //! belongs to. So a field that a record lacks costs nothing, fields may arrive in any order, and the table may get
 //! new or wider columns at any time. Parquet's levels are computed from these positions when a file is written.
 
+use chronik_schema::Json;
 use chronik_schema::columns::{NodeId, Sink, TooLarge, Value};
 
-use crate::columns::ColumnId;
+use crate::cast::EXACT_MAX;
+use crate::columns::{Column, ColumnId, Type};
+use crate::evolve::Binding;
 
 /// The most that one value may take in memory, and in levels when it is written: some for any payload, more for
 /// each of its bytes, and a ceiling. Items without bytes would otherwise let a few bytes keep a thread busy.
@@ -166,58 +169,65 @@ impl Rows {
         self.push_item_at(slot.id, self.count_of(Parent::Struct(slot.id)) - 1, slot.width);
     }
 
-    /// Removes the last row. Its values are all in `slots`, in which parts come before what they are part of. They still
-    /// count for the size, as their memory is not freed.
-    pub(crate) fn pop(&mut self, slots: &[&[Option<Slot>]]) {
+    /// Removes the last row. Its values still count for the size, as their memory is not freed.
+    pub(crate) fn pop(&mut self, columns: &[Column]) {
         self.count -= 1;
-        for slot in slots.iter().flat_map(|slots| slots.iter().rev().flatten()) {
-            let parents = self.count_of(slot.parent);
-            let buffer = self.buffer_mut(slot.id);
-            let kept = buffer.parents.partition_point(|parent| *parent < parents);
+        self.truncate(columns, self.count as usize);
+    }
+
+    fn truncate(&mut self, columns: &[Column], parents: usize) {
+        for column in columns {
+            let Some(buffer) = self.buffers.get_mut(index(column.id)) else { continue };
+            let kept = buffer.parents.partition_point(|parent| (*parent as usize) < parents);
             buffer.parents.truncate(kept);
             buffer.numbers.truncate(kept);
             buffer.items.truncate(buffer.items.partition_point(|list| (*list as usize) < kept));
             if !buffer.bytes.is_empty() {
                 buffer.bytes.truncate(buffer.numbers.last().map_or(0, |end| *end as usize));
             }
+            let parts = if matches!(column.ty, Type::Struct(_)) { kept } else { buffer.items.len() };
+            self.truncate(column.children(), parts);
         }
     }
 }
 
-/// Adds one value to the last row. Nodes without a slot are left out.
-pub(crate) struct RowSink<'a> {
-    rows: &'a mut Rows,
-    slots: &'a [Option<Slot>],
-    bytes_left: usize,
-    /// A node without a slot, and the first byte of its value, or 0 for a struct.
-    pub(crate) watched: [(NodeId, Option<u8>); 2],
-}
+/// The memory that the value of one payload may still take.
+pub(crate) struct Allowance(usize);
 
-impl<'a> RowSink<'a> {
-    pub(crate) fn new(
-        rows: &'a mut Rows,
-        slots: &'a [Option<Slot>],
-        watched: [NodeId; 2],
-        payload: &[u8],
-    ) -> RowSink<'a> {
-        let bytes_left = (VALUE_BYTES_BASE + payload.len() * VALUE_BYTES_PER_BYTE).min(VALUE_BYTES_MAX);
-        RowSink { rows, slots, bytes_left, watched: watched.map(|node| (node, None)) }
+impl Allowance {
+    /// For a row that a table has already.
+    pub(crate) const UNLIMITED: Allowance = Allowance(usize::MAX);
+
+    pub(crate) fn of(payload_bytes: usize) -> Allowance {
+        Allowance((VALUE_BYTES_BASE + payload_bytes * VALUE_BYTES_PER_BYTE).min(VALUE_BYTES_MAX))
     }
 
     #[inline]
-    fn spend(&mut self, bytes: usize) -> Result<(), TooLarge> {
-        self.bytes_left = self.bytes_left.checked_sub(CELL_BYTES + bytes).ok_or(TooLarge)?;
+    pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), TooLarge> {
+        self.0 = self.0.checked_sub(CELL_BYTES + bytes).ok_or(TooLarge)?;
         Ok(())
+    }
+}
+
+/// Adds one value to the last row, as long as the columns take its parts as they are.
+pub(crate) struct RowSink<'a> {
+    rows: &'a mut Rows,
+    binding: &'a Binding,
+    allowance: Allowance,
+    /// If not, the row lacks a part, and has to be made from a cell.
+    pub(crate) is_whole: bool,
+}
+
+impl<'a> RowSink<'a> {
+    pub(crate) fn new(rows: &'a mut Rows, binding: &'a Binding, payload: &[u8]) -> RowSink<'a> {
+        RowSink { rows, binding, allowance: Allowance::of(payload.len()), is_whole: true }
     }
 
     #[inline]
     fn push(&mut self, node: NodeId, value: Option<Value<'_>>) -> Result<(), TooLarge> {
-        let bytes = if let Some(Value::Bytes(bytes)) = value { bytes } else { &[] };
-        self.spend(bytes.len())?;
-        if let Some(Some(slot)) = self.slots.get(node) {
-            self.rows.push(*slot, value);
-        } else if let Some((_, seen)) = self.watched.iter_mut().find(|(watched, _)| *watched == node) {
-            *seen = Some(bytes.first().copied().unwrap_or(0));
+        self.allowance.spend(if let Some(Value::Bytes(bytes)) = value { bytes.len() } else { 0 })?;
+        if let Some(slot) = self.binding.slots[node] {
+            self.rows.push(slot, value);
         }
         Ok(())
     }
@@ -229,12 +239,24 @@ impl Sink for RowSink<'_> {
     }
 
     fn item(&mut self, node: NodeId) -> Result<(), TooLarge> {
-        let Some(Some(slot)) = self.slots.get(node) else { return self.spend(0) };
-        self.rows.push_item(*slot);
-        self.spend(slot.width)
+        let slot = self.binding.slots[node].expect("every list and map has a column");
+        self.rows.push_item(slot);
+        self.allowance.spend(slot.width)
     }
 
     fn value(&mut self, node: NodeId, value: Value<'_>) -> Result<(), TooLarge> {
+        if matches!(value, Value::Integer(large) if large.unsigned_abs() > EXACT_MAX) {
+            self.is_whole &= !self.binding.small.contains(&node);
+        }
         self.push(node, Some(value))
+    }
+
+    fn json(&mut self, _: NodeId, _: Json) -> Result<(), TooLarge> {
+        self.is_whole = false;
+        Err(TooLarge)
+    }
+
+    fn omit(&mut self, _: &'static str) {
+        self.is_whole = false;
     }
 }

@@ -15,7 +15,7 @@ use chronik_registry::{State, Version};
 use chronik_registry_service::Registry;
 use chronik_security::Principal;
 use chronik_security::acl::{self, Action, Requester};
-use chronik_table::convert::Lookup;
+use chronik_table::convert::{Lookup, Named};
 use chronik_table_service::{SchemaLookup, SchemaSource};
 use chronik_types::Name;
 use chronik_types::acl::{Operation, ResourceType};
@@ -70,9 +70,19 @@ impl SchemaSource for TableSchemas {
             } else {
                 self.registry.snapshot()
             };
-            let lookup = move |part, identifier| {
+            let lookup = move |part, named: Named<'_>| {
                 let Some(state) = snapshot.as_ref().map(|snapshot| &snapshot.state) else {
                     return Lookup::Unknown;
+                };
+                let identifier = match named {
+                    Named::Id(identifier) => identifier,
+                    Named::Subject(_) if !is_current => return Lookup::Unknown,
+                    Named::Subject(subject) => {
+                        let versions = state.live(subject).rev().map(|one| (one, Identifier::Guid(one.guid)));
+                        let usable =
+                            versions.filter(|(one, id)| self.may_use(state, (&topic, part), one, *id));
+                        return Lookup::Versions(usable.map(|(_, id)| id).collect());
+                    }
                 };
                 match state.version_to_decode((&topic, part), identifier) {
                     Some(version) if version.has_opaque_payloads() => Lookup::Opaque,

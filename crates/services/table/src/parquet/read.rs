@@ -17,6 +17,8 @@ use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::schema::types::Type as Field;
 
 use super::TRAILER_BYTES;
+use crate::cast::{Cast, cast};
+use crate::cell::Cell;
 use crate::columns::{Column, ColumnId, Columns, Primitive, Type};
 use crate::rows::{Parent, Rows};
 use crate::{Error, checksum};
@@ -47,6 +49,8 @@ struct Leaf {
     /// The structs, lists and items that lead to it, and last the column itself.
     path: Vec<Step>,
     is_decimal: bool,
+    /// Its type in the file and in the table, if the column has got another id since.
+    cast: Option<(Primitive, Primitive)>,
 }
 
 /// A part of the path to a column.
@@ -177,6 +181,8 @@ impl Search {
             self.path.last().copied().unwrap_or(Step { of: Parent::Row, definition: 0, repetition: 0 });
         let repetition = if info.has_repetition() { info.repetition() } else { Repetition::REQUIRED };
         let definition = above.definition + i16::from(repetition != Repetition::REQUIRED);
+        let former =
+            |column: &Column| column.former.iter().find(|(id, _)| id.0 == info.id()).map(|(_, ty)| *ty);
         let (step, column, inner) = match (repetition, above.of, siblings) {
             (_, _, None) => (above, None, None),
             (Repetition::REPEATED, Parent::Struct(id), _) if field.is_group() => {
@@ -185,8 +191,13 @@ impl Search {
             (Repetition::REPEATED, ..) => return Err(unusable("is repeated outside of a list or a map")),
             _ if !info.has_id() => return Err(unusable("has no id")),
             (.., Some(siblings)) => {
-                let column = siblings.iter().find(|column| column.id == ColumnId(info.id()));
-                let step = Step { of: Parent::Struct(ColumnId(info.id())), definition, ..above };
+                let column =
+                    siblings.iter().find(|column| column.id.0 == info.id() || former(column).is_some());
+                let step = Step {
+                    of: Parent::Struct(column.map_or(ColumnId(info.id()), |column| column.id)),
+                    definition,
+                    ..above
+                };
                 (step, column, column.map(Column::children))
             }
         };
@@ -194,10 +205,16 @@ impl Search {
         if field.is_primitive() {
             if let Some(column) = column {
                 let is_decimal = info.converted_type() == ConvertedType::DECIMAL;
-                if !holds(&column.ty, field.get_physical_type(), is_decimal) {
+                let own = if let Type::Primitive(own) = column.ty { Some(own) } else { None };
+                if !holds(former(column).or(own), field.get_physical_type(), is_decimal) {
                     return Err(unusable("has another type than in the table"));
                 }
-                self.leaves.push(Leaf { index: self.count, path: self.path.clone(), is_decimal });
+                self.leaves.push(Leaf {
+                    index: self.count,
+                    path: self.path.clone(),
+                    is_decimal,
+                    cast: former(column).zip(own),
+                });
             }
             self.count += 1;
         } else {
@@ -218,8 +235,8 @@ impl Search {
 }
 
 /// Whether a column of the table holds values that are stored like this.
-fn holds(ty: &Type, physical: Physical, is_decimal: bool) -> bool {
-    let Type::Primitive(primitive) = ty else { return false };
+fn holds(ty: Option<Primitive>, physical: Physical, is_decimal: bool) -> bool {
+    let Some(primitive) = ty else { return false };
     match primitive {
         Primitive::Decimal { .. } => is_decimal,
         _ if is_decimal => false,
@@ -253,7 +270,8 @@ impl GroupReader {
             let integer = move |value: i64| {
                 Some(if is_decimal { Value::Decimal(value.into()) } else { Value::Integer(value) })
             };
-            let mut loader = Loader { rows, path: &leaf.path, next, next_row: first_row, kept: &kept };
+            let mut loader =
+                Loader { rows, path: &leaf.path, cast: leaf.cast, next, next_row: first_row, kept: &kept };
             guarded(|| match reader {
                 ColumnReader::BoolColumnReader(reader) => {
                     loader.load(reader, |value| integer((*value).into()))
@@ -285,6 +303,7 @@ impl GroupReader {
 struct Loader<'a> {
     rows: &'a mut Rows,
     path: &'a [Step],
+    cast: Option<(Primitive, Primitive)>,
     /// The position of the next value of each step.
     next: Vec<u32>,
     next_row: u32,
@@ -334,6 +353,9 @@ impl Loader<'_> {
             if !is_kept {
                 continue;
             }
+            let cell = self.cast.zip(value).map(|((from, to), value)| (Cell::of(from, value), to));
+            let recast = if let Some((cell, to)) = &cell { Some(cast(cell, *to)?) } else { None };
+            let value = recast.as_ref().map(Cast::value).or(value);
             let mut parent = self.next_row - 1;
             for (depth, step) in
                 self.path.iter().enumerate().take_while(|(_, step)| definition >= step.definition)

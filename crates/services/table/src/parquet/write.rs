@@ -103,6 +103,7 @@ impl FileWriter {
     /// # Errors
     /// [`Error::Parquet`] if the rows cannot be encoded. The file is unusable then.
     pub fn write(&mut self, mut rows: Rows) -> Result<Bytes, Error> {
+        rows.settle(&self.columns);
         self.rows += rows.count() as u64;
         self.collectors.iter_mut().for_each(|(id, collector)| collector.add(rows.buffer(*id)));
         let levels: Vec<_> = (0..rows.count() as u32)

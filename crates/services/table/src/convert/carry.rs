@@ -1,0 +1,91 @@
+//! Moves rows into the columns of a table that is written anew.
+
+use chronik_schema::Json;
+use chronik_schema::columns::{Field, Node, NodeId, Shape};
+
+use super::{Converter, Row, add};
+use crate::cell::Cell;
+use crate::columns::{Column, Columns, DECODED_KEY, ERROR, EVENT, EXTRA, Type, VALUE};
+use crate::evolve::Names;
+use crate::place::{SEE_EXTRA, restore};
+use crate::rows::{Allowance, Rows};
+
+impl Columns {
+    /// Returns the columns with which a rebuild begins: those that no schema declares.
+    #[must_use]
+    pub fn anew(&self) -> Columns {
+        let stays =
+            |column: &&Column| Names::Own.has(column) && ![DECODED_KEY, EVENT].contains(&&*column.name);
+        Columns { fields: self.fields.iter().filter(stays).cloned().collect(), last_id: self.last_id }
+    }
+}
+
+impl Converter {
+    /// Returns `rows`, which have the columns `old`, in this converter's. It adds the columns that have values. A value
+    /// that fits no longer moves to `_kafka_extra`, and one that fits now moves back from there.
+    pub fn carry(&mut self, old: &Columns, rows: &Rows) -> Rows {
+        let layout = &mut self.layout;
+        let of = |names: Names| old.fields.iter().filter(move |column| names.has(column));
+        for names in [Names::Writer, Names::Own] {
+            let mut shape = Shape::default();
+            let fields = fields(&mut shape, of(names), rows);
+            shape.root = add(&mut shape, Node::Struct(fields));
+            layout.declare(shape, 0, names);
+        }
+        let mut carried = Rows::default();
+        for at in 0..rows.count() {
+            let [fields, own] =
+                [Names::Writer, Names::Own].map(|names| Cell::Struct(rows.fields(of(names), at)));
+            let mut row = Row { fields, own, ..Row::default() };
+            let [error, value, extra] = [ERROR, VALUE, EXTRA].map(|name| row.own.take(name));
+            if let Cell::String(error) = error {
+                row.errors
+                    .extend(error.split("; ").filter(|one| !one.ends_with(SEE_EXTRA)).map(str::to_owned));
+            }
+            for (path, member) in Json::parse(&extra.text()).iter().filter_map(Json::as_object).flatten() {
+                let is_own = [DECODED_KEY, EVENT].iter().any(|name| path.starts_with(name));
+                let cell = if is_own { &mut row.own } else { &mut row.fields };
+                if restore(cell, &format!(".{path}"), member).is_none() {
+                    restore(&mut row.fields, &format!(".{}", Json::from(path.as_str())), member);
+                }
+            }
+            layout.grow(&mut row.fields, Names::Writer, false);
+            layout.grow(&mut row.own, Names::Own, false);
+            carried.add_rows(1, layout.evolver.width);
+            layout.place(&mut carried, &mut row, Allowance::UNLIMITED).expect("there is no limit");
+            layout.add_errors(
+                &mut carried,
+                &row.errors,
+                if let Cell::Binary(bytes) = &value { Some(bytes) } else { None },
+            );
+        }
+        layout.publish();
+        carried.settle(&layout.columns);
+        carried
+    }
+}
+
+/// Describes those columns that have values as a schema would.
+fn fields<'a>(shape: &mut Shape, columns: impl Iterator<Item = &'a Column>, rows: &Rows) -> Vec<Field> {
+    let filled = columns.filter(|column| !rows.buffer(column.id).parents.is_empty());
+    filled.map(|column| field(shape, column, rows)).collect()
+}
+
+fn field(shape: &mut Shape, column: &Column, rows: &Rows) -> Field {
+    Field::new(column.source(), node(shape, column, rows))
+}
+
+fn node(shape: &mut Shape, column: &Column, rows: &Rows) -> NodeId {
+    let described = match &column.ty {
+        Type::Primitive(primitive) => Node::Primitive(*primitive),
+        Type::Struct(columns) => match fields(shape, columns.iter(), rows) {
+            none if none.is_empty() => Node::Struct(vec![field(shape, &columns[0], rows)]),
+            some => Node::Struct(some),
+        },
+        Type::List(element) => Node::List(node(shape, element, rows)),
+        Type::Map(entry) => Node::Map(node(shape, &entry[0], rows), node(shape, &entry[1], rows)),
+    };
+    let id = add(shape, described);
+    shape.unions.extend(column.notes.is_union.then_some(id));
+    id
+}

@@ -1,0 +1,1 @@
+//! Compares rows with records.
