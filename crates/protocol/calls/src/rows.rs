@@ -70,9 +70,22 @@ crate::call::calls! {
     DescribeTables { topic: Option<String> } -> Vec<table::Status>,
         versions 0.., by EachBroker, needs [Describe on Topic(topic)];
 
-    /// Has its committer compare a table with its topic. There is no verdict while that is running: call again.
-    VerifyTable { topic: String, id: String } -> Option<table::Verdict>,
+    /// Returns the columns of a table, and a few of its rows.
+    PreviewTable { topic: String, id: String } -> table::Preview,
         versions 0.., by Leader, needs [Read on Topic(topic)];
+
+    /// Has its committer compare a table with its topic. While that is running there is no answer: call again, with the
+    /// same random `ticket`.
+    VerifyTable { topic: String, id: String, ticket: u64 } -> Option<table::Verdict>,
+        versions 0.., by Leader, needs [Read on Topic(topic)];
+
+    /// Removes rows from an append table for good. It is called again like VerifyTable.
+    EraseTableRows { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
+        versions 0.., by Leader, needs [Read on Topic(topic), Delete on Topic(topic)], changes (id, ticket);
+
+    /// Writes a table anew from its topic. It is called again like VerifyTable.
+    RebuildTable { topic: String, id: String, ticket: u64 } -> Option<table::Rebuilt>,
+        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)], changes (id, ticket);
 
     /// Has its committer delete a table that is switched off. The table is listed until its files are gone.
     DropTable { topic: String, id: String } -> (),

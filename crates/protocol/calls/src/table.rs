@@ -25,7 +25,7 @@ crate::field::messages! {
         pub interval_ms: u64,
         /// By partition: the table reflects the records below this offset.
         pub next_offsets: Vec<i64>,
-        /// The offsets between those and the last stable offsets, when the committer last looked.
+        /// The offsets between those and the last stable offsets.
         pub lag: u64,
         /// For how long the table has not had all that was stable; 0 unless it is [`State::Active`]. A healthy table
         /// stays below its interval plus the time of one commit.
@@ -33,6 +33,59 @@ crate::field::messages! {
         pub totals: Totals,
         /// Why records do not reach the table, or why its maintenance fails, with what to do.
         pub problem: Option<String>,
+        /// How queries may differ from the source, each with its remedy.
+        pub warnings: Vec<String>,
+        /// The last erasure.
+        pub erasure: Option<Erasure>,
+    }
+
+    /// How far the deletion of erased rows is. Times are in ms since 1970.
+    #[derive(Copy, Default, serde::Serialize, serde::Deserialize)]
+    pub struct Erasure {
+        /// When the rows left the current snapshot.
+        pub erased_ms: i64,
+        /// When the earlier snapshots will have expired; `None` if that is left to another engine.
+        pub deadline_ms: Option<i64>,
+        /// When the last file with those rows was deleted.
+        pub gone_ms: Option<i64>,
+    }
+
+    /// The rows that [`crate::EraseTableRows`] removes.
+    #[derive(Default)]
+    pub struct Selection {
+        /// A row must have all of these: a column, with dots between the names of nested fields, and its value as text.
+        pub conditions: Vec<(String, String)>,
+        /// Also the rows that have those texts in bytes that were not decoded.
+        pub includes_undecoded: bool,
+        /// Only count the rows.
+        pub is_dry_run: bool,
+    }
+
+    /// The result of [`crate::EraseTableRows`].
+    #[derive(Copy, Default)]
+    pub struct Erased {
+        pub rows: u64,
+        /// The rows that stay, although they have the texts in bytes that were not decoded.
+        pub undecoded: u64,
+        /// The offsets that the table did not have yet, and that were not searched.
+        pub lag: u64,
+    }
+
+    /// The result of [`crate::RebuildTable`].
+    #[derive(Copy, Default)]
+    pub struct Rebuilt {
+        pub rows: u64,
+        /// Those of them that were taken from the old files, since the topic no longer has their records.
+        pub kept_rows: u64,
+    }
+
+    /// The result of [`crate::PreviewTable`].
+    #[derive(Default)]
+    pub struct Preview {
+        /// The name and the type of each top-level column.
+        pub columns: Vec<(String, String)>,
+        /// A text for each column, shortened; `None` is null.
+        pub rows: Vec<Vec<Option<String>>>,
     }
 
     #[derive(Copy, Default)]
