@@ -28,7 +28,8 @@ use chronik_runtime::owner::{Owner, Party};
 use chronik_schema::Schema;
 use chronik_security::Principal;
 use chronik_security::sasl::Identity;
-use chronik_types::acl::Operation;
+use chronik_table_service::Entry;
+use chronik_types::acl::{CLUSTER_NAME, Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
@@ -225,17 +226,25 @@ impl HttpClient {
         self.context.shared.tables.as_ref()
     }
 
-    /// Whether the client may describe a topic. A refusal is not audited, as when topics are listed.
-    pub fn may_describe(&self, topic: &str) -> bool {
-        self.context.may_describe(topic)
+    /// Whether a table is listed for the client. A refusal is not audited, as when topics are listed.
+    pub fn may_describe(&self, table: &Entry) -> bool {
+        self.context.may_describe(&table.topic)
+            && (!self.is_orphaned(table) || self.context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME))
     }
 
-    /// Authorizes reading a topic, which need not exist any more.
+    /// Authorizes reading a table: Read on its topic, and once that is deleted also Alter on the cluster.
     ///
     /// # Errors
-    /// `TOPIC_AUTHORIZATION_FAILED`.
-    pub fn authorize_read(&self, topic: &str) -> Result<(), ErrorCode> {
-        self.context.authorize_topic(Operation::Read, topic)
+    /// `TOPIC_AUTHORIZATION_FAILED` or `CLUSTER_AUTHORIZATION_FAILED`.
+    pub fn authorize_read(&self, table: &Entry) -> Result<(), ErrorCode> {
+        if self.is_orphaned(table) && !self.context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME) {
+            return self.context.authorize_cluster(Operation::Alter);
+        }
+        self.context.authorize_topic(Operation::Read, &table.topic)
+    }
+
+    fn is_orphaned(&self, table: &Entry) -> bool {
+        self.tables().is_none_or(|tables| tables.is_orphaned(table))
     }
 
     /// Charges bytes to the client's fetch quota, and waits while it is over that.

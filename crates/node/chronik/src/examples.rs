@@ -73,6 +73,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("table list", "chronik table list"),
     ("table describe", "chronik table describe orders --reader duckdb"),
     ("table verify", "chronik table verify orders"),
+    ("table rebuild", "chronik table rebuild orders"),
+    ("table erase", "chronik table erase orders --where customer.id=7"),
     ("table drop", "chronik table drop orders --yes"),
     ("mirror check", "chronik mirror check --source kafka-1.example:9092 --topic orders"),
     ("mirror create", "chronik mirror create old --source kafka-1.example:9092"),

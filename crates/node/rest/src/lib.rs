@@ -90,14 +90,17 @@ impl Service {
         session: &Arc<Session>,
         request: hyper::Request<Incoming>,
     ) -> Result<HttpResponse, Reply> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
         if iceberg::files::is_signed(&head) {
             return Box::pin(iceberg::files::answer(self, session, &head)).await;
+        }
+        let is_catalog = head.uri.path().starts_with(iceberg::ROOT);
+        if is_catalog {
+            Box::pin(iceberg::tokens::unseal(session, &mut head)).await;
         }
         if head.uri.path() == iceberg::tokens::PATH && head.method == hyper::Method::POST {
             return Box::pin(iceberg::tokens::answer(session, head, body)).await.map(Reply::into_response);
         }
-        let is_catalog = head.uri.path().starts_with(iceberg::ROOT);
         let client = session.client(&head).await.map_err(|refusal| match refusal.status {
             401 if is_catalog => iceberg::error(401, "NotAuthorizedException", login::CHALLENGE),
             _ => refusal,

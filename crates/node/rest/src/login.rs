@@ -104,6 +104,10 @@ impl Session {
         self.node.http_client(Arc::clone(&self.peer.listener_name), self.peer.address, Arc::new(principal))
     }
 
+    pub(crate) fn tables(&self) -> Option<&Arc<chronik_table_service::Tables>> {
+        self.connected.tables()
+    }
+
     pub(crate) fn is_tls(&self) -> bool {
         let config = self.node.config();
         config.security.listener(&self.peer.listener_name).is_some_and(|listener| listener.protocol.has_tls())
@@ -146,14 +150,10 @@ fn challenge() -> Reply {
         .with_header(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"chronik\""))
 }
 
-pub(crate) fn credentials(header: &str) -> Option<Credentials> {
+fn credentials(header: &str) -> Option<Credentials> {
     let (scheme, value) = header.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
-        let token = value.trim();
-        return Some(
-            crate::iceberg::tokens::credentials(token)
-                .unwrap_or_else(|| Credentials::Bearer(token.to_owned())),
-        );
+        return Some(Credentials::Bearer(value.trim().to_owned()));
     }
     let pair = String::from_utf8(STANDARD.decode(value.trim()).ok()?).ok()?;
     let (user, password) = pair.split_once(':').filter(|_| scheme.eq_ignore_ascii_case("basic"))?;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use chronik_broker_core::supervisor::{Context, Problem};
-use chronik_calls::table::Totals;
+use chronik_calls::table::{Erasure, Totals};
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::follow::Event;
 use chronik_client::route::TopicRef;
@@ -20,6 +20,7 @@ use chronik_metadata::cluster::TABLES_TOPIC;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_replica::partition::{AppendOptions, Fence, Partition};
 use chronik_runtime::wait::{Changes, unless, until};
+use chronik_table::maintenance::Policy;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -58,6 +59,12 @@ pub struct Entry {
     /// The number of primitive columns.
     pub(crate) width: usize,
     pub(crate) totals: Totals,
+    pub(crate) warnings: Vec<String>,
+    /// As the topic has it, or had it when it was deleted.
+    pub(crate) policy: Policy,
+    pub(crate) erasure: Option<Erasure>,
+    /// Whether the topic is being read from its start, so that retention and compaction must keep all of it.
+    pub(crate) is_rebuilding: bool,
 }
 
 /// The version in an entry. That of a new entry is [`FORMAT`].

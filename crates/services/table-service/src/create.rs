@@ -13,6 +13,7 @@ use chronik_table::columns::OWN_PREFIX;
 use chronik_table::metadata::{Metadata, Properties};
 use chronik_table::names::{self, Namer};
 use chronik_table::progress::{Position, Progress};
+use chronik_table::removals::Removals;
 use chronik_table::table::{Change, Table};
 use chronik_types::{Offset, PartitionIndex};
 use uuid::Uuid;
@@ -42,8 +43,7 @@ impl Tables {
             namespace: catalog.namespace.to_string(),
             name: None,
         });
-        let prefix = options.tier.as_ref().map_or("", |tier| &tier.layout.prefix);
-        let key = format!("{prefix}{}/{id}", folder(&handle.topic, handle.topic_id));
+        let key = format!("{}{}/{id}", self.prefix(), folder(&handle.topic, handle.topic_id));
         let others = self
             .catalog
             .entries()
@@ -57,6 +57,7 @@ impl Tables {
             created_ms: others.map(|other| other.created_ms + 1).fold(self.env().now().0, i64::max),
             location: self.files.url(&key, outside.is_some()),
             outside,
+            policy: self.policy(handle.topic_id).unwrap_or_default(),
             ..Entry::default()
         };
         self.store_entry(handle.leadership, handle.topic_id, Some(&entry)).await?;
@@ -89,7 +90,7 @@ impl Tables {
                 empty
             }
         };
-        self.files.load(metadata, mode).await
+        self.files.load(&entry.location, metadata, mode).await
     }
 
     /// A table whose topic's name is taken there gets a suffix.
@@ -111,14 +112,34 @@ impl Tables {
                 _ => continue,
             };
             entry.outside = Some(Outside { name: Some(name), ..outside.clone() });
-            entry.location.clone_from(&metadata.location);
+            if outside.name.is_none() {
+                self.check_unused(entry, &metadata.location).await?;
+                entry.location.clone_from(&metadata.location);
+            }
             return Ok(metadata);
         }
         Err(CatalogError::TableLost.into())
     }
 
+    /// Checks the folder that a catalog has given a new table. It stays the table's, whatever the catalog says later.
+    async fn check_unused(&self, entry: &Entry, folder: &str) -> Result<(), Failure> {
+        let is_in = |inner: &str, outer: &str| self.files.confine(inner, outer).is_ok();
+        if is_in(folder, &entry.location) {
+            return Ok(());
+        }
+        let overlaps = |other: &str| is_in(folder, other) || is_in(other, folder);
+        let is_taken = overlaps(&self.files.url(&format!("{}tables", self.prefix()), true))
+            || self.catalog.entries().iter().any(|other| overlaps(&other.location));
+        if is_taken || self.files.list(folder).await?.iter().any(|one| !names::is_metadata(&one.key)) {
+            return Err(Failure::FolderInUse(folder.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Deletes a table from its catalog, then its files, then its entry.
     pub(crate) async fn remove(&self, handle: &Handle, entry: &Entry) -> Result<(), Failure> {
+        handle.fail_requests(&Failure::Dropping);
+        handle.set_table(None);
         if !entry.is_dropping {
             self.store_entry(
                 handle.leadership,
@@ -193,7 +214,8 @@ impl Tables {
         let url = self.files.url(last.map_or("", |object| &object.key), false);
         let failed = |source: Failure| Failure::Origin { folder: origin.clone(), source: source.into() };
         let _permit = self.jobs.acquire().await;
-        let source = async { self.files.load(self.files.metadata(&url).await?, table.mode).await };
+        let location = self.files.url(newest.trim_end_matches("/metadata/"), false);
+        let source = async { self.files.load(&location, self.files.metadata(&url).await?, table.mode).await };
         let source = source.await.map_err(failed)?;
         let own = source.columns.fields.iter().filter(|field| field.name.starts_with(OWN_PREFIX));
         if !table.columns.fields.iter().all(|field| own.clone().any(|other| other == field)) {
@@ -210,7 +232,13 @@ impl Tables {
         let groups: Vec<_> = source.data_files().map(|entry| vec![Arc::clone(entry)]).collect();
         let added = self.rewrite((&source, &source.deletes()?), &groups, table).await.map_err(failed)?;
         tracing::info!(topic = %handle.topic, origin, files = added.len(), "the table of the restored topic is copied");
-        Ok(Some((Change { columns: Some(source.columns), added, ..Change::default() }, progress)))
+        let mut removals = Removals::of(&source.metadata.properties)?;
+        if removals.erasure.is_some() {
+            let erased = self.files.erased(&removals).await.map_err(failed)?;
+            removals.erasure = Some(self.store_erased(table, erased).await?);
+        }
+        let properties = removals.properties();
+        Ok(Some((Change { columns: Some(source.columns), added, properties, ..Change::default() }, progress)))
     }
 
     /// Returns the offset from which on a restored partition has records of its own.

@@ -13,6 +13,20 @@ pub enum Failure {
     Store(#[from] StoreError),
     #[error("{url} is not in the brokers' object store, {store}")]
     OtherStore { url: String, store: String },
+    #[error("{url} is not in the table's folder, {folder}: undo that change in the catalog")]
+    OtherFolder { url: String, folder: String },
+    #[error("the catalog has put the table in {0}, which is in use; have it choose an empty folder")]
+    FolderInUse(String),
+    #[error("an upsert table follows its topic: produce a tombstone for the key, and set max.compaction.lag.ms")]
+    NotAppend,
+    #[error("the table is rebuilt from its topic, which must exist and have chronik.table on")]
+    NotActive,
+    #[error("the table is not loaded; see `chronik table describe`")]
+    NotLoaded,
+    #[error("the table is being dropped")]
+    Dropping,
+    #[error(transparent)]
+    Filter(#[from] chronik_table::filter::FilterError),
     #[error("cannot read {url}: {source}")]
     File { url: String, source: chronik_table::Error },
     #[error(transparent)]
@@ -31,7 +45,7 @@ pub enum Failure {
     UnknownMode(String),
     #[error("its entry in {TABLES_TOPIC} has a newer format; run the newer Chronik that wrote it")]
     NewerEntry,
-    #[error("the topic still has its {} table; `chronik table drop` lets a new one begin", .0.name())]
+    #[error("the topic still has its {} table; set chronik.table back, or give its rows up with `chronik table drop`", .0.name())]
     OtherMode(TableMode),
     #[error(
         "remote segments are encrypted, but tables cannot be; chronik.tables.unencrypted.enable=true allows that"

@@ -16,12 +16,14 @@ use chronik_table::columns::Columns;
 use chronik_table::manifest::{self, DataFile, Listed, Manifest};
 use chronik_table::metadata::Metadata;
 use chronik_table::parquet::{Footer, GroupReader, Tail};
+use chronik_table::removals::{Offsets, Removals};
 use chronik_table::rows::Rows;
 use chronik_table::table::Table;
 use chronik_table::{names, upsert};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
+use crate::counted::{Counted, Counters};
 use crate::{Entry, Failure, Tables};
 
 /// How many requests of one table the store gets at a time.
@@ -36,6 +38,7 @@ const CACHED_MAX: usize = 4096;
 pub(crate) struct Files {
     env: Arc<dyn Env>,
     pub(crate) store: Arc<dyn Store>,
+    pub(crate) counters: Counters,
     /// What the URLs of keys begin with: in the built-in catalog, and in an outside one.
     served_root: String,
     native_root: String,
@@ -88,10 +91,12 @@ impl Files {
         };
         let served_root =
             if matches!(tier.store, StoreConfig::S3(_)) { &native_root } else { "s3://chronik/" }.to_owned();
-        let store = env.store()?;
+        let counters = Counters::default();
+let store = Arc::new(Counted(env.store()?, counters.clone()));
         Some(Files {
             env: Arc::clone(env),
             store,
+            counters,
             served_root,
             native_root,
             sizes: Mutex::default(),
@@ -119,6 +124,37 @@ impl Files {
         let key =
             [&self.native_root, &self.served_root].iter().find_map(|root| bare(url).strip_prefix(bare(root)));
         key.ok_or_else(|| Failure::OtherStore { url: url.to_owned(), store: self.native_root.clone() })
+    }
+
+    /// Fails unless `url` is `folder`, or in it. Whoever may commit to a table in an outside catalog chooses its paths,
+    /// and must not reach another's files with the brokers' keys.
+    pub(crate) fn confine(&self, url: &str, folder: &str) -> Result<(), Failure> {
+        let rest = self.key(url)?.strip_prefix(self.key(folder.trim_end_matches('/'))?);
+        let is_inside = |rest: &str| {
+            (rest.is_empty() || rest.starts_with('/')) && !url.split(['/', '\\']).any(|part| part == "..")
+        };
+        if rest.is_some_and(is_inside) {
+            return Ok(());
+        }
+        Err(Failure::OtherFolder { url: url.to_owned(), folder: folder.to_owned() })
+    }
+
+    /// Takes metadata that is still at `location`, and names no file outside of it.
+    pub(crate) fn table_at(&self, location: &str, metadata: Metadata, mode: TableMode) -> Result<Table, Failure> {
+        self.confine(&metadata.location, location)?;
+        self.confine(location, &metadata.location)?;
+        metadata.snapshots.iter().try_for_each(|snapshot| self.confine(&snapshot.manifest_list, location))?;
+        if let Some(erasure) = Removals::of(&metadata.properties)?.erasure {
+            self.confine(&erasure.offsets, location)?;
+        }
+        Ok(Table::new(metadata, mode)?)
+    }
+
+    /// Reads the offsets of a table's erased rows.
+    pub(crate) async fn erased(&self, removals: &Removals) -> Result<Offsets, Failure> {
+        let Some(erasure) = &removals.erasure else { return Ok(Offsets::default()) };
+        let bytes = self.get(&erasure.offsets).await?;
+        self.compute(move || Offsets::decode(&bytes)).await.map_err(unreadable(&erasure.offsets))
     }
 
     /// Whether a file's checksums are verified. Files of other engines have none.
@@ -189,14 +225,18 @@ impl Files {
         listed: Listed,
     ) -> Result<Arc<Manifest>, Failure> {
         let path = listed.path.clone();
+        let folder = &table.metadata.location;
+        self.confine(&path, folder)?;
         let bytes = self.get(&path).await?;
         let table = Arc::clone(table);
-        self.compute(move || table.decode(listed, &bytes)).await.map(Arc::new).map_err(unreadable(&path))
+        let manifest = self.compute(move || table.decode(listed, &bytes)).await.map_err(unreadable(&path))?;
+        manifest.entries.iter().try_for_each(|entry| self.confine(&entry.file.path, folder))?;
+        Ok(Arc::new(manifest))
     }
 
     /// Reads the manifests of a table's current snapshot.
-    pub(crate) async fn load(&self, metadata: Metadata, mode: TableMode) -> Result<Table, Failure> {
-        let table = Arc::new(Table::new(metadata, mode)?);
+    pub(crate) async fn load(&self, location: &str, metadata: Metadata, mode: TableMode) -> Result<Table, Failure> {
+        let table = Arc::new(self.table_at(location, metadata, mode)?);
         let mut manifests = Vec::new();
         if let Some(snapshot) = table.metadata.current() {
             for some in self.manifest_list(&snapshot.manifest_list).await?.chunks(CONCURRENT_REQUESTS) {
@@ -344,7 +384,40 @@ impl Tables {
     /// # Errors
     /// The store fails, or the file is damaged.
     pub async fn secret(&self, entry: &Entry) -> Result<Bytes, Failure> {
-        let url = entry.secret.as_deref().unwrap_or_default();
+        self.secret_at(entry.secret.as_deref().unwrap_or_default()).await
+    }
+
+    fn token_folder(&self) -> String {
+        self.files.url(&format!("{}tables/tokens", self.prefix()), false)
+    }
+
+    /// Returns the name of the key that seals new tokens of the catalog. The first token creates it. If two brokers do
+    /// that at once, both keys stay valid.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub async fn token_key_name(&self) -> Result<String, Failure> {
+        let folder = self.token_folder();
+        if let Some(first) = self.files.list(&folder).await?.first() {
+            return Ok(names::file_name(&first.key).to_owned());
+        }
+        let key = [self.env().random(), self.env().random()].map(u128::to_be_bytes).concat();
+        let url = names::Namer::new(&folder, 0, self.env().random()).secret(&key);
+        self.files.put(vec![(url.clone(), key)]).await?;
+        Ok(names::file_name(&url).to_owned())
+    }
+
+    /// Returns the key of 32 bytes that a token names.
+    ///
+    /// # Errors
+    /// There is no such key, or the store fails.
+    pub async fn token_key(&self, name: &str) -> Result<Bytes, Failure> {
+        let url = format!("{}/keys/{}", self.token_folder(), names::file_name(name));
+        self.files.confine(&url, &self.token_folder())?;
+        self.secret_at(&url).await
+    }
+
+    async fn secret_at(&self, url: &str) -> Result<Bytes, Failure> {
         if let Some(known) = self.files.secrets.lock().get(url) {
             return Ok(known.clone());
         }

@@ -56,6 +56,7 @@ fn hold_topic(tables: &Tables, topic_id: TopicId) {
         let needed_from = match &entry {
             _ if !topic.has_table => None,
             _ if is_lifted => Some(Offset(i64::MAX)),
+            Some(entry) if entry.is_rebuilding => Some(Offset::ZERO),
             entry => entry.as_ref().and_then(|entry| entry.next_offsets.get(at)).copied().map(Offset),
         };
         partition.hold_retention(needed_from);

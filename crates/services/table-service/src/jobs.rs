@@ -9,9 +9,11 @@ use std::sync::Arc;
 use chronik_runtime::owner::Party;
 use chronik_runtime::store::Object;
 use chronik_table::manifest::{Content, DataFile, Entry};
+use chronik_table::removals::Removals;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Deletes, Table};
 use chronik_table::{maintenance, names};
+use chronik_types::Millis;
 use futures_util::future::try_join_all;
 
 use crate::files::CONCURRENT_REQUESTS;
@@ -77,6 +79,7 @@ impl Tables {
         let manifests = table.manifests.iter().map(|manifest| manifest.listed.path.as_str());
         let live = table.entries().map(|entry| entry.file.path.as_str());
         let mut named: BTreeSet<_> = own.chain(lists).chain(manifests).chain(live).map(name).collect();
+        named.extend(Removals::of(&metadata.properties)?.erasure.map(|erasure| name(&erasure.offsets)));
         for snapshots in metadata.snapshots.chunks(CONCURRENT_REQUESTS) {
             let lists =
                 try_join_all(snapshots.iter().map(|one| self.files.manifest_list(&one.manifest_list)))
@@ -100,13 +103,19 @@ impl Tables {
         Ok(objects)
     }
 
-    /// Deletes the files of expired snapshots, and those of commits that have failed.
-    pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<(), Failure> {
+    /// Deletes the files of expired snapshots, and those of commits that have failed. Returns whether no file with erased
+    /// rows is left.
+    pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<bool, Failure> {
         let version = if chronik_types::planted!(SweepUndecidedFiles) { u64::MAX } else { table.version() };
         let mut objects = self.unreferenced(table, entry).await?;
-        objects.retain(|object| {
-            maintenance::is_garbage(&object.key, object.modified, version, self.env().now())
-        });
-        self.files.delete(&objects).await
+        let is_garbage = |object: &Object, now| maintenance::is_garbage(&object.key, object.modified, version, now);
+        // The files of other engines become garbage only with time.
+        objects.retain(|object| is_garbage(object, Millis(i64::MAX)));
+        let (garbage, young): (Vec<_>, Vec<_>) = objects.into_iter().partition(|one| is_garbage(one, self.env().now()));
+        self.files.delete(&garbage).await?;
+        Ok(Removals::of(&table.metadata.properties)?.erasure.is_none_or(|erasure| {
+            table.metadata.snapshots.iter().all(|snapshot| snapshot.sequence_number >= erasure.sequence)
+                && young.iter().all(|object| object.modified.0 > erasure.erased_ms)
+        }))
     }
 }

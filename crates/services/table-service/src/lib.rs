@@ -4,6 +4,7 @@
 //! - [`catalog`] follows `__tables`, which names each table's current metadata. [`outside`] asks another catalog.
 //! - The leader of a table's partition of that topic is its [`committer`]. It has [`ingest`] read the topic into new
 //!   files, [`upsert`] delete the rows that those replace, and [`jobs`] merge, sweep and verify.
+//! - [`calls`] queues the [`requests`] of clients: to [`verify`] or [`rebuild`] a table, or to [`erase`] rows.
 //! - [`days`] charges producers for the files that their timestamps cause.
 //! - [`files`] reads the object store, and [`output`] writes to it.
 //! - [`holds`] makes retention and compaction wait. [`status`] has what a committer tells others.
@@ -14,8 +15,10 @@
 mod calls;
 mod catalog;
 mod committer;
+mod counted;
 mod create;
 mod days;
+mod erase;
 mod error;
 mod files;
 mod holds;
@@ -23,6 +26,9 @@ mod ingest;
 mod jobs;
 mod output;
 mod outside;
+mod preview;
+mod rebuild;
+mod requests;
 mod status;
 mod upsert;
 mod verify;
@@ -46,6 +52,7 @@ use chronik_runtime::env::Env;
 use chronik_runtime::metrics::Page;
 use chronik_runtime::wait::Changes;
 use chronik_table::convert::{Lookup, Named};
+use chronik_table::maintenance::Policy;
 use chronik_types::{Name, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -97,6 +104,7 @@ pub struct Tables {
     topics_changed: Changes,
     rounds: Semaphore,
     jobs: Semaphore,
+    previews: Semaphore,
     /// The size of the key caches of all upsert tables.
     cached_bytes: Arc<AtomicU64>,
     accounts: Mutex<days::Accounts>,
@@ -138,7 +146,11 @@ impl Service for Tables {
     }
 
     fn metrics(&self) -> Page {
-        status::page(&self.status(|_| true))
+        let mut page = status::page(&self.status(&self.committers()));
+        if self.cluster.image().state.topic_id(TABLES_TOPIC).is_some() {
+            page.table(counted::Counters::METRICS, &self.files.counters);
+        }
+        page
     }
 }
 
@@ -161,6 +173,7 @@ impl Tables {
             topics_changed: Changes::default(),
             rounds: Semaphore::new(ROUNDS_MAX),
             jobs: Semaphore::new(1),
+            previews: Semaphore::new(1),
             cached_bytes: Arc::default(),
             accounts: Mutex::default(),
         }))
@@ -173,6 +186,18 @@ impl Tables {
     /// Returns the most memory for rows that one round or one merge takes.
     fn rows_bytes_max(&self) -> usize {
         self.cluster.budget.buffer_bytes(self.cluster.config.load().tables.buffer_bytes) / (ROUNDS_MAX + 2)
+    }
+
+    /// Returns how a topic's table is maintained, unless the topic is deleted.
+    fn policy(&self, topic_id: TopicId) -> Option<Policy> {
+        let image = self.cluster.image();
+        let topic = self.cluster.topic_config(&image, &image.state.topic(topic_id)?.name);
+        Some(Policy::new(&config_of(&image.state, topic_id), topic.max_compaction_lag_ms))
+    }
+
+    /// Returns what the keys in the store begin with.
+    fn prefix(&self) -> &str {
+        self.cluster.options.tier.as_ref().map_or("", |tier| &tier.layout.prefix)
     }
 
     /// Returns the tables that this broker commits to.
@@ -225,12 +250,11 @@ fn committer_id(topic: &Name, topic_id: TopicId) -> TaskId {
     COMMITTER.of(topic, supervisor::Part::Topic(topic_id))
 }
 
-/// Returns the settings of a topic's table. That of a deleted topic stays as it is.
+/// Returns the settings of a topic's table. A deleted topic has the defaults.
 fn config_of(state: &ClusterState, topic_id: TopicId) -> TableConfig {
     let topic = state.topic(topic_id);
     let own = topic.and_then(|topic| state.config(&ConfigResource::topic(Arc::clone(&topic.name))));
-    let config = own.map_or_else(|| TableConfig::resolve(&NoOverrides), |own| TableConfig::resolve(own));
-    TableConfig { is_maintained: config.is_maintained && topic.is_some(), ..config }
+    own.map_or_else(|| TableConfig::resolve(&NoOverrides), |own| TableConfig::resolve(own))
 }
 
 /// Returns the name of a topic's table. Some readers take a dot for the end of a namespace, and Kafka lets no two topics

@@ -5,20 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_broker_core::supervisor::{Monitor, Problem};
-use chronik_calls::Refusal;
-use chronik_calls::table::{State, Status, Verdict};
+use chronik_calls::table::{Preview, State, Status};
 use chronik_runtime::metrics::{Family, Page};
-use chronik_runtime::wait::{Changes, unless, until};
-use chronik_types::{ErrorCode, Name, Offset, TopicId};
+use chronik_runtime::wait::Changes;
+use chronik_table::table::Table;
+use chronik_types::{Name, Offset, TopicId};
 use parking_lot::Mutex;
 
 use crate::catalog::Leadership;
-use crate::{Entry, Failure, Tables, committer_id, config_of, table_name};
-
-/// How long a query waits for the committer.
-const QUERY_WAIT: Duration = Duration::from_secs(10);
-/// How long the result of a verification is kept for its client.
-const VERDICT_EXPIRY: Duration = Duration::from_secs(10);
+use crate::requests::{Answer, Requests};
+use crate::{Entry, Failure, Tables, config_of, table_name};
 
 /// The areas of a committer's problems.
 const RECORDS: &str = "records";
@@ -45,10 +41,12 @@ pub(crate) struct Shared {
     /// The last time at which the table had all stable records; at first, the committer's start.
     current_at: Duration,
     /// The id of a table that is to be dropped.
-    drop_requested: Option<String>,
-    pub(crate) wants_verification: bool,
-    /// The result of the last verification, and when that ended.
-    verdict: Option<(Result<Verdict, Failure>, Duration)>,
+    pub(crate) drop_requested: Option<String>,
+    pub(crate) requests: Requests,
+    /// The table after the last commit.
+    pub(crate) table: Option<Arc<Table>>,
+    /// The last preview, until the next commit.
+    pub(crate) preview: Option<Preview>,
 }
 
 /// How a round has ended.
@@ -109,20 +107,33 @@ impl Handle {
         self.report(round.problem);
     }
 
-    pub(crate) fn finish_verification(&self, verdict: Result<Verdict, Failure>, at: Duration) {
-        let mut state = self.state.lock();
-        state.wants_verification = false;
-        state.verdict = Some((verdict, at));
-        drop(state);
+    /// Answers the first request.
+    pub(crate) fn finish_request(&self, answer: Result<Answer, Failure>) {
+        self.state.lock().requests.finish(answer);
         self.changed.notify();
+    }
+
+    pub(crate) fn fail_requests(&self, failure: &Failure) {
+        self.state.lock().requests.fail_all(failure);
+        self.changed.notify();
+    }
+
+    pub(crate) fn set_table(&self, table: Option<&Arc<Table>>) {
+        let mut state = self.state.lock();
+        state.table = table.cloned();
+        state.preview = None;
     }
 }
 
+/// Returns the number of offsets between a table's next ones and the `ends` of its topic.
+pub(crate) fn lag(next_offsets: &[i64], ends: &[Offset]) -> u64 {
+    let next = |at: usize| next_offsets.get(at).map_or(0, |next| (*next).max(0));
+    ends.iter().enumerate().map(|(at, end)| (end.0 - next(at)).max(0) as u64).sum()
+}
+
 impl Tables {
-    /// Returns the state of the tables that this broker commits to, of the topics that `is_wanted` accepts.
-    pub fn status(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Status> {
-        let mut handles = self.committers();
-        handles.retain(|handle| is_wanted(&handle.topic));
+    /// Returns the state of some of the tables that this broker commits to.
+    pub(crate) fn status(&self, handles: &[Arc<Handle>]) -> Vec<Status> {
         let named = if handles.is_empty() { Vec::new() } else { self.catalog.named() };
         let named: BTreeMap<_, _> = named.into_iter().map(|one| (one.1.topic_id(), one)).collect();
         handles.iter().map(|handle| self.status_of(handle, named.get(&handle.topic_id))).collect()
@@ -142,8 +153,7 @@ impl Tables {
             Some(_) => State::Off,
         };
         let shared = handle.state.lock();
-        let next = |at: usize| entry.next_offsets.get(at).map_or(0, |next| (*next).max(0));
-        let lag = shared.ends.iter().enumerate().map(|(at, end)| (end.0 - next(at)).max(0) as u64).sum();
+        let lag = lag(&entry.next_offsets, &shared.ends);
         let behind = self.env().elapsed().saturating_sub(shared.current_at);
         let (lag, behind_ms) = if state == State::Active { (lag, behind.as_millis() as u64) } else { (0, 0) };
         let maintenance =
@@ -162,69 +172,23 @@ impl Tables {
             lag,
             behind_ms,
             totals: entry.totals,
+warnings: entry.warnings.clone(),
+erasure: entry.erasure,
             problem: handle.monitor.reason(Monitor::RUN).or(handle.monitor.reason(RECORDS)).or(maintenance),
         }
-    }
-
-    /// Returns the committer of a table, if it belongs to `topic`, for which the client was authorized.
-    fn committer_of(&self, id: &str, topic: &str) -> Result<Arc<Handle>, Refusal> {
-        let entry = self
-            .find(id)
-            .filter(|entry| *entry.topic == *topic)
-            .ok_or_else(|| Refusal::new(ErrorCode::ResourceNotFound, "there is no such table"))?;
-        let id = committer_id(&entry.topic.as_str().into(), entry.topic_id());
-        Ok(self.cluster.supervisor.task(&id).ok_or(ErrorCode::NotCoordinator)?)
-    }
-
-    /// Compares a table with its topic. Returns `None` while that is still running.
-    ///
-    /// # Errors
-    /// There is no such table, this broker is not the table's committer, or the table or the topic cannot be read.
-    pub async fn verdict(&self, id: &str, topic: &str) -> Result<Option<Verdict>, Refusal> {
-        let handle = self.committer_of(id, topic)?;
-        let take = || {
-            let mut state = handle.state.lock();
-            let fresh = state.verdict.take().filter(|(_, at)| self.env().elapsed() < *at + VERDICT_EXPIRY);
-            if fresh.is_none() && !std::mem::replace(&mut state.wants_verification, true) {
-                handle.woken.notify();
-            }
-            fresh.map(|(verdict, _)| verdict)
-        };
-        let verdict = unless(until(|| handle.changed.next(), take), self.env().sleep(QUERY_WAIT)).await;
-        verdict.transpose().map_err(|failure| Refusal::new(ErrorCode::KafkaStorageError, failure.to_string()))
-    }
-
-    /// Has a table deleted, and waits until that is decided.
-    ///
-    /// # Errors
-    /// There is no such table, this broker is not the table's committer, or the table is not switched off.
-    pub async fn drop_table(&self, id: &str, topic: &str) -> Result<(), Refusal> {
-        let handle = self.committer_of(id, topic)?;
-        // The client may just have switched it off through another broker.
-        let image = self.cluster.current_image().await?;
-        if config_of(&image.state, handle.topic_id).mode.is_some() {
-            let message =
-                format!("{} would get a new table at once: first set its chronik.table to off", handle.topic);
-            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
-        }
-        handle.state.lock().drop_requested = Some(id.to_owned());
-        handle.woken.notify();
-        let is_decided = || self.find(id).is_none_or(|entry| entry.is_dropping).then_some(());
-        let decided =
-            unless(until(|| self.catalog.advanced.next(), is_decided), self.env().sleep(QUERY_WAIT)).await;
-        Ok(decided.ok_or(ErrorCode::RequestTimedOut)?)
     }
 }
 
 /// Returns the tables' part of the metrics page. Those of deleted topics have none: a name may be in use again.
 pub(crate) fn page(tables: &[Status]) -> Page {
     type Read = fn(&Status) -> f64;
-    const METRICS: [(&str, &str, Read); 9] = [
+    const METRICS: [(&str, &str, Read); 10] = [
         ("lag_offsets", "Stable offsets of the topic that its table lacks", |one| one.lag as f64),
         ("behind_seconds", "For how long the table has not had all stable records", |one| {
             one.behind_ms as f64 / 1000.0
         }),
         ("interval_seconds", "The topic's chronik.table.interval.ms", |one| one.interval_ms as f64 / 1000.0),
+        ("warnings", "Known ways in which queries of the table may differ from its source", |one| one.warnings.len() as f64),
         ("rows", "Rows in the table", |one| one.totals.rows as f64),
         ("files", "Data files and delete files of the table's current snapshot", |one| {
             (one.totals.data_files + one.totals.delete_files) as f64

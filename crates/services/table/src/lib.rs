@@ -9,6 +9,7 @@
 //!
 //! What is read here may be damaged, or written by another engine. It is checked and never trusted.
 
+mod ages;
 mod avro;
 mod cast;
 pub mod cell;
@@ -18,6 +19,7 @@ mod connect;
 pub mod convert;
 mod evolve;
 mod exclude;
+pub mod filter;
 pub mod maintenance;
 pub mod manifest;
 pub mod metadata;
@@ -25,6 +27,7 @@ pub mod names;
 pub mod parquet;
 mod place;
 pub mod progress;
+pub mod removals;
 pub mod rows;
 pub mod table;
 #[cfg(test)]

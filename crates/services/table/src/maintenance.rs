@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_config::{TableConfig, TableMode};
 use chronik_types::Millis;
+use serde::{Deserialize, Serialize};
 
 use crate::manifest::Entry;
-use crate::metadata::Metadata;
+use crate::ages::Ages;
+use crate::metadata::{Metadata, Properties};
+use crate::removals::Removals;
 use crate::table::{Deletes, Table};
 use crate::{Error, names};
 
@@ -23,6 +27,11 @@ const MERGE_BYTES_MAX: u64 = 256 << 20;
 const MERGE_FILES_MAX: usize = 1000;
 /// How old a file of another engine must be before it counts as an orphan. It may belong to a commit on its way.
 const FOREIGN_ORPHAN_MS: i64 = 3 * DAY_MS;
+/// The bounds of [`Policy::interval`].
+const INTERVAL_MIN: Duration = Duration::from_millis(250);
+const INTERVAL_MAX: Duration = Duration::from_mins(10);
+/// What a deadline allows for the job that is running, and for the sweep.
+const SWEEP_TIME: Duration = Duration::from_mins(1);
 
 /// Groups of data files. Each group is of one partition, and becomes one file without deleted rows.
 pub type Merges = Vec<Vec<Arc<Entry>>>;
@@ -32,19 +41,64 @@ pub type Merges = Vec<Vec<Arc<Entry>>>;
 pub struct Plan {
     /// The paths of the files that are past the table's retention.
     pub outdated: BTreeSet<String>,
+    /// The properties that record their removal.
+    pub properties: Properties,
     pub merges: Merges,
+}
+
+/// The settings of a table's maintenance. They are stored with the table, and so outlast its topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Policy {
+    pub retention_ms: Option<u64>,
+    pub snapshot_retention_ms: u64,
+    pub is_maintained: bool,
+    /// The topic's `max.compaction.lag.ms`: for how long a replaced or deleted row may stay in a current file.
+    pub compaction_lag_ms: Option<u64>,
+}
+
+impl Policy {
+    pub fn new(config: &TableConfig, compaction_lag_ms: u64) -> Policy {
+        Policy {
+            retention_ms: config.retention_ms,
+            snapshot_retention_ms: config.snapshot_retention_ms,
+            is_maintained: config.is_maintained,
+            compaction_lag_ms: Some(compaction_lag_ms).filter(|ms| *ms < i64::MAX.cast_unsigned()),
+        }
+    }
+
+    /// Returns the longest time between two looks at what is due.
+    pub fn interval(&self) -> Duration {
+        let limits = self.retention_ms.into_iter().chain(self.compaction_lag_ms);
+        let shortest = limits.fold(self.snapshot_retention_ms, u64::min);
+        Duration::from_millis(shortest / 4).clamp(INTERVAL_MIN, INTERVAL_MAX)
+    }
+
+    /// Returns by when the files that a commit has removed at `ms` are deleted, unless the store fails.
+    pub fn deadline_ms(&self, ms: i64) -> Option<i64> {
+        let expiry = self.snapshot_retention_ms.saturating_add(self.snapshot_retention_ms / 4);
+        let delay = (self.interval() + SWEEP_TIME).as_millis() as u64;
+        self.is_maintained.then(|| ms.saturating_add_unsigned(expiry.saturating_add(delay)))
+    }
 }
 
 /// Plans the maintenance of a table's files. It visits all of them.
 ///
 /// # Errors
 /// As [`Table::deletes`].
-pub fn plan(table: &Table, config: &TableConfig, now: Millis) -> Result<Plan, Error> {
+pub fn plan(table: &Table, policy: &Policy, now: Millis) -> Result<Plan, Error> {
     let deletes = table.deletes()?;
-    let retention_ms = config.retention_ms.filter(|_| table.mode == TableMode::Append);
+    let retention_ms = policy.retention_ms.filter(|_| table.mode == TableMode::Append);
     let outdated = retention_ms.map(|ms| outdated(table, &deletes, ms, now)).unwrap_or_default();
-    let may_merge = config.is_maintained && outdated.is_empty();
-    Ok(Plan { outdated, merges: if may_merge { merges(table, &deletes, now) } else { Merges::new() } })
+    if !outdated.is_empty() {
+        let mut removals = Removals::of(&table.metadata.properties)?;
+        let removed = table.data_files().filter(|entry| outdated.contains(&entry.file.path));
+        removals.expired_until = removed.map(|entry| entry.file.newest).fold(removals.expired_until, Ord::max);
+        return Ok(Plan { outdated, properties: removals.properties(), merges: Merges::new() });
+    }
+    if !policy.is_maintained {
+        return Ok(Plan::default());
+    }
+    Ok(Plan { merges: merges(table, &deletes, policy.compaction_lag_ms, now), ..Plan::default() })
 }
 
 /// Returns the day of a timestamp in microseconds.
@@ -53,7 +107,12 @@ pub fn day(micros: i64) -> i32 {
 }
 
 /// Returns the files to merge: small files of similar size, and files of which a third is deleted.
-pub fn merges(table: &Table, deletes: &Deletes, now: Millis) -> Merges {
+///
+/// A file with any deleted row is rewritten before it is `lag_ms` old. No row is deleted before it is written, so none
+/// stays for longer than that. The last quarter is for [`Policy::interval`].
+pub fn merges(table: &Table, deletes: &Deletes, lag_ms: Option<u64>, now: Millis) -> Merges {
+    let ages = Ages::of(&table.metadata.properties);
+    let is_old = |entry: &Entry| lag_ms.is_some_and(|lag| ages.age_ms(entry.sequence, now) >= lag - lag / 4);
     let mut classes = BTreeMap::<_, Vec<Arc<Entry>>>::new();
     for entry in table.data_files() {
         let file = &entry.file;
@@ -61,7 +120,7 @@ pub fn merges(table: &Table, deletes: &Deletes, now: Millis) -> Merges {
         let is_past =
             table.mode == TableMode::Append && file.partition.is_some_and(|own| own < day(now.0 * 1000));
         let class = match FINAL_BYTES / file.size_bytes.max(1) {
-            _ if deleted * 3 >= file.rows => (1, 0),
+            _ if deleted * 3 >= file.rows || deleted > 0 && is_old(entry) => (1, 0),
             0 => continue,
             _ if is_past => (FAN_IN_PAST, 0),
             fraction => (FAN_IN, fraction.ilog(FAN_IN as u64).min(2)),

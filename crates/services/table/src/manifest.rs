@@ -264,7 +264,9 @@ impl Spec {
                 .bytes(&file.format)
                 .optional(file.partition, Encoder::long);
             out.long(file.rows as i64).long(file.size_bytes as i64);
-            out.0.extend(file.metrics.iter().chain(&file.equality_ids));
+            // The bounds of a removed file are values, which may have been erased with it.
+            let metrics = if *status == Status::Deleted { &[0; METRICS.len()] } else { &file.metrics[..] };
+            out.0.extend(metrics.iter().chain(&file.equality_ids));
             out.optional(file.target.as_ref(), Encoder::bytes);
             let at = [1, 0, 2][*status as usize];
             listed.counts[at] += 1;

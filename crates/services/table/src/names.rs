@@ -44,6 +44,12 @@ impl Namer {
         format!("{}/keys/v{}-{unique}-{:08x}.key", self.location, self.version, checksum(bytes))
     }
 
+    /// Names the offsets of the erased rows.
+    pub fn erased(&mut self, bytes: &[u8]) -> String {
+        let unique = self.unique();
+        format!("{}/metadata/v{}-{unique}-{:08x}.erased", self.location, self.version, checksum(bytes))
+    }
+
     pub fn metadata(&mut self, bytes: &[u8]) -> String {
         let unique = self.unique();
         format!("{}/metadata/{:05}-{unique}-{:08x}{METADATA}", self.location, self.version, checksum(bytes))

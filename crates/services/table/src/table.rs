@@ -11,6 +11,7 @@ use chronik_types::Millis;
 use serde_json::Value;
 
 use crate::Error;
+use crate::ages::Ages;
 use crate::columns::{self, ColumnId, Columns};
 use crate::manifest::{self, Content, DataFile, Entry, Listed, Manifest, PartitionValue, Spec, Status};
 use crate::metadata::{self, Metadata, Properties, Snapshot, Update};
@@ -238,9 +239,14 @@ impl Table {
                 updates.push(Update::Schema(schema.clone(), columns.last_id.0));
             }
         }
-        updates.extend((!properties.is_empty()).then_some(Update::Properties(properties)));
         let snapshot_id = (random >> 65) as i64 | 1;
         let sequence = metadata.last_sequence_number + 1;
+        if self.mode == TableMode::Upsert {
+            let mut ages = Ages::of(&metadata.properties);
+            ages.push(sequence, now);
+            properties.extend([ages.property()]);
+        }
+        updates.extend((!properties.is_empty()).then_some(Update::Properties(properties)));
         let added = Sums::of(change.added.iter());
         let removed = Sums::of(
             self.entries().map(|entry| &entry.file).filter(|file| change.removed.contains(&file.path)),

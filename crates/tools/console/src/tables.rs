@@ -47,6 +47,15 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     };
     let body = html! {
         (live(visit, &content))
+        section { h2 { "Columns" }
+            @match table.preview(&client) {
+                Ok(preview) => {
+                    @let all = view::by_column(&preview);
+                    (table::Table::new(visit, "columns-", view::columns(&all)).whole().page("").render())
+                },
+                Err(error) => p.quiet { "They cannot be shown: " (format_error(&error)) "." },
+            }
+        }
         section { h2 { "Query it" }
             @match Catalog::of(&mut client, &table, protocol) {
                 Ok(catalog) => @for reader in Reader::ALL { div.reader {

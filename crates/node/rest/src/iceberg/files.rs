@@ -53,6 +53,8 @@ pub(super) fn config(entry: &Entry, secret: &[u8], principal: &Principal, endpoi
         ("s3.region", REGION.into()),
         ("client.region", REGION.into()),
         ("s3.secret-access-key", sigv4::derived_secret(secret, &key_id).into()),
+        // Some engines take a catalog's keys only together with a session token. The key says all, so it is not read.
+        ("s3.session-token", entry.id.clone().into()),
         ("s3.access-key-id", key_id.into()),
     ])
 }
@@ -133,7 +135,7 @@ pub(crate) async fn answer(
     session.count(outcome.is_ok(), true);
     let (entry, client) = outcome?;
     let denied = |message: &str| error(403, "AccessDenied", message);
-    client.authorize_read(&entry.topic).map_err(|_| denied("Reading a table needs Read on its topic."))?;
+    client.authorize_read(&entry).map_err(|_| denied("Reading a table needs Read on its topic, and Alter on the cluster if that is deleted."))?;
     let url = format!("s3:/{}", percent_decode_str(head.uri.path()).decode_utf8_lossy());
     // ClickHouse takes the bucket and key of the metadata for a path within the table's folder.
     let repeated = format!("{}/", entry.location.replacen("s3://", "/", 1));

@@ -107,7 +107,7 @@ async fn listed(call: &Call<'_>) -> Result<Vec<(String, Arc<Entry>)>, Reply> {
     let mut all = tables.list().await.map_err(unavailable)?;
     let client = call.client.clone();
     let listed = call.client.run(move |_| {
-        all.retain(|(_, entry)| client.may_describe(&entry.topic));
+        all.retain(|(_, entry)| client.may_describe(entry));
         all
     });
     Ok(listed.await)
@@ -127,7 +127,7 @@ async fn load(call: &Call<'_>, levels: &str, name: &str, is_tls: bool) -> Result
     let (_, entry) = all
         .iter()
         .rfind(|(name, _)| name == wanted)
-        .filter(|(_, entry)| call.client.may_describe(&entry.topic))
+        .filter(|(_, entry)| call.client.may_describe(entry))
         .ok_or_else(missing)?;
     if call.head.method == Method::HEAD {
         return Ok(found(call, String::new()));
@@ -139,7 +139,7 @@ async fn load(call: &Call<'_>, levels: &str, name: &str, is_tls: bool) -> Result
             format!("Loading this table needs Read on the topic {}.", entry.topic),
         )
     };
-    call.client.authorize_read(&entry.topic).map_err(refused)?;
+    call.client.authorize_read(entry).map_err(refused)?;
     let size = tables.file_size(entry.metadata.as_deref().unwrap_or_default()).await.map_err(unavailable)?;
     let size = size.unwrap_or(0) as usize;
     call.client.charge_read(size).await;

@@ -1,11 +1,14 @@
 //! `POST /iceberg/v1/oauth/tokens`: the one login for which every reader of Iceberg has a plain option.
 //!
-//! The client's id and secret are a Kafka user and its password. The token is those two again, encoded. So every node
-//! takes it, nothing is stored, and it ends when the password changes; it must be kept as secret as the password.
+//! The client's id and secret are a Kafka user and its password. The token is those two and an expiry, encrypted with a
+//! key in the object store. So every node takes it, none stores it, and it ends when the password changes. Its holder
+//! learns nothing from it, and can use only the catalog.
 
+use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use chronik_broker::Credentials;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use chronik_net::clock;
+use chronik_table_service::Tables;
 use chronik_schema::Json;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
@@ -19,13 +22,29 @@ use crate::reply::Reply;
 pub(crate) const PATH: &str = "/iceberg/v1/oauth/tokens";
 const PREFIX: &str = "chronik.";
 const FORM_BYTES_MAX: usize = 16 << 10;
-/// Clients need a lifetime, after which they ask again.
 const LIFETIME_SECONDS: i32 = 86_400;
 
-/// Returns the user and the password in a token of ours.
-pub(crate) fn credentials(token: &str) -> Option<Credentials> {
-    let pair = String::from_utf8(URL_SAFE_NO_PAD.decode(token.strip_prefix(PREFIX)?).ok()?).ok()?;
-    pair.split_once('\0').map(|(user, password)| Credentials::Basic(user.to_owned(), password.to_owned()))
+/// Returns the token for the `Authorization` header of a login: the name of its key, and the encrypted part.
+async fn seal(tables: &Tables, login: &[u8]) -> Option<String> {
+    let name = tables.token_key_name().await.ok()?;
+    let key = RandomizedNonceKey::new(&AES_256_GCM, &tables.token_key(&name).await.ok()?).ok()?;
+    let expires = clock::now().0 + i64::from(LIFETIME_SECONDS) * 1000;
+    let mut sealed = [&expires.to_be_bytes(), login].concat();
+    let nonce = key.seal_in_place_append_tag(Aad::empty(), &mut sealed).ok()?;
+    Some(format!("{PREFIX}{name}.{}", URL_SAFE_NO_PAD.encode([&nonce.as_ref()[..], &sealed].concat())))
+}
+
+/// Replaces a valid token of ours by the login in it. Returns `None` if the request has none.
+pub(crate) async fn unseal(session: &Session, head: &mut Parts) -> Option<()> {
+    let (_, token) = head.headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    let (name, sealed) = token.trim().strip_prefix(PREFIX)?.rsplit_once('.')?;
+    let mut bytes = URL_SAFE_NO_PAD.decode(sealed).ok()?;
+    let (nonce, sealed) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
+    let key = RandomizedNonceKey::new(&AES_256_GCM, &session.tables()?.token_key(name).await.ok()?).ok()?;
+    let opened = key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed).ok()?;
+    let (_, login) = opened.split_first_chunk().filter(|(expires, _)| clock::now().0 < i64::from_be_bytes(**expires))?;
+    head.headers.insert(header::AUTHORIZATION, HeaderValue::from_bytes(login).ok()?);
+    Some(())
 }
 
 /// Returns an error in the form of RFC 6749.
@@ -44,18 +63,10 @@ pub(crate) async fn answer(session: &Session, mut head: Parts, body: Incoming) -
     let form = form.to_bytes();
     let field =
         |wanted: &str| form_urlencoded::parse(&form).find(|(name, _)| name == wanted).map(|(_, value)| value);
-    let sent = head
-        .headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| crate::login::credentials(value.to_str().ok()?));
-    let (user, password) = match (field("client_secret"), sent) {
-        (Some(secret), _) => (field("client_id").unwrap_or_default().into_owned(), secret.into_owned()),
-        (None, Some(Credentials::Basic(user, password))) => (user, password),
-        _ => Default::default(),
-    };
-    let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(format!("{user}\0{password}")));
-    let bearer = HeaderValue::try_from(format!("Bearer {token}")).expect("base64 is printable");
-    head.headers.insert(header::AUTHORIZATION, bearer);
+    if let Some(secret) = field("client_secret") {
+        let pair = STANDARD.encode(format!("{}:{secret}", field("client_id").unwrap_or_default()));
+        head.headers.insert(header::AUTHORIZATION, format!("Basic {pair}").try_into().expect("base64 is printable"));
+    }
     let wrong = |_| {
         refusal(
             401,
@@ -64,6 +75,9 @@ pub(crate) async fn answer(session: &Session, mut head: Parts, body: Incoming) -
         )
     };
     session.client(&head).await.map_err(wrong)?;
+    let unavailable = || refusal(503, "temporarily_unavailable", "This node has no object store, or that fails.");
+    let login = head.headers.get(header::AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
+    let token = seal(session.tables().ok_or_else(unavailable)?, login).await.ok_or_else(unavailable)?;
     let fields = [
         ("access_token", token.into()),
         ("token_type", "bearer".into()),

@@ -18,7 +18,7 @@ use chronik_config::{TableConfig, TableMode};
 use chronik_runtime::backoff::Backoff;
 use chronik_types::Millis;
 
-use crate::maintenance::{self, Merges, Plan};
+use crate::maintenance::{self, Merges, Plan, Policy};
 use crate::table::{Change, Table};
 pub use partitions::Partitions;
 
@@ -28,9 +28,6 @@ const SWEEP_INTERVAL_COMMITS: u64 = 200;
 const UNCOMMITTED_FILES_MAX: usize = 100;
 const UNCOMMITTED_BYTES_MAX: u64 = 256 << 20;
 const JOB_BACKOFF: Backoff = Backoff::from_millis(500, 600_000);
-/// The bounds of the time between two checks for expired snapshots.
-const EXPIRY_INTERVAL_MIN: Duration = Duration::from_millis(250);
-const EXPIRY_INTERVAL_MAX: Duration = Duration::from_mins(10);
 
 /// The catalog that orders a table's commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,14 +43,23 @@ pub struct Input<'a> {
     /// The table after the last commit.
     pub table: &'a Table,
     pub config: &'a TableConfig,
+    pub policy: Policy,
     /// Whether the topic's records are to be added to the table.
     pub is_active: bool,
-    /// Whether a client waits for [`Job::Verify`].
-    pub wants_verification: bool,
+    /// What the first client waits for.
+    pub requested: Option<Requested>,
     /// Monotonic time, for intervals.
     pub elapsed: Duration,
     /// Wall-clock time, for the age of snapshots.
     pub now: Millis,
+}
+
+/// The job that a client waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requested {
+    Verify,
+    /// It follows a round that begins after this elapsed time, so that it covers what was produced before.
+    Edit { since: Duration },
 }
 
 /// What the caller does next. The answer is [`Event::Done`] unless another event is named.
@@ -102,6 +108,8 @@ pub enum Job {
     Merge(Merges),
     Sweep,
     Verify,
+    /// An erasure or a rebuild. Rounds wait for it.
+    Edit,
 }
 
 /// How a [`Job`] has ended.
@@ -117,6 +125,7 @@ enum JobKind {
     Merge,
     Sweep,
     Verify,
+    Edit,
 }
 
 /// A part of a pass. All but `Do` are decided when their turn comes, from the table as it is then.
@@ -143,8 +152,9 @@ pub struct Machine {
     version: u64,
     /// The rest of the current pass.
     steps: VecDeque<Step>,
-    /// When the last round began; `None` if the next is due at once.
+    /// When the last round began.
     last_round: Option<Duration>,
+    has_backlog: bool,
     /// The running job, and the version of the table that it reads.
     running: Option<(JobKind, u64)>,
     last_job: Option<JobKind>,
@@ -163,6 +173,7 @@ impl Machine {
             version: table.version(),
             steps: VecDeque::from([Step::Do(Action::ListUncommitted)]),
             last_round: None,
+            has_backlog: false,
             running: None,
             last_job: None,
             retries: BTreeMap::new(),
@@ -188,8 +199,9 @@ impl Machine {
         }
     }
 
+    /// Whether the running job writes files that replace others.
     pub fn is_merging(&self) -> bool {
-        matches!(self.running, Some((JobKind::Merge, _)))
+        matches!(self.running, Some((JobKind::Merge | JobKind::Edit, _)))
     }
 
     /// Whether the last job of some kind has failed, and is still needed under `plan`.
@@ -199,7 +211,7 @@ impl Machine {
 
     /// Whether rounds wait for the running job. A merge would bring back the rows that an upsert deletes meanwhile.
     pub fn blocks_rounds(&self, table: &Table) -> bool {
-        table.mode == TableMode::Upsert && self.is_merging()
+        table.mode == TableMode::Upsert && self.is_merging() || matches!(self.running, Some((JobKind::Edit, _)))
     }
 
     /// Whether no commit of an earlier committer can still succeed. An outside catalog may accept one until it has a
@@ -223,8 +235,8 @@ impl Machine {
 
     fn apply(&mut self, event: Event, input: &Input<'_>) {
         match event {
-            Event::Done | Event::Ingested { is_complete: true } => {}
-            Event::Ingested { is_complete: false } => self.last_round = None,
+            Event::Done => {}
+            Event::Ingested { is_complete } => self.has_backlog = !is_complete,
             // Files become garbage only when their version is taken, so repeated failures would fill the store.
             Event::Uncommitted { files, bytes } => match self.catalog {
                 Catalog::BuiltIn if files > 0 => {
@@ -237,10 +249,10 @@ impl Machine {
             },
             // A store that refuses deletions must not stop the table. The sweep job reports it.
             Event::SweepFailed => self.request_sweep(),
-            Event::Planned(Plan { outdated, merges }) => {
+            Event::Planned(Plan { outdated, properties, merges }) => {
                 assert!(outdated.is_empty() || merges.is_empty(), "a merge reads only files that stay");
                 let retention =
-                    (!outdated.is_empty()).then(|| commit(Change { removed: outdated, ..Change::default() }));
+                    (!outdated.is_empty()).then(|| commit(Change { removed: outdated, properties, ..Change::default() }));
                 self.insert(retention.into_iter().chain([Step::Expire, Step::StartJob(merges)]));
             }
             Event::JobEnded(result) => self.end_job(result, input.elapsed),
@@ -262,8 +274,11 @@ impl Machine {
             JobResult::Failed => {
                 let mut backoff = retry.map_or(JOB_BACKOFF, |retry| retry.backoff);
                 let at = elapsed + backoff.fail();
-                self.retries.insert(kind, Retry { backoff, at });
-                let cleanup = (kind == JobKind::Merge).then_some(Step::Do(Action::ListUncommitted));
+                // A client's job is not repeated: the client gets the error.
+                if matches!(kind, JobKind::Merge | JobKind::Sweep) {
+                    self.retries.insert(kind, Retry { backoff, at });
+                }
+                let cleanup = matches!(kind, JobKind::Merge | JobKind::Edit).then_some(Step::Do(Action::ListUncommitted));
                 // Another engine may have expired the snapshots that the job was reading.
                 self.insert(self.check_unchanged().into_iter().chain(cleanup));
             }
@@ -284,9 +299,9 @@ impl Machine {
         }
     }
 
-    fn expire(&mut self, Input { table, config, now, .. }: &Input<'_>) {
-        let expired = maintenance::expired(&table.metadata, config.snapshot_retention_ms, *now);
-        if expired.is_empty() || !config.is_maintained {
+    fn expire(&mut self, Input { table, policy, now, .. }: &Input<'_>) {
+        let expired = maintenance::expired(&table.metadata, policy.snapshot_retention_ms, *now);
+        if expired.is_empty() || !policy.is_maintained {
             return;
         }
         // Somebody may have tagged one of the snapshots.
@@ -306,26 +321,35 @@ impl Machine {
         let due = [
             (!merges.is_empty()).then_some(Job::Merge(merges)),
             is_sweep_due.then_some(Job::Sweep),
-            input.wants_verification.then_some(Job::Verify),
+            match input.requested {
+                Some(Requested::Verify) => Some(Job::Verify),
+                Some(Requested::Edit { .. }) if !self.owes_round(input) => Some(Job::Edit),
+                _ => None,
+            },
         ];
         let may_start =
             |job: &Job| self.retries.get(&job.kind()).is_none_or(|retry| retry.at <= input.elapsed);
         due.into_iter().flatten().filter(may_start).min_by_key(|job| Some(job.kind()) <= self.last_job)
     }
 
+    fn owes_round(&self, input: &Input<'_>) -> bool {
+        input.is_active
+            && matches!(input.requested, Some(Requested::Edit { since }) if self.last_round < Some(since))
+    }
+
     /// Returns the time until the next round, or `None` while there are no rounds.
     fn until_round(&self, input: &Input<'_>) -> Option<Duration> {
         let interval = Duration::from_millis(input.config.interval_ms);
-        let due = self.last_round.map_or(Duration::ZERO, |last| last.saturating_add(interval));
+        let last = self.last_round.filter(|_| !self.has_backlog && !self.owes_round(input));
+        let due = last.map_or(Duration::ZERO, |last| last.saturating_add(interval));
         (input.is_active && !self.blocks_rounds(input.table)).then(|| due.saturating_sub(input.elapsed))
     }
 
     fn until_pass(&self, input: &Input<'_>) -> Duration {
-        let expiry = Duration::from_millis(input.config.snapshot_retention_ms / 4);
         let retries = self.retries.values().filter(|retry| retry.at > input.elapsed);
         let others =
             retries.map(|retry| retry.at.saturating_sub(input.elapsed)).chain(self.until_round(input));
-        others.fold(expiry.clamp(EXPIRY_INTERVAL_MIN, EXPIRY_INTERVAL_MAX), Duration::min)
+        others.fold(input.policy.interval(), Duration::min)
     }
 
     /// Asserts that an action is safe now, and records that it has begun.
@@ -362,6 +386,7 @@ impl Job {
             Job::Merge(_) => JobKind::Merge,
             Job::Sweep => JobKind::Sweep,
             Job::Verify => JobKind::Verify,
+            Job::Edit => JobKind::Edit,
         }
     }
 }

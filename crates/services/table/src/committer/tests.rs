@@ -18,6 +18,7 @@ enum Given {
     SwitchedOff,
     Unmaintained,
     Verification,
+    Edit(bool),
     JobSucceeds,
     JobFails,
 }
@@ -29,7 +30,7 @@ struct World {
     backlog: u32,
     uncommitted: usize,
     merges: Merges,
-    wants_verification: bool,
+    requested: Option<Requested>,
 }
 
 impl World {
@@ -38,7 +39,8 @@ impl World {
             table: &self.table,
             config: &self.config,
             is_active: self.config.mode.is_some(),
-            wants_verification: self.wants_verification,
+            policy: Policy::new(&self.config, u64::MAX),
+requested: self.requested,
             elapsed: self.elapsed,
             now: Millis(self.elapsed.as_millis() as i64),
         }
@@ -80,6 +82,7 @@ impl World {
                 Action::Start(Job::Merge(_)) => ("start-merge", Event::Done),
                 Action::Start(Job::Sweep) => ("start-sweep", Event::Done),
                 Action::Start(Job::Verify) => ("start-verify", Event::Done),
+Action::Start(Job::Edit) => ("start-edit", Event::Done),
             };
             names.push(name);
         }
@@ -97,7 +100,7 @@ fn check(catalog: Catalog, mode: TableMode, script: &[(&[Given], &str)]) {
         backlog: 0,
         uncommitted: 0,
         merges: Merges::new(),
-        wants_verification: false,
+        requested: None,
     };
     world.commit(Change::default());
     world.commit(Change::default());
@@ -112,7 +115,8 @@ fn check(catalog: Catalog, mode: TableMode, script: &[(&[Given], &str)]) {
                 UncommittedFiles(files) => world.uncommitted = files,
                 SwitchedOff => world.config.mode = None,
                 Unmaintained => world.config.is_maintained = false,
-                Verification => world.wants_verification = true,
+                Verification => world.requested = Some(Requested::Verify),
+Edit(is_wanted) => world.requested = is_wanted.then_some(Requested::Edit { since: world.elapsed }),
                 JobSucceeds if machine.is_merging() => {
                     event = Event::JobEnded(JobResult::Changed(Change::default()));
                 }
@@ -122,6 +126,20 @@ fn check(catalog: Catalog, mode: TableMode, script: &[(&[Given], &str)]) {
         }
         assert_eq!(world.pass(&mut machine, event), *expected, "row {row}: {given:?}");
     }
+}
+
+#[test]
+fn an_edit_follows_a_round_and_holds_up_the_next() {
+    check(
+        Catalog::BuiltIn,
+        TableMode::Append,
+        &[
+            (&[], "list ingest plan start-sweep 60s"),
+            (&[JobSucceeds, Seconds(1), Edit(true)], "ingest plan start-edit 600s"),
+            (&[Seconds(100)], "600s"),
+            (&[JobFails, Edit(false)], "list ingest plan 60s"),
+        ],
+    );
 }
 
 #[test]

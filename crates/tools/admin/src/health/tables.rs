@@ -67,7 +67,16 @@ pub fn table(table: &Table) -> Vec<Finding> {
     let counts = counts.into_iter().filter(|(count, ..)| *count > 0).map(|(count, what, text, remedy)| {
         Finding::warning(ABOUT, format!("{name}: {} {text}", counted(count as usize, what)), remedy)
     });
-    progress(&table.status).into_iter().chain(counts).collect()
+    let warnings = table.status.warnings.iter().map(|text| {
+        let remedy = format!("once the cause is mended, run `chronik table rebuild {name}`");
+        Finding::warning(ABOUT, format!("{name}: queries may differ from the source"), remedy).because(text)
+    });
+    let pending = table.status.erasure.filter(|erasure| erasure.gone_ms.is_none());
+    let overdue = pending.filter(|erasure| erasure.deadline_ms < Some(crate::platform::now().0)).map(|_| {
+        let remedy = "they go with the earlier snapshots: see chronik.table.maintenance, and remove tags and branches";
+        Finding::warning(ABOUT, format!("{name}: erased rows are still in its files"), remedy)
+    });
+    progress(&table.status).into_iter().chain(warnings).chain(overdue).chain(counts).collect()
 }
 
 fn progress(status: &Status) -> Option<Finding> {

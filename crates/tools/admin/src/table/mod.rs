@@ -1,4 +1,4 @@
-//! The topics' Iceberg tables: which there are, how far they are, and comparing or dropping one.
+//! The topics' Iceberg tables: which there are, how far they are, and comparing, changing or dropping one.
 //!
 //! Only a table's committer knows its state, so every broker is asked. A topic that has `chronik.table`, and that no
 //! broker reports, is listed without a committer.
@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_calls::{Call, DescribeTables, DropTable, VerifyTable};
+use chronik_calls::{Call, DescribeTables, DropTable, EraseTableRows, PreviewTable, RebuildTable, VerifyTable};
 use chronik_config::TableMode;
 use chronik_metadata::cluster::TABLES_TOPIC;
-use chronik_types::{ErrorCode, NodeId};
+use chronik_types::{ErrorCode, Millis, NodeId};
 
-pub use chronik_calls::table::{State, Status, Verdict};
+pub use chronik_calls::table::{Erased, Preview, Rebuilt, Selection, State, Status, Verdict};
 pub use readers::{Catalog, Reader};
 
-use crate::text::counted;
+use crate::text::{counted, time};
 use crate::{Changes, Client, Error, Owner, Source, Topic};
 
 /// The topic setting that makes a table.
@@ -139,7 +139,7 @@ impl Table {
     /// Says what becomes of the table when its topic is deleted.
     pub fn deletion_warning(&self) -> String {
         let Status { name, topic, .. } = &self.status;
-        format!("the table of {topic} stays as it is ({}), until `chronik table drop {name}`", self.summary())
+        format!("the table of {topic} stays ({}) until `chronik table drop {name}`; using it needs Alter on the cluster", self.summary())
     }
 
     /// Compares the table with its topic. That takes as long as reading all its files.
@@ -147,9 +147,58 @@ impl Table {
     /// # Errors
     /// The client may not read the topic, or the committer cannot read the table.
     pub fn verify(&self, client: &mut Client) -> Result<Verdict, Error> {
+        self.finish(client, |topic, id, ticket| VerifyTable { topic, id, ticket })
+    }
+
+    /// Removes rows from an append table. [`Table::erasure`] tells when their files are gone.
+    ///
+    /// # Errors
+    /// The client may not read or delete the topic, the selection does not fit the table, or the store fails.
+    pub fn erase(&self, client: &mut Client, selection: &Selection) -> Result<Erased, Error> {
+        self.finish(client, |topic, id, ticket| EraseTableRows { topic, id, ticket, selection: selection.clone() })
+    }
+
+    /// Says how far the last erasure is. The text continues "erased rows are".
+    pub fn erasure(&self) -> Option<String> {
+        let erasure = self.status.erasure?;
+        Some(match (erasure.gone_ms, erasure.deadline_ms) {
+            (Some(ms), _) => format!("gone from all files since {}", time::format(Millis(ms))),
+            (None, Some(ms)) => format!("in earlier snapshots, which go by {}", time::format(Millis(ms))),
+            (None, None) => "in earlier snapshots, which stay while chronik.table.maintenance is false".to_owned(),
+        })
+    }
+
+    /// Writes the table anew. That takes as long as reading all of it, and all of its topic.
+    ///
+    /// # Errors
+    /// The client may not read the topic or change its settings, the table is off, or either cannot be read.
+    pub fn rebuild(&self, client: &mut Client) -> Result<Rebuilt, Error> {
+        self.finish(client, |topic, id, ticket| RebuildTable { topic, id, ticket })
+    }
+
+    /// Returns the table's columns, and a few rows.
+    ///
+    /// # Errors
+    /// The client may not read the topic, or the committer does not answer quickly.
+    pub fn preview(&self, client: &Client) -> Result<Preview> {
+        let Status { id, name, topic, .. } = &self.status;
+        let node = self.committer.filter(|_| !id.is_empty()).context("the table is not created yet")?;
+        let call = PreviewTable { topic: topic.clone(), id: id.clone() };
+        let mut client = client.impatient(REMARK_TIMEOUT);
+        client.brokers()?;
+        Ok(client.ask(Some(node), &format!("table {name}"), &call)?)
+    }
+
+    /// Repeats a call until its work is done.
+    fn finish<T, C: Call<Answer = Option<T>>>(
+        &self,
+        client: &mut Client,
+        call: impl Fn(String, String, u64) -> C,
+    ) -> Result<T, Error> {
+        let ticket = crate::platform::random() as u64;
         loop {
-            if let Some(verdict) = self.ask(client, |topic, id| VerifyTable { topic, id })? {
-                return Ok(verdict);
+            if let Some(answer) = self.ask(client, |topic, id| call(topic, id, ticket))? {
+                return Ok(answer);
             }
         }
     }
@@ -186,7 +235,7 @@ impl Table {
     }
 
     /// Asks the committer, and after a change of committer the new one. A table that is being created is waited for.
-    fn ask<C: Call>(&self, client: &mut Client, call: fn(String, String) -> C) -> Result<C::Answer, Error> {
+    fn ask<C: Call>(&self, client: &mut Client, call: impl Fn(String, String) -> C) -> Result<C::Answer, Error> {
         let Status { id, name, topic, .. } = &self.status;
         let subject = format!("table {name}");
         let mut known = self.committer.filter(|_| !id.is_empty()).map(|node| (node, id.clone()));

@@ -1,11 +1,12 @@
 //! Views of the topics' Iceberg tables.
 
 use super::{Cell, View};
-use crate::table::{State, Status, Table};
+use crate::table::{Preview, State, Status, Table};
 use crate::text::time::lag;
 
 /// The columns that only the page of one table has.
-const DETAILS: [&str; 7] = [
+const DETAILS: [&str; 8] = [
+"Erased rows",
     "Committer",
     "Last commit",
     "Snapshots",
@@ -19,12 +20,34 @@ const DETAILS: [&str; 7] = [
 pub fn tables(all: &[Table]) -> View<'_, Table> {
     fields(all)
         .shown_if(false, &DETAILS)
+        .shown_if(all.iter().any(|one| !one.status.warnings.is_empty()), &["Warnings"])
         .shown_if(all.iter().any(|one| one.status.problem.is_some()), &["Problem"])
 }
 
 /// Returns all that is known of one table, but for its problem, which is a finding.
 pub fn table(one: &Table) -> View<'_, Table> {
-    fields(std::slice::from_ref(one)).shown_if(false, &["Problem"])
+    fields(std::slice::from_ref(one)).shown_if(false, &["Problem", "Warnings"]).shown_if(one.status.erasure.is_some(), &["Erased rows"])
+}
+
+/// A column of a table, with its values in a few rows.
+pub struct Column<'a> {
+    name: &'a str,
+    ty: &'a str,
+    values: Vec<&'a str>,
+}
+
+/// Turns a preview on its side, so that a wide table fits a screen.
+pub fn by_column(preview: &Preview) -> Vec<Column<'_>> {
+    let values = |at: usize| preview.rows.iter().map(move |row| row.get(at).and_then(Option::as_deref).unwrap_or("null"));
+    let columns = preview.columns.iter().enumerate();
+    columns.map(|(at, (name, ty))| Column { name, ty, values: values(at).collect() }).collect()
+}
+
+/// Returns a line for each column.
+pub fn columns<'a>(all: &'a [Column<'a>]) -> View<'a, Column<'a>> {
+    let view = View::of(all).column("Column", Cell::Code, |one| one.name).column("Type", Cell::Text, |one| one.ty);
+    let rows = ["Row 1", "Row 2", "Row 3"].into_iter().zip(0..all.first().map_or(0, |one| one.values.len()));
+    rows.fold(view, |view, (heading, at)| view.column(heading, Cell::Text, move |one| one.values[at]))
 }
 
 fn fields(all: &[Table]) -> View<'_, Table> {
@@ -57,6 +80,11 @@ fn fields(all: &[Table]) -> View<'_, Table> {
         .field("divergedOffsets", "Diverged offsets", Cell::Count, move |one| {
             Some(totals(one)?.diverged_offsets)
         })
+        .column("Erased rows", Cell::Text, Table::erasure)
+        .json("erasureDeadlineMs", |one| one.status.erasure?.deadline_ms)
+        .json("erasureGoneMs", |one| one.status.erasure?.gone_ms)
+        .json("warnings", |one| &one.status.warnings)
+        .column("Warnings", Cell::Count, |one| one.status.warnings.len())
         .field("location", "Location", Cell::Code, |one| {
             Some(&one.status.location).filter(|url| !url.is_empty())
         })

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use chronik_admin::health;
-use chronik_admin::table::{Catalog, MODE_KEY, Reader, Table};
+use chronik_admin::table::{Catalog, MODE_KEY, Preview, Reader, Table};
 use chronik_admin::text::format_error;
 use chronik_admin::view::tables as view;
 use serde_json::{Value, json};
@@ -55,6 +55,11 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     document["readers"] =
         readers.iter().map(|(reader, lines)| (reader.to_lowercase(), &**lines)).collect::<Value>();
     document["findings"] = json!(findings::view(&found));
+    let preview = table.preview(&client);
+    if let Ok(Preview { columns, rows }) = &preview {
+        document["columns"] = columns.iter().map(|(name, ty)| json!({ "name": name, "type": ty })).collect();
+        document["sample"] = json!(rows);
+    }
     printer.document(&document)?;
     for (field, text) in fields.columns().zip(fields.lines().remove(0)) {
         printer.line(format!(
@@ -65,6 +70,11 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     let place = catalog.map_or_else(|why| format!("unknown: {why}"), |catalog| catalog.url.clone());
     printer.line(format!("{:<18}{}", "catalog", printable(&place)))?;
+    printer.line("")?;
+    match &preview {
+        Ok(preview) => printer.rows(&view::columns(&view::by_column(preview)))?,
+        Err(error) => printer.line(format!("no columns are shown: {}", printable(&format_error(error))))?,
+    }
     for (reader, lines) in readers {
         printer.line(format!("\n{reader}\n  {}", printable_lines(&lines).replace('\n', "\n  ")))?;
     }

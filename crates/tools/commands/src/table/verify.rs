@@ -45,7 +45,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     printer.flush()?;
     ensure!(
         differences == 0,
-        "{name} differs from its topic; after `chronik table drop`, a new table is filled with what the topic still has"
+        "{name} differs from its topic; `chronik table rebuild {name}` writes it anew"
     );
     Ok(())
 }

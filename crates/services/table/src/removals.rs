@@ -1,0 +1,105 @@
+//! The rows that a table has removed for good, although its topic may still have their records. A rebuild leaves those
+//! records out, and a verification does not miss them.
+//!
+//! An erasure is remembered by the offsets of its rows, never by their values.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut};
+use chronik_types::{Offset, PartitionIndex};
+use roaring::RoaringTreemap;
+use serde::{Deserialize, Serialize};
+
+use crate::Error;
+use crate::metadata::Properties;
+
+const PROPERTY: &str = "chronik.removals";
+
+/// What a table's properties say about its removed rows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct Removals {
+    /// The newest timestamp of a row that retention has removed, in microseconds.
+    pub expired_until: Option<i64>,
+    pub erasure: Option<Erasure>,
+}
+
+/// The last erasure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Erasure {
+    /// The URL of the [`Offsets`] of all rows that were ever erased.
+    pub offsets: String,
+    /// The sequence number of the first snapshot without the rows.
+    pub sequence: i64,
+    pub erased_ms: i64,
+}
+
+/// Some offsets of a topic.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Offsets(BTreeMap<PartitionIndex, RoaringTreemap>);
+
+impl Removals {
+    /// # Errors
+    /// [`Error::Properties`] if the property was edited.
+    pub fn of(properties: &Properties) -> Result<Removals, Error> {
+        serde_json::from_str(properties.get(PROPERTY).map_or("{}", String::as_str)).or(Err(Error::Properties))
+    }
+
+    pub fn properties(&self) -> Properties {
+        Properties::from([(PROPERTY.to_owned(), serde_json::json!(self).to_string())])
+    }
+}
+
+impl Offsets {
+    pub fn insert(&mut self, partition: PartitionIndex, offset: Offset) {
+        self.0.entry(partition).or_default().insert(offset.0.cast_unsigned());
+    }
+
+    pub fn contains(&self, partition: PartitionIndex, offset: Offset) -> bool {
+        self.0.get(&partition).is_some_and(|own| own.contains(offset.0.cast_unsigned()))
+    }
+
+    /// Stores consecutive offsets as ranges.
+    pub fn shrink(&mut self) {
+        for own in self.0.values_mut() {
+            own.optimize();
+        }
+    }
+
+    /// Returns each partition's number, followed by its offsets in Roaring's portable format.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for (partition, own) in &self.0 {
+            bytes.put_i32(partition.0);
+            own.serialize_into(&mut bytes).expect("memory takes every write");
+        }
+        bytes
+    }
+
+    /// # Errors
+    /// [`Error::Malformed`] unless [`Offsets::encode`] has written the bytes.
+    pub fn decode(mut bytes: &[u8]) -> Result<Offsets, Error> {
+        let mut all = BTreeMap::new();
+        while !bytes.is_empty() {
+            let partition = PartitionIndex(bytes.try_get_i32().map_err(Error::malformed)?);
+            all.insert(partition, RoaringTreemap::deserialize_from(&mut bytes).map_err(Error::malformed)?);
+        }
+        Ok(Offsets(all))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offsets_are_read_back_or_refused() {
+        let mut offsets = Offsets::default();
+        offsets.insert(PartitionIndex(0), Offset(7));
+        offsets.insert(PartitionIndex(3), Offset(1 << 40));
+        let bytes = offsets.encode();
+        assert_eq!(Offsets::decode(&bytes), Ok(offsets));
+        assert!(Offsets::decode(&bytes[..bytes.len() - 1]).is_err());
+    }
+}
