@@ -17,6 +17,7 @@ use chronik_client::peers::Purpose;
 use chronik_client::produce::{self, Acks};
 use chronik_client::route::TopicRef;
 use chronik_client::topic_client::{Led, Retry};
+use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::Topic;
 use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
@@ -29,7 +30,7 @@ use chronik_schema::Schema;
 use chronik_security::Principal;
 use chronik_security::sasl::Identity;
 use chronik_table_service::Entry;
-use chronik_types::acl::{CLUSTER_NAME, Operation, ResourceType};
+use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
@@ -229,7 +230,8 @@ impl HttpClient {
     /// Whether a table is listed for the client. A refusal is not audited, as when topics are listed.
     pub fn may_describe(&self, table: &Entry) -> bool {
         self.context.may_describe(&table.topic)
-            && (!self.is_orphaned(table) || self.context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME))
+            && (!self.is_orphaned(table)
+                || self.context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME))
     }
 
     /// Authorizes reading a table: Read on its topic, and once that is deleted also Alter on the cluster.
@@ -237,7 +239,8 @@ impl HttpClient {
     /// # Errors
     /// `TOPIC_AUTHORIZATION_FAILED` or `CLUSTER_AUTHORIZATION_FAILED`.
     pub fn authorize_read(&self, table: &Entry) -> Result<(), ErrorCode> {
-        if self.is_orphaned(table) && !self.context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME) {
+        if self.is_orphaned(table) && !self.context.may(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)
+        {
             return self.context.authorize_cluster(Operation::Alter);
         }
         self.context.authorize_topic(Operation::Read, &table.topic)

@@ -11,8 +11,9 @@ use chronik_calls::table::Status;
 use chronik_calls::{
     DescribeTables, DropTable, EraseTableRows, PreviewTable, RebuildTable, Refusal, VerifyTable,
 };
+use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_runtime::wait::{unless, until};
-use chronik_types::acl::{CLUSTER_NAME, Operation, ResourceType};
+use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, TopicId};
 use futures_util::future::join_all;
 

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use chronik_broker_core::supervisor::{Context, Run, Task};
-use chronik_calls::table::Totals;
+use chronik_calls::table::{Erased, Erasure, Totals};
 use chronik_config::{GrantKind, TableConfig, TableMode, Writer};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
@@ -17,13 +17,16 @@ use chronik_table::maintenance::Plan;
 use chronik_table::manifest::Manifest;
 use chronik_table::metadata::Update;
 use chronik_table::progress::Progress;
+use chronik_table::removals::Removals;
 use chronik_table::table::{Change, Table};
 use chronik_table::{maintenance, names};
+use chronik_types::Offset;
 use chronik_types::acl::Operation::Read;
 use tokio::sync::oneshot;
 
 use crate::outside::Client;
-use crate::status::{Handle, Round};
+use crate::requests::{Answer, Work};
+use crate::status::{self, Handle, Round};
 use crate::upsert::KeyCache;
 use crate::{CatalogError, Entry, Failure, Tables, config_of};
 
@@ -38,6 +41,8 @@ struct Committer<'a> {
     progress: Progress,
     cache: KeyCache,
     job: Option<RunningJob>,
+    /// The answer to the first request, while its change is being committed.
+    answer: Option<Answer>,
     /// The round of the current pass. It is reported when the whole pass has succeeded.
     round: Option<Round>,
 }
@@ -45,7 +50,19 @@ struct Committer<'a> {
 /// A background job. Dropping this cancels it.
 struct RunningJob {
     tasks: Arc<Tasks>,
-    result: oneshot::Receiver<Result<JobResult, Failure>>,
+    /// Whether it does the first request of a client.
+    is_requested: bool,
+    result: oneshot::Receiver<Result<Outcome, Failure>>,
+}
+
+/// What a job has done.
+enum Outcome {
+    Merged(Change),
+    Swept {
+        is_erasure_complete: bool,
+    },
+    /// The answer holds once the change is committed.
+    Answered(Answer, Option<Change>),
 }
 
 impl Drop for RunningJob {
@@ -61,9 +78,7 @@ impl Task for Handle {
             loop {
                 let Err(failure) = Box::pin(lead(tables, &self, &context.tasks)).await else { continue };
                 if self.monitor.keeps_failing() {
-                    if self.state.lock().wants_verification {
-                        self.finish_verification(Err(failure.clone()), tables.env().elapsed());
-                    }
+                    self.fail_requests(&failure);
                     tables.measure_lag(&self).await;
                 }
                 return Err(self.problem(failure));
@@ -106,12 +121,14 @@ impl Tables {
         (self.cluster.topic_config(&image, &handle.topic).writer != Writer::Restore).then_some(config)
     }
 
-    /// Updates the lag of a table that cannot be loaded.
-    async fn measure_lag(&self, handle: &Handle) {
+    /// Asks where a table's topic ends now.
+    pub(crate) async fn measure_lag(&self, handle: &Handle) {
         let count =
             self.cluster.image().state.topic(handle.topic_id).map_or(0, |topic| topic.partitions.len());
         let ends = self.stable_offsets(handle.topic_id, count).await;
-        handle.state.lock().ends = ends.into_iter().map(Result::unwrap_or_default).collect();
+        let known = &mut handle.state.lock().ends;
+        known.resize(count, Offset::ZERO);
+        known.iter_mut().zip(ends).for_each(|(known, end)| *known = end.unwrap_or(*known));
     }
 }
 
@@ -123,6 +140,7 @@ impl<'a> Committer<'a> {
         mut entry: Entry,
     ) -> Result<Committer<'a>, Failure> {
         let table = tables.open(&mut entry).await?;
+        entry.is_rebuilding = false;
         let catalog = if entry.outside.is_some() { Catalog::Outside } else { Catalog::BuiltIn };
         let mut committer = Committer {
             tables,
@@ -135,9 +153,11 @@ impl<'a> Committer<'a> {
             table: Arc::new(table),
             cache: KeyCache::new(tables),
             job: None,
+            answer: None,
             round: None,
         };
         committer.store_entry().await?;
+        handle.set_table(Some(&committer.table));
         Ok(committer)
     }
 
@@ -150,11 +170,13 @@ impl<'a> Committer<'a> {
             let is_active = active.is_some();
             let config =
                 active.unwrap_or_else(|| config_of(&tables.cluster.image().state, self.handle.topic_id));
+            self.entry.policy = tables.policy(self.handle.topic_id).unwrap_or(self.entry.policy);
             let input = Input {
                 table: &self.table,
                 config: &config,
                 is_active,
-                wants_verification: self.handle.state.lock().wants_verification,
+                policy: self.entry.policy,
+                requested: self.handle.state.lock().requests.requested(),
                 elapsed: tables.env().elapsed(),
                 now: tables.cluster.clocks.now(tables.env()),
             };
@@ -167,18 +189,24 @@ impl<'a> Committer<'a> {
                     event = tables
                         .sweep(&self.table, &self.entry)
                         .await
-                        .map_or(Event::SweepFailed, |()| Event::Done);
+                        .map_or(Event::SweepFailed, |_| Event::Done);
                 }
                 Action::Ingest => {
                     let round = self.round(&config).await?;
                     event = Event::Ingested { is_complete: self.round.insert(round).is_complete };
                 }
-                Action::Plan => event = Event::Planned(self.plan(config).await),
-                Action::Commit(change) => self.commit(change, None).await?,
+                Action::Plan => event = Event::Planned(self.plan().await),
+                Action::Commit(change) => {
+                    self.commit(change, None).await?;
+                    if let Some(answer) = self.answer.take() {
+                        self.handle.finish_request(Ok(answer));
+                    }
+                }
                 Action::CheckUnchanged => self.check_unchanged().await?,
                 Action::Expire(snapshots) => self.expire(snapshots).await?,
-                Action::Start(job) => self.start(job),
+                Action::Start(job) => self.start(job).await?,
                 Action::Wait(timeout) => {
+                    self.store_entry().await?;
                     self.report_pass(is_active);
                     let timer = unless(woken.over(), tables.env().sleep(timeout));
                     event = unless(self.job_result(), timer).await.map_or(Event::Done, Event::JobEnded);
@@ -246,7 +274,7 @@ impl<'a> Committer<'a> {
         let epochs: Vec<_> = partitions.map(|partition| partition.leader_epoch).collect();
         drop(image);
         let ends = tables.stable_offsets(handle.topic_id, epochs.len()).await;
-        handle.state.lock().ends = ends.iter().map(|end| end.clone().unwrap_or_default()).collect();
+        handle.note_ends(ends.iter().map(|end| end.clone().unwrap_or_default()).collect());
         if let Err(problem) = self.check_writable(config) {
             return Ok(Round { began, is_complete: true, problem: Some(problem.to_string()) });
         }
@@ -285,12 +313,12 @@ impl<'a> Committer<'a> {
         if is_same { Ok(()) } else { Err(CatalogError::ConcurrentChange.into()) }
     }
 
-    async fn plan(&self, config: TableConfig) -> Plan {
+    async fn plan(&self) -> Plan {
         let table = Arc::clone(&self.table);
         let now = self.tables.cluster.clocks.now(self.tables.env());
-        let is_maintained = config.is_maintained;
-        let plan = self.tables.files.compute(move || maintenance::plan(&table, &config, now)).await;
-        let problem = plan.as_ref().err().filter(|_| is_maintained).map(ToString::to_string);
+        let policy = self.entry.policy;
+        let plan = self.tables.files.compute(move || maintenance::plan(&table, &policy, now)).await;
+        let problem = plan.as_ref().err().filter(|_| policy.is_maintained).map(ToString::to_string);
         let plan = plan.unwrap_or_default();
         if problem.is_some() || !self.machine.has_failed_job(&plan) {
             self.handle.report_maintenance(problem);
@@ -305,56 +333,100 @@ impl<'a> Committer<'a> {
         self.publish(updates, self.table.manifests.clone()).await
     }
 
-    fn start(&mut self, job: Job) {
+    async fn start(&mut self, job: Job) -> Result<(), Failure> {
+        let work = self.handle.state.lock().requests.first().cloned();
+        let work = work.filter(|_| matches!(job, Job::Verify | Job::Edit));
+        let config = self.tables.active_config(self.handle).ok_or(Failure::NotActive);
+        let config = config.and_then(|config| self.check_writable(&config).map(|()| config));
+        self.entry.is_rebuilding = work == Some(Work::Rebuild);
+        self.store_entry().await?;
+        let is_requested = work.is_some();
         let tables = Arc::clone(self.tables);
         let handle = Arc::clone(self.handle);
         let table = Arc::clone(&self.table);
         let entry = self.entry.clone();
         let progress = self.progress.clone();
-        let blocks_rounds = self.machine.blocks_rounds(&table);
+        let is_urgent = self.machine.blocks_rounds(&table) && !is_requested;
         let (sender, result) = oneshot::channel();
         let tasks = self.tasks.child();
-        tasks.spawn(async move {
-            // Rounds must not wait for the long jobs of other tables.
-            let _permit = if blocks_rounds { &tables.rounds } else { &tables.jobs }.acquire().await;
-            let _ = sender.send(match job {
-                Job::Merge(groups) => tables.merge(&table, &groups).await.map(JobResult::Changed),
-                Job::Sweep => tables.sweep(&table, &entry).await.map(|()| JobResult::Succeeded),
-                Job::Verify => {
-                    handle.finish_verification(
-                        tables.verify(&table, &entry, &progress).await,
-                        tables.env().elapsed(),
-                    );
-                    Ok(JobResult::Succeeded)
+        let run = async move {
+            // Rounds must not wait for the long jobs of other tables. Nor must a sweep, which has a deadline.
+            let queue = match job {
+                Job::Sweep => &tables.sweeps,
+                _ if is_urgent => &tables.rounds,
+                _ => &tables.jobs,
+            };
+            let _permit = queue.acquire().await;
+            Ok(match (job, work) {
+                (Job::Merge(groups), _) => Outcome::Merged(tables.merge(&table, &groups).await?),
+                (_, None) => Outcome::Swept { is_erasure_complete: tables.sweep(&table, &entry).await? },
+                (_, Some(Work::Verify)) => {
+                    Outcome::Answered(Answer::Verified(tables.verify(&table, &entry, &progress).await?), None)
                 }
-            });
-        });
-        self.job = Some(RunningJob { tasks, result });
+                (_, Some(Work::Erase(selection))) => {
+                    let (erased, change) = tables.erase(&table, &selection).await?;
+                    let ends = tables.active_config(&handle).map(|_| handle.state.lock().round_ends.clone());
+                    let lag = status::lag(&entry.next_offsets, &ends.unwrap_or_default());
+                    Outcome::Answered(Answer::Erased(Erased { lag, ..erased }), change)
+                }
+                (_, Some(Work::Rebuild)) => {
+                    let (rebuilt, change) =
+                        Box::pin(tables.rebuild(&handle, &table, &config?, &progress)).await?;
+                    Outcome::Answered(Answer::Rebuilt(rebuilt), Some(change))
+                }
+            })
+        };
+        tasks.spawn(async move { drop(sender.send(Box::pin(run).await)) });
+        self.job = Some(RunningJob { tasks, is_requested, result });
+        Ok(())
     }
 
     /// Waits for the running job; for ever if there is none. It is safe to cancel.
     async fn job_result(&mut self) -> JobResult {
         let Some(job) = &mut self.job else { return std::future::pending().await };
         let result = (&mut job.result).await.unwrap_or(Err(Failure::JobAborted));
+        let is_requested = job.is_requested;
         self.job = None;
-        result.unwrap_or_else(|failure| {
-            self.handle.report_maintenance(Some(failure.to_string()));
-            JobResult::Failed
-        })
+        self.entry.is_rebuilding = false;
+        match result {
+            Ok(Outcome::Merged(change)) => JobResult::Changed(change),
+            Ok(Outcome::Swept { is_erasure_complete }) => {
+                if let Some(erasure) = self.entry.erasure.as_mut().filter(|_| is_erasure_complete) {
+                    erasure.gone_ms.get_or_insert(self.tables.env().now().0);
+                }
+                JobResult::Succeeded
+            }
+            Ok(Outcome::Answered(answer, Some(change))) => {
+                self.answer = Some(answer);
+                JobResult::Changed(change)
+            }
+            Ok(Outcome::Answered(answer, None)) => {
+                self.handle.finish_request(Ok(answer));
+                JobResult::Succeeded
+            }
+            Err(failure) if is_requested => {
+                self.handle.finish_request(Err(failure));
+                JobResult::Failed
+            }
+            Err(failure) => {
+                self.handle.report_maintenance(Some(failure.to_string()));
+                JobResult::Failed
+            }
+        }
     }
 
     /// Makes a snapshot.
     async fn commit(&mut self, mut change: Change, progress: Option<Progress>) -> Result<(), Failure> {
         let env = self.tables.env();
-        change.properties = progress.as_ref().map(Progress::properties).unwrap_or_default();
+        change.properties.extend(progress.iter().flat_map(Progress::properties));
         let table = Arc::clone(&self.table);
         let now = self.tables.cluster.clocks.now(env);
         let random = env.random();
         let prepared = self.tables.files.compute(move || table.prepare(change, now, random)).await;
         self.tables.files.put(prepared.objects).await?;
-        let before = progress.map(|progress| std::mem::replace(&mut self.progress, progress));
+        let before = self.progress.clone();
         self.publish(prepared.updates, prepared.manifests).await?;
-        for gap in before.iter().flat_map(|before| self.progress.gaps_since(before)) {
+        for gap in self.progress.gaps_since(&before) {
             tracing::warn!(topic = %self.handle.topic, gap, "the table differs from its topic");
         }
         self.cache.retain(Some(&self.table));
@@ -388,16 +460,16 @@ impl<'a> Committer<'a> {
         if metadata.current().map(|snapshot| snapshot.snapshot_id) != current {
             return Err(CatalogError::ConcurrentChange.into());
         }
-        let mut table = Table::new(metadata, self.table.mode)?;
+        let mut table = tables.files.table_at(&self.entry.location, metadata, self.table.mode)?;
         if table.version() < self.table.version() {
             return Err(CatalogError::ConcurrentChange.into());
         }
         table.manifests = manifests;
+        self.progress = Progress::of(&table.metadata.properties).ok_or(chronik_table::Error::Properties)?;
         self.table = Arc::new(table);
-        match self.store_entry().await {
-            Err(_) if chronik_types::planted!(AssumeTableCommit) => Ok(()),
-            recorded => recorded,
-        }
+        self.store_entry().await?;
+        self.handle.set_table(Some(&self.table));
+        Ok(())
     }
 
     /// Brings the table's entry up to date. For the built-in catalog that is the commit.
@@ -406,6 +478,16 @@ impl<'a> Committer<'a> {
         let metadata = &self.table.metadata;
         self.entry.next_offsets = self.progress.next_offsets();
         self.entry.width = self.table.columns.width();
+        self.entry.warnings = self.progress.warnings.values().cloned().collect();
+        self.entry.erasure = Removals::of(&metadata.properties)?.erasure.map(|last| Erasure {
+            erased_ms: last.erased_ms,
+            deadline_ms: self.entry.policy.deadline_ms(last.erased_ms),
+            gone_ms: self
+                .entry
+                .erasure
+                .filter(|known| known.erased_ms == last.erased_ms)
+                .and_then(|known| known.gone_ms),
+        });
         self.entry.totals = Totals {
             committed_ms: metadata
                 .current()
@@ -422,6 +504,9 @@ impl<'a> Committer<'a> {
         if self.tables.catalog.entry(self.handle.topic_id).is_some_and(|known| *known == self.entry) {
             return Ok(());
         }
-        self.tables.store_entry(self.handle.leadership, self.handle.topic_id, Some(&self.entry)).await
+        match self.tables.store_entry(self.handle.leadership, self.handle.topic_id, Some(&self.entry)).await {
+            Err(_) if chronik_types::planted!(AssumeTableCommit) => Ok(()),
+            recorded => recorded,
+        }
     }
 }

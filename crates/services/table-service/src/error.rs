@@ -17,7 +17,9 @@ pub enum Failure {
     OtherFolder { url: String, folder: String },
     #[error("the catalog has put the table in {0}, which is in use; have it choose an empty folder")]
     FolderInUse(String),
-    #[error("an upsert table follows its topic: produce a tombstone for the key, and set max.compaction.lag.ms")]
+    #[error(
+        "an upsert table follows its topic: produce a tombstone for the key, and set max.compaction.lag.ms"
+    )]
     NotAppend,
     #[error("the table is rebuilt from its topic, which must exist and have chronik.table on")]
     NotActive,

@@ -92,7 +92,7 @@ impl Files {
         let served_root =
             if matches!(tier.store, StoreConfig::S3(_)) { &native_root } else { "s3://chronik/" }.to_owned();
         let counters = Counters::default();
-let store = Arc::new(Counted(env.store()?, counters.clone()));
+        let store = Arc::new(Counted(env.store()?, counters.clone()));
         Some(Files {
             env: Arc::clone(env),
             store,
@@ -140,7 +140,12 @@ let store = Arc::new(Counted(env.store()?, counters.clone()));
     }
 
     /// Takes metadata that is still at `location`, and names no file outside of it.
-    pub(crate) fn table_at(&self, location: &str, metadata: Metadata, mode: TableMode) -> Result<Table, Failure> {
+    pub(crate) fn table_at(
+        &self,
+        location: &str,
+        metadata: Metadata,
+        mode: TableMode,
+    ) -> Result<Table, Failure> {
         self.confine(&metadata.location, location)?;
         self.confine(location, &metadata.location)?;
         metadata.snapshots.iter().try_for_each(|snapshot| self.confine(&snapshot.manifest_list, location))?;
@@ -235,7 +240,12 @@ let store = Arc::new(Counted(env.store()?, counters.clone()));
     }
 
     /// Reads the manifests of a table's current snapshot.
-    pub(crate) async fn load(&self, location: &str, metadata: Metadata, mode: TableMode) -> Result<Table, Failure> {
+    pub(crate) async fn load(
+        &self,
+        location: &str,
+        metadata: Metadata,
+        mode: TableMode,
+    ) -> Result<Table, Failure> {
         let table = Arc::new(self.table_at(location, metadata, mode)?);
         let mut manifests = Vec::new();
         if let Some(snapshot) = table.metadata.current() {

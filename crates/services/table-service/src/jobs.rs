@@ -108,10 +108,12 @@ impl Tables {
     pub(crate) async fn sweep(&self, table: &Arc<Table>, entry: &crate::Entry) -> Result<bool, Failure> {
         let version = if chronik_types::planted!(SweepUndecidedFiles) { u64::MAX } else { table.version() };
         let mut objects = self.unreferenced(table, entry).await?;
-        let is_garbage = |object: &Object, now| maintenance::is_garbage(&object.key, object.modified, version, now);
+        let is_garbage =
+            |object: &Object, now| maintenance::is_garbage(&object.key, object.modified, version, now);
         // The files of other engines become garbage only with time.
         objects.retain(|object| is_garbage(object, Millis(i64::MAX)));
-        let (garbage, young): (Vec<_>, Vec<_>) = objects.into_iter().partition(|one| is_garbage(one, self.env().now()));
+        let (garbage, young): (Vec<_>, Vec<_>) =
+            objects.into_iter().partition(|one| is_garbage(one, self.env().now()));
         self.files.delete(&garbage).await?;
         Ok(Removals::of(&table.metadata.properties)?.erasure.is_none_or(|erasure| {
             table.metadata.snapshots.iter().all(|snapshot| snapshot.sequence_number >= erasure.sequence)

@@ -49,7 +49,7 @@ use chronik_config::{NoOverrides, TableConfig, TableMode};
 use chronik_metadata::cluster::{ClusterState, ConfigResource, TABLES_TOPIC};
 use chronik_registry::framing::Part;
 use chronik_runtime::env::Env;
-use chronik_runtime::metrics::Page;
+use chronik_runtime::metrics::{Page, write_all};
 use chronik_runtime::wait::Changes;
 use chronik_table::convert::{Lookup, Named};
 use chronik_table::maintenance::Policy;
@@ -104,6 +104,7 @@ pub struct Tables {
     topics_changed: Changes,
     rounds: Semaphore,
     jobs: Semaphore,
+    sweeps: Semaphore,
     previews: Semaphore,
     /// The size of the key caches of all upsert tables.
     cached_bytes: Arc<AtomicU64>,
@@ -148,7 +149,7 @@ impl Service for Tables {
     fn metrics(&self) -> Page {
         let mut page = status::page(&self.status(&self.committers()));
         if self.cluster.image().state.topic_id(TABLES_TOPIC).is_some() {
-            page.table(counted::Counters::METRICS, &self.files.counters);
+            write_all(&mut page, counted::Counters::METRICS, &self.files.counters);
         }
         page
     }
@@ -173,6 +174,7 @@ impl Tables {
             topics_changed: Changes::default(),
             rounds: Semaphore::new(ROUNDS_MAX),
             jobs: Semaphore::new(1),
+            sweeps: Semaphore::new(1),
             previews: Semaphore::new(1),
             cached_bytes: Arc::default(),
             accounts: Mutex::default(),

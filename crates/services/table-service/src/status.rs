@@ -38,6 +38,8 @@ pub(crate) struct Handle {
 pub(crate) struct Shared {
     /// The last stable offsets, when they were last asked for.
     pub(crate) ends: Vec<Offset>,
+    /// Those that the last round was to reach.
+    pub(crate) round_ends: Vec<Offset>,
     /// The last time at which the table had all stable records; at first, the committer's start.
     current_at: Duration,
     /// The id of a table that is to be dropped.
@@ -98,6 +100,12 @@ impl Handle {
             reason,
             format!("it is tried again until this is mended; see `chronik table describe {topic}`"),
         )
+    }
+
+    pub(crate) fn note_ends(&self, ends: Vec<Offset>) {
+        let mut state = self.state.lock();
+        state.ends.clone_from(&ends);
+        state.round_ends = ends;
     }
 
     pub(crate) fn note_round(&self, round: Round) {
@@ -172,8 +180,8 @@ impl Tables {
             lag,
             behind_ms,
             totals: entry.totals,
-warnings: entry.warnings.clone(),
-erasure: entry.erasure,
+            warnings: entry.warnings.clone(),
+            erasure: entry.erasure,
             problem: handle.monitor.reason(Monitor::RUN).or(handle.monitor.reason(RECORDS)).or(maintenance),
         }
     }
@@ -188,7 +196,9 @@ pub(crate) fn page(tables: &[Status]) -> Page {
             one.behind_ms as f64 / 1000.0
         }),
         ("interval_seconds", "The topic's chronik.table.interval.ms", |one| one.interval_ms as f64 / 1000.0),
-        ("warnings", "Known ways in which queries of the table may differ from its source", |one| one.warnings.len() as f64),
+        ("warnings", "Known ways in which queries of the table may differ from its source", |one| {
+            one.warnings.len() as f64
+        }),
         ("rows", "Rows in the table", |one| one.totals.rows as f64),
         ("files", "Data files and delete files of the table's current snapshot", |one| {
             (one.totals.data_files + one.totals.delete_files) as f64

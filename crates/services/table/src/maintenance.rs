@@ -8,8 +8,8 @@ use chronik_config::{TableConfig, TableMode};
 use chronik_types::Millis;
 use serde::{Deserialize, Serialize};
 
-use crate::manifest::Entry;
 use crate::ages::Ages;
+use crate::manifest::Entry;
 use crate::metadata::{Metadata, Properties};
 use crate::removals::Removals;
 use crate::table::{Deletes, Table};
@@ -92,7 +92,8 @@ pub fn plan(table: &Table, policy: &Policy, now: Millis) -> Result<Plan, Error> 
     if !outdated.is_empty() {
         let mut removals = Removals::of(&table.metadata.properties)?;
         let removed = table.data_files().filter(|entry| outdated.contains(&entry.file.path));
-        removals.expired_until = removed.map(|entry| entry.file.newest).fold(removals.expired_until, Ord::max);
+        removals.expired_until =
+            removed.map(|entry| entry.file.newest).fold(removals.expired_until, Ord::max);
         return Ok(Plan { outdated, properties: removals.properties(), merges: Merges::new() });
     }
     if !policy.is_maintained {

@@ -135,7 +135,9 @@ pub(crate) async fn answer(
     session.count(outcome.is_ok(), true);
     let (entry, client) = outcome?;
     let denied = |message: &str| error(403, "AccessDenied", message);
-    client.authorize_read(&entry).map_err(|_| denied("Reading a table needs Read on its topic, and Alter on the cluster if that is deleted."))?;
+    client.authorize_read(&entry).map_err(|_| {
+        denied("Reading a table needs Read on its topic, and Alter on the cluster if that is deleted.")
+    })?;
     let url = format!("s3:/{}", percent_decode_str(head.uri.path()).decode_utf8_lossy());
     // ClickHouse takes the bucket and key of the metadata for a path within the table's folder.
     let repeated = format!("{}/", entry.location.replacen("s3://", "/", 1));

@@ -8,8 +8,8 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use chronik_net::clock;
-use chronik_table_service::Tables;
 use chronik_schema::Json;
+use chronik_table_service::Tables;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
@@ -42,7 +42,8 @@ pub(crate) async fn unseal(session: &Session, head: &mut Parts) -> Option<()> {
     let (nonce, sealed) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
     let key = RandomizedNonceKey::new(&AES_256_GCM, &session.tables()?.token_key(name).await.ok()?).ok()?;
     let opened = key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed).ok()?;
-    let (_, login) = opened.split_first_chunk().filter(|(expires, _)| clock::now().0 < i64::from_be_bytes(**expires))?;
+    let (_, login) =
+        opened.split_first_chunk().filter(|(expires, _)| clock::now().0 < i64::from_be_bytes(**expires))?;
     head.headers.insert(header::AUTHORIZATION, HeaderValue::from_bytes(login).ok()?);
     Some(())
 }
@@ -65,7 +66,8 @@ pub(crate) async fn answer(session: &Session, mut head: Parts, body: Incoming) -
         |wanted: &str| form_urlencoded::parse(&form).find(|(name, _)| name == wanted).map(|(_, value)| value);
     if let Some(secret) = field("client_secret") {
         let pair = STANDARD.encode(format!("{}:{secret}", field("client_id").unwrap_or_default()));
-        head.headers.insert(header::AUTHORIZATION, format!("Basic {pair}").try_into().expect("base64 is printable"));
+        head.headers
+            .insert(header::AUTHORIZATION, format!("Basic {pair}").try_into().expect("base64 is printable"));
     }
     let wrong = |_| {
         refusal(
@@ -75,7 +77,8 @@ pub(crate) async fn answer(session: &Session, mut head: Parts, body: Incoming) -
         )
     };
     session.client(&head).await.map_err(wrong)?;
-    let unavailable = || refusal(503, "temporarily_unavailable", "This node has no object store, or that fails.");
+    let unavailable =
+        || refusal(503, "temporarily_unavailable", "This node has no object store, or that fails.");
     let login = head.headers.get(header::AUTHORIZATION).map_or(&[][..], HeaderValue::as_bytes);
     let token = seal(session.tables().ok_or_else(unavailable)?, login).await.ok_or_else(unavailable)?;
     let fields = [

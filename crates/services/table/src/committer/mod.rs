@@ -59,7 +59,9 @@ pub struct Input<'a> {
 pub enum Requested {
     Verify,
     /// It follows a round that begins after this elapsed time, so that it covers what was produced before.
-    Edit { since: Duration },
+    Edit {
+        since: Duration,
+    },
 }
 
 /// What the caller does next. The answer is [`Event::Done`] unless another event is named.
@@ -211,7 +213,8 @@ impl Machine {
 
     /// Whether rounds wait for the running job. A merge would bring back the rows that an upsert deletes meanwhile.
     pub fn blocks_rounds(&self, table: &Table) -> bool {
-        table.mode == TableMode::Upsert && self.is_merging() || matches!(self.running, Some((JobKind::Edit, _)))
+        table.mode == TableMode::Upsert && self.is_merging()
+            || matches!(self.running, Some((JobKind::Edit, _)))
     }
 
     /// Whether no commit of an earlier committer can still succeed. An outside catalog may accept one until it has a
@@ -251,8 +254,8 @@ impl Machine {
             Event::SweepFailed => self.request_sweep(),
             Event::Planned(Plan { outdated, properties, merges }) => {
                 assert!(outdated.is_empty() || merges.is_empty(), "a merge reads only files that stay");
-                let retention =
-                    (!outdated.is_empty()).then(|| commit(Change { removed: outdated, properties, ..Change::default() }));
+                let retention = (!outdated.is_empty())
+                    .then(|| commit(Change { removed: outdated, properties, ..Change::default() }));
                 self.insert(retention.into_iter().chain([Step::Expire, Step::StartJob(merges)]));
             }
             Event::JobEnded(result) => self.end_job(result, input.elapsed),
@@ -278,7 +281,8 @@ impl Machine {
                 if matches!(kind, JobKind::Merge | JobKind::Sweep) {
                     self.retries.insert(kind, Retry { backoff, at });
                 }
-                let cleanup = matches!(kind, JobKind::Merge | JobKind::Edit).then_some(Step::Do(Action::ListUncommitted));
+                let cleanup = matches!(kind, JobKind::Merge | JobKind::Edit)
+                    .then_some(Step::Do(Action::ListUncommitted));
                 // Another engine may have expired the snapshots that the job was reading.
                 self.insert(self.check_unchanged().into_iter().chain(cleanup));
             }

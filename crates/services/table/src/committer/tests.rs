@@ -40,7 +40,7 @@ impl World {
             config: &self.config,
             is_active: self.config.mode.is_some(),
             policy: Policy::new(&self.config, u64::MAX),
-requested: self.requested,
+            requested: self.requested,
             elapsed: self.elapsed,
             now: Millis(self.elapsed.as_millis() as i64),
         }
@@ -82,7 +82,7 @@ requested: self.requested,
                 Action::Start(Job::Merge(_)) => ("start-merge", Event::Done),
                 Action::Start(Job::Sweep) => ("start-sweep", Event::Done),
                 Action::Start(Job::Verify) => ("start-verify", Event::Done),
-Action::Start(Job::Edit) => ("start-edit", Event::Done),
+                Action::Start(Job::Edit) => ("start-edit", Event::Done),
             };
             names.push(name);
         }
@@ -116,7 +116,9 @@ fn check(catalog: Catalog, mode: TableMode, script: &[(&[Given], &str)]) {
                 SwitchedOff => world.config.mode = None,
                 Unmaintained => world.config.is_maintained = false,
                 Verification => world.requested = Some(Requested::Verify),
-Edit(is_wanted) => world.requested = is_wanted.then_some(Requested::Edit { since: world.elapsed }),
+                Edit(is_wanted) => {
+                    world.requested = is_wanted.then_some(Requested::Edit { since: world.elapsed })
+                }
                 JobSucceeds if machine.is_merging() => {
                     event = Event::JobEnded(JobResult::Changed(Change::default()));
                 }

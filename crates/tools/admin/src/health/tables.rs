@@ -73,7 +73,8 @@ pub fn table(table: &Table) -> Vec<Finding> {
     });
     let pending = table.status.erasure.filter(|erasure| erasure.gone_ms.is_none());
     let overdue = pending.filter(|erasure| erasure.deadline_ms < Some(crate::platform::now().0)).map(|_| {
-        let remedy = "they go with the earlier snapshots: see chronik.table.maintenance, and remove tags and branches";
+        let remedy =
+            "they go with the earlier snapshots: see chronik.table.maintenance, and remove tags and branches";
         Finding::warning(ABOUT, format!("{name}: erased rows are still in its files"), remedy)
     });
     progress(&table.status).into_iter().chain(warnings).chain(overdue).chain(counts).collect()

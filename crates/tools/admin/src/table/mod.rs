@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_calls::{Call, DescribeTables, DropTable, EraseTableRows, PreviewTable, RebuildTable, VerifyTable};
+use chronik_calls::{
+    Call, DescribeTables, DropTable, EraseTableRows, PreviewTable, RebuildTable, VerifyTable,
+};
 use chronik_config::TableMode;
 use chronik_metadata::cluster::TABLES_TOPIC;
 use chronik_types::{ErrorCode, Millis, NodeId};
@@ -139,7 +141,10 @@ impl Table {
     /// Says what becomes of the table when its topic is deleted.
     pub fn deletion_warning(&self) -> String {
         let Status { name, topic, .. } = &self.status;
-        format!("the table of {topic} stays ({}) until `chronik table drop {name}`; using it needs Alter on the cluster", self.summary())
+        format!(
+            "the table of {topic} stays ({}) until `chronik table drop {name}`; using it needs Alter on the cluster",
+            self.summary()
+        )
     }
 
     /// Compares the table with its topic. That takes as long as reading all its files.
@@ -155,7 +160,12 @@ impl Table {
     /// # Errors
     /// The client may not read or delete the topic, the selection does not fit the table, or the store fails.
     pub fn erase(&self, client: &mut Client, selection: &Selection) -> Result<Erased, Error> {
-        self.finish(client, |topic, id, ticket| EraseTableRows { topic, id, ticket, selection: selection.clone() })
+        self.finish(client, |topic, id, ticket| EraseTableRows {
+            topic,
+            id,
+            ticket,
+            selection: selection.clone(),
+        })
     }
 
     /// Says how far the last erasure is. The text continues "erased rows are".
@@ -164,7 +174,9 @@ impl Table {
         Some(match (erasure.gone_ms, erasure.deadline_ms) {
             (Some(ms), _) => format!("gone from all files since {}", time::format(Millis(ms))),
             (None, Some(ms)) => format!("in earlier snapshots, which go by {}", time::format(Millis(ms))),
-            (None, None) => "in earlier snapshots, which stay while chronik.table.maintenance is false".to_owned(),
+            (None, None) => {
+                "in earlier snapshots, which stay while chronik.table.maintenance is false".to_owned()
+            }
         })
     }
 
@@ -235,7 +247,11 @@ impl Table {
     }
 
     /// Asks the committer, and after a change of committer the new one. A table that is being created is waited for.
-    fn ask<C: Call>(&self, client: &mut Client, call: impl Fn(String, String) -> C) -> Result<C::Answer, Error> {
+    fn ask<C: Call>(
+        &self,
+        client: &mut Client,
+        call: impl Fn(String, String) -> C,
+    ) -> Result<C::Answer, Error> {
         let Status { id, name, topic, .. } = &self.status;
         let subject = format!("table {name}");
         let mut known = self.committer.filter(|_| !id.is_empty()).map(|node| (node, id.clone()));

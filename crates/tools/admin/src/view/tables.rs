@@ -6,7 +6,7 @@ use crate::text::time::lag;
 
 /// The columns that only the page of one table has.
 const DETAILS: [&str; 8] = [
-"Erased rows",
+    "Erased rows",
     "Committer",
     "Last commit",
     "Snapshots",
@@ -26,7 +26,9 @@ pub fn tables(all: &[Table]) -> View<'_, Table> {
 
 /// Returns all that is known of one table, but for its problem, which is a finding.
 pub fn table(one: &Table) -> View<'_, Table> {
-    fields(std::slice::from_ref(one)).shown_if(false, &["Problem", "Warnings"]).shown_if(one.status.erasure.is_some(), &["Erased rows"])
+    fields(std::slice::from_ref(one))
+        .shown_if(false, &["Problem", "Warnings"])
+        .shown_if(one.status.erasure.is_some(), &["Erased rows"])
 }
 
 /// A column of a table, with its values in a few rows.
@@ -38,14 +40,17 @@ pub struct Column<'a> {
 
 /// Turns a preview on its side, so that a wide table fits a screen.
 pub fn by_column(preview: &Preview) -> Vec<Column<'_>> {
-    let values = |at: usize| preview.rows.iter().map(move |row| row.get(at).and_then(Option::as_deref).unwrap_or("null"));
+    let values = |at: usize| {
+        preview.rows.iter().map(move |row| row.get(at).and_then(Option::as_deref).unwrap_or("null"))
+    };
     let columns = preview.columns.iter().enumerate();
     columns.map(|(at, (name, ty))| Column { name, ty, values: values(at).collect() }).collect()
 }
 
 /// Returns a line for each column.
 pub fn columns<'a>(all: &'a [Column<'a>]) -> View<'a, Column<'a>> {
-    let view = View::of(all).column("Column", Cell::Code, |one| one.name).column("Type", Cell::Text, |one| one.ty);
+    let view =
+        View::of(all).column("Column", Cell::Code, |one| one.name).column("Type", Cell::Text, |one| one.ty);
     let rows = ["Row 1", "Row 2", "Row 3"].into_iter().zip(0..all.first().map_or(0, |one| one.values.len()));
     rows.fold(view, |view, (heading, at)| view.column(heading, Cell::Text, move |one| one.values[at]))
 }

@@ -24,5 +24,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     note!("rebuilding {name} ({}); it stays readable, and gets no new rows meanwhile", table.summary());
     let Rebuilt { rows, kept_rows } = table.rebuild(&mut client)?;
     printer.document(&json!({ "name": name, "rows": rows, "keptRows": kept_rows }))?;
-    printer.line(format!("rebuilt {name}: {}, {kept_rows} of them from its old files", counted(rows as usize, "row")))
+    printer.line(format!(
+        "rebuilt {name}: {}, {kept_rows} of them from its old files",
+        counted(rows as usize, "row")
+    ))
 }
