@@ -1,0 +1,227 @@
+//! Finds the live rows of keys in a data file, through the file's index.
+//!
+//! The fences of every index stay in memory: a byte for 64 rows. Its filters, and a bit for each row that tells whether
+//! it is deleted, stay as far as `chronik.tables.cache.bytes` allows. A file of another engine has no index: its key
+//! columns are read, and their hashes are cached in the same way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use chronik_runtime::budget::Kept;
+use chronik_runtime::owner::Party;
+use chronik_table::manifest::DataFile;
+use chronik_table::table::Table;
+use chronik_table::upsert::index::{self, Fences, Filter};
+use chronik_table::upsert::{Hasher, Key};
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
+
+use super::{Target, Upsert};
+use crate::files::unreadable;
+use crate::ingest::SERVICE;
+use crate::{Failure, Tables};
+
+/// The memory for a row of a file with an index, and of one without.
+const INDEXED_BITS: u64 = 13;
+const UNINDEXED_BITS: u64 = 97;
+/// How many ranges of one file are read at a time.
+const CONCURRENT_RANGES: usize = 4;
+
+/// What is known of the data files of one table.
+pub(crate) struct KeyCache {
+    /// What all tables of the broker have cached.
+    total_bytes: Arc<AtomicU64>,
+    /// By path. A file's entry is taken out during a search.
+    files: Mutex<BTreeMap<String, Cached>>,
+}
+
+#[derive(Default)]
+struct Cached {
+    /// Empty if the file has no index.
+    segments: Vec<(Arc<Fences>, Option<Filter>)>,
+    /// The hashes of the rows of such a file, in batches.
+    hashes: Vec<Arc<[Key]>>,
+    deleted: Deleted,
+    /// Without it, only the fences are kept.
+    reservation: Option<Reservation>,
+}
+
+/// The positions that some delete files name, as a bitmap.
+#[derive(Default)]
+struct Deleted {
+    paths: BTreeSet<String>,
+    words: Vec<u64>,
+}
+
+struct Reservation {
+    total_bytes: Arc<AtomicU64>,
+    kept: Kept,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.total_bytes.fetch_sub(self.kept.bytes() as u64, Ordering::Relaxed);
+    }
+}
+
+impl Deleted {
+    fn extend(&mut self, data: &DataFile, positions: &[u64]) {
+        self.words.resize(data.rows.div_ceil(64) as usize, 0);
+        for position in positions.iter().filter(|position| **position < data.rows) {
+            self.words[(position / 64) as usize] |= 1 << (position % 64);
+        }
+    }
+
+    fn contains(&self, position: u64) -> bool {
+        self.words.get((position / 64) as usize).is_some_and(|word| word >> (position % 64) & 1 == 1)
+    }
+}
+
+impl KeyCache {
+    pub(crate) fn new(tables: &Tables) -> KeyCache {
+        KeyCache { total_bytes: Arc::clone(&tables.cached_bytes), files: Mutex::default() }
+    }
+
+    /// Forgets the files that `table` lacks. Without one, all.
+    pub(crate) fn retain(&self, table: Option<&Table>) {
+        let mut files = self.files.lock();
+        if !files.is_empty() {
+            let live: BTreeSet<_> =
+                table.iter().flat_map(|table| table.data_files()).map(|entry| &entry.file.path).collect();
+            files.retain(|path, _| live.contains(path));
+        }
+    }
+
+    /// Notes that the delete files `added`, with `positions`, are to replace `removed`. If that is never committed, the
+    /// next search finds other delete files in the table, and reads those.
+    pub(super) fn note_deletes(&self, data: &DataFile, positions: &[u64], added: &[DataFile], removed: &[String]) {
+        if let Some(cached) = self.files.lock().get_mut(&data.path).filter(|it| it.reservation.is_some()) {
+            cached.deleted.extend(data, positions);
+            cached.deleted.paths.retain(|path| !removed.contains(path));
+            cached.deleted.paths.extend(added.iter().map(|file| file.path.clone()));
+        }
+    }
+
+    /// Nothing is evicted: each round searches the files in turn, so the one that was used least recently is the one
+    /// that is needed next.
+    fn reserve(&self, tables: &Tables, size_bytes: u64) -> Option<Reservation> {
+        let budget = &tables.cluster.budget;
+        let bytes_max = budget.buffer_bytes(tables.cluster.config.load().tables.cache_bytes) as u64;
+        let grown = |total: u64| total.checked_add(size_bytes).filter(|total| *total <= bytes_max);
+        self.total_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).ok()?;
+        let kept = budget.keep(Party::Service(SERVICE), size_bytes as usize);
+        Some(Reservation { total_bytes: Arc::clone(&self.total_bytes), kept })
+    }
+}
+
+impl Upsert<'_> {
+    /// Returns the rows of a file that have one of the sorted `keys`, and were live before the round.
+    pub(super) async fn find(&self, target: &Target<'_>, keys: Arc<Vec<Key>>) -> Result<Vec<(Key, u64)>, Failure> {
+        let Target { file, deletes, .. } = target;
+        if keys.is_empty() || target.is_purged {
+            return Ok(Vec::new());
+        }
+        let known = self.cache.files.lock().remove(&file.path);
+        let mut cached = if let Some(cached) = known { cached } else { self.open_index(file).await? };
+        if cached.reservation.is_none() {
+            let bits = if cached.segments.is_empty() { UNINDEXED_BITS } else { INDEXED_BITS };
+            cached.reservation = self.cache.reserve(self.tables, file.rows.saturating_mul(bits).div_ceil(8));
+        }
+        let mut found = if cached.segments.is_empty() {
+            self.search_rows(file, &mut cached, &keys).await?
+        } else {
+            self.search_index(file, &mut cached, &keys).await?
+        };
+        let paths = deletes.iter().map(|entry| entry.file.path.clone()).collect();
+        if !found.is_empty() && cached.deleted.paths != paths {
+            cached.deleted = Deleted { paths, words: Vec::new() };
+            cached.deleted.extend(file, &self.tables.files.deleted(file, deletes).await?);
+        }
+        found.retain(|(_, position)| !cached.deleted.contains(*position));
+        if cached.reservation.is_none() {
+            cached.deleted = Deleted::default();
+        }
+        self.cache.files.lock().insert(file.path.clone(), cached);
+        Ok(found)
+    }
+
+    async fn open_index(&self, file: &DataFile) -> Result<Cached, Failure> {
+        let files = &self.tables.files;
+        let scan = files.scan(file, &Arc::default(), Vec::new()).await?;
+        let mut cached = Cached::default();
+        for segment in scan.footer.key_index(&Hasher::of(self.table), file).unwrap_or_default() {
+            let fences = Fences::parse(segment, &scan.bytes(segment.fences()).await?);
+            cached.segments.push((Arc::new(fences.map_err(unreadable(&file.path))?), None));
+        }
+        Ok(cached)
+    }
+
+    async fn search_index(
+        &self,
+        file: &DataFile,
+        cached: &mut Cached,
+        keys: &Arc<Vec<Key>>,
+    ) -> Result<Vec<(Key, u64)>, Failure> {
+        let files = &self.tables.files;
+        let is_kept = cached.reservation.is_some();
+        let mut found = Vec::new();
+        for (fences, filter) in &mut cached.segments {
+            if filter.is_none() && (is_kept || fences.segment.is_worth_filtering(keys.len())) {
+                let bytes = files.get_range(&file.path, fences.segment.filter()).await?;
+                *filter = Some(files.compute(move || Filter::parse(&bytes)).await.map_err(unreadable(&file.path))?);
+            }
+            let filter = if is_kept { filter.clone() } else { filter.take() };
+            let fences = Arc::clone(fences);
+            let keys = Arc::clone(keys);
+            let narrow = move || {
+                let keys = filter.map(|filter| Arc::new(filter.candidates(&keys))).unwrap_or(keys);
+                (fences.ranges(&keys), keys)
+            };
+            let (ranges, keys) = files.compute(narrow).await;
+            for some in ranges.chunks(CONCURRENT_RANGES) {
+                let read = try_join_all(some.iter().map(|range| files.get_range(&file.path, range.clone()))).await?;
+                let keys = Arc::clone(&keys);
+                let search = move || read.iter().map(|blocks| index::search(blocks, &keys)).collect::<Vec<_>>();
+                for entries in files.compute(search).await {
+                    found.extend(entries.map_err(unreadable(&file.path))?);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    async fn search_rows(
+        &self,
+        file: &DataFile,
+        cached: &mut Cached,
+        keys: &Arc<Vec<Key>>,
+    ) -> Result<Vec<(Key, u64)>, Failure> {
+        let files = &self.tables.files;
+        let mut next = 0;
+        let mut search = |hashes: Arc<[Key]>| {
+            let first = next;
+            next += hashes.len() as u64;
+            let keys = Arc::clone(keys);
+            files.compute(move || -> Vec<_> {
+                hashes.iter().copied().zip(first..).filter(|(key, _)| keys.binary_search(key).is_ok()).collect()
+            })
+        };
+        let mut found = Vec::new();
+        for hashes in &cached.hashes {
+            found.extend(search(Arc::clone(hashes)).await);
+        }
+        if cached.hashes.is_empty() {
+            let columns = self.select(&Hasher::COLUMNS);
+            let hasher = Hasher::of(self.table);
+            let mut scan = files.scan(file, &columns, Vec::new()).await?;
+            while let Some(rows) = scan.next().await? {
+                let columns = Arc::clone(&columns);
+                let batch: Arc<[Key]> = files.compute(move || hasher.keys(&columns, &rows).into()).await;
+                cached.hashes.extend(cached.reservation.is_some().then(|| Arc::clone(&batch)));
+                found.extend(search(batch).await);
+            }
+        }
+        Ok(found)
+    }
+}
