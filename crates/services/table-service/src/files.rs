@@ -50,7 +50,7 @@ pub(crate) struct Files {
 pub(crate) struct Scan<'a> {
     files: &'a Files,
     file: &'a DataFile,
-    footer: Arc<Footer>,
+    pub(crate) footer: Arc<Footer>,
     /// The last bytes of the file.
     tail: Bytes,
     next_group: usize,
@@ -59,9 +59,10 @@ pub(crate) struct Scan<'a> {
     position: u64,
     /// The positions to leave out, ascending.
     deleted: Arc<[u64]>,
+    is_inverted: bool,
 }
 
-fn unreadable(path: &str) -> impl Fn(chronik_table::Error) -> Failure {
+pub(crate) fn unreadable(path: &str) -> impl Fn(chronik_table::Error) -> Failure {
     move |source| Failure::File { url: path.to_owned(), source }
 }
 
@@ -176,7 +177,7 @@ impl Files {
         Ok(bytes)
     }
 
-    async fn get_range(&self, url: &str, range: Range<u64>) -> Result<Bytes, Failure> {
+    pub(crate) async fn get_range(&self, url: &str, range: Range<u64>) -> Result<Bytes, Failure> {
         let bytes = self.store.get(self.key(url)?, Some(range.clone())).await?;
         if bytes.len() as u64 != range.end - range.start {
             return Err(malformed(url, format!("it ends before byte {}", range.end)));
@@ -290,6 +291,7 @@ impl Files {
                         reader: None,
                         position: 0,
                         deleted: deleted.into(),
+                        is_inverted: false,
                     });
                 }
                 Tail::TooShort(needed) if needed.min(file.size_bytes) > length => {
@@ -323,6 +325,22 @@ impl Files {
 }
 
 impl Scan<'_> {
+    /// Reads only the rows that were to be left out, and only the row groups that have some.
+    pub(crate) fn inverted(self) -> Self {
+        Scan { is_inverted: true, ..self }
+    }
+
+    /// Reads a range of the file.
+    pub(crate) async fn bytes(&self, range: Range<u64>) -> Result<Bytes, Failure> {
+        match range.start.checked_sub(self.file.size_bytes - self.tail.len() as u64) {
+            _ if range.is_empty() => Ok(Bytes::new()),
+            Some(start) if range.end <= self.file.size_bytes => {
+                Ok(self.tail.slice(start as usize..(start + range.end - range.start) as usize))
+            }
+            _ => self.files.get_range(&self.file.path, range).await,
+        }
+    }
+
     /// Returns the next few rows, or `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Rows>, Failure> {
         let mut rows = Rows::default();
@@ -332,6 +350,16 @@ impl Scan<'_> {
     /// Adds some rows, until `rows` take `bytes_max`. Returns `false`, and adds none, at the end.
     pub(crate) async fn fill(&mut self, rows: &mut Rows, bytes_max: usize) -> Result<bool, Failure> {
         let path = &self.file.path;
+        let is_inverted = self.is_inverted;
+        while is_inverted && self.reader.is_none() && self.next_group < self.footer.groups() {
+            let end = self.position.saturating_add(self.footer.rows(self.next_group));
+            let wanted = self.deleted.get(self.deleted.partition_point(|one| *one < self.position));
+            if wanted.is_some_and(|wanted| *wanted < end) {
+                break;
+            }
+            self.position = end;
+            self.next_group += 1;
+        }
         let mut reader = match self.reader.take() {
             Some(reader) => reader,
             None if self.next_group < self.footer.groups() => self.open_group().await?,
@@ -350,7 +378,7 @@ impl Scan<'_> {
             let mut ahead = deleted[deleted.partition_point(|one| *one < position)..].iter().peekable();
             let mut keep = || {
                 position += 1;
-                ahead.next_if_eq(&&(position - 1)).is_none()
+                ahead.next_if_eq(&&(position - 1)).is_some() == is_inverted
             };
             let has_more = loop {
                 let count = reader.read(&mut own, &mut keep)?;
@@ -369,11 +397,7 @@ impl Scan<'_> {
         let group = self.next_group;
         self.next_group += 1;
         let range = self.footer.range(group).map_err(unreadable(path))?;
-        let bytes = match range.start.checked_sub(self.file.size_bytes - self.tail.len() as u64) {
-            _ if range.is_empty() => Bytes::new(),
-            Some(start) if range.end <= self.file.size_bytes => self.tail.slice(start as usize..),
-            _ => self.files.get_range(path, range).await?,
-        };
+        let bytes = self.bytes(range).await?;
         let footer = Arc::clone(&self.footer);
         self.files.compute(move || footer.open(group, bytes)).await.map_err(unreadable(path))
     }

@@ -22,11 +22,11 @@ use chronik_runtime::env::Env;
 use chronik_runtime::owner::{Owner, Party};
 use chronik_table::convert::{self, Converter, Halt};
 use chronik_table::maintenance::day;
-use chronik_table::manifest::{Content, DataFile, PartitionValue};
+use chronik_table::manifest::{Content, PartitionValue};
 use chronik_table::progress::{Position, Progress};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
-use chronik_table::upsert::{Changes, Hasher, Key};
+use chronik_table::upsert::{Changes, Hasher, Held, Warning};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
 
 use crate::output::Output;
@@ -51,34 +51,28 @@ const GROUP_RECORDS_MAX: i64 = 4096;
 const IDLE_FETCHES_MAX: usize = 20;
 /// The limits of a round are looked at once in so many records.
 const CHECK_RECORDS: usize = 32;
-/// A round ends once it has written so many files.
-const FILES_MAX: usize = 512;
-/// What a record of an upsert table takes until its round ends, as a share of the memory for rows.
-const CHANGE_BYTES: usize = 16;
+/// A round ends once it has so many files. Each round writes a file for each of its days, so a backfill in random order
+/// needs room for the days of decades.
+const FILES_MAX: usize = 10_000;
 
 /// Reads a topic.
-pub(crate) struct Ingest<'a> {
+struct Ingest<'a> {
     tables: &'a Tables,
     topic: Name,
     topic_id: TopicId,
     /// The elapsed time at which the round began.
     began: Duration,
-    /// `None` discards the rows, and reads to the end however long it takes.
-    output: Option<Output<'a>>,
+    output: Output<'a>,
     /// It is taken while another thread has it.
     batch: Option<Box<Batch>>,
-    pub(crate) progress: Progress,
-    /// The partitions that were read up to their ends.
-    pub(crate) reached: Vec<PartitionIndex>,
-    /// Why the first of the others has failed.
-    pub(crate) problem: Option<String>,
+    progress: Progress,
+    reached: Vec<PartitionIndex>,
+    problem: Option<String>,
 }
 
 /// The rows that are not yet written, and what is known of all records of the round.
-pub(crate) struct Batch {
-    pub(crate) converter: Converter,
-    mode: TableMode,
-    hasher: Hasher,
+struct Batch {
+    converter: Converter,
     rows: BTreeMap<PartitionValue, Rows>,
     size_bytes: usize,
     kept: Kept,
@@ -86,18 +80,36 @@ pub(crate) struct Batch {
     bad_records: u64,
     records: usize,
     env: Arc<dyn Env>,
-    /// The elapsed time at which the round ends; `None` if it has no limits.
-    deadline: Option<Duration>,
-    /// For an upsert table, and if the rows are discarded.
-    pub(crate) changes: BTreeMap<PartitionIndex, Changes>,
-    /// The offset of each of those, if the rows are discarded.
-    pub(crate) offsets: Option<BTreeMap<PartitionIndex, Vec<Offset>>>,
+    /// The elapsed time at which the round ends.
+    deadline: Duration,
+    /// For an upsert table.
+    changes: Option<Changes>,
+    /// [`Progress::replay_end`] of the partition that is being read.
+    replay_end: Option<Offset>,
+    /// Whether compaction has removed records before the table had them.
+    has_holes: bool,
+}
+
+/// What has become of a leader's answer.
+enum Taken {
+    /// The log has the partition's position, and its records were converted as far as the round's limits allow.
+    Records,
+    /// The partition has another position, which the next fetch has to confirm.
+    Jumped,
+    /// The next record waits for the other partitions.
+    Held(Held),
+    /// The round deletes the rows of lost records, and the next one reads the partition again.
+    Lost,
+    /// What keeps the partition from being read.
+    Failed(String),
 }
 
 /// Why the records of a fetch were not all converted.
 enum Pause {
     /// Rows must be written first, or the round is over.
     Full,
+    ReplayEnd,
+    Held(Held),
     Halt(Halt),
 }
 
@@ -132,23 +144,37 @@ impl Tables {
         due: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Ingested, Failure> {
         let _permit = self.rounds.acquire().await;
-        let output = Some(Output::new(self, table, Content::Data));
-        let topic = (handle.topic_id, &handle.topic);
-        let mut ingest = Ingest::new(self, topic, (table, config), (progress, cache.hasher), output);
+        let began = self.cluster.clocks.now(self.env());
+        let has_rows = table.data_files().next().is_some();
+        let before = progress.positions.clone();
+        let mut ingest = Ingest::new(self, handle, (table, config), progress);
         let left = ingest.read(due).await?;
-        let (added, batch) = ingest.finish().await?;
-        let mut change =
-            Change { columns: Some(Arc::clone(batch.converter.columns())), added, ..Change::default() };
-        if !batch.changes.is_empty() {
-            Upsert { tables: self, table, cache }.apply(&mut change, batch.changes).await?;
+        while !ingest.batch().rows.is_empty() {
+            ingest.flush().await?;
         }
-        Ok(Ingested {
-            change,
-            progress: ingest.progress,
-            reached: ingest.reached,
-            left,
-            problem: ingest.problem,
-        })
+        let Ingest { output, batch, mut progress, reached, problem, .. } = ingest;
+        let mut batch = batch.expect("the other thread has returned it");
+        let columns = Arc::clone(batch.converter.columns());
+        let mut change = Change { added: output.finish().await?, ..Change::default() };
+        progress.bad_records += batch.bad_records;
+        batch.converter.report(&mut progress);
+        if let Some(changes) = batch.changes.take() {
+            let effects;
+            (effects, progress) = self.files.compute(move || (changes.finish(&mut progress), progress)).await;
+            let retention_ms =
+                self.cluster.topic_config(&self.cluster.image(), &handle.topic).delete_retention_ms;
+            if batch.has_holes && has_rows && progress.upserts.may_miss_tombstones(retention_ms, began) {
+                progress.warn_of(Warning::MissedRecords);
+            }
+            if progress.positions != before {
+                progress.upserts.end_round(began, left.is_empty() && problem.is_none());
+            }
+            let upsert = Upsert { tables: self, table, columns: &columns, cache };
+            change = upsert.apply(change.added, effects, &mut progress).await?;
+        }
+        change.columns = Some(columns);
+        self.retype(table, &mut change).await?;
+        Ok(Ingested { change, progress, reached, left, problem })
     }
 
     /// Returns where the first `count` partitions of a topic end for a reader of committed records.
@@ -162,20 +188,18 @@ impl Tables {
 }
 
 impl<'a> Ingest<'a> {
-    pub(crate) fn new(
+    fn new(
         tables: &'a Tables,
-        (topic_id, topic): (TopicId, &Name),
+        handle: &Handle,
         (table, config): (&Table, &TableConfig),
-        (progress, hasher): (Progress, Hasher),
-        output: Option<Output<'a>>,
+        progress: Progress,
     ) -> Ingest<'a> {
+        let has_rows = table.data_files().next().is_some();
         let batch = Batch {
             converter: Converter::new(
                 &table.columns,
                 TableConfig { mode: Some(table.mode), ..config.clone() },
             ),
-            mode: table.mode,
-            hasher,
             rows: BTreeMap::new(),
             size_bytes: 0,
             kept: tables.cluster.budget.keep(Party::Service(SERVICE), 0),
@@ -183,17 +207,18 @@ impl<'a> Ingest<'a> {
             bad_records: 0,
             records: 0,
             env: Arc::clone(&tables.cluster.env),
-            deadline: output.is_some().then(|| tables.env().elapsed() + ROUND_MAX),
-            changes: BTreeMap::new(),
-            offsets: output.is_none().then(BTreeMap::new),
+            deadline: tables.env().elapsed() + ROUND_MAX,
+            changes: (table.mode == TableMode::Upsert)
+                .then(|| Changes::new(Hasher::of(table), config, &progress, has_rows)),
+            replay_end: None,
+            has_holes: false,
         };
-        let topic = Arc::clone(topic);
         Ingest {
             tables,
-            topic,
-            topic_id,
+            topic: Arc::clone(&handle.topic),
+            topic_id: handle.topic_id,
             began: tables.env().elapsed(),
-            output,
+            output: Output::new(tables, table, Content::Data),
             batch: Some(Box::new(batch)),
             progress,
             reached: Vec::new(),
@@ -211,15 +236,17 @@ impl<'a> Ingest<'a> {
 
     /// Whether the round has reached one of its limits.
     fn is_over(&mut self) -> bool {
-        self.batch().is_over() || self.output.as_ref().is_some_and(|output| output.count() >= FILES_MAX)
+        self.batch().is_over() || self.output.count() >= FILES_MAX
     }
 
     /// Reads each partition up to at least its offset, in this order. Returns those that a round's limits have left.
-    pub(crate) async fn read(
+    async fn read(
         &mut self,
         mut ends: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Vec<PartitionIndex>, Failure> {
         let mut idle_fetches = 0;
+        let mut held = Vec::new();
+        let mut lost = Vec::new();
         while !ends.is_empty() && !self.is_over() {
             idle_fetches += 1;
             let mut records = 0;
@@ -233,36 +260,64 @@ impl<'a> Ingest<'a> {
             for ((index, end), answer) in group.into_iter().zip(answers) {
                 let before = self.position(index);
                 let taken = self.take(index, answer).await?;
+                let taken = self.follow_replay(index, end, taken);
                 if self.position(index) != before {
                     idle_fetches = 0;
                 }
                 match taken {
-                    Ok(true) if self.position(index).next >= end => self.reached.push(index),
-                    Ok(_) if self.position(index) != before || self.is_over() => {
+                    Taken::Records | Taken::Held(_) if self.position(index).next >= end => {
+                        self.reached.push(index)
+                    }
+                    Taken::Held(record) => held.push((record, (index, end))),
+                    Taken::Lost => lost.push(index),
+                    Taken::Failed(problem) => {
+                        self.problem.get_or_insert_with(|| format!("partition {index} {problem}"));
+                    }
+                    _ if self.position(index) != before || self.is_over() => {
                         ends.push_front((index, end));
                     }
                     // Others have filled the response, or a read of the remote part has not ended yet.
-                    Ok(_) if idle_fetches < IDLE_FETCHES_MAX => ends.push_back((index, end)),
-                    Ok(_) => {
+                    _ if idle_fetches < IDLE_FETCHES_MAX => ends.push_back((index, end)),
+                    _ => {
                         self.problem.get_or_insert_with(|| format!("partition {index} returns no records"));
-                    }
-                    Err(problem) => {
-                        self.problem.get_or_insert_with(|| format!("partition {index} {problem}"));
                     }
                 }
             }
+            // A partition that has failed may have more records of the keys' present encoding.
+            let has_all = self.problem.is_none() && lost.is_empty();
+            if ends.is_empty()
+                && let Some((earliest, _)) = held.iter().min()
+                && let Some(changes) =
+                    self.batch().changes.as_mut().filter(|it| has_all || !it.has_encoding())
+            {
+                changes.admit(*earliest);
+                ends.extend(held.drain(..).map(|(_, due)| due));
+                idle_fetches = 0;
+            }
         }
-        Ok(ends.into_iter().map(|(index, _)| index).collect())
+        Ok(ends.into_iter().map(|(index, _)| index).chain(lost).collect())
     }
 
-    /// Writes the remaining rows, and returns the files.
-    pub(crate) async fn finish(&mut self) -> Result<(Vec<DataFile>, Box<Batch>), Failure> {
-        while !self.batch().rows.is_empty() {
-            self.flush().await?;
+    /// Ends the replay of a partition once it has reached its end, or the log's `end`.
+    fn follow_replay(&mut self, index: PartitionIndex, end: Offset, taken: Taken) -> Taken {
+        let position = self.position(index);
+        match taken {
+            _ if self.progress.replay_end(index).is_none() => taken,
+            Taken::Records | Taken::Jumped if self.progress.end_replay(index) => Taken::Jumped,
+            Taken::Records if position.next >= end => self.lose(index, position),
+            _ => taken,
         }
-        self.progress.bad_records += self.batch().bad_records;
-        let files = if let Some(output) = self.output.take() { output.finish().await? } else { Vec::new() };
-        Ok((files, self.batch.take().expect("the other thread has returned it")))
+    }
+
+    /// Continues a partition whose log has lost the records from `to` on. Only an append table keeps their rows.
+    fn lose(&mut self, index: PartitionIndex, to: Position) -> Taken {
+        let Some(changes) = &mut self.batch().changes else {
+            self.progress.jump(index, to);
+            return Taken::Jumped;
+        };
+        changes.lose(index, to.next);
+        self.progress.begin_replay(index, to);
+        Taken::Lost
     }
 
     async fn fetch(&mut self, group: &[(PartitionIndex, Offset)]) -> Results<Answer> {
@@ -306,18 +361,11 @@ impl<'a> Ingest<'a> {
         client.scatter(&partitions, Purpose::TopicFetches(client.user), retry, &call).await
     }
 
-    /// Handles an answer. Returns whether the log has the partition's position, or else what keeps it from being read.
-    async fn take(
-        &mut self,
-        index: PartitionIndex,
-        answer: Result<Answer, Error>,
-    ) -> Result<Result<bool, String>, Failure> {
+    async fn take(&mut self, index: PartitionIndex, answer: Result<Answer, Error>) -> Result<Taken, Failure> {
         let position = self.position(index);
-        let failed = |error: &dyn std::fmt::Display| Ok(Err(format!("cannot be read: {error}")));
+        let failed = |error: &dyn std::fmt::Display| Ok(Taken::Failed(format!("cannot be read: {error}")));
         let to = match answer {
-            Ok(Answer::Records(fetched)) => {
-                return self.convert(fetched).await.map(|done| done.map(|()| true));
-            }
+            Ok(Answer::Records(fetched)) => return self.convert(fetched).await,
             Ok(Answer::Diverged(epoch, end)) => position.diverged(epoch, end),
             Err(error) if error.code() == ErrorCode::OffsetOutOfRange => {
                 let offset = |timestamp| self.tables.client.offset(self.topic_id, index, timestamp, TIMEOUT);
@@ -328,14 +376,25 @@ impl<'a> Ingest<'a> {
             }
             Err(error) => return failed(&error),
         };
+        if to.next < position.next {
+            return Ok(self.lose(index, to));
+        }
+        let skips = to.next > position.next.max(Offset::ZERO);
+        if skips && self.progress.replay_end(index).is_some() {
+            self.progress.warn_of(Warning::LostRecords);
+            self.progress.positions[index.0 as usize] = to;
+        } else if skips && position.next > Offset::ZERO && self.batch().changes.is_some() {
+            self.progress.warn_of(Warning::MissedRecords);
+        }
         self.progress.jump(index, to);
-        Ok(Ok(false))
+        Ok(Taken::Jumped)
     }
 
-    async fn convert(&mut self, fetched: Fetched) -> Result<Result<(), String>, Failure> {
+    async fn convert(&mut self, fetched: Fetched) -> Result<Taken, Failure> {
         let at = fetched.index.0 as usize;
         let mut position = self.progress.positions[at];
         position.next = fetched.from;
+        self.batch().replay_end = self.progress.replay_end(fetched.index);
         let fetched = Arc::new(fetched);
         let mut schemas =
             self.schemas(false).await.unwrap_or_else(|_| Arc::new(|_, _| convert::Lookup::Unknown));
@@ -357,18 +416,27 @@ impl<'a> Ingest<'a> {
             (self.batch, position, paused) = self.tables.files.compute(convert).await;
             self.progress.positions[at] = position;
             match paused {
-                ControlFlow::Continue(()) => return Ok(Ok(())),
-                ControlFlow::Break(Pause::Full) if self.is_over() => return Ok(Ok(())),
+                ControlFlow::Continue(()) | ControlFlow::Break(Pause::ReplayEnd) => {
+                    return Ok(Taken::Records);
+                }
+                ControlFlow::Break(Pause::Held(record)) => return Ok(Taken::Held(record)),
+                ControlFlow::Break(Pause::Full) if self.is_over() => return Ok(Taken::Records),
                 ControlFlow::Break(Pause::Full) => self.flush().await?,
                 ControlFlow::Break(Pause::Halt(Halt::UnknownSchema)) => match self.schemas(true).await {
                     Ok(current) => schemas = current,
                     Err(why) => {
-                        return Ok(Err(format!("waits at offset {} for a schema: {why}", position.next)));
+                        return Ok(Taken::Failed(format!(
+                            "waits at offset {} for a schema: {why}",
+                            position.next
+                        )));
                     }
                 },
                 ControlFlow::Break(Pause::Halt(Halt::Bad(why))) => {
                     let advice = "set chronik.table.bad.records to row or skip";
-                    return Ok(Err(format!("has stopped at offset {}: {why}; {advice}", position.next)));
+                    return Ok(Taken::Failed(format!(
+                        "has stopped at offset {}: {why}; {advice}",
+                        position.next
+                    )));
                 }
             }
         }
@@ -415,21 +483,18 @@ impl<'a> Ingest<'a> {
         };
         batch.size_bytes -= rows.size_bytes();
         let columns = Arc::clone(batch.converter.columns());
-        match &mut self.output {
-            Some(output) => output.write(partition, &columns, rows).await,
-            None => Ok(()),
-        }
+        self.output.write(partition, &columns, rows).await
     }
 }
 
 impl Batch {
     /// A round takes some records however long it has waited for them.
     fn is_over(&self) -> bool {
-        let is_full = match self.mode {
-            TableMode::Upsert => self.records * CHANGE_BYTES >= self.bytes_max,
-            TableMode::Append => self.rows.len() >= FILES_MAX,
+        let is_full = match &self.changes {
+            Some(changes) => changes.size_bytes() >= self.bytes_max,
+            None => self.rows.len() >= FILES_MAX,
         };
-        self.deadline.is_some_and(|deadline| is_full || (self.records > 0 && self.env.elapsed() >= deadline))
+        is_full || (self.records > 0 && self.env.elapsed() >= self.deadline)
     }
 
     /// Converts the records from `position` on, and advances that past each.
@@ -445,7 +510,14 @@ impl Batch {
         if outcome.is_continue() {
             position.next = fetched.next;
         }
+        let mut expected = fetched.from;
         for entry in fetched.entries() {
+            if let (Entry::Batch(batch), None) = (entry, self.replay_end) {
+                let header = batch.header();
+                self.has_holes |=
+                    header.base_offset() > expected || header.record_count() <= header.last_offset_delta();
+            }
+            expected = entry.next_offset();
             // The position may be past a gap of compaction, in which the last epoch has ended.
             if let Entry::Batch(batch) = entry
                 && batch.header().base_offset() <= position.next
@@ -507,25 +579,25 @@ impl Batch {
         if is_over || self.size_bytes >= self.bytes_max {
             return ControlFlow::Break(Pause::Full);
         }
-        let is_upsert = self.mode == TableMode::Upsert;
+        if self.replay_end.is_some_and(|end| record.offset >= end) {
+            return ControlFlow::Break(Pause::ReplayEnd);
+        }
+        let is_upsert = self.changes.is_some();
         let partition = if is_upsert { Some(index.0) } else { convert::micros(record.timestamp).map(day) };
         let rows = self.rows.entry(partition).or_default();
         let before = rows.size_bytes();
-        let converted = self.converter.convert(rows, (index, record), damage, &**schemas);
+        let converted = match &mut self.changes {
+            Some(changes) => changes.add((&mut self.converter, rows), (index, record), damage, &**schemas),
+            None => self.converter.convert(rows, (index, record), damage, &**schemas).map(Ok),
+        };
         self.size_bytes += rows.size_bytes() - before;
         let converted = match converted {
-            Ok(converted) => converted,
+            Ok(Ok(converted)) => converted,
+            Ok(Err(held)) => return ControlFlow::Break(Pause::Held(held)),
             Err(halt) => return ControlFlow::Break(Pause::Halt(halt)),
         };
         self.records += 1;
-        self.bad_records += u64::from(converted.is_bad);
-        if is_upsert || self.offsets.is_some() {
-            let key = if is_upsert { self.hasher.key(record.key) } else { Key::NONE };
-            self.changes.entry(index).or_default().push((key, converted.has_row));
-        }
-        if let Some(offsets) = &mut self.offsets {
-            offsets.entry(index).or_default().push(record.offset);
-        }
+        self.bad_records += u64::from(converted.is_bad && self.replay_end.is_none());
         ControlFlow::Continue(())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_config::TableMode;
 use chronik_runtime::store::{Pending, Upload};
 use chronik_table::columns::{ColumnId, Columns};
 use chronik_table::manifest::{Content, DataFile, PartitionValue};
@@ -9,6 +10,7 @@ use chronik_table::names::Namer;
 use chronik_table::parquet::FileWriter;
 use chronik_table::rows::Rows;
 use chronik_table::table::Table;
+use chronik_table::upsert::Hasher;
 use futures_util::future::try_join_all;
 
 use crate::files::{CONCURRENT_REQUESTS, Files};
@@ -25,6 +27,8 @@ pub(crate) struct Output<'a> {
     namer: Namer,
     content: Content,
     timestamps: ColumnId,
+    /// For the data files of an upsert table, which have an index of their keys.
+    hasher: Option<Hasher>,
     open: Option<Open>,
     sending: Vec<Pending<'static, ()>>,
     written: Vec<DataFile>,
@@ -47,6 +51,7 @@ impl<'a> Output<'a> {
             namer,
             content,
             timestamps,
+            hasher: (table.mode == TableMode::Upsert && content == Content::Data).then(|| Hasher::of(table)),
             open: None,
             sending: Vec::new(),
             written: Vec::new(),
@@ -77,8 +82,10 @@ impl<'a> Output<'a> {
         }
         let (writer, sent) = self.open.take().map(|open| (open.writer, (open.path, open.upload))).unzip();
         let columns = Arc::clone(columns);
+        let hasher = self.hasher;
         let encode = move || {
-            let mut writer = writer.map_or_else(|| FileWriter::new(&columns, &rows), Ok)?;
+            let begin = || FileWriter::new(&columns, &rows).map(|writer| writer.indexed(hasher));
+            let mut writer = writer.map_or_else(begin, Ok)?;
             writer.write(rows).map(|bytes| (writer, bytes))
         };
         let (writer, bytes) = self.files.compute(encode).await?;

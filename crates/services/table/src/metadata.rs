@@ -1,8 +1,12 @@
 //! A table's `metadata.json`, and the updates of Iceberg's REST protocol that change it.
 //!
 //! A commit is a list of [`Update`]s. An outside catalog is sent them, and the built-in one calls [`Metadata::apply`].
+//!
+//! Each commit writes a whole file. So that this does not grow with the history, the built-in catalog leaves older
+//! snapshots in the earlier files that have them, and adds those when it loads the table.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use chronik_config::TableMode;
 use chronik_types::Millis;
@@ -14,6 +18,8 @@ use crate::columns::{self, Columns};
 
 /// How many earlier files of metadata are kept, for readers that are about to open one.
 const FORMER_MAX: usize = 10;
+/// How many snapshots a file has before the next one leaves them out.
+const SNAPSHOTS_MAX: usize = 32;
 /// The branch that is written.
 pub(crate) const MAIN: &str = "main";
 
@@ -43,6 +49,17 @@ pub struct Metadata {
     pub snapshots: Vec<Snapshot>,
     pub snapshot_log: Vec<Value>,
     pub metadata_log: Vec<Value>,
+    /// The oldest first.
+    #[serde(rename = "chronik-archives", skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<Archive>,
+}
+
+/// An earlier file of metadata that has snapshots which later ones leave out.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Archive {
+    pub file: String,
+    /// The sequence numbers of those that have not expired.
+    sequences: RangeInclusive<i64>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -112,8 +129,39 @@ impl Metadata {
         serde_json::from_slice(bytes).map_err(Error::malformed)
     }
 
+    /// Returns the JSON, without the snapshots that are in [`Metadata::archives`].
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("its maps have strings as keys")
+        let mut own = self.clone();
+        own.snapshots.drain(..self.archived());
+        own.snapshot_log.drain(..self.archived());
+        serde_json::to_vec(&own).expect("its maps have strings as keys")
+    }
+
+    /// Adds the snapshots that a parsed file has left out. `files` are those of its archives, in their order.
+    pub fn add_archived(&mut self, files: Vec<Metadata>) {
+        let archived = self.archives.iter().zip(files).flat_map(|(archive, file)| {
+            let all = file.snapshots.into_iter().zip(file.snapshot_log);
+            all.filter(|(snapshot, _)| archive.sequences.contains(&snapshot.sequence_number))
+        });
+        let (snapshots, log): (Vec<_>, Vec<_>) = archived.unzip();
+        self.snapshots.splice(..0, snapshots);
+        self.snapshot_log.splice(..0, log);
+    }
+
+    /// Returns how many of the first snapshots are in archives.
+    fn archived(&self) -> usize {
+        let last = self.archives.last().map(|archive| *archive.sequences.end());
+        self.snapshots.partition_point(|snapshot| Some(snapshot.sequence_number) <= last)
+    }
+
+    /// Takes the snapshots that are gone out of the archives. One of which the middle is gone is split.
+    fn trim_archives(&mut self) {
+        let sequences: Vec<_> = self.snapshots.iter().map(|snapshot| snapshot.sequence_number).collect();
+        for archive in std::mem::take(&mut self.archives) {
+            let left: Vec<_> = archive.sequences.filter(|one| sequences.binary_search(one).is_ok()).collect();
+            let runs = left.chunk_by(|one, next| one + 1 == *next).map(|run| run[0]..=run[run.len() - 1]);
+            self.archives.extend(runs.map(|sequences| Archive { file: archive.file.clone(), sequences }));
+        }
     }
 
     pub fn current(&self) -> Option<&Snapshot> {
@@ -122,7 +170,8 @@ impl Metadata {
 
     /// Returns the locations of the earlier files of metadata that are kept.
     pub fn former_files(&self) -> impl Iterator<Item = &str> {
-        self.metadata_log.iter().filter_map(|entry| entry["metadata-file"].as_str())
+        let logged = self.metadata_log.iter().filter_map(|entry| entry["metadata-file"].as_str());
+        logged.chain(self.archives.iter().map(|archive| archive.file.as_str()))
     }
 
     /// Returns the metadata after a commit at `now`. This one is at `location`, if it is stored.
@@ -132,6 +181,12 @@ impl Metadata {
             location.map(|file| json!({"metadata-file": file, "timestamp-ms": self.last_updated_ms})),
         );
         next.metadata_log.drain(..next.metadata_log.len().saturating_sub(FORMER_MAX));
+        if let (Some(file), own @ [first, .., last, _]) = (location, &self.snapshots[self.archived()..])
+            && own.len() >= SNAPSHOTS_MAX
+        {
+            let sequences = first.sequence_number..=last.sequence_number;
+            next.archives.push(Archive { file: file.to_owned(), sequences });
+        }
         for update in updates {
             match update {
                 Update::Schema(schema, last_column_id) => {
@@ -158,6 +213,7 @@ impl Metadata {
                     next.snapshots.retain(|snapshot| !ids.contains(&snapshot.snapshot_id));
                     next.snapshot_log
                         .retain(|entry| entry["snapshot-id"].as_i64().is_some_and(|id| !ids.contains(&id)));
+                    next.trim_archives();
                 }
                 Update::Properties(properties) => next.properties.extend(properties.clone()),
             }
@@ -202,5 +258,29 @@ impl Metadata {
             }
         };
         json!({"requirements": requirements, "updates": updates.iter().flat_map(actions).collect::<Vec<_>>()})
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_has_few_snapshots_and_a_load_has_all() {
+        let mut metadata = Metadata::default();
+        let mut files = vec![metadata.clone()];
+        for number in 1..150 {
+            let snapshot = Snapshot { snapshot_id: number, sequence_number: number, ..Snapshot::default() };
+            let mut updates = vec![Update::Snapshot(snapshot)];
+            updates.extend((number == 100).then(|| Update::RemoveSnapshots((1..40).chain([50]).collect())));
+            metadata = metadata.apply(&updates, Some(&(number - 1).to_string()), Millis(number));
+            let mut loaded = Metadata::parse(&metadata.encode()).unwrap();
+            assert!(loaded.snapshots.len() <= SNAPSHOTS_MAX && loaded.current().is_some());
+            files.push(loaded.clone());
+            let file = |archive: &Archive| files[archive.file.parse::<usize>().unwrap()].clone();
+            loaded.add_archived(loaded.archives.iter().map(file).collect());
+            assert_eq!(loaded, metadata);
+        }
+        assert_eq!(metadata.archives[0].sequences, 40..=49);
     }
 }

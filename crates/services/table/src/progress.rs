@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::metadata::Properties;
+use crate::upsert::{self, Warning};
 
 const NEXT_OFFSETS: &str = "chronik.next-offsets";
 const EPOCHS: &str = "chronik.leader-epochs";
@@ -15,6 +16,8 @@ const MISSED: &str = "chronik.missed-offsets";
 const DIVERGED: &str = "chronik.diverged-offsets";
 const GAPS: &str = "chronik.gaps";
 const WARNINGS: &str = "chronik.warnings";
+const UPSERTS: &str = "chronik.upserts";
+const REPLAYS: &str = "chronik.replays";
 /// How many warnings are kept, and the length of each.
 const WARNINGS_MAX: usize = 20;
 const WARNING_CHARS_MAX: usize = 500;
@@ -32,8 +35,11 @@ pub struct Progress {
     pub missed_offsets: u64,
     pub diverged_offsets: u64,
     gaps: Vec<String>,
-    /// How queries may differ from the source, with the remedy, by subject. `chronik table rebuild` begins without any.
+    /// How queries may differ from the source, with the remedy, by subject.
     pub warnings: BTreeMap<String, String>,
+    pub upserts: upsert::State,
+    /// The partitions that an upsert table reads again from their starts, each with the position at which that ends.
+    replays: BTreeMap<i32, Position>,
 }
 
 /// Where a partition is read next.
@@ -92,7 +98,10 @@ impl Progress {
             }
             position
         };
+        let replays: BTreeMap<i32, _> = read(properties, REPLAYS)?;
         Some(Progress {
+            replays: replays.into_iter().map(|(index, end)| (index, position(end))).collect(),
+            upserts: read(properties, UPSERTS)?,
             positions: next.into_iter().zip(epochs).map(position).collect(),
             bad_records: read(properties, BAD)?,
             missed_offsets: read(properties, MISSED)?,
@@ -112,6 +121,10 @@ impl Progress {
                 .collect()
         };
         let epochs: Vec<_> = self.positions.iter().map(known).collect();
+        let replays: BTreeMap<_, _> =
+            self.replays.iter().map(|(index, end)| (index, (end.next.0, known(end)))).collect();
+        let upserts = (self.upserts != upsert::State::default())
+            .then(|| [(UPSERTS, json!(self.upserts)), (REPLAYS, json!(replays))]);
         let all = [
             (NEXT_OFFSETS, json!(self.next_offsets())),
             (EPOCHS, json!(epochs)),
@@ -121,7 +134,10 @@ impl Progress {
             (GAPS, json!(self.gaps)),
             (WARNINGS, json!(self.warnings)),
         ];
-        all.into_iter().map(|(key, value)| (key.to_owned(), value.to_string())).collect()
+        all.into_iter()
+            .chain(upserts.into_iter().flatten())
+            .map(|(key, value)| (key.to_owned(), value.to_string()))
+            .collect()
     }
 
     /// Adds a warning, unless there is one about `subject`. It must not quote a value, which could not be erased.
@@ -130,6 +146,55 @@ impl Progress {
             let [subject, text] = [subject, text].map(|long| format!("{long:.WARNING_CHARS_MAX$}"));
             self.warnings.entry(subject).or_insert(text);
         }
+    }
+
+    pub fn warn_of(&mut self, warning: Warning) {
+        let (subject, text) = warning.describe();
+        self.warn(subject, &text);
+    }
+
+    pub fn warns_of(&self, warning: Warning) -> bool {
+        self.warnings.contains_key(warning.describe().0)
+    }
+
+    /// Returns the progress with which a rebuild begins. It has the warnings that reading the topic again cannot end.
+    pub fn anew(&self) -> Progress {
+        let mut progress = Progress { upserts: self.upserts.anew(), ..Progress::default() };
+        Warning::LASTING.into_iter().filter(|it| self.warns_of(*it)).for_each(|it| progress.warn_of(it));
+        progress
+    }
+
+    /// Returns the offset up to which an upsert table reads a partition again, if it does.
+    pub fn replay_end(&self, index: PartitionIndex) -> Option<Offset> {
+        self.replays.get(&index.0).map(|end| end.next)
+    }
+
+    /// Records that the partition of an upsert table has lost its records from `end` on. The rows that those had
+    /// replaced come back when the partition is read again up to there.
+    pub fn begin_replay(&mut self, index: PartitionIndex, mut end: Position) {
+        // The rows beyond an unfinished replay are of the earlier epochs, which the leader has yet to confirm.
+        if let Some(former) = self.replays.remove(&index.0) {
+            self.positions[index.0 as usize] = former;
+            end = former.diverged(former.epoch(), end.next);
+        }
+        self.jump(index, end);
+        self.replays.insert(index.0, end);
+        self.positions[index.0 as usize] = Position::at(Offset::NONE);
+        self.warn_of(Warning::Replaying);
+    }
+
+    /// Ends a partition's replay if it has reached its end. Returns whether it has.
+    pub fn end_replay(&mut self, index: PartitionIndex) -> bool {
+        let position = &mut self.positions[index.0 as usize];
+        let Some(end) = self.replays.get(&index.0).filter(|end| end.next <= position.next) else {
+            return false;
+        };
+        *position = *end;
+        self.replays.remove(&index.0);
+        if self.replays.is_empty() {
+            self.warnings.remove(Warning::Replaying.describe().0);
+        }
+        true
     }
 
     pub fn next_offsets(&self) -> Vec<i64> {
@@ -152,7 +217,7 @@ impl Progress {
         let (count, what) = if from < to {
             (&mut self.missed_offsets, "were deleted before the table had them")
         } else {
-            (&mut self.diverged_offsets, "were lost by the topic; their rows stay")
+            (&mut self.diverged_offsets, "were lost by the topic")
         };
         *count += from.0.abs_diff(to.0);
         self.gaps.push(format!(

@@ -16,7 +16,6 @@ use crate::metadata::{Metadata, Properties};
 use crate::parquet::{FileWriter, Footer, Tail, Written};
 use crate::rows::Rows;
 use crate::table::{Change, Table};
-use crate::upsert::{Hasher, Key, Replacements};
 use crate::{Error, maintenance, names};
 
 /// Converts records whose schemas have their positions as ids.
@@ -328,21 +327,6 @@ fn bounds_hold_every_value() {
     assert_eq!(bounds("d"), Some(((-2.0_f64).to_le_bytes().into(), (-1.0_f64).to_le_bytes().into())));
     assert_eq!(bounds("m"), Some((vec![0xff, 0x7f], vec![0, 0x80])));
     assert_eq!(bounds("n"), None);
-}
-
-#[test]
-fn the_last_record_of_a_key_replaces_the_others() {
-    let [a, b, c] = [b"a", b"b", b"c"].map(|key| Hasher::new(1).key(Some(key)));
-    let replacements = Replacements::of(&vec![
-        (a, true),
-        (Key::NONE, true),
-        (b, true),
-        (b, false),
-        (a, true),
-        (Key::NONE, true),
-    ]);
-    assert_eq!((replacements.keys.len(), replacements.dead.as_slice()), (5, &[0, 2][..]));
-    assert_eq!(replacements.replaced(10, &[c, b, Key::NONE, a]), [11, 13]);
 }
 
 /// Commits a change as the built-in catalog does, and checks that the stored manifests say the same.

@@ -95,7 +95,13 @@ impl KeyCache {
 
     /// Notes that the delete files `added`, with `positions`, are to replace `removed`. If that is never committed, the
     /// next search finds other delete files in the table, and reads those.
-    pub(super) fn note_deletes(&self, data: &DataFile, positions: &[u64], added: &[DataFile], removed: &[String]) {
+    pub(super) fn note_deletes(
+        &self,
+        data: &DataFile,
+        positions: &[u64],
+        added: &[DataFile],
+        removed: &[String],
+    ) {
         if let Some(cached) = self.files.lock().get_mut(&data.path).filter(|it| it.reservation.is_some()) {
             cached.deleted.extend(data, positions);
             cached.deleted.paths.retain(|path| !removed.contains(path));
@@ -117,7 +123,11 @@ impl KeyCache {
 
 impl Upsert<'_> {
     /// Returns the rows of a file that have one of the sorted `keys`, and were live before the round.
-    pub(super) async fn find(&self, target: &Target<'_>, keys: Arc<Vec<Key>>) -> Result<Vec<(Key, u64)>, Failure> {
+    pub(super) async fn find(
+        &self,
+        target: &Target<'_>,
+        keys: Arc<Vec<Key>>,
+    ) -> Result<Vec<(Key, u64)>, Failure> {
         let Target { file, deletes, .. } = target;
         if keys.is_empty() || target.is_purged {
             return Ok(Vec::new());
@@ -169,7 +179,8 @@ impl Upsert<'_> {
         for (fences, filter) in &mut cached.segments {
             if filter.is_none() && (is_kept || fences.segment.is_worth_filtering(keys.len())) {
                 let bytes = files.get_range(&file.path, fences.segment.filter()).await?;
-                *filter = Some(files.compute(move || Filter::parse(&bytes)).await.map_err(unreadable(&file.path))?);
+                *filter =
+                    Some(files.compute(move || Filter::parse(&bytes)).await.map_err(unreadable(&file.path))?);
             }
             let filter = if is_kept { filter.clone() } else { filter.take() };
             let fences = Arc::clone(fences);
@@ -180,9 +191,11 @@ impl Upsert<'_> {
             };
             let (ranges, keys) = files.compute(narrow).await;
             for some in ranges.chunks(CONCURRENT_RANGES) {
-                let read = try_join_all(some.iter().map(|range| files.get_range(&file.path, range.clone()))).await?;
+                let read =
+                    try_join_all(some.iter().map(|range| files.get_range(&file.path, range.clone()))).await?;
                 let keys = Arc::clone(&keys);
-                let search = move || read.iter().map(|blocks| index::search(blocks, &keys)).collect::<Vec<_>>();
+                let search =
+                    move || read.iter().map(|blocks| index::search(blocks, &keys)).collect::<Vec<_>>();
                 for entries in files.compute(search).await {
                     found.extend(entries.map_err(unreadable(&file.path))?);
                 }
@@ -204,7 +217,12 @@ impl Upsert<'_> {
             next += hashes.len() as u64;
             let keys = Arc::clone(keys);
             files.compute(move || -> Vec<_> {
-                hashes.iter().copied().zip(first..).filter(|(key, _)| keys.binary_search(key).is_ok()).collect()
+                hashes
+                    .iter()
+                    .copied()
+                    .zip(first..)
+                    .filter(|(key, _)| keys.binary_search(key).is_ok())
+                    .collect()
             })
         };
         let mut found = Vec::new();

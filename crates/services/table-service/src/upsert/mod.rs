@@ -63,7 +63,8 @@ impl<'a> Targets<'a> {
     fn new(table: &'a Table, added: &'a [DataFile], counts: &[u32]) -> Result<Targets<'a>, Failure> {
         let deletes = table.deletes()?;
         let target = |file, deletes| Target { file, deletes, positions: Vec::new(), is_purged: false };
-        let mut all: Vec<_> = table.data_files().map(|entry| target(&entry.file, deletes.all(entry))).collect();
+        let mut all: Vec<_> =
+            table.data_files().map(|entry| target(&entry.file, deletes.all(entry))).collect();
         all.sort_by_key(|target| target.file.rows);
         let mut targets = Targets { old_count: all.len(), all, starts: BTreeMap::new() };
         let mut written = vec![0; counts.len()];
@@ -101,7 +102,9 @@ impl Upsert<'_> {
             let (at, position) = targets.place(patch.row);
             !targets.all[at].is_purged && targets.all[at].positions.binary_search(&position).is_err()
         });
-        if !progress.warns_of(Warning::KeyInTwoPartitions) && self.has_moved_keys(&targets, &effects.keys).await? {
+        if !progress.warns_of(Warning::KeyInTwoPartitions)
+            && self.has_moved_keys(&targets, &effects.keys).await?
+        {
             progress.warn_of(Warning::KeyInTwoPartitions);
         }
         let mut old_rows = patch::old_rows(&effects.patches);
@@ -131,7 +134,12 @@ impl Upsert<'_> {
     }
 
     /// Deletes the rows that were truncated or lost. The positions of each target ascend afterwards.
-    async fn purge(&self, targets: &mut Targets<'_>, purge: Purge, progress: &mut Progress) -> Result<(), Failure> {
+    async fn purge(
+        &self,
+        targets: &mut Targets<'_>,
+        purge: Purge,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
         let files = &self.tables.files;
         let columns = self.select(&Purge::COLUMNS);
         for (at, target) in targets.all.iter_mut().enumerate() {
@@ -143,7 +151,8 @@ impl Upsert<'_> {
                 let count = rows.count();
                 let purge = purge.clone();
                 let columns = Arc::clone(&columns);
-                let (selected, has_tie) = files.compute(move || purge.select(partition, &columns, &rows)).await;
+                let (selected, has_tie) =
+                    files.compute(move || purge.select(partition, &columns, &rows)).await;
                 target.positions.extend(selected.into_iter().map(|row| (first + row) as u64));
                 first += count;
                 if has_tie {
@@ -163,7 +172,11 @@ impl Upsert<'_> {
     }
 
     /// Whether one of a few keys of the round has a row that stays in another partition.
-    async fn has_moved_keys(&self, targets: &Targets<'_>, keys: &BTreeMap<Scope, Vec<Key>>) -> Result<bool, Failure> {
+    async fn has_moved_keys(
+        &self,
+        targets: &Targets<'_>,
+        keys: &BTreeMap<Scope, Vec<Key>>,
+    ) -> Result<bool, Failure> {
         let all = keys.range(Some(0)..).flat_map(|(_, keys)| keys);
         let step = all.clone().count().div_ceil(SAMPLE_KEYS).max(1);
         let mut sample: Vec<_> = all.step_by(step).copied().collect();
@@ -191,7 +204,8 @@ impl Upsert<'_> {
         keys: BTreeMap<Scope, Vec<Key>>,
         old_rows: &mut patch::OldRows,
     ) -> Result<(), Failure> {
-        let mut keys: BTreeMap<_, _> = keys.into_iter().map(|(scope, keys)| (scope, Arc::new(keys))).collect();
+        let mut keys: BTreeMap<_, _> =
+            keys.into_iter().map(|(scope, keys)| (scope, Arc::new(keys))).collect();
         let is_by_partition = !keys.contains_key(&None);
         let scope = |target: &Target<'_>| target.file.partition.filter(|_| is_by_partition);
         let mut start = 0;
@@ -212,7 +226,8 @@ impl Upsert<'_> {
                     let mut own = std::mem::take(left);
                     let subtract = move || {
                         found.sort_unstable();
-                        Arc::make_mut(&mut own).retain(|key| found.binary_search_by_key(key, |it| it.0).is_err());
+                        Arc::make_mut(&mut own)
+                            .retain(|key| found.binary_search_by_key(key, |it| it.0).is_err());
                         own
                     };
                     *left = self.tables.files.compute(subtract).await;

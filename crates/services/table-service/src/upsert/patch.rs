@@ -23,7 +23,8 @@ pub(super) type OldRows = BTreeMap<(Scope, Key), Option<Place>>;
 /// Returns the keys whose rows `patches` need.
 pub(super) fn old_rows(patches: &[Patch]) -> OldRows {
     let sources = patches.iter().flat_map(|patch| &patch.columns);
-    let keys = sources.filter_map(|(_, source)| if let Source::Old(key) = source { Some(*key) } else { None });
+    let keys =
+        sources.filter_map(|(_, source)| if let Source::Old(key) = source { Some(*key) } else { None });
     keys.chain(patches.iter().map(|patch| patch.key)).map(|key| (key, None)).collect()
 }
 
@@ -43,7 +44,8 @@ struct Sources {
 
 impl Located {
     fn new(patch: &Patch, targets: &Targets<'_>, old_rows: &OldRows) -> Located {
-        let replaced = old_rows[&patch.key].filter(|(at, _)| targets.all[*at].file.partition == Some(patch.row.0));
+        let replaced =
+            old_rows[&patch.key].filter(|(at, _)| targets.all[*at].file.partition == Some(patch.row.0));
         let sources = |source: &Source| match source {
             Source::New(row) => Sources { replaced: None, earlier: Some(targets.place(*row)) },
             Source::Old(key) => Sources { replaced, earlier: old_rows[key] },
@@ -92,9 +94,12 @@ impl Upsert<'_> {
         while let Some(partition) = patches.first().map(|patch| patch.row.0) {
             let _kept = self.tables.cluster.budget.keep(Party::Service(SERVICE), 2 * bytes_max);
             let count = patches.partition_point(|patch| patch.row.0 == partition).min(count_max);
-            let batch: Vec<_> = patches[..count].iter().map(|patch| Located::new(patch, targets, old_rows)).collect();
+            let batch: Vec<_> =
+                patches[..count].iter().map(|patch| Located::new(patch, targets, old_rows)).collect();
             let places = Vec::from_iter(batch.iter().flat_map(Located::places).collect::<BTreeSet<_>>());
-            let Some(read) = self.read(targets, &places, if count == 1 { usize::MAX } else { bytes_max }).await? else {
+            let Some(read) =
+                self.read(targets, &places, if count == 1 { usize::MAX } else { bytes_max }).await?
+            else {
                 count_max = count / 2;
                 continue;
             };
@@ -102,7 +107,8 @@ impl Upsert<'_> {
                 count_max = count_max.max(2 * count);
             }
             let columns = Arc::clone(self.columns);
-            let (rows, is_complete) = self.tables.files.compute(move || fill(&columns, batch, &places, &read)).await;
+            let (rows, is_complete) =
+                self.tables.files.compute(move || fill(&columns, batch, &places, &read)).await;
             if !is_complete {
                 progress.warn_of(Warning::UnavailableValue);
             }
@@ -113,7 +119,12 @@ impl Upsert<'_> {
     }
 
     /// Returns the rows at the sorted `places`, unless they take `bytes_max`.
-    async fn read(&self, targets: &Targets<'_>, places: &[Place], bytes_max: usize) -> Result<Option<Rows>, Failure> {
+    async fn read(
+        &self,
+        targets: &Targets<'_>,
+        places: &[Place],
+        bytes_max: usize,
+    ) -> Result<Option<Rows>, Failure> {
         let mut rows = Rows::default();
         for same in places.chunk_by(|one, next| one.0 == next.0) {
             let positions = same.iter().map(|(_, position)| *position).collect();

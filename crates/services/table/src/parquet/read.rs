@@ -20,8 +20,10 @@ use super::TRAILER_BYTES;
 use crate::cast::{Cast, cast};
 use crate::cell::Cell;
 use crate::columns::{Column, ColumnId, Columns, Primitive, Type};
+use crate::manifest::DataFile;
 use crate::rows::{Parent, Rows};
-use crate::{Error, checksum};
+use crate::upsert::{Hasher, index};
+use crate::{Error, checksum, names};
 
 /// How many rows are read at a time.
 const BATCH_ROWS: usize = 2048;
@@ -119,6 +121,19 @@ impl Footer {
 
     pub fn groups(&self) -> usize {
         self.metadata.num_row_groups()
+    }
+
+    pub fn rows(&self, group: usize) -> u64 {
+        self.metadata.row_group(group).num_rows().max(0) as u64
+    }
+
+    /// Returns the segments of the index of `file`, whose footer this is, if it has one with these hashes.
+    pub fn key_index(&self, hasher: &Hasher, file: &DataFile) -> Option<Vec<index::Segment>> {
+        // Another engine may copy the list into a file of its own.
+        names::version(&file.path)?;
+        let key = index::footer_key(hasher);
+        let pair = self.metadata.file_metadata().key_value_metadata()?.iter().find(|pair| pair.key == key)?;
+        index::Segment::parse_list(pair.value.as_ref()?, file.rows, file.size_bytes)
     }
 
     /// Returns the bytes of the file that [`Footer::open`] needs.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use parquet::basic::{Compression, LogicalType, Repetition, TimeUnit, Type as Physical, ZstdLevel};
 use parquet::column::writer::ColumnWriter;
 use parquet::data_type::{ByteArray, FixedLenByteArray};
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties, WriterPropertiesBuilder};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::types::{ColumnPath, Type as Field, TypePtr};
@@ -18,6 +19,7 @@ use super::TRAILER_BYTES;
 use super::metrics::{Collector, Metrics};
 use crate::columns::{Column, ColumnId, Columns, OWN_PREFIX, Primitive, Type};
 use crate::rows::{Buffer, Rows};
+use crate::upsert::{Hasher, index};
 use crate::{Error, checksum};
 
 /// The default of 3 is slower, and makes columns of counters and of random ids larger: it takes short matches by chance.
@@ -36,6 +38,7 @@ pub struct FileWriter {
     columns: Arc<Columns>,
     collectors: BTreeMap<ColumnId, Collector>,
     checksums: Vec<u8>,
+    index: Option<index::Builder>,
     rows: u64,
     /// The bytes that were returned so far.
     size_bytes: u64,
@@ -85,9 +88,16 @@ impl FileWriter {
             columns: Arc::clone(columns),
             collectors,
             checksums: Vec::new(),
+            index: None,
             rows: 0,
             size_bytes: 0,
         })
+    }
+
+    /// Gives a file without rows an index of its keys, if there is a `hasher`.
+    pub fn indexed(self, hasher: Option<Hasher>) -> FileWriter {
+        assert_eq!(self.rows, 0, "an index has all rows");
+        FileWriter { index: hasher.map(index::Builder::new), ..self }
     }
 
     pub fn columns(&self) -> &Arc<Columns> {
@@ -105,6 +115,9 @@ impl FileWriter {
     pub fn write(&mut self, mut rows: Rows) -> Result<Bytes, Error> {
         rows.settle(&self.columns);
         self.rows += rows.count() as u64;
+        if let Some(index) = &mut self.index {
+            index.add(&self.columns, &rows);
+        }
         self.collectors.iter_mut().for_each(|(id, collector)| collector.add(rows.buffer(*id)));
         let levels: Vec<_> = (0..rows.count() as u32)
             .map(|position| Level { repetition: 0, definition: 0, position })
@@ -114,6 +127,9 @@ impl FileWriter {
             write_column(&mut group, column, &mut rows, &levels, 0)?;
         }
         let group = group.close()?;
+        if let Some(index) = self.index.as_mut().filter(|index| index.is_full()) {
+            write_segment(&mut self.writer, index)?;
+        }
         self.writer.flush().map_err(|error| Error::Parquet(error.to_string()))?;
         let bytes = std::mem::take(self.writer.inner_mut());
         for (start, length) in group.columns().iter().map(|chunk| chunk.byte_range()) {
@@ -129,6 +145,11 @@ impl FileWriter {
     /// # Errors
     /// [`Error::Parquet`] if the footer cannot be encoded.
     pub fn finish(mut self) -> Result<(Bytes, Written), Error> {
+        if let Some(mut index) = self.index {
+            write_segment(&mut self.writer, &mut index)?;
+            let (key, value) = index.finish();
+            self.writer.append_key_value_metadata(KeyValue::new(key, value));
+        }
         let mut bytes = self.writer.into_inner()?;
         let end = bytes.len() - TRAILER_BYTES;
         let length = bytes[end..].first_chunk().map_or(0, |length| u32::from_le_bytes(*length));
@@ -142,6 +163,14 @@ impl FileWriter {
             Written { rows, size_bytes: self.size_bytes + bytes.len() as u64, metrics: metrics.collect() };
         Ok((bytes.into(), written))
     }
+}
+
+fn write_segment(
+    writer: &mut SerializedFileWriter<Vec<u8>>,
+    index: &mut index::Builder,
+) -> Result<(), Error> {
+    let segment = index.end_segment(writer.bytes_written() as u64);
+    writer.write_all(&segment).map_err(|error| Error::Parquet(error.to_string()))
 }
 
 fn measure(column: &Column, collectors: &mut BTreeMap<ColumnId, Collector>, limit: usize) {

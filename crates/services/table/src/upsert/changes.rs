@@ -107,7 +107,8 @@ impl Changes {
         Changes {
             hasher,
             decoder: KeyDecoder::new(config),
-            fills_placeholders: config.value == Decoding::Schema && !chronik_types::planted!(KeepPlaceholders),
+            fills_placeholders: config.value == Decoding::Schema
+                && !chronik_types::planted!(KeepPlaceholders),
             state: State { partitions, ..progress.upserts.clone() },
             records: Vec::new(),
             rows: vec![0; partitions],
@@ -170,7 +171,11 @@ impl Changes {
                     self.size_bytes += ENTRY_BYTES;
                 }
                 let count = &mut self.rows[index.0 as usize];
-                self.records.push(Change { key, partition: index.0, row: converted.has_row.then_some(*count) });
+                self.records.push(Change {
+                    key,
+                    partition: index.0,
+                    row: converted.has_row.then_some(*count),
+                });
                 *count += u32::from(converted.has_row);
                 self.size_bytes += CHANGE_BYTES;
             }
@@ -220,7 +225,8 @@ impl Changes {
                 None
             }
             Identity::Decoded { text, fields, names_source, .. } => {
-                if fields.is_some_and(|own| state.key_fields.replace(own).is_some_and(|former| former != own)) {
+                if fields.is_some_and(|own| state.key_fields.replace(own).is_some_and(|former| former != own))
+                {
                     self.warnings.insert(Warning::KeyFieldsChanged);
                 }
                 if state.partitions > 1 && Some(record.timestamp.0) < state.newest_former_ms {
@@ -238,7 +244,13 @@ impl Changes {
     }
 
     /// Looks at the last of `rows`, which is that of the next change.
-    fn note_row(&mut self, (converter, rows): (&Converter, &Rows), record: &Record<'_>, op: Option<u8>, time: EventTime) {
+    fn note_row(
+        &mut self,
+        (converter, rows): (&Converter, &Rows),
+        record: &Record<'_>,
+        op: Option<u8>,
+        time: EventTime,
+    ) {
         if self.state.truncation.is_some_and(|truncation| time <= truncation.time) {
             self.purge.truncation = self.state.truncation;
         }
@@ -250,7 +262,7 @@ impl Changes {
         let columns = placeholders::in_last_row(converter.columns(), rows);
         if !columns.is_empty() {
             self.size_bytes += ENTRY_BYTES * (1 + columns.len());
-            let old_key = old_key.and_then(|key| keys::of_header(converter, key));
+            let old_key = old_key.and_then(keys::of_header);
             let moved_from = old_key.map(|text| (self.hasher.key(text.as_bytes()), time));
             self.partial.insert(self.records.len(), Partial { columns, moved_from });
         }
@@ -283,7 +295,8 @@ impl Changes {
                 previous[pair[1]] = Some(pair[0] as u32);
             }
             let own = self.records[last];
-            if neighbour.replace(own).is_some_and(|other| other.key == key && other.row.or(own.row).is_some()) {
+            if neighbour.replace(own).is_some_and(|other| other.key == key && other.row.or(own.row).is_some())
+            {
                 progress.warn_of(Warning::KeyInTwoPartitions);
             }
         }
@@ -301,17 +314,25 @@ impl Changes {
 
     /// Returns, for each row that has got another key, the deletion of its old key. No deletion is used twice.
     fn match_moves(&mut self) -> BTreeMap<usize, usize> {
-        let mut arrivals: Vec<_> = self.partial.iter().filter_map(|(at, it)| Some((it.moved_from?, *at))).collect();
+        let mut arrivals: Vec<_> =
+            self.partial.iter().filter_map(|(at, it)| Some((it.moved_from?, *at))).collect();
         arrivals.sort_unstable();
         let matched = arrivals.into_iter().filter_map(|(from, at)| {
-            let (&departure, _) = self.departures.range(..=from).next_back().filter(|(it, _)| it.0 == from.0)?;
+            let (&departure, _) =
+                self.departures.range(..=from).next_back().filter(|(it, _)| it.0 == from.0)?;
             Some((at, self.departures.remove(&departure)?))
         });
         matched.collect()
     }
 
     /// Follows a row back to its last version with a value in `column`. No version has two successors, so that ends.
-    fn source(&self, mut at: usize, column: &String, previous: &[Option<u32>], moves: &BTreeMap<usize, usize>) -> Source {
+    fn source(
+        &self,
+        mut at: usize,
+        column: &String,
+        previous: &[Option<u32>],
+        moves: &BTreeMap<usize, usize>,
+    ) -> Source {
         while self.partial.get(&at).is_some_and(|partial| partial.columns.contains(column)) {
             let successor = moves.get(&at).copied().unwrap_or(at);
             let Some(before) = previous[successor] else { return Source::Old(self.scoped(successor)) };

@@ -108,7 +108,10 @@ impl Builder {
             let words = block.iter().flat_map(|(Key(key), position)| [key[0], key[1], key[2], *position]);
             append_checked(&mut out, words.map(u32::to_le_bytes));
         }
-        append_checked(&mut out, entries.iter().step_by(BLOCK_ENTRIES).map(|(key, _)| key.0[0].to_le_bytes()));
+        append_checked(
+            &mut out,
+            entries.iter().step_by(BLOCK_ENTRIES).map(|(key, _)| key.0[0].to_le_bytes()),
+        );
         let mut filter = vec![0; segment.filter_words()];
         for (key, _) in entries {
             let (word, bits) = filter_bits(key, filter.len());
@@ -184,7 +187,8 @@ impl Fences {
                 }
             }
         }
-        let offset = |block| (self.segment.start + (block * BLOCK_BYTES) as u64).min(self.segment.fences().start);
+        let offset =
+            |block| (self.segment.start + (block * BLOCK_BYTES) as u64).min(self.segment.fences().start);
         ranges.into_iter().map(|blocks| offset(blocks.start)..offset(blocks.end)).collect()
     }
 }
@@ -219,7 +223,8 @@ pub fn search(blocks: &[u8], keys: &[Key]) -> Result<Vec<(Key, u64)>, Error> {
     let mut found = Vec::new();
     for block in blocks.chunks(BLOCK_BYTES) {
         let entries = checked(block)?.as_chunks().0;
-        let Some(((first, _), (last, _))) = entries.first().map(decode).zip(entries.last().map(decode)) else {
+        let Some(((first, _), (last, _))) = entries.first().map(decode).zip(entries.last().map(decode))
+        else {
             continue;
         };
         for key in keys[keys.partition_point(|key| *key < first)..].iter().take_while(|key| **key <= last) {
@@ -250,7 +255,8 @@ mod tests {
             let mut keys: Vec<_> = numbers.map(key).collect();
             keys.sort_unstable();
             let ranges = fences.ranges(&filter.candidates(&keys));
-            let mut found: Vec<_> = ranges.into_iter().flat_map(|range| search(read(range), &keys).unwrap()).collect();
+            let mut found: Vec<_> =
+                ranges.into_iter().flat_map(|range| search(read(range), &keys).unwrap()).collect();
             found.sort_unstable_by_key(|(_, row)| *row);
             let wanted = entries.iter().filter(|(key, _)| keys.binary_search(key).is_ok());
             assert!(wanted.map(|(key, row)| (*key, u64::from(*row))).eq(found));

@@ -72,11 +72,14 @@ impl Hasher {
     /// Returns the hash of each row.
     pub fn keys(&self, columns: &Columns, rows: &Rows) -> Vec<Key> {
         let mut keys = vec![None; rows.count()];
-        for (row, key) in [ROW_KEY, columns::KEY].iter().flat_map(|name| columns.own(name)).flat_map(|id| rows.slices(id)) {
+        for (row, key) in
+            [ROW_KEY, columns::KEY].iter().flat_map(|name| columns.own(name)).flat_map(|id| rows.slices(id))
+        {
             keys[row].get_or_insert_with(|| self.key(key));
         }
         if keys.contains(&None) {
-            let [partitions, offsets] = [columns::PARTITION, columns::OFFSET].map(|name| integers(columns, rows, name));
+            let [partitions, offsets] =
+                [columns::PARTITION, columns::OFFSET].map(|name| integers(columns, rows, name));
             for ((key, partition), offset) in keys.iter_mut().zip(partitions).zip(offsets) {
                 key.get_or_insert_with(|| self.keyless(partition.unwrap_or(-1), offset.unwrap_or(-1)));
             }

@@ -39,7 +39,9 @@ fn value<'a>(rows: &'a Rows, column: &Column, parent: usize) -> Option<Value<'a>
     let buffer = rows.buffer(column.id);
     let at = position(buffer, parent)?;
     let number = buffer.numbers[at];
-    let bytes = || &buffer.bytes[at.checked_sub(1).map_or(0, |before| buffer.numbers[before]) as usize..number as usize];
+    let bytes = || {
+        &buffer.bytes[at.checked_sub(1).map_or(0, |before| buffer.numbers[before]) as usize..number as usize]
+    };
     Some(match primitive {
         Primitive::String | Primitive::Binary => Value::Bytes(bytes()),
         Primitive::Decimal { .. } => Value::Decimal(signed(bytes())?),
@@ -91,7 +93,12 @@ fn copy(column: &Column, (from, parent): (&Rows, usize), (to, target): (&mut Row
 
 /// Adds a row of `from` to `to`. Each column that `sources` names gets its value from the first of the rows there that
 /// has one. Returns `false` if none has: the column is then null, and `_kafka_error` says so.
-pub fn fill(columns: &Columns, (from, row): (&Rows, usize), sources: &[(String, Vec<usize>)], to: &mut Rows) -> bool {
+pub fn fill(
+    columns: &Columns,
+    (from, row): (&Rows, usize),
+    sources: &[(String, Vec<usize>)],
+    to: &mut Rows,
+) -> bool {
     to.add_rows(1, columns.fields.len());
     let mut errors = Vec::new();
     for column in columns.fields.iter().filter(|column| column.name != ERROR) {

@@ -92,12 +92,14 @@ impl Warning {
                 "key partitions",
                 "some keys have records in two partitions, between which there is no order, and keep a row in each",
             ),
-            Warning::PartitionsAdded => {
-                ("added partitions", "the topic has got more partitions, and keys that have moved keep their old rows")
-            }
-            Warning::KeyFieldsChanged => {
-                ("key fields", "the fields of the key have changed, so later records may not replace earlier rows")
-            }
+            Warning::PartitionsAdded => (
+                "added partitions",
+                "the topic has got more partitions, and keys that have moved keep their old rows",
+            ),
+            Warning::KeyFieldsChanged => (
+                "key fields",
+                "the fields of the key have changed, so later records may not replace earlier rows",
+            ),
             Warning::KeyDecodingChanged => (
                 "key decoding",
                 "some keys of one schema were decoded and others were not, so later records may not replace earlier rows",
@@ -129,9 +131,10 @@ impl Warning {
                 "Debezium has left out large values that the table does not have; they are null, and _kafka_error \
                  names them; take an incremental snapshot, and run `chronik table rebuild`",
             ),
-            Warning::AmbiguousTruncation => {
-                ("truncation", "the events do not tell which rows a TRUNCATE has removed, so too many may have stayed")
-            }
+            Warning::AmbiguousTruncation => (
+                "truncation",
+                "the events do not tell which rows a TRUNCATE has removed, so too many may have stayed",
+            ),
         };
         let remedy = "; load the table anew from its source (docs/use/debezium.md#load-a-table-anew)";
         (subject, format!("{text}{}", if Warning::LASTING.contains(&self) { remedy } else { "" }))
@@ -141,7 +144,14 @@ impl Warning {
 impl State {
     /// Returns the state for reading the topic again on top of the table's rows.
     pub(crate) fn anew(&self) -> State {
-        State { key_encoding: None, newest_ms: None, newest_former_ms: None, read_ms: None, has_caught_up: false, ..self.clone() }
+        State {
+            key_encoding: None,
+            newest_ms: None,
+            newest_former_ms: None,
+            read_ms: None,
+            has_caught_up: false,
+            ..self.clone()
+        }
     }
 
     /// Records a round that began at `began`.
@@ -165,7 +175,9 @@ impl Purge {
 
     /// Whether a file of this partition may have such rows. `is_new` says that the round has written it.
     pub fn applies_to(&self, partition: i32, is_new: bool) -> bool {
-        !self.truncated_below.is_empty() || self.lost_from.contains_key(&partition) || (is_new && self.truncation.is_some())
+        !self.truncated_below.is_empty()
+            || self.lost_from.contains_key(&partition)
+            || (is_new && self.truncation.is_some())
     }
 
     /// Returns those of a partition's rows that are deleted, and whether another is as old as the TRUNCATE.

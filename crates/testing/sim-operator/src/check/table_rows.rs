@@ -101,7 +101,21 @@ impl<'a> Judge<'a> {
 
     /// Checks a view that has seen every loss of records.
     pub(super) fn check_settled(&self, view: &View) -> Result<()> {
+        for log in self.logs.iter().filter(|_| !self.keeps_lost_rows()) {
+            for row in view.rows.iter().filter(|row| row.partition == log.partition) {
+                let is_other = |record: &Found| {
+                    record.offset == row.offset
+                        && !(record.key == row.key && has_value(row, record.value.as_deref()))
+                };
+                ensure!(!log.records.iter().any(is_other), "table keeps a lost record: {}", self.place(row));
+            }
+        }
         self.check_due(view, &[])
+    }
+
+    /// Whether rows stay when the topic loses their records. An upsert table keeps them only in a restore.
+    fn keeps_lost_rows(&self) -> bool {
+        self.table.entry.mode == "append" || self.ever(Excuse::Restore)
     }
 
     fn ever(&self, excuse: Excuse) -> bool {
@@ -204,10 +218,12 @@ impl<'a> Judge<'a> {
         let mut offsets = BTreeSet::new();
         let mut keys = BTreeSet::new();
         for row in &view.rows {
-            let is_below =
-                view.next_offsets.get(row.partition as usize).is_some_and(|next| row.offset < *next);
+            let replay_end = view.replays.get(&row.partition).map(|(end, _)| end);
+            let is_below = replay_end
+                .or(view.next_offsets.get(row.partition as usize))
+                .is_some_and(|next| row.offset < *next);
             let is_first = offsets.insert((row.partition, row.offset));
-            let has_diverged = self.is_in_gap(row.partition, row.offset, true);
+            let has_diverged = self.keeps_lost_rows() && self.is_in_gap(row.partition, row.offset, true);
             let place = || format!("{} in version {}", self.place(row), view.version);
             ensure!(is_below || has_diverged, "table is ahead: {} has a row", place());
             ensure!(is_first || has_diverged, "table repeats: {} has two rows", place());
@@ -296,6 +312,8 @@ impl<'a> Judge<'a> {
         // A table begins at the start of the log, and records no gap for what was deleted before.
         let is_before_first = self.firsts.get(&due.partition).is_none_or(|first| due.offset < *first);
         self.is_in_gap(due.partition, due.offset, false)
+            || view.warns_of_loss
+                && self.logs.iter().all(|log| log.partition != due.partition || due.offset < log.start)
             || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round)
             || covers(Excuse::Outrun) && covers(Excuse::Compact)
             || covers(Excuse::Outdate) && self.table.entry.mode == "append"

@@ -22,6 +22,10 @@ use chronik_table::{names, upsert};
 pub(crate) struct View {
     pub(crate) version: u64,
     pub(crate) next_offsets: Vec<i64>,
+    /// The partitions that an upsert table reads again, each with the offset at which that ends.
+    pub(crate) replays: BTreeMap<i32, (i64, serde_json::Value)>,
+    /// Whether it warns that it may lack the rows which lost records had replaced.
+    pub(crate) warns_of_loss: bool,
     pub(crate) gaps: Vec<Gap>,
     pub(crate) diverged_offsets: u64,
     pub(crate) bad_records: u64,
@@ -102,7 +106,13 @@ impl Files {
         mode: TableMode,
         objects: &BTreeSet<String>,
     ) -> Result<View> {
-        let table = Table::new(Metadata::parse(&self.get(url).await?)?, mode)?;
+        let mut metadata = Metadata::parse(&self.get(url).await?)?;
+        let mut archived = Vec::new();
+        for archive in &metadata.archives {
+            archived.push(Metadata::parse(&self.get(&archive.file).await?)?);
+        }
+        metadata.add_archived(archived);
+        let table = Table::new(metadata, mode)?;
         let metadata = &table.metadata;
         let mut named: BTreeSet<String> = metadata.former_files().chain([url]).map(String::from).collect();
         let mut current = Vec::new();
@@ -131,6 +141,8 @@ impl Files {
         Ok(View {
             version,
             next_offsets: serde_json::from_str(property("chronik.next-offsets", "[]"))?,
+            replays: serde_json::from_str(property("chronik.replays", "{}"))?,
+            warns_of_loss: property("chronik.warnings", "").contains("\"lost records\""),
             gaps: gaps
                 .iter()
                 .map(|gap| Gap::parse(gap).context("a gap has no offsets"))
