@@ -15,6 +15,7 @@ use chronik_table::names::{self, Namer};
 use chronik_table::progress::{Position, Progress};
 use chronik_table::removals::Removals;
 use chronik_table::table::{Change, Table};
+use chronik_table::upsert::Warning;
 use chronik_types::{Offset, PartitionIndex};
 use uuid::Uuid;
 
@@ -227,6 +228,9 @@ impl Tables {
             Progress::of(&source.metadata.properties).ok_or_else(|| failed(Error::Properties.into()))?;
         for index in (0..progress.positions.len() as i32).map(PartitionIndex) {
             let end = self.restored_end(handle, index)?;
+            if table.mode == TableMode::Upsert && end < progress.positions[index.0 as usize].next {
+                progress.warn_of(Warning::Restored);
+            }
             progress.jump(index, Position::at(progress.positions[index.0 as usize].next.min(end)));
         }
         let groups: Vec<_> = source.data_files().map(|entry| vec![Arc::clone(entry)]).collect();

@@ -215,7 +215,21 @@ impl Files {
         Ok(())
     }
 
+    /// Reads a table's metadata with all its snapshots.
     pub(crate) async fn metadata(&self, url: &str) -> Result<Metadata, Failure> {
+        let mut metadata = self.metadata_file(url).await?;
+        let folder = url.trim_end_matches(names::file_name(url));
+        let mut archived = Vec::new();
+        for some in metadata.archives.chunks(CONCURRENT_REQUESTS) {
+            some.iter().try_for_each(|archive| self.confine(&archive.file, folder))?;
+            archived
+                .extend(try_join_all(some.iter().map(|archive| self.metadata_file(&archive.file))).await?);
+        }
+        metadata.add_archived(archived);
+        Ok(metadata)
+    }
+
+    async fn metadata_file(&self, url: &str) -> Result<Metadata, Failure> {
         let bytes = self.get(url).await?;
         self.compute(move || Metadata::parse(&bytes)).await.map_err(unreadable(url))
     }
@@ -410,7 +424,9 @@ impl Tables {
     /// # Errors
     /// The store fails, or the file is damaged.
     pub async fn metadata(&self, entry: &Entry) -> Result<Bytes, Failure> {
-        self.files.get(entry.metadata.as_deref().unwrap_or_default()).await
+        let mut metadata = self.files.metadata(entry.metadata.as_deref().unwrap_or_default()).await?;
+        metadata.archives.clear();
+        Ok(self.files.compute(move || metadata.encode()).await.into())
     }
 
     /// Returns the secret from which the keys of a table's readers are derived.

@@ -431,6 +431,12 @@ impl<'a> Ingest<'a> {
                         )));
                     }
                 },
+                ControlFlow::Break(Pause::Halt(Halt::NoSubject(subject))) => {
+                    let advice = "register one, or unset chronik.table.value.subject";
+                    return Ok(Taken::Failed(format!(
+                        "waits for a schema under the subject {subject}; {advice}"
+                    )));
+                }
                 ControlFlow::Break(Pause::Halt(Halt::Bad(why))) => {
                     let advice = "set chronik.table.bad.records to row or skip";
                     return Ok(Taken::Failed(format!(

@@ -131,17 +131,20 @@ impl Cell {
 impl Buffer {
     /// Returns the value at a position of this buffer.
     pub(crate) fn cell(&self, primitive: Primitive, at: usize) -> Cell {
+        Cell::of(primitive, self.value(primitive, at))
+    }
+
+    pub(crate) fn value(&self, primitive: Primitive, at: usize) -> Value<'_> {
         let number = self.numbers[at];
         let bytes = || {
             &self.bytes[at.checked_sub(1).map_or(0, |before| self.numbers[before] as usize)..number as usize]
         };
-        let value = match primitive {
+        match primitive {
             Primitive::Float | Primitive::Double => Value::Real(f64::from_bits(number as u64)),
             Primitive::String | Primitive::Binary => Value::Bytes(bytes()),
             Primitive::Decimal { .. } => Value::Decimal(signed(bytes()).expect("it has 16 bytes")),
             _ => Value::Integer(number),
-        };
-        Cell::of(primitive, value)
+        }
     }
 }
 

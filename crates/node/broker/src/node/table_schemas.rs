@@ -7,6 +7,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use chronik_broker_core::cluster::Cluster;
+use chronik_config::{Decoding, TableConfig};
+use chronik_metadata::cluster::ConfigResource;
 use chronik_registry::api::{Access, Right, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::model::name;
@@ -70,6 +72,10 @@ impl SchemaSource for TableSchemas {
             } else {
                 self.registry.snapshot()
             };
+            let overrides =
+                self.cluster.image().state.config(&ConfigResource::topic(Arc::clone(&topic))).cloned();
+            let config = overrides.map(|own| TableConfig::resolve(&own));
+            let has_framed_keys = config.is_some_and(|it| it.key == Decoding::Schema || it.unwraps_debezium);
             let lookup = move |part, named: Named<'_>| {
                 let Some(state) = snapshot.as_ref().map(|snapshot| &snapshot.state) else {
                     return Lookup::Unknown;
@@ -84,6 +90,13 @@ impl SchemaSource for TableSchemas {
                         return Lookup::Versions(usable.map(|(_, id)| id).collect());
                     }
                 };
+                // A binary key may begin like the id of any schema.
+                if part == Part::Key
+                    && !has_framed_keys
+                    && state.version_of_record(&topic, part, identifier, Subjects::OfTopic).is_none()
+                {
+                    return if is_current { Lookup::Opaque } else { Lookup::Unknown };
+                }
                 match state.version_to_decode((&topic, part), identifier) {
                     Some(version) if version.has_opaque_payloads() => Lookup::Opaque,
                     // A later state may have it under the topic's subject.

@@ -4,9 +4,9 @@
 
 use std::ops::Range;
 
-use chronik_schema::columns::{Primitive, Value, signed};
+use chronik_schema::columns::Value;
 
-use crate::columns::{Column, Columns, OWN_PREFIX, Type};
+use crate::columns::{Column, Columns, ERROR, OWN_PREFIX, Type};
 use crate::rows::{Buffer, Parent, Rows};
 
 const PLACEHOLDER: &[u8] = b"__debezium_unavailable_value";
@@ -18,7 +18,6 @@ const SPELLINGS: [&[u8]; 5] = [
     br#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
     b"b68a35a7-17ad-35b3-af2a-ae46edb4545a",
 ];
-const ERROR: &str = "_kafka_error";
 
 /// Returns the position of the value that belongs to `parent`, unless that is null.
 fn position(buffer: &Buffer, parent: usize) -> Option<usize> {
@@ -37,17 +36,7 @@ fn items(buffer: &Buffer, at: usize) -> Range<usize> {
 fn value<'a>(rows: &'a Rows, column: &Column, parent: usize) -> Option<Value<'a>> {
     let Type::Primitive(primitive) = column.ty else { return None };
     let buffer = rows.buffer(column.id);
-    let at = position(buffer, parent)?;
-    let number = buffer.numbers[at];
-    let bytes = || {
-        &buffer.bytes[at.checked_sub(1).map_or(0, |before| buffer.numbers[before]) as usize..number as usize]
-    };
-    Some(match primitive {
-        Primitive::String | Primitive::Binary => Value::Bytes(bytes()),
-        Primitive::Decimal { .. } => Value::Decimal(signed(bytes())?),
-        Primitive::Float | Primitive::Double => Value::Real(f64::from_bits(number as u64)),
-        _ => Value::Integer(number),
-    })
+    position(buffer, parent).map(|at| buffer.value(primitive, at))
 }
 
 fn is_placeholder(rows: &Rows, column: &Column, parent: usize) -> bool {

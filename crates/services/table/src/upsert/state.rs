@@ -129,7 +129,7 @@ impl Warning {
             Warning::UnavailableValue => (
                 "unavailable values",
                 "Debezium has left out large values that the table does not have; they are null, and _kafka_error \
-                 names them; take an incremental snapshot, and run `chronik table rebuild`",
+                 names them; have Debezium take a snapshot, and then run `chronik table rebuild`",
             ),
             Warning::AmbiguousTruncation => (
                 "truncation",
