@@ -42,6 +42,9 @@ class Catalog(collections.namedtuple("Catalog", "url login properties", defaults
         offsets = json.loads(self.metadata(topic)["properties"].get("chronik.next-offsets", "[]"))
         return [max(offset, 0) for offset in offsets]
 
+    def warnings(self, topic):
+        return json.loads(self.metadata(topic)["properties"].get("chronik.warnings", "{}"))
+
     def summary(self, topic):
         metadata = self.metadata(topic)
         current = [one for one in metadata["snapshots"] if one["snapshot-id"] == metadata.get("current-snapshot-id")]

@@ -1,88 +1,129 @@
-"""PostgreSQL, Debezium, Chronik, DuckDB: after random changes and an added column, the table equals the database's.
+"""A database, Debezium, Chronik, DuckDB: after random changes of rows and columns, the table equals the database's.
 
-Meanwhile the leaders of the topic and of `__tables`, among them the committer, are killed in turn.
+One connector writes Avro and another Connect's JSON, each to three partitions, and a broker is killed in each step.
+Where the events do not tell what a step has done, the table must warn, and be equal after the guide's remedy.
 """
-
-import datetime
-import decimal
-import json
 
 import pytest
 
 from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, put_connector, start_worker
-from faults.postgres import start_postgres
-from harness import client, install
-from harness.asserts import assert_same
+from harness import client, install, proc
+from harness.registry import Registry
 from mirror import sites
+from tables import tabling
+from tables.databases import MARKED_ROWS, MariaDb, Postgres
 from tables.tabling import UPSERT, Catalog, Reader, ReaderFailed
 from tiered import tiering
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
-TOPIC, ROUNDS, CHANGES = "shop.public.orders", 5, 100_000
-COLUMNS = {"id": int, "amount": decimal.Decimal, "note": str, "day": datetime.date.fromisoformat, "priority": int}
+TABLE = UPSERT | {"chronik.table.unwrap": "debezium", "chronik.table.interval.ms": 1000}
+CHANGES = 100
+DETERMINED = ["truncate", "update_keys", "add_column", "drop_column", "widen_columns", "widen_key"]
+UNDETERMINED = ["rename_column", "add_default", "rename_key"]
+# These steps span partitions. If a commit of the table falls between their events, it warns.
+RACES = {"update_keys": {"unavailable values"}, "widen_key": {"key order", "unavailable values"}}
 
 
-def statements(rng, ids, count, has_priority):
-    """Yields statements that each change one row. `ids` are those of the table's rows."""
-    for _ in range(count):
-        values = {"amount": f"{rng.randrange(-10**6, 10**6) / 100:.2f}",
-                  "day": f"DATE '2027-01-01' + {rng.randrange(99)}",
-                  "note": rng.choice(["NULL", f"'note {rng.randrange(1000)}'"])}
-        values |= {"priority": str(rng.randrange(9))} if has_priority else {}
-        if (id_ := rng.randrange(20_000)) not in ids:
-            ids.add(id_)
-            yield f"INSERT INTO orders (id, {', '.join(values)}) VALUES ({id_}, {', '.join(values.values())});"
-        elif rng.random() < 0.3:
-            ids.remove(id_)
-            yield f"DELETE FROM orders WHERE id = {id_};"
-        else:
-            yield f"UPDATE orders SET {', '.join(map(' = '.join, values.items()))} WHERE id = {id_};"
+class Pipeline:
+    def __init__(self, servers, database):
+        self.database, self.duckdb, self.topics = database, Reader(servers, "DuckDB"), []
+        self.cluster = servers.cluster(BROKER_PROPERTIES | tiering.folder(servers))
+        urls = [node.with_registry().registry for node in self.cluster.nodes.values()]
+        self.catalog = Catalog.of(self.cluster.start().nodes[1])
+        proc.eventually(lambda: Registry(urls[0]).ask("PUT", "/config", {"compatibility": "NONE"}))
+        libs, avro = install.jars("debezium"), install.jars("avro-converter")
+        self.worker = start_worker(servers, self.cluster, f"{install.java_classes('AvroConverter', avro)}:{avro}/*",
+                                   {"plugin.path": libs.parent})
+        self.connect("avro", {"": "AvroConverter", ".urls": ",".join(urls)})
+        self.connect("json", {"": "org.apache.kafka.connect.json.JsonConverter", ".replace.null.with.default": "false"})
 
+    def connect(self, name, converter):
+        schema = self.database.SCHEMA
+        self.topics.append(sites.create_topic(self.cluster, f"{name}.{schema}.orders", 3, TABLE))
+        for other in (f"{name}.{schema}.signals", f"{name}-history"):
+            sites.create_topic(self.cluster, other, 1, {"retention.ms": -1})
+        put_connector(self.worker, name, self.database.connector(name, self.cluster.bootstrap) | {
+            "database.hostname": "127.0.0.1", "database.port": self.database.port, "topic.prefix": name,
+            "skipped.operations": "none", "signal.data.collection": f"{schema}.signals",
+            **{f"{part}.converter{key}": value for part in ("key", "value") for key, value in converter.items()}})
 
-def test_the_table_equals_the_databases(servers, rng):
-    def wait_marked(mark):
-        """Changes a row in each partition, most likely, and waits until the table has all of them."""
-        def has_arrived():
+    def wait_current(self):
+        def has_arrived(topic):
             try:
-                return len(duckdb(catalog, "positions", TOPIC, [(("note",), "=", mark)])) == 50
+                return len(self.duckdb(self.catalog, "positions", topic, [(("mark",), "=", mark)])) >= MARKED_ROWS
             except ReaderFailed:
                 return False
 
-        sql(f"UPDATE orders SET note = '{mark}' WHERE id < 0")
-        worker.wait_until(f"the table has {mark}", has_arrived, timeout=SECONDS_MAX, every=1)
+        mark = self.database.mark()
+        self.worker.wait_until("the tables have the mark", lambda: all(map(has_arrived, self.topics)),
+                               timeout=SECONDS_MAX, every=1)
 
-    libs, converter = install.jars("debezium"), install.jars("avro-converter")
-    port, sql = start_postgres(servers)
-    sql("CREATE TABLE orders (id int PRIMARY KEY, amount numeric(10, 2), note text, day date);"
-        "INSERT INTO orders (id) SELECT generate_series(-50, -1)")
-    cluster = servers.cluster(BROKER_PROPERTIES | tiering.folder(servers))
-    urls = ",".join(node.with_registry().registry for node in cluster.nodes.values())
-    sites.create_topic(cluster.start(), TOPIC, 3, UPSERT | {
-        "chronik.table.unwrap": "debezium", "chronik.table.interval.ms": 1000, "cleanup.policy": "compact"})
-    catalog, duckdb, ids = Catalog.of(cluster.nodes[1]), Reader(servers, "DuckDB"), set()
-    worker = start_worker(servers, cluster, f"{install.java_classes('AvroConverter', converter)}:{converter}/*",
-                          {"plugin.path": libs.parent})
-    put_connector(worker, "shop", {
-        "connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput",
-        "database.hostname": "127.0.0.1", "database.port": port, "database.user": "postgres",
-        "database.dbname": "postgres", "topic.prefix": "shop", "key.converter": "AvroConverter",
-        "key.converter.urls": urls, "value.converter": "AvroConverter", "value.converter.urls": urls})
-    wait_marked("the snapshot")
-    for round_ in range(ROUNDS):
-        if round_ == ROUNDS // 2:
-            sql("ALTER TABLE orders ADD COLUMN priority int")
-        changes = statements(rng, ids, CHANGES // ROUNDS, round_ >= ROUNDS // 2)
-        before = catalog.next_offsets(TOPIC)
-        sql(f"BEGIN; {''.join(changes)} COMMIT;")
-        worker.wait_until("the table grows", lambda: catalog.next_offsets(TOPIC) != before, timeout=SECONDS_MAX)
-        cluster.nodes[round_ % 3 + 1].restart(rng.uniform(0, 2))
-        client.wait_in_sync(cluster)
-    wait_marked("the end")
+    def assert_equal(self):
+        wanted, key = self.database.rows(), self.database.key
+        for topic in self.topics:
+            found = sorted(self.duckdb(self.catalog, "rows", topic, list(wanted[0])), key=lambda row: row[key])
+            assert [row[key] for row in found] == [row[key] for row in wanted], topic
+            wrong = {name: f"{self.database.columns.get(name)} of {row[key]}: {own[name]!r:.60} is not {value!r:.60}"
+                     for own, row in zip(found, wanted) for name, value in row.items() if own[name] != value}
+            assert not wrong, f"{topic}: {wrong}"
+        return len(wanted)
 
-    out = sql("\\pset tuples_only\n\\pset format unaligned\nSELECT json_agg(orders) FROM orders")
-    wanted = json.loads(out[out.index("[{"):], parse_float=decimal.Decimal)
-    found = duckdb(catalog, "rows", TOPIC, list(COLUMNS))
-    assert_same(sorted(found, key=lambda row: row["id"]), sorted(
-        ({name: None if row[name] is None else read(row[name]) for name, read in COLUMNS.items()} for row in wanted),
-        key=lambda row: row["id"]))
-    print(f"{len(found):,} rows after {sum(catalog.next_offsets(TOPIC)):,} offsets")
+    def warnings(self):
+        return [set(self.catalog.warnings(topic)) for topic in self.topics]
+
+    def take_snapshot(self):
+        def has_only_new_rows(topic):
+            rows = self.duckdb(self.catalog, "rows", topic, ["_kafka_partition", "_kafka_offset"])
+            return sum(row["_kafka_offset"] >= ends[topic][row["_kafka_partition"]] for row in rows) >= count
+
+        ends = {topic: [tiering.offset(self.cluster.bootstrap, topic, tiering.LATEST, index) for index in range(3)]
+                for topic in self.topics}
+        count = len(self.database.rows())
+        self.database.request_snapshot()
+        self.worker.wait_until("the tables have the snapshot", lambda: all(map(has_only_new_rows, self.topics)),
+                               timeout=SECONDS_MAX, every=1)
+        self.wait_current()
+
+    def refresh(self):
+        self.take_snapshot()
+        for topic in self.topics:
+            sites.command(self.cluster, "table", "rebuild", topic)
+
+    def load_anew(self):
+        for topic in self.topics:
+            sites.command(self.cluster, "table", "drop", topic, "--yes")
+            sites.command(self.cluster, "topic", "trim", topic, "--before", "end", "--execute")
+            tabling.alter(self.cluster.bootstrap, topic, TABLE)
+            self.catalog.wait_current(self.cluster.bootstrap, topic)
+        self.take_snapshot()
+
+
+@pytest.mark.parametrize("dialect", [Postgres, MariaDb])
+def test_the_table_equals_the_databases(servers, rng, dialect):
+    database = dialect(servers, rng)
+    database.change_rows(3 * CHANGES)
+    pipeline = Pipeline(servers, database)
+    pipeline.wait_current()
+    pipeline.assert_equal()
+    steps = DETERMINED + UNDETERMINED
+    for number, step in enumerate(rng.sample(steps, len(steps))):
+        database.change_rows(CHANGES)
+        getattr(database, step)()
+        database.change_rows(CHANGES)
+        before = pipeline.catalog.next_offsets(pipeline.topics[0])
+        database.change_rows(CHANGES)
+        pipeline.worker.wait_until("a table grows", lambda: pipeline.catalog.next_offsets(pipeline.topics[0]) != before,
+                                   timeout=SECONDS_MAX)
+        pipeline.cluster.nodes[number % 3 + 1].restart()
+        client.wait_in_sync(pipeline.cluster)
+        pipeline.wait_current()
+        warnings = pipeline.warnings()
+        assert all(own if step in UNDETERMINED else own <= RACES.get(step, set()) for own in warnings), (step, warnings)
+        if any("key fields" in own for own in warnings):
+            pipeline.load_anew()
+        elif any(warnings):
+            pipeline.refresh()
+        print(f"{step}: warnings {warnings}, {pipeline.assert_equal()} equal rows", flush=True)
+        proc.wait_until("the warnings are gone", lambda: not any(pipeline.warnings()))
+        for topic in pipeline.topics:
+            sites.command(pipeline.cluster, "table", "verify", topic)
