@@ -295,6 +295,9 @@ impl<'a> Ingest<'a> {
                 idle_fetches = 0;
             }
         }
+        if !(ends.is_empty() && lost.is_empty()) {
+            ends.extend(held.into_iter().map(|(_, due)| due));
+        }
         Ok(ends.into_iter().map(|(index, _)| index).chain(lost).collect())
     }
 

@@ -91,7 +91,7 @@ impl KeyDecoder {
         let Lookup::Found(schema) = schemas(Part::Key, Named::Id(framed.identifier)) else { return None };
         let message = framed.read_with(&schema, Schema::message_of).ok()?;
         Some(self.types.entry((framed.identifier, message)).or_insert_with(|| {
-            let shape = schema.plan(message).map(|plan| plan.shape).unwrap_or_default();
+            let shape = schema.plan(message, 1).map(|plan| plan.shape).unwrap_or_default();
             let name = shape.name.as_deref().and_then(|name| name.rsplit('.').next()).unwrap_or_default();
             let mut names = vec![name];
             if let Some(Node::Struct(fields)) = shape.nodes.get(shape.root) {
