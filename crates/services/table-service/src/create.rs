@@ -238,7 +238,7 @@ impl Tables {
         tracing::info!(topic = %handle.topic, origin, files = added.len(), "the table of the restored topic is copied");
         let mut removals = Removals::of(&source.metadata.properties)?;
         if removals.erasure.is_some() {
-            let erased = self.files.erased(&removals).await.map_err(failed)?;
+            let erased = self.files.removed(&source).await.map_err(failed)?.erased;
             removals.erasure = Some(self.store_erased(table, erased).await?);
         }
         let properties = removals.properties();

@@ -25,6 +25,8 @@ pub enum Failure {
     NotActive,
     #[error("the table is not loaded; see `chronik table describe`")]
     NotLoaded,
+    #[error("the topic has lost records meanwhile, so the table stays as it was; rebuild it again")]
+    Interrupted,
     #[error("the table is being dropped")]
     Dropping,
     #[error(transparent)]

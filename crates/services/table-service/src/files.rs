@@ -16,9 +16,9 @@ use chronik_table::columns::Columns;
 use chronik_table::manifest::{self, DataFile, Listed, Manifest};
 use chronik_table::metadata::Metadata;
 use chronik_table::parquet::{Footer, GroupReader, Tail};
-use chronik_table::removals::{Offsets, Removals};
+use chronik_table::removals::{Offsets, Removals, Removed};
 use chronik_table::rows::Rows;
-use chronik_table::table::Table;
+use chronik_table::table::{Deletes, Table};
 use chronik_table::{names, upsert};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
@@ -156,11 +156,15 @@ impl Files {
         Ok(Table::new(metadata, mode)?)
     }
 
-    /// Reads the offsets of a table's erased rows.
-    pub(crate) async fn erased(&self, removals: &Removals) -> Result<Offsets, Failure> {
-        let Some(erasure) = &removals.erasure else { return Ok(Offsets::default()) };
-        let bytes = self.get(&erasure.offsets).await?;
-        self.compute(move || Offsets::decode(&bytes)).await.map_err(unreadable(&erasure.offsets))
+    /// Reads which rows a table has erased, or dropped by retention.
+    pub(crate) async fn removed(&self, table: &Table) -> Result<Removed, Failure> {
+        let Removals { expired_until, erasure } = Removals::of(&table.metadata.properties)?;
+        let mut erased = Offsets::default();
+        if let Some(erasure) = erasure {
+            let bytes = self.get(&erasure.offsets).await?;
+            erased = self.compute(move || Offsets::decode(&bytes)).await.map_err(unreadable(&erasure.offsets))?;
+        }
+        Ok(Removed { erased, expired_until })
     }
 
     /// Whether a file's checksums are verified. Files of other engines have none.
@@ -316,6 +320,30 @@ impl Files {
                 }
             }
         }
+    }
+
+    /// Returns the positions of a file's rows that are deleted, or that `drops` chooses by these columns, ascending.
+    pub(crate) async fn leave_out<S: Send + 'static>(
+        &self,
+        (entry, deletes): (&manifest::Entry, &Deletes),
+        columns: &Arc<Columns>,
+        mut state: S,
+        drops: fn(&mut S, &Rows, usize) -> bool,
+    ) -> Result<(S, Vec<u64>), Failure> {
+        let deleted: Arc<[u64]> = self.deleted(&entry.file, &deletes.all(entry)).await?.into();
+        let mut scan = self.scan(&entry.file, columns, Vec::new()).await?;
+        let mut positions = Vec::new();
+        while let Some(rows) = scan.next().await? {
+            let all = (scan.position - rows.count() as u64..scan.position).enumerate();
+            let deleted = Arc::clone(&deleted);
+            let search = move || {
+                let found = all.filter(|(row, at)| drops(&mut state, &rows, *row) || deleted.binary_search(at).is_ok());
+                positions.extend(found.map(|(_, at)| at));
+                (state, positions)
+            };
+            (state, positions) = self.compute(search).await;
+        }
+        Ok((state, positions))
     }
 
     /// Returns the positions that `deletes` name in a data file, ascending.

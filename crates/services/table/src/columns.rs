@@ -186,6 +186,17 @@ impl Column {
 }
 
 impl Type {
+    /// Returns it as SQL would write it: `list<struct<id: long>>`.
+    pub fn describe(&self) -> String {
+        let parts: Vec<_> = match self {
+            Type::Primitive(_) => return self.to_json().as_str().unwrap_or_default().to_owned(),
+            Type::Struct(fields) => fields.iter().map(|one| format!("{}: {}", one.name, one.ty.describe())).collect(),
+            Type::List(element) => vec![element.ty.describe()],
+            Type::Map(entry) => entry.iter().map(|part| part.ty.describe()).collect(),
+        };
+        format!("{}<{}>", self.keyword(), parts.join(", "))
+    }
+
     /// Returns Iceberg's name for it, without parameters.
     pub(crate) fn keyword(&self) -> &'static str {
         match self {

@@ -27,6 +27,7 @@ pub mod names;
 pub mod parquet;
 mod place;
 pub mod progress;
+pub mod rebuild;
 pub mod removals;
 pub mod rows;
 pub mod table;

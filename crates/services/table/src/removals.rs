@@ -39,6 +39,21 @@ pub struct Erasure {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Offsets(BTreeMap<PartitionIndex, RoaringTreemap>);
 
+/// The records whose rows a table may have removed.
+#[derive(Default)]
+pub struct Removed {
+    pub erased: Offsets,
+    /// As in [`Removals`].
+    pub expired_until: Option<i64>,
+}
+
+impl Removed {
+    /// `micros` is the record's timestamp.
+    pub fn has(&self, partition: PartitionIndex, offset: Offset, micros: Option<i64>) -> bool {
+        self.erased.contains(partition, offset) || micros.is_some() && micros <= self.expired_until
+    }
+}
+
 impl Removals {
     /// # Errors
     /// [`Error::Properties`] if the property was edited.

@@ -298,6 +298,21 @@ impl Table {
         Prepared { objects, updates, manifests }
     }
 
+    /// Returns the change that removes all files.
+    pub fn emptied(&self) -> Change {
+        Change { removed: self.entries().map(|entry| entry.file.path.clone()).collect(), ..Change::default() }
+    }
+
+    /// Returns the table after a change that is not committed. Its new files are named for the same commit as this one's.
+    ///
+    /// # Errors
+    /// The table has used up the ids for columns.
+    pub fn stage(&self, change: Change) -> Result<Table, Error> {
+        let Prepared { mut updates, manifests, .. } = self.prepare(change, Millis(0), 0);
+        updates.retain(|update| *update != self.next_version());
+        Ok(Table { manifests, ..Table::new(self.metadata.apply(&updates, None, Millis(0)), self.mode)? })
+    }
+
     /// Divides the manifests of one kind into those whose entries go into the new one, and those that stay.
     fn split(
         &self,
