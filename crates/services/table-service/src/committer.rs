@@ -292,7 +292,8 @@ impl<'a> Committer<'a> {
         let due = self.partitions.due(&progress, &epochs, &ends);
         let mut left = Vec::new();
         if !due.is_empty() {
-            let round = tables.ingest(handle, (&self.table, config), &self.cache, progress, due).await?;
+            let round =
+                tables.ingest(handle, (&self.table, config), &self.cache, (progress, None), due).await?;
             if round.progress != self.progress {
                 self.commit(round.change, Some(round.progress)).await?;
             }

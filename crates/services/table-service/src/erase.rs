@@ -43,7 +43,11 @@ impl Search {
 
 impl Tables {
     /// Returns the change that erases the selected rows, if there are any.
-    pub(crate) async fn erase(&self, table: &Table, selection: &Selection) -> Result<(Erased, Option<Change>), Failure> {
+    pub(crate) async fn erase(
+        &self,
+        table: &Table,
+        selection: &Selection,
+    ) -> Result<(Erased, Option<Change>), Failure> {
         if table.mode != TableMode::Append {
             return Err(Failure::NotAppend);
         }
@@ -63,7 +67,8 @@ impl Tables {
         for entry in table.data_files() {
             let before = search.erased.rows;
             let left_out;
-            (search, left_out) = self.files.leave_out((entry, &deletes), &columns, search, Search::erases).await?;
+            (search, left_out) =
+                self.files.leave_out((entry, &deletes), &columns, search, Search::erases).await?;
             if search.erased.rows == before || selection.is_dry_run {
                 continue;
             }

@@ -162,7 +162,8 @@ impl Files {
         let mut erased = Offsets::default();
         if let Some(erasure) = erasure {
             let bytes = self.get(&erasure.offsets).await?;
-            erased = self.compute(move || Offsets::decode(&bytes)).await.map_err(unreadable(&erasure.offsets))?;
+            erased =
+                self.compute(move || Offsets::decode(&bytes)).await.map_err(unreadable(&erasure.offsets))?;
         }
         Ok(Removed { erased, expired_until })
     }
@@ -337,7 +338,8 @@ impl Files {
             let all = (scan.position - rows.count() as u64..scan.position).enumerate();
             let deleted = Arc::clone(&deleted);
             let search = move || {
-                let found = all.filter(|(row, at)| drops(&mut state, &rows, *row) || deleted.binary_search(at).is_ok());
+                let found = all
+                    .filter(|(row, at)| drops(&mut state, &rows, *row) || deleted.binary_search(at).is_ok());
                 positions.extend(found.map(|(_, at)| at));
                 (state, positions)
             };

@@ -24,10 +24,12 @@ use chronik_table::convert::{self, Converter, Halt};
 use chronik_table::maintenance::day;
 use chronik_table::manifest::{Content, PartitionValue};
 use chronik_table::progress::{Position, Progress};
+use chronik_table::rebuild::Replay;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
 use chronik_table::upsert::{Changes, Hasher, Held, Warning};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
+use parking_lot::Mutex;
 
 use crate::output::Output;
 use crate::status::Handle;
@@ -88,6 +90,8 @@ struct Batch {
     replay_end: Option<Offset>,
     /// Whether compaction has removed records before the table had them.
     has_holes: bool,
+    /// Chooses the records of a rebuild.
+    rebuild: Option<Arc<Mutex<Replay>>>,
 }
 
 /// What has become of a leader's answer.
@@ -140,7 +144,7 @@ impl Tables {
         handle: &Handle,
         (table, config): (&Table, &TableConfig),
         cache: &KeyCache,
-        progress: Progress,
+        (progress, rebuild): (Progress, Option<Arc<Mutex<Replay>>>),
         due: VecDeque<(PartitionIndex, Offset)>,
     ) -> Result<Ingested, Failure> {
         let _permit = self.rounds.acquire().await;
@@ -148,6 +152,7 @@ impl Tables {
         let has_rows = table.data_files().next().is_some();
         let before = progress.positions.clone();
         let mut ingest = Ingest::new(self, handle, (table, config), progress);
+        ingest.batch().rebuild = rebuild;
         let left = ingest.read(due).await?;
         while !ingest.batch().rows.is_empty() {
             ingest.flush().await?;
@@ -212,6 +217,7 @@ impl<'a> Ingest<'a> {
                 .then(|| Changes::new(Hasher::of(table), config, &progress, has_rows)),
             replay_end: None,
             has_holes: false,
+            rebuild: None,
         };
         Ingest {
             tables,
@@ -591,6 +597,10 @@ impl Batch {
         if self.replay_end.is_some_and(|end| record.offset >= end) {
             return ControlFlow::Break(Pause::ReplayEnd);
         }
+        if self.rebuild.as_ref().is_some_and(|rebuild| !rebuild.lock().takes(index, record)) {
+            self.records += 1;
+            return ControlFlow::Continue(());
+        }
         let is_upsert = self.changes.is_some();
         let partition = if is_upsert { Some(index.0) } else { convert::micros(record.timestamp).map(day) };
         let rows = self.rows.entry(partition).or_default();
@@ -606,6 +616,9 @@ impl Batch {
             Err(halt) => return ControlFlow::Break(Pause::Halt(halt)),
         };
         self.records += 1;
+        if let Some(rebuild) = self.rebuild.as_ref().filter(|_| converted.has_row) {
+            rebuild.lock().note(index, record);
+        }
         self.bad_records += u64::from(converted.is_bad && self.replay_end.is_none());
         ControlFlow::Continue(())
     }

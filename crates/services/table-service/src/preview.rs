@@ -44,7 +44,8 @@ impl Tables {
 
 fn describe(columns: &Columns, rows: &Rows) -> Preview {
     let row = |at| columns.fields.iter().map(|column| text(rows.cell(column, at))).collect();
-    let types = columns.fields.iter().map(|one| (one.name.clone(), shortened(&one.ty.describe(), TYPE_CHARS_MAX)));
+    let types =
+        columns.fields.iter().map(|one| (one.name.clone(), shortened(&one.ty.describe(), TYPE_CHARS_MAX)));
     Preview { columns: types.collect(), rows: (0..rows.count().min(ROWS)).map(row).collect() }
 }
 

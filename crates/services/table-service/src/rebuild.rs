@@ -88,7 +88,8 @@ impl Tables {
         }
         old.deletes()?;
         let replay = Arc::new(Mutex::new(Replay::new(before.clone(), self.files.removed(old).await?)));
-        let mut rebuild = Rebuild { tables: self, handle, old, before, config, staged: Arc::clone(old), replay };
+        let mut rebuild =
+            Rebuild { tables: self, handle, old, before, config, staged: Arc::clone(old), replay };
         rebuild.clear(Arc::new(old.columns.anew())).await?;
         let (mut progress, kept_rows) = rebuild.fill().await?;
         let new = Arc::clone(&rebuild.staged);
@@ -96,6 +97,9 @@ impl Tables {
         rebuild.read(Pass::Survey, before.clone(), &before.next_offsets()).await?;
         // Old events repeat the warnings whose remedy ends with this rebuild.
         progress.warnings.retain(|subject, _| !subject.starts_with(SOURCE_CHANGE));
+        if kept_rows == 0 {
+            progress.end_warning(Warning::MissedRecords);
+        }
         let sums = new.sums();
         let change = Change {
             columns: Some(Arc::clone(&new.columns)),
@@ -113,7 +117,8 @@ impl Rebuild<'_> {
         let ends = self.before.next_offsets();
         let mut tails = self.before.anew();
         for ((position, end), start) in tails.positions.iter_mut().zip(&ends).zip(self.starts().await?) {
-            *position = Some(Offset(end - SURVEY_OFFSETS)).filter(|it| *it > start).map_or(*position, Position::at);
+            *position =
+                Some(Offset(end - SURVEY_OFFSETS)).filter(|it| *it > start).map_or(*position, Position::at);
         }
         self.read(Pass::Survey, tails, &ends).await?;
         self.take_newest_schema().await?;
@@ -137,7 +142,9 @@ impl Rebuild<'_> {
         let mut starts = Vec::new();
         for index in (0..self.before.positions.len() as i32).map(PartitionIndex) {
             let start = self.tables.client.offset(self.handle.topic_id, index, EARLIEST, TIMEOUT).await;
-            starts.push(start.map_err(|code| Failure::Topic(format!("partition {index} cannot be read: {code}")))?);
+            starts.push(
+                start.map_err(|code| Failure::Topic(format!("partition {index} cannot be read: {code}")))?,
+            );
         }
         Ok(starts)
     }
@@ -213,7 +220,8 @@ impl Rebuild<'_> {
         entries.sort_by_key(|entry| (entry.file.partition, entry.sequence));
         for entry in entries {
             let left_out;
-            (choice, left_out) = tables.files.leave_out((entry, &deletes), &columns, choice, Choice::drops).await?;
+            (choice, left_out) =
+                tables.files.leave_out((entry, &deletes), &columns, choice, Choice::drops).await?;
             if left_out.len() as u64 == entry.file.rows {
                 continue;
             }
@@ -232,7 +240,8 @@ impl Rebuild<'_> {
         converter.report(progress);
         let added = output.finish().await?;
         let count: u64 = added.iter().map(|file| file.rows).sum();
-        let mut change = Change { columns: Some(Arc::clone(converter.columns())), added, ..Change::default() };
+        let mut change =
+            Change { columns: Some(Arc::clone(converter.columns())), added, ..Change::default() };
         tables.retype(&self.staged, &mut change).await?;
         self.stage(change).await?;
         Ok(count - choice.lent)

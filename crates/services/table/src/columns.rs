@@ -190,7 +190,9 @@ impl Type {
     pub fn describe(&self) -> String {
         let parts: Vec<_> = match self {
             Type::Primitive(_) => return self.to_json().as_str().unwrap_or_default().to_owned(),
-            Type::Struct(fields) => fields.iter().map(|one| format!("{}: {}", one.name, one.ty.describe())).collect(),
+            Type::Struct(fields) => {
+                fields.iter().map(|one| format!("{}: {}", one.name, one.ty.describe())).collect()
+            }
             Type::List(element) => vec![element.ty.describe()],
             Type::Map(entry) => entry.iter().map(|part| part.ty.describe()).collect(),
         };

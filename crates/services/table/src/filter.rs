@@ -66,7 +66,8 @@ impl Filter {
         check_size(conditions)?;
         let conditions = conditions.iter().map(|(path, text)| Condition::new(all, path, text));
         let conditions: Vec<_> = conditions.collect::<Result<_, _>>()?;
-        let own = UNDECODED.iter().chain(&[columns::PARTITION, columns::OFFSET]).flat_map(|name| all.own(name));
+        let own =
+            UNDECODED.iter().chain(&[columns::PARTITION, columns::OFFSET]).flat_map(|name| all.own(name));
         let ids: Vec<_> = own.chain(conditions.iter().map(|one| one.column.id)).collect();
         Ok(Filter { conditions, columns: all.select(&ids) })
     }
@@ -76,7 +77,9 @@ impl Filter {
             let mut rest = UNDECODED.iter().filter_map(|name| self.columns.named(name));
             if has(&rows.cell(&one.column, row), &one.path, &one.value) {
                 Match::Yes
-            } else if one.column.name != columns::KEY && rest.any(|column| mentions(&rows.cell(column, row), &one.text)) {
+            } else if one.column.name != columns::KEY
+                && rest.any(|column| mentions(&rows.cell(column, row), &one.text))
+            {
                 Match::Undecoded
             } else {
                 Match::No
@@ -112,7 +115,9 @@ impl Condition {
         };
         let value = match primitive {
             Primitive::Boolean => text.parse().ok().map(Cell::Boolean),
-            _ => cast(&Cell::String(text.to_owned()), primitive).map(|cast| Cell::of(primitive, cast.value())),
+            _ => {
+                cast(&Cell::String(text.to_owned()), primitive).map(|cast| Cell::of(primitive, cast.value()))
+            }
         };
         let value = value.ok_or_else(|| FilterError::OtherType(dotted.to_owned(), leaf.ty.describe()))?;
         Ok(Condition { column: column.clone(), path, value, text: text.to_owned() })

@@ -1,6 +1,7 @@
 //! How far a table has read its topic. It is kept in the table's properties, and changes only together with its rows.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use chronik_types::{LeaderEpoch, Offset, PartitionIndex};
 use serde::de::DeserializeOwned;
@@ -14,6 +15,7 @@ const EPOCHS: &str = "chronik.leader-epochs";
 const BAD: &str = "chronik.bad-records";
 const MISSED: &str = "chronik.missed-offsets";
 const DIVERGED: &str = "chronik.diverged-offsets";
+const DIVERGENCES: &str = "chronik.diverged-ranges";
 const GAPS: &str = "chronik.gaps";
 const WARNINGS: &str = "chronik.warnings";
 const UPSERTS: &str = "chronik.upserts";
@@ -35,6 +37,8 @@ pub struct Progress {
     pub missed_offsets: u64,
     pub diverged_offsets: u64,
     gaps: Vec<String>,
+    /// By partition, a range with all offsets that the topic has lost.
+    divergences: BTreeMap<i32, Range<i64>>,
     /// How queries may differ from the source, with the remedy, by subject.
     pub warnings: BTreeMap<String, String>,
     pub upserts: upsert::State,
@@ -107,6 +111,7 @@ impl Progress {
             missed_offsets: read(properties, MISSED)?,
             diverged_offsets: read(properties, DIVERGED)?,
             gaps: read(properties, GAPS)?,
+            divergences: read(properties, DIVERGENCES)?,
             warnings: read(properties, WARNINGS)?,
         })
     }
@@ -132,6 +137,7 @@ impl Progress {
             (MISSED, json!(self.missed_offsets)),
             (DIVERGED, json!(self.diverged_offsets)),
             (GAPS, json!(self.gaps)),
+            (DIVERGENCES, json!(self.divergences)),
             (WARNINGS, json!(self.warnings)),
         ];
         all.into_iter()
@@ -153,13 +159,27 @@ impl Progress {
         self.warn(subject, &text);
     }
 
+    pub fn end_warning(&mut self, warning: Warning) {
+        self.warnings.remove(warning.describe().0);
+    }
+
     pub fn warns_of(&self, warning: Warning) -> bool {
         self.warnings.contains_key(warning.describe().0)
     }
 
     /// Returns the progress with which a rebuild begins. It has the warnings that reading the topic again cannot end.
     pub fn anew(&self) -> Progress {
-        let mut progress = Progress { upserts: self.upserts.anew(), ..Progress::default() };
+        let mut progress = Progress {
+            positions: self
+                .positions
+                .iter()
+                .map(|it| if it.next > Offset::ZERO { Position::at(Offset::NONE) } else { *it })
+                .collect(),
+            bad_records: 0,
+            warnings: BTreeMap::new(),
+            upserts: self.upserts.anew(),
+            ..self.clone()
+        };
         Warning::LASTING.into_iter().filter(|it| self.warns_of(*it)).for_each(|it| progress.warn_of(it));
         progress
     }
@@ -192,7 +212,7 @@ impl Progress {
         *position = *end;
         self.replays.remove(&index.0);
         if self.replays.is_empty() {
-            self.warnings.remove(Warning::Replaying.describe().0);
+            self.end_warning(Warning::Replaying);
         }
         true
     }
@@ -217,6 +237,8 @@ impl Progress {
         let (count, what) = if from < to {
             (&mut self.missed_offsets, "were deleted before the table had them")
         } else {
+            let known = self.divergences.entry(index.0).or_insert(to.0..from.0);
+            *known = known.start.min(to.0)..known.end.max(from.0);
             (&mut self.diverged_offsets, "were lost by the topic")
         };
         *count += from.0.abs_diff(to.0);
@@ -226,6 +248,11 @@ impl Progress {
             from.max(to).0 - 1
         ));
         self.gaps.drain(..self.gaps.len().saturating_sub(GAPS_MAX));
+    }
+
+    /// Whether a row at this offset may be that of a record which the topic has lost.
+    pub fn has_diverged_at(&self, index: PartitionIndex, offset: Offset) -> bool {
+        self.divergences.get(&index.0).is_some_and(|lost| lost.contains(&offset.0))
     }
 
     /// Returns the descriptions of the gaps that `before` lacks.

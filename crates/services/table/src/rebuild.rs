@@ -127,7 +127,9 @@ impl Replay {
             self.read.insert(partition, record.offset);
         } else if self.diverged.len() < DIVERGED_MAX {
             let key = record.key.map(<[u8]>::to_vec);
-            self.diverged.insert(Origin { partition, offset: record.offset, micros: micros(record.timestamp), key }.digest());
+            self.diverged.insert(
+                Origin { partition, offset: record.offset, micros: micros(record.timestamp), key }.digest(),
+            );
         }
     }
 

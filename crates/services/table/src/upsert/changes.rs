@@ -308,6 +308,7 @@ impl Changes {
             effects.patches.extend(self.new_row(at).map(|row| Patch { row, key: self.scoped(at), columns }));
         }
         self.warnings.into_iter().for_each(|warning| progress.warn_of(warning));
+        self.state.has_placeholders |= !self.partial.is_empty();
         progress.upserts = self.state;
         Effects { rows: self.rows, purge: self.purge, ..effects }
     }

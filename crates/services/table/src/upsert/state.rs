@@ -29,6 +29,8 @@ pub struct State {
     pub(super) newest_former_ms: Option<i64>,
     /// Whether keys say that the topic has the rows of several tables of a database.
     pub(super) has_several_sources: bool,
+    /// Whether a record has had placeholders, so that rows may have values which the topic no longer has.
+    pub has_placeholders: bool,
     /// The latest TRUNCATE.
     pub(super) truncation: Option<Truncation>,
     /// When the table last had the whole topic; before the first such round, when it last made any.

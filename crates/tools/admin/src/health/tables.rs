@@ -68,7 +68,7 @@ pub fn table(table: &Table) -> Vec<Finding> {
         Finding::warning(ABOUT, format!("{name}: {} {text}", counted(count as usize, what)), remedy)
     });
     let warnings = table.status.warnings.iter().map(|text| {
-        let remedy = format!("once the cause is mended, run `chronik table rebuild {name}`");
+        let remedy = "this stays until its remedy is applied; see docs/use/tables.md#warnings";
         Finding::warning(ABOUT, format!("{name}: queries may differ from the source"), remedy).because(text)
     });
     let pending = table.status.erasure.filter(|erasure| erasure.gone_ms.is_none());
