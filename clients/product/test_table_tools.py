@@ -137,8 +137,9 @@ def test_each_command_needs_the_rights_that_the_guide_names(broker, run, tmp_pat
     allow("alter-configs")
     allow("describe")
     proc.eventually(lambda: assert_contains(as_alice("table list"), "hers"))
-    for line in "table verify hers", "table drop hers --yes":
+    for line in "table verify hers", "table drop hers --yes", "table rebuild hers", "table erase hers --key k --yes":
         assert_contains(as_alice(line, expect="failure"), "TOPIC_AUTHORIZATION_FAILED")
+    assert "secret" not in as_alice("table describe hers").split("DuckDB")[0]
     await_table(run, "hers", state="active")
     as_alice("topic alter hers --set chronik.table=off")
     assert_contains(as_alice("topic alter hers --set chronik.table=append", expect="failure"), "needs Read")
@@ -149,6 +150,18 @@ def test_each_command_needs_the_rights_that_the_guide_names(broker, run, tmp_pat
     assert_contains(proc.run([sys.executable, "-c", program], env={"PYTHONPATH": install.table_readers()}), "secret")
     allow("delete")
     proc.eventually(lambda: assert_contains(as_alice("table drop hers --yes", expect=None), "dropped"))
+
+
+def test_lag_columns_and_rows_are_shown(broker, run):
+    run("topic create slow -c chronik.table=append -c chronik.table.interval.ms=1h")
+    await_table(run, "slow", snapshots=1)
+    run("produce slow", stdin='{"item": "green tea", "price": 2.5}\n' * 100)
+    await_table(run, "slow", rows=0, lag=100)
+    run("topic alter slow --set chronik.table.interval.ms=100")
+    await_table(run, "slow", rows=100, lag=0)
+    proc.wait_until("a row is shown", lambda: re.search(r"price +double +2.5", run("table describe slow")))
+    assert_contains(get(f"{broker.console}/table?name=slow"), "price", "double", "green tea")
+    assert re.search(r"^chronik_table_store_puts_total [1-9]", get(f"{broker.console}/metrics"), re.M)
 
 
 def test_table_without_a_committer_is_listed(servers):
@@ -189,10 +202,14 @@ def test_restored_topic_gets_the_rows_of_its_lost_table(servers):
     await_table(run, "local", rows=1)
     await_table(run, "orders", rows=3)
     assert_contains(run("table verify orders"), "0 differences")
+    # The new record has the offset of the lost one.
+    run("produce local", stdin="second\n")
+    assert_contains(run("table rebuild local"), "2 rows, 1 of them from its old files")
+    assert_contains(run("table verify local"), "0 differences")
     assert_contains(get(f"{new.console}/table?name=orders"), "healthy", "DuckDB", "/iceberg")
     assert "origin" not in run("topic describe orders")
     # After a drop, the next table no longer begins with the old one's row.
     run("table drop local --yes")
-    run("produce local", stdin="second\nthird\n")
+    run("produce local", stdin="third\n")
     run("topic alter local --set chronik.table=append")
     await_table(run, "local", rows=2)

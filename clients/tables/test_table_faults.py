@@ -307,6 +307,28 @@ def test_an_outside_catalog_refuses_a_secret_and_revokes_a_token(servers):
     assert_equal(Reader(servers, "PyIceberg"), catalog, topic, rows.expected(node.bootstrap, topic))
 
 
+def test_a_location_from_the_catalog_does_not_reach_another_table(servers):
+    def move(location):
+        updates = [{"action": "set-location", "location": location}]
+        assert catalog.send("POST", "namespaces/kafka/tables/mine", {"requirements": [], "updates": updates})[0] == 200
+
+    catalog = start_rest_catalog(servers, store := stores.SeaweedFs(servers))
+    node = servers.broker(store.properties() | tiering.BROKER | {"chronik.tables.catalog.url": catalog.url}).start()
+    for topic in "mine", "theirs":
+        client.create_topic(node.bootstrap, topic, config=APPEND | {"chronik.table.snapshot.retention.ms": 0})
+        fill(node.bootstrap, topic)
+        catalog.wait_current(node.bootstrap, topic)
+    own = catalog.metadata("mine")["location"]
+    move(catalog.metadata("theirs")["location"])
+    fill(node.bootstrap, "mine")
+    proc.eventually(lambda: assert_contains(chronik("table", "list", "-b", node.bootstrap), "not in the table's folder"))
+    move(own)
+    proc.eventually(lambda: chronik("table", "rebuild", "mine", "-b", node.bootstrap))
+    reader = Reader(servers, "PyIceberg")
+    for topic in "mine", "theirs":
+        assert_equal(reader, catalog, topic, rows.expected(node.bootstrap, topic))
+
+
 def test_a_table_catches_up_after_kafka_has_had_the_directory(servers):
     node = servers.broker(tiering.folder(servers)).with_registry().start()
     topic, catalog = client.create_topic(node.bootstrap, "orders", config=APPEND), Catalog.of(node)

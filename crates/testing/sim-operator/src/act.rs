@@ -251,6 +251,9 @@ impl Operator {
                 self.excuses.give(if verb == "cancel" { Excuse::Cancel } else { Excuse::Hurry }, id, word);
                 self.note_withdrawn(schedule, outcome);
             }
+            ["table", "erase", topic, "--key", key, ..] => {
+                self.excuses.give(Excuse::Erase, &format!("{} {key}", topic.replace('.', "_")), word);
+            }
             ["table", "drop", topic, ..] => {
                 self.excuses.give(Excuse::Drop, &topic.replace('.', "_"), word);
                 self.settings.ask(Level::Topic(topic.into()), vec![(TableMode::KEY.to_owned(), None)]);
@@ -476,7 +479,7 @@ fn is_forbidden(words: &[&str]) -> bool {
         }
         ["topic", "describe", name, ..]
         | ["consume", name, ..]
-        | ["table", "describe" | "verify" | "drop", name, ..]
+        | ["table", "describe" | "verify" | "drop" | "erase" | "rebuild", name, ..]
         | ["schema", "register" | "delete", name, ..] => is_secret(name),
         ["cluster", "status" | "why" | "can-stop" | "features", ..] => words.contains(&"--downgrade"),
         ["cluster" | "elect" | "reassign" | "move-replica" | "subscription", ..]

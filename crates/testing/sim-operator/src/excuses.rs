@@ -58,6 +58,8 @@ pub(crate) enum Excuse {
     Outdate,
     /// The topic's table may have left out the records that it cannot decode.
     Skip,
+    /// The rows with a key may be gone. The subject is the table's name, a space, and the key.
+    Erase,
     /// The table of this name may be gone.
     Drop,
     /// The topic may be truncated by a failback, to fewer records than its table has.

@@ -198,6 +198,13 @@ groups:
         annotations:
           summary: "The table of {{ $labels.topic }} is {{ $value | humanizeDuration }} overdue, and retention waits for it"
           todo: "chronik table describe {{ $labels.topic }}"
+      - alert: ChronikTableDiffers
+        expr: max by (cluster, namespace, job, topic) (chronik_table_warnings) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Queries of the table of {{ $labels.topic }} may differ from its source"
+          todo: "chronik table describe {{ $labels.topic }}"
       # These counters move from broker to broker with their table, which increase() would misread.
       - alert: ChronikTableMissedRecords
         expr: >-

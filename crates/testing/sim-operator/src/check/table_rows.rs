@@ -56,6 +56,11 @@ fn has_value(row: &Row, value: Option<&[u8]>) -> bool {
     }
 }
 
+/// Identifies a row's record. A rebuild may decode its value in another way.
+fn origin(row: &Row) -> (i32, i64, &[u8]) {
+    (row.partition, row.offset, &row.key)
+}
+
 impl<'a> Judge<'a> {
     pub(super) fn new(
         ledger: &'a Ledger,
@@ -90,6 +95,9 @@ impl<'a> Judge<'a> {
         for (before, after) in self.table.views.iter().zip(self.table.views.iter().skip(1)) {
             self.check_step(before, after)?;
         }
+        if self.table.entry.mode == "append" {
+            self.check_removed()?;
+        }
         let rows: BTreeSet<&Row> =
             self.table.views.iter().flat_map(|view| &view.rows).map(|row| &**row).collect();
         rows.into_iter().try_for_each(|row| self.check_origin(row))?;
@@ -97,6 +105,23 @@ impl<'a> Judge<'a> {
             self.check_once(view)?;
             if self.ever(Excuse::Lose) { Ok(()) } else { self.check_due(view, &self.committed) }
         })
+    }
+
+    /// Checks that no erased or expired row comes back.
+    fn check_removed(&self) -> Result<()> {
+        let mut last_views = BTreeMap::new();
+        for (at, view) in self.table.views.iter().enumerate() {
+            for row in view.rows.iter().filter(|row| !self.is_in_gap(row.partition, row.offset, true)) {
+                let is_back = last_views.insert(origin(row), at).is_some_and(|last| last + 1 < at);
+                ensure!(!is_back, "table revives a row: {} in version {}", self.place(row), view.version);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_key_erased(&self, key: &[u8]) -> bool {
+        let subject = format!("{} {}", self.topic.replace('.', "_"), String::from_utf8_lossy(key));
+        self.table.entry.mode == "append" && self.excuses.covers(Excuse::Erase, &subject, 0)
     }
 
     /// Checks a view that has seen every loss of records.
@@ -169,8 +194,9 @@ impl<'a> Judge<'a> {
             after.version
         );
         if self.table.entry.mode == "append" && !self.ever(Excuse::Outdate) {
-            let kept: BTreeSet<_> = after.rows.iter().collect();
-            if let Some(row) = before.rows.iter().find(|row| !kept.contains(row)) {
+            let kept: BTreeSet<_> = after.rows.iter().map(|row| origin(row)).collect();
+            let mut gone = before.rows.iter().filter(|row| !kept.contains(&origin(row)));
+            if let Some(row) = gone.find(|row| !self.is_key_erased(&row.key)) {
                 bail!("table loses a row: {} is not in version {}", self.place(row), after.version);
             }
         }
@@ -317,6 +343,7 @@ impl<'a> Judge<'a> {
             || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round)
             || covers(Excuse::Outrun) && covers(Excuse::Compact)
             || covers(Excuse::Outdate) && self.table.entry.mode == "append"
+            || self.is_key_erased(due.key)
             || self.ever(Excuse::Skip) && view.bad_records > 0
     }
 
