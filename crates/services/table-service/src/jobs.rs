@@ -3,7 +3,7 @@
 //! A table has one job at a time, and a merge is committed or given up before the next job begins. So a sweep never
 //! sees the files of a merge that may still be committed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_runtime::owner::Party;
@@ -63,6 +63,39 @@ impl Tables {
         let replaced = groups.iter().flatten().flat_map(|entry| deletes.own(entry).iter().chain([entry]));
         let removed = replaced.map(|entry| entry.file.path.clone()).collect();
         Ok(Change { added, removed, keeps_rows: true, ..Change::default() })
+    }
+
+    /// Completes a change whose columns have a type that Iceberg cannot promote to: it then replaces all files that may
+    /// have such a column under its former id.
+    pub(crate) async fn retype(&self, table: &Table, change: &mut Change) -> Result<(), Failure> {
+        let Some(columns) = change.columns.clone().filter(|columns| columns.has_retyped(columns.last_id))
+        else {
+            return Ok(());
+        };
+        let is_old = columns.has_retyped(table.columns.last_id);
+        let draft =
+            Change { added: change.added.clone(), removed: change.removed.clone(), ..Change::default() };
+        let mut staged = table.clone();
+        let now = self.env().now();
+        let stage = move || {
+            staged.manifests = staged.prepare(draft, now, 0).manifests;
+            staged.columns = columns;
+            staged
+        };
+        let staged = self.files.compute(stage).await;
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for entry in
+            staged.data_files().filter(|entry| is_old || entry.sequence > table.metadata.last_sequence_number)
+        {
+            groups.entry(entry.file.partition).or_default().push(Arc::clone(entry));
+        }
+        let mut groups: Vec<_> = groups.into_values().collect();
+        groups.iter_mut().for_each(|group| group.sort_by_key(|entry| entry.sequence));
+        let mut merged = self.merge(&staged, &groups).await?;
+        change.added.retain(|file| !merged.removed.remove(&file.path));
+        change.added.extend(merged.added);
+        change.removed.extend(merged.removed);
+        Ok(())
     }
 
     /// Returns the objects in a table's folder to which neither a snapshot nor `entry` refers.
