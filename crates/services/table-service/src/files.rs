@@ -375,7 +375,7 @@ impl Scan<'_> {
     }
 
     /// Reads a range of the file.
-    pub(crate) async fn bytes(&self, range: Range<u64>) -> Result<Bytes, Failure> {
+    pub(crate) async fn bytes(&mut self, range: Range<u64>) -> Result<Bytes, Failure> {
         match range.start.checked_sub(self.file.size_bytes - self.tail.len() as u64) {
             _ if range.is_empty() => Ok(Bytes::new()),
             Some(start) if range.end <= self.file.size_bytes => {

@@ -158,7 +158,7 @@ impl Upsert<'_> {
 
     async fn open_index(&self, file: &DataFile) -> Result<Cached, Failure> {
         let files = &self.tables.files;
-        let scan = files.scan(file, &Arc::default(), Vec::new()).await?;
+        let mut scan = files.scan(file, &Arc::default(), Vec::new()).await?;
         let mut cached = Cached::default();
         for segment in scan.footer.key_index(&Hasher::of(self.table), file).unwrap_or_default() {
             let fences = Fences::parse(segment, &scan.bytes(segment.fences()).await?);
