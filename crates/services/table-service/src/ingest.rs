@@ -482,7 +482,7 @@ impl<'a> Ingest<'a> {
                 Some(asked) => asked.await,
                 None if has_schemas => Err(advice.to_owned()),
                 // In a cluster without any registry, a value only looks as if it named a schema.
-                None => Ok(Arc::new(|_, _| convert::Lookup::Opaque) as SchemaLookup),
+                None => Ok(Arc::new(|_, _: convert::Named<'_>| convert::Lookup::Opaque) as SchemaLookup),
             }
         }
     }
