@@ -294,6 +294,9 @@ impl<'a> Committer<'a> {
         if !due.is_empty() {
             let round =
                 tables.ingest(handle, (&self.table, config), &self.cache, (progress, None), due).await?;
+            if self.machine.is_merging() && !round.change.removed.is_empty() {
+                self.abandon_merge();
+            }
             if round.progress != self.progress {
                 self.commit(round.change, Some(round.progress)).await?;
             }
@@ -302,6 +305,13 @@ impl<'a> Committer<'a> {
             problem = problem.or(round.problem);
         }
         Ok(Round { began, is_complete: left.is_empty(), problem })
+    }
+
+    /// Ends the running merge without a change: a column has got another type, so its files are replaced anyway.
+    fn abandon_merge(&mut self) {
+        let (sender, result) = oneshot::channel();
+        let _ = sender.send(Ok(JobResult::Succeeded.into()));
+        self.job = Some(RunningJob { tasks: self.tasks.child(), is_requested: false, result });
     }
 
     async fn check_unchanged(&self) -> Result<(), Failure> {

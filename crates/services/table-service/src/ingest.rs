@@ -152,6 +152,9 @@ impl Tables {
         let has_rows = table.data_files().next().is_some();
         let before = progress.positions.clone();
         let mut ingest = Ingest::new(self, handle, (table, config), progress);
+        if rebuild.is_some() {
+            ingest.batch().converter.begin_replay();
+        }
         ingest.batch().rebuild = rebuild;
         let left = ingest.read(due).await?;
         while !ingest.batch().rows.is_empty() {

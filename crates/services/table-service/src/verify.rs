@@ -54,7 +54,7 @@ impl Tables {
         let topic_id = entry.topic_id();
         let topic: Name = entry.topic.as_str().into();
         let config = TableConfig { mode: Some(table.mode), ..config_of(&image.state, topic_id) };
-        let has_retention = config.retention_ms.is_some();
+        let removed = self.files.removed(table).await?;
         let settings =
             image.state.topic(topic_id).map(|topic| self.cluster.topic_config(&image, &topic.name));
         let is_compacted = settings.as_ref().is_some_and(|topic| topic.cleanup_compact);
@@ -62,14 +62,18 @@ impl Tables {
             Some(registry) => registry.schemas(Arc::clone(&topic), true).await.map_err(Failure::Topic)?,
             None => Arc::new(|_, _| Lookup::Opaque),
         };
-        let comparison =
-            Some(Box::new(Comparison::new(&table.columns, config, is_compacted, self.env().random())));
+        let comparison = Some(Box::new(Comparison::new(
+            &table.columns,
+            (config, progress.clone()),
+            is_compacted,
+            self.env().random(),
+        )));
         let mut verifier = Verifier { tables: self, topic, topic_id, schemas, comparison };
         if settings.is_some() {
             verifier.note_records(progress).await?;
         }
         verifier.compare_rows(table).await?;
-        let finish = move |comparison: &mut Comparison, _: Schemas<'_>| comparison.finish(&|_| has_retention);
+        let finish = move |comparison: &mut Comparison, _: Schemas<'_>| comparison.finish(&removed);
         let Findings { rows, records, differences, examples } = verifier.compute(finish).await;
         let unreferenced = self.unreferenced(table, entry).await?;
         let now = self.env().now();

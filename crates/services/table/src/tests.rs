@@ -5,12 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_config::{TableConfig, TableMode};
 use chronik_records::batch::Record;
+use chronik_registry::framing::{Identifier, Part};
+use chronik_registry::model::SchemaId;
 use chronik_schema::{Checks, Format, Json, Schema};
 use chronik_types::{Millis, Offset, PartitionIndex};
 use proptest::prelude::*;
 
 use crate::columns::{self, Column, Columns, Type};
-use crate::convert::{Converted, Converter, Lookup};
+use crate::convert::{Converted, Converter, Lookup, Named};
+use crate::evolve::Names;
 use crate::manifest::{self, Content, DataFile};
 use crate::metadata::{Metadata, Properties};
 use crate::parquet::{FileWriter, Footer, Tail, Written};
@@ -19,62 +22,87 @@ use crate::table::{Change, Table};
 use crate::{Error, maintenance, names};
 
 /// Converts records whose schemas have their positions as ids.
-struct Topic {
+pub(crate) struct Topic {
     schemas: Vec<Arc<Schema>>,
-    converter: Converter,
-    rows: Rows,
+    pub(crate) config: TableConfig,
+    pub(crate) converter: Converter,
+    pub(crate) rows: Rows,
+    pub(crate) values: Vec<Vec<u8>>,
+}
+
+pub(crate) fn record_at(offset: usize, value: &[u8]) -> Record<'_> {
+    Record {
+        offset: Offset(offset as i64),
+        timestamp: Millis(5),
+        key: Some(b"k"),
+        value: Some(value),
+        headers: Default::default(),
+    }
 }
 
 impl Topic {
-    fn new(settings: &[(&str, &str)], format: Format, schemas: &[&str]) -> Topic {
+    pub(crate) fn new(settings: &[(&str, &str)], format: Format, schemas: &[&str]) -> Topic {
         let parse = |text: &&str| Arc::new(Schema::parse(format, text, &[], Checks::Stored).unwrap());
         let config =
             TableConfig::resolve(&settings.iter().copied().collect::<std::collections::BTreeMap<_, _>>());
-        let converter = Converter::new(&Arc::new(Columns::initial()), config);
-        Topic { schemas: schemas.iter().map(parse).collect(), converter, rows: Rows::default() }
+        let converter = Converter::new(&Arc::new(Columns::initial()), config.clone());
+        Topic {
+            schemas: schemas.iter().map(parse).collect(),
+            config,
+            converter,
+            rows: Rows::default(),
+            values: Vec::new(),
+        }
     }
 
-    fn encode(&self, id: usize, value: &str) -> Vec<u8> {
+    pub(crate) fn registry(&self) -> impl Fn(Part, Named<'_>) -> Lookup + use<> {
+        let schemas = self.schemas.clone();
+        move |_, named| match named {
+            Named::Id(Identifier::Id(id)) => schemas
+                .get(id.0 as usize)
+                .cloned()
+                .map_or(Lookup::Unusable("it is not registered".into()), Lookup::Found),
+            _ => Lookup::Versions(
+                (0..schemas.len() as i32).rev().map(|id| Identifier::Id(SchemaId(id))).collect(),
+            ),
+        }
+    }
+
+    pub(crate) fn encode(&self, id: usize, value: &str) -> Vec<u8> {
         let mut bytes = vec![0, 0, 0, 0, id as u8];
         bytes.extend((self.schemas[id].format() == Format::Protobuf).then_some(0));
         self.schemas[id].encode(&[0], &Json::parse(value).unwrap(), &mut bytes).unwrap();
         bytes
     }
 
-    fn add_bytes(&mut self, value: &[u8]) -> Converted {
-        let record = Record {
-            offset: Offset(7),
-            timestamp: Millis(5),
-            key: Some(b"k"),
-            value: Some(value),
-            headers: Default::default(),
-        };
-        let schemas = |_, _| Lookup::Found(Arc::clone(&self.schemas[usize::from(value[4])]));
+    pub(crate) fn add_bytes(&mut self, value: &[u8]) -> Converted {
+        let record = record_at(self.values.len(), value);
+        let schemas = self.registry();
+        self.values.push(value.to_vec());
         self.converter.convert(&mut self.rows, (PartitionIndex(0), &record), None, &schemas).unwrap()
     }
 
-    fn add(&mut self, id: usize, value: &str) -> Converted {
+    pub(crate) fn add(&mut self, id: usize, value: &str) -> Converted {
         self.add_bytes(&self.encode(id, value))
     }
 
-    /// Describes the columns that are not the same in every table.
-    fn columns(&self) -> String {
+    /// Describes the columns of the values.
+    pub(crate) fn columns(&self) -> String {
         fn describe(column: &Column) -> String {
             let parts: Vec<_> = column.children().iter().map(describe).collect();
             let inner = if parts.is_empty() { String::new() } else { format!("<{}>", parts.join(", ")) };
             format!("{} {}{inner}", column.name, column.ty.keyword())
         }
-        let initial = Columns::initial();
-        let added = self.converter.columns().fields.iter().filter(|field| !initial.fields.contains(field));
+        let added = self.converter.columns().fields.iter().filter(|field| Names::Writer.has(field));
         added.map(describe).collect::<Vec<_>>().join(", ")
     }
 
-    fn file(&mut self) -> (Vec<u8>, Written) {
+    pub(crate) fn file(&mut self) -> (Vec<u8>, Written) {
         write(self.converter.columns(), std::mem::take(&mut self.rows))
     }
 }
 
-fn record(fields: &str) -> String {
+pub(crate) fn record(fields: &str) -> String {
     format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
 }
 
@@ -85,7 +113,7 @@ fn write(columns: &Arc<Columns>, rows: Rows) -> (Vec<u8>, Written) {
     ([first, last].concat(), written)
 }
 
-fn read(
+pub(crate) fn read(
     file: &[u8],
     columns: &Columns,
     rows: &mut Rows,
@@ -103,91 +131,9 @@ fn read(
 
 fn assert_same(columns: &Columns, one: &Rows, other: &Rows) {
     assert_eq!(one.count(), other.count());
-    for column in columns.all() {
+    for column in columns.all().into_iter().filter(|column| column.name != columns::OFFSET) {
         assert_eq!(one.buffer(column.id), other.buffer(column.id), "{}", column.name);
     }
-}
-
-#[test]
-fn no_change_of_a_schema_drops_a_column_or_uses_a_name_again() {
-    let schemas = [
-        r#"{"name":"id","type":"int"},{"name":"price","type":"float"},{"name":"tags","type":{"type":"array","items":"int"}}"#,
-        r#"{"name":"id","type":"long"},{"name":"cost","aliases":["price"],"type":"double"},{"name":"ID","type":"int"}"#,
-        r#"{"name":"cost","type":"string"},{"name":"price","type":"string"},{"name":"tags","type":{"type":"array","items":"string"}}"#,
-        r#"{"name":"_file","type":"int"},{"name":"_kafka_offset","type":"long"},{"name":"u","type":["null","int","string"]}"#,
-    ];
-    let values = [
-        r#"{"id":1,"price":1.5,"tags":[]}"#,
-        r#"{"id":1,"cost":1.5,"ID":1}"#,
-        r#"{"cost":"a","price":"b","tags":[]}"#,
-        r#"{"_file":1,"_kafka_offset":1,"u":null}"#,
-    ];
-    let schemas = schemas.map(record);
-    let mut topic = Topic::new(&[], Format::Avro, &schemas.each_ref().map(String::as_str));
-    for id in [0, 1, 2, 3, 0] {
-        assert!(!topic.add(id, values[id]).is_bad);
-    }
-    let expected = "id long, price double, tags list<element int>, ID_1 int, cost string, price__string string, \
-        tags__list list<element string>, _file_1 int, _kafka_offset_1 long, u struct<int int, string string>";
-    assert_eq!(topic.columns(), expected);
-    // Another committer finds the same columns.
-    let before = Arc::clone(topic.converter.columns());
-    let stored = Columns::parse(&before.to_json(0), before.last_id.0, &before.sources()).unwrap();
-    topic.converter = Converter::new(&Arc::new(stored), TableConfig::resolve(&chronik_config::NoOverrides));
-    for id in [3, 2, 1, 0] {
-        topic.add(id, values[id]);
-    }
-    assert_eq!(*topic.converter.columns(), before);
-}
-
-#[test]
-fn a_protobuf_number_keeps_its_column_and_recursion_becomes_json() {
-    let message = |fields: &str| format!(r#"syntax = "proto3"; message M {{ {fields} }}"#);
-    let schemas =
-        [message("int32 a = 1; M next = 3;"), message("int64 b = 1; uint64 a = 2; map<int32, bool> m = 4;")];
-    let mut topic = Topic::new(&[], Format::Protobuf, &schemas.each_ref().map(String::as_str));
-    topic.add(0, r#"{"next":{"a":1}}"#);
-    topic.add(1, r#"{"b":5}"#);
-    assert_eq!(topic.columns(), "a long, next string, a__decimal decimal, m map<key int, value boolean>");
-    let columns = topic.converter.columns();
-    assert_eq!(topic.rows.integers(columns.own("a").unwrap()).collect::<Vec<_>>(), [(0, 0), (1, 5)]);
-    assert_eq!(
-        topic.rows.slices(columns.own("next").unwrap()).collect::<Vec<_>>(),
-        [(0, &br#"{"a":1}"#[..])]
-    );
-}
-
-#[test]
-fn json_is_never_cut_to_fit_and_keeps_its_undeclared_members() {
-    let schema = r#"{"properties":{"n":{"type":"integer"},"at":{"type":"string","format":"date-time"}}}"#;
-    let mut topic = Topic::new(&[], Format::Json, &[schema]);
-    assert!(!topic.add_bytes(b"\0\0\0\0\0{\"n\":2.0,\"at\":\"1970-01-01T01:00:01+01:00\",\"x\":[1]}").is_bad);
-    assert!(topic.add_bytes(b"\0\0\0\0\0{\"n\":1.5}").is_bad);
-    let id = |name| topic.converter.columns().own(name).unwrap();
-    assert_eq!(topic.rows.integers(id("at")).collect::<Vec<_>>(), [(0, 1_000_000)]);
-    assert_eq!(topic.rows.slices(id("_kafka_extra")).collect::<Vec<_>>(), [(0, &br#"{"x":[1]}"#[..])]);
-    let error = "the value: field n: 1.5 is no integer of 64 bits";
-    assert_eq!(topic.rows.slices(id("_kafka_error")).collect::<Vec<_>>(), [(1, error.as_bytes())]);
-}
-
-#[test]
-fn a_change_event_is_its_row_after_or_a_deletion() {
-    let row = r#"{"type":"record","name":"Row","fields":[{"name":"id","type":"int"}]}"#;
-    let schema = record(&format!(
-        r#"{{"name":"before","type":["null",{row}]}},{{"name":"after","type":["null","Row"]}},{{"name":"op","type":"string"}}"#
-    ));
-    let mut topic = Topic::new(
-        &[("chronik.table", "upsert"), ("chronik.table.unwrap", "debezium")],
-        Format::Avro,
-        &[&schema],
-    );
-    assert!(topic.add(0, r#"{"before":{"id":1},"after":{"id":2},"op":"u"}"#).has_row);
-    assert_eq!(
-        topic.add(0, r#"{"before":{"id":2},"after":null,"op":"d"}"#),
-        Converted { has_row: false, is_bad: false }
-    );
-    assert!(topic.add(0, r#"{"before":null,"after":null,"op":"t"}"#).is_bad);
-    assert_eq!((topic.columns().as_str(), topic.rows.count()), ("id int", 2));
 }
 
 #[test]
@@ -199,8 +145,9 @@ fn items_without_bytes_cannot_fill_the_memory() {
 
 #[test]
 fn names_cannot_fill_the_memory_or_the_metadata() {
-    let inner =
-        |name: &str| format!(r#"{{"type":"record","name":"I","fields":[{{"name":"{name}","type":"int"}}]}}"#);
+    let inner = |name: &str| {
+        format!(r#"{{"type":"record","name":"I","fields":[{{"name":"{name}","type":"string"}}]}}"#)
+    };
     let twice = record(&format!(
         r#"{{"name":"a","type":{}}},{{"name":"b","type":"I"}}"#,
         inner(&"n".repeat(300_000))
@@ -208,24 +155,10 @@ fn names_cannot_fill_the_memory_or_the_metadata() {
     let others = ["x", "y", "z"].map(|letter| inner(&letter.repeat(400_000)));
     let mut topic = Topic::new(&[], Format::Avro, &[&twice, &others[0], &others[1], &others[2]]);
     assert!(topic.add_bytes(&[0; 7]).is_bad);
-    assert_eq!(
-        [1, 2, 3, 1].map(|id| topic.add_bytes(&[0, 0, 0, 0, id, 0]).is_bad),
-        [false, false, true, false]
-    );
-}
-
-#[test]
-fn an_enum_of_integers_is_a_long_and_undeclared_members_differ() {
-    let schema = r#"{"properties":{"a":{"properties":{"n":{"enum":[1,2]}}},"x":{"enum":[1,0.5,2]}}}"#;
-    let mut topic = Topic::new(&[], Format::Json, &[schema]);
-    topic.add_bytes(b"\0\0\0\0\0{\"a\":{\"b\":1},\"a.b\":2}");
-    assert!(
-        topic.columns().contains("n long") && topic.columns().contains("x double"),
-        "{}",
-        topic.columns()
-    );
-    let extra = topic.rows.slices(topic.converter.columns().own("_kafka_extra").unwrap());
-    assert_eq!(extra.collect::<Vec<_>>(), [(0, &br#"{"a.b":1,"\"a.b\"":2}"#[..])]);
+    for id in [1, 2, 3] {
+        topic.add_bytes(&[[0, 0, 0, 0, id, 0xd0, 0x0f].as_slice(), &[b'a'; 1000]].concat());
+    }
+    assert_eq!(topic.columns().matches("string").count(), 2);
 }
 
 const NESTED: [&str; 2] = [

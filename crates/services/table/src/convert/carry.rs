@@ -21,6 +21,11 @@ impl Columns {
 }
 
 impl Converter {
+    /// Says that the records are read again for a rebuild, which has begun with the newest of them.
+    pub fn begin_replay(&mut self) {
+        self.layout.evolver.is_replay = true;
+    }
+
     /// Returns `rows`, which have the columns `old`, in this converter's. It adds the columns that have values. A value
     /// that fits no longer moves to `_kafka_extra`, and one that fits now moves back from there.
     pub fn carry(&mut self, old: &Columns, rows: &Rows) -> Rows {

@@ -59,6 +59,8 @@ pub(crate) struct Evolver {
     pub(crate) width: usize,
     /// Whether the rows are those of a database's table, which DDL changes without any event.
     pub(crate) follows_source: bool,
+    /// Whether the columns are those of the newest schema, which no other may rename or turn into strings.
+    pub(crate) is_replay: bool,
     pub(crate) has_changed: bool,
     /// Counts the changes after which a [`Binding`] is wrong.
     pub(crate) generation: u64,
@@ -253,7 +255,7 @@ impl Binder<'_> {
     }
 
     fn is_newer(&self, column: &Column) -> bool {
-        self.age > 0 && self.age >= column.notes.age
+        self.age > 0 && self.age >= column.notes.age && !self.evolver.is_replay
     }
 
     /// Warns of the DDL that gives rows values which no event has.

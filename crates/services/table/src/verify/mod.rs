@@ -25,6 +25,8 @@ use crate::convert::{Lookup, Named, Schemas, WHOLE, micros};
 use crate::evolve::Names;
 use crate::exclude::Excluded;
 use crate::place::restore;
+use crate::progress::Progress;
+use crate::removals::Removed;
 use crate::rows::Rows;
 use values::Rules;
 
@@ -51,6 +53,7 @@ pub struct Comparison {
     hasher: SipHasher13,
     /// Whether the table may have rows that the topic has no record for any more.
     is_compacted: bool,
+    progress: Progress,
     partitions: BTreeMap<PartitionIndex, Partition>,
     /// For the hash of each decoded key: the position of its last record among those of a partition.
     latest: BTreeMap<(u64, PartitionIndex), u32>,
@@ -119,13 +122,19 @@ fn headers(column: &Cell) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
 
 impl Comparison {
     /// `config` has the table's own mode.
-    pub fn new(columns: &Arc<Columns>, config: TableConfig, is_compacted: bool, seed: u128) -> Comparison {
+    pub fn new(
+        columns: &Arc<Columns>,
+        (config, progress): (TableConfig, Progress),
+        is_compacted: bool,
+        seed: u128,
+    ) -> Comparison {
         Comparison {
             columns: Arc::clone(columns),
             excluded: Excluded::new(&config.excluded),
             config,
             hasher: SipHasher13::new_with_key(&seed.to_le_bytes()),
             is_compacted,
+            progress,
             partitions: BTreeMap::new(),
             latest: BTreeMap::new(),
             untouched: BTreeMap::new(),
@@ -281,6 +290,8 @@ impl Comparison {
             let at = records.binary_search_by_key(&offset, |noted| noted.offset).ok();
             let event_micros = at.map_or(i64::MAX, |at| records[at].event_micros);
             let problem = match at.map(|at| std::mem::replace(&mut records[at].row, Expected::Seen)) {
+                // The row may be that of a record which the topic has lost.
+                _ if self.progress.has_diverged_at(index, offset) && !is_replaced => continue,
                 Some(Expected::Seen) => "has more than one row",
                 _ if offset >= offsets.end => "has a row, but is beyond the table's next offset",
                 _ if is_replaced => "has a row, although a later record has replaced it",
@@ -416,8 +427,8 @@ impl Comparison {
         rules.difference((top, &found), &wanted, &self.excluded).map(str::to_owned)
     }
 
-    /// Ends the comparison, after the last rows. `may_lack` says whether the row of a record was removed on purpose.
-    pub fn finish(&mut self, may_lack: &dyn Fn(Place) -> bool) -> Findings {
+    /// Ends the comparison, after the last rows.
+    pub fn finish(&mut self, removed: &Removed) -> Findings {
         let mut findings = std::mem::take(&mut self.findings);
         let is_outdone = |((key, index), at): &(&(u64, PartitionIndex), &u32)| {
             let own = self.partitions[index].records[**at as usize];
@@ -433,7 +444,13 @@ impl Comparison {
                 // An event of the same instant as a TRUNCATE may be on either side of it.
                 let is_gone = self.is_truncated(place, noted.event_micros.saturating_sub(1))
                     || outdone.binary_search(&(*index, at)).is_ok();
-                if !is_gone && !may_lack(place) {
+                if !is_gone
+                    && !removed.has(
+                        *index,
+                        noted.offset,
+                        Some(noted.timestamp).filter(|time| *time != i64::MIN),
+                    )
+                {
                     findings.differ(place, "has no row");
                 }
             }
