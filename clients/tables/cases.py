@@ -192,7 +192,8 @@ def json_schema(topic):
     fields = {
         "flag": (typed("boolean"), [True, False]), "count": (typed("integer"), LONGS),
         "price": (typed("number"), [1, 19.99, -1e300]), "text": (typed(["string", "null"]), TEXTS),
-        "at": (typed("string", format="date-time"), ["1969-12-31T23:59:59.5Z", "2027-01-07T12:00:00.123456+02:00"]),
+        "at": (typed("string", format="date-time"), ["1969-12-31T23:59:59.5Z", "2027-01-07T12:00:00.123456+02:00",
+                                                     "2027-01-07T12:00:00"]),
         "suit": ({"enum": ["spades", "clubs"]}, ["spades", "clubs"]),
         "place": (place, [{}, {"city": "Bonn", "floor": 3}, {"city": "Oslo", "lift": True}]),
         "places": (typed("array", items=place), [[], [{"city": "Rome"}, None]]),
@@ -204,6 +205,16 @@ def json_schema(topic):
     for values in topic.pick(choices):
         members = ({name: one for name, one in value.items() if one is not None} for value in values)
         topic.commit(framed(schema_id, json.dumps(value).encode()) for value in members)
+
+
+def plain_json(topic):
+    """Integers are followed by fractions, at the top, in a struct and in a list. Ids beyond 2^53 stay exact."""
+    first = {"item": TEXTS, "price": [20, -3, 0], "id": LONGS, "paid": [True, False, None], "sizes": [[1, 2], [3]],
+             "place": [{"city": "Bonn", "height": 60}, None], "lines": [[{"sku": "a", "count": 2}]]}
+    later = first | {"price": [19.99, 7], "id": [1 << 70, 5], "sizes": [[0.5], []], "note": [None, "new"],
+                     "place": [{"height": 0.25, "country": "NO"}], "lines": [[{"count": 1.5}, {"gift": True}]]}
+    for values in (*topic.pick(first, 2), *topic.pick(later, 2)):
+        topic.commit(json.dumps(value).encode() for value in values)
 
 
 def raw(topic):
@@ -224,7 +235,8 @@ def bad_records(topic):
     other = message({"n": 5, "text": "tea"})
     json_id = topic.register({"type": "object", "properties": {"text": {"type": "string"}, "n": {"type": "integer"}}},
                              "JSON")
-    texts = [b'{"text": "a", "n": 1}', b'{"text": "a", "n": 1.5}', b'{"text": "a", "n": 9223372036854775808}', b"{"]
+    texts = [b'{"text": "a", "n": 1}', b'{"text": "a", "n": 1.5}', b'{"text": "a", "n": 9223372036854775808}', b"{",
+             b'{"text": "a", "n": "many"}']
     bad = [good[:-1], good + b"\0", good.replace(b"Bonn", b"Bon\xff"), framed(999_999, b"\2"), other[:-1],
            other.replace(b"tea", b"te\xff")]
     for records in topic.pick({"value": [good, other, b"plain", None, *bad, *(framed(json_id, one) for one in texts)]}):
@@ -261,25 +273,29 @@ def changes(topic):
         "id": ("int", INTS), "name": ("string", TEXTS), "price": ("float", FLOATS), "code": ("int", INTS),
         "amount": (decimal(9, 2), money("-1.50", "19.99")), "sizes": (array("int"), [[], [1, 2]]),
         "place": (record("Place", city="string", zip="int"), [{"city": "Bonn", "zip": 53111}, {"city": "", "zip": 1}]),
-        "lines": (array(record("Line", sku="string")), [[], [{"sku": "a"}]])}
-    wider = first | {
+        "lines": (array(record("Line", sku="string")), [[], [{"sku": "a"}]]),
+        "rate": (decimal(10, 2), money("-0.25", "19.99")), "shares": ({"type": "map", "values": "int"}, [{"a": 1}])}
+    # Iceberg cannot promote to these, so the files are rewritten. Those of the later steps stay as they are.
+    retyped = first | {"code": ("string", TEXTS), "rate": (decimal(12, 4), money("0.1234", "7.0000")),
+                       "shares": ({"type": "map", "values": "double"}, [{"a": 0.5}])}
+    wider = retyped | {
         "id": ("long", LONGS), "price": ("double", DOUBLES), "note": (["null", "string"], [None, *TEXTS]),
         "amount": (decimal(20, 2), money("-123456789012345678.90", "7.00")), "sizes": (array("long"), [LONGS]),
         "place": (record("Place", country="string", zip="long", city="string"),
                   [{"country": "NO", "zip": 1 << 40, "city": "Oslo"}, {"country": "DE", "zip": 2, "city": "Ulm"}]),
         "lines": (array(record("Line", sku="string", count="int")), [[{"sku": "b", "count": 2}]])}
-    retyped = {
+    renamed = {
         "id": ("long", LONGS), "full_name": ("string", TEXTS), "code": ("string", TEXTS), "ID": ("int", INTS),
-        "place": (record("Place", zip="string"), [{"zip": "SW1"}, {"zip": "N7"}]), "_partition": ("int", INTS),
+        "place": (record("Place", zip="int"), [{"zip": 1}, {"zip": 7}]), "_partition": ("int", INTS),
         "_kafka_offset": ("string", TEXTS)}
-    avro_fields(topic, first, 2)
-    avro_fields(topic, wider, 2)
-    avro_fields(topic, retyped, 2, {"full_name": ["name"]}, full_name="name", code="code__string", zip="zip__string",
+    for fields in (first, retyped, wider):
+        avro_fields(topic, fields, 2, name="full_name")
+    avro_fields(topic, renamed, 2, {"full_name": ["name"]},
                 ID="ID_1", _partition="_partition_1", _kafka_offset="_kafka_offset_1")
     # Old and new producers run side by side.
-    avro_fields(topic, first, 1)
-    old = protobuf_encoder(topic, 'syntax = "proto3"; message Row { int32 id = 1; string label = 2; }')
-    new = protobuf_encoder(topic, 'syntax = "proto3"; message Row { int64 id = 1; string title = 2; }', title="label")
+    avro_fields(topic, first, 1, name="full_name")
+    old = protobuf_encoder(topic, 'syntax = "proto3"; message Row { int32 id = 1; string label = 2; }', label="title")
+    new = protobuf_encoder(topic, 'syntax = "proto3"; message Row { int64 id = 1; string title = 2; }')
     topic.commit([old({"id": 1, "label": "old"}), old({"id": 2})])
     topic.commit([new({"id": 1 << 50, "title": "new"}), old({"id": 3, "label": "old"})])
 

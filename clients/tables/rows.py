@@ -1,4 +1,4 @@
-"""Computes the rows of a table from a consumer of its topic, by the rules in docs/use/tables.md.
+"""Computes the rows of a table from a consumer of its topic, by the rules in docs/reference/table-columns.md.
 
 The decoders are fastavro, Google's protobuf and Python's json, so none of Chronik's takes part.
 """
@@ -65,8 +65,8 @@ def _from_avro(schema, value, around=()):
             return {key: _from_avro(schema["values"], item, around) for key, item in value.items()}
         case "uuid":
             return str(uuid.UUID(bytes=value) if isinstance(value, bytes) else value)
-        case "time-millis" | "time-micros" as unit:
-            return value.isoformat("milliseconds" if unit == "time-millis" else "microseconds")
+        case "time-millis" | "time-micros":
+            return value.isoformat("microseconds")
         case "decimal" if schema["precision"] > 38:
             return f"{value:f}"
     return value
@@ -81,7 +81,7 @@ def _avro(schema, payload):
     if stream.read():
         raise ValueError("bytes are left over")
     columns = _from_avro(schema, value)
-    return columns if isinstance(columns, dict) else {"value": columns}
+    return columns | {"_kafka_schema": schema["name"]} if isinstance(columns, dict) else {"value": columns}
 
 
 def _from_message(message, around=()):
@@ -110,30 +110,41 @@ def _from_message(message, around=()):
     return {field.name: column(field) for field in message.DESCRIPTOR.fields} or True
 
 
-def _from_json(schema, value, extra, path=""):
+def _protobuf(source, payload):
+    # A byte of zero stands for the file's first message.
+    message = message_class(source).FromString(payload[1:])
+    finer = {field.name: value.ToJsonString() for field, value in message.ListFields()
+             if field.message_type and field.message_type.name == "Timestamp" and value.nanos % 1000}
+    return _from_message(message) | {"_kafka_schema": message.DESCRIPTOR.full_name,
+                                     "_kafka_extra": json.dumps(finer) if finer else None}
+
+
+def _from_json(schema, value, extra, misfits, path=""):
     types = schema.get("type", "string" if "enum" in schema else None)
     kind = types[0] if isinstance(types, list) else types
     if value is None:
         return None
     if kind is None or (kind == "object" and "properties" not in schema):
-        return json.dumps(value)
-    wanted = {"boolean": bool, "integer": int, "number": int | float, "string": str, "array": list, "object": dict}
-    if not isinstance(value, wanted[kind]) or (kind == "integer" and not -1 << 63 <= value < 1 << 63):
-        raise ValueError(f"{path} has another type")
+        return value if isinstance(value, str) else json.dumps(value)
+    number = int | float
+    wanted = {"boolean": bool, "integer": number, "number": number, "string": str, "array": list, "object": dict}
+    time = schema.get("format") == "date-time" and datetime.datetime.fromisoformat(value)
+    if not isinstance(value, wanted[kind]) or (time and not time.tzinfo):
+        misfits[path[:-1]] = value
+        return None
     if kind == "array":
-        return [_from_json(schema["items"], item, extra, path) for item in value]
+        return [_from_json(schema["items"], item, extra, misfits, path) for item in value]
     if kind == "object":
         extra |= {path + name: member for name, member in value.items() if name not in schema["properties"]}
-        return {name: _from_json(one, value.get(name), extra, f"{path}{name}.")
+        return {name: _from_json(one, value.get(name), extra, misfits, f"{path}{name}.")
                 for name, one in schema["properties"].items()}
-    if schema.get("format") == "date-time":
-        return datetime.datetime.fromisoformat(value)
-    return float(value) if kind == "number" else value
+    return time or value
 
 
 def _json(schema, payload):
-    columns = _from_json(schema, json.loads(payload), extra := {})
-    return columns | {"_kafka_extra": json.dumps(extra) if extra else None}
+    columns = _from_json(schema, json.loads(payload), extra := {}, misfits := {})
+    return columns | {"_kafka_extra": json.dumps(extra | misfits) if extra or misfits else None,
+                      "_kafka_error": "bad" if misfits else None}
 
 
 def _renamed(value, names):
@@ -151,20 +162,22 @@ def expected(bootstrap, topic, registry=None, *, is_upsert=False, names=None):
         if status == 404:
             return None
         if answer.get("schemaType") == "PROTOBUF":
-            # A byte of zero stands for the file's first message.
-            return lambda payload: _from_message(message_class(answer["schema"]).FromString(payload[1:]))
+            return functools.partial(_protobuf, answer["schema"])
         return functools.partial(_json if answer.get("schemaType") == "JSON" else _avro, json.loads(answer["schema"]))
 
     def columns(key, value):
         if is_upsert and key is None:
             return {"_kafka_error": "bad", "_kafka_value": value}
+        if value and value.startswith(b'{"'):
+            return json.loads(value)
         if value is None or len(value) < 5 or value[0] != 0:
             return {} if value is None else {"value": value}
         schema_id = int.from_bytes(value[1:5])
         undecodable = (ValueError, EOFError, IndexError, library("google.protobuf.message").DecodeError)
         with contextlib.suppress(*undecodable):
             if decode := decoder(schema_id):
-                return _renamed(decode(value[5:]), (names or {}).get(schema_id, {}))
+                row = {"_kafka_schema": str(schema_id)} | _renamed(decode(value[5:]), (names or {}).get(schema_id, {}))
+                return row | {"_kafka_value": row.get("_kafka_error") and value}
         return {"_kafka_error": "bad", "_kafka_value": value}
 
     found = {}
@@ -206,17 +219,18 @@ def comparable(value, kind, lacks_null=lambda _: False):
                 pair.values() if isinstance(pair, dict) else pair for pair in value or [])
             return {inner(key, kind["key"]): inner(item, kind["value"]) for key, item in pairs}
         case "string":
-            return value.decode() if isinstance(value, bytes) else value
+            return value.decode() if isinstance(value, bytes) else str(value)
         case "binary":
             return bytes(value)
         case "float" | "double":
-            return "NaN" if math.isnan(value) else value
+            return "NaN" if math.isnan(value) else float(value)
         case "timestamptz":
             return value.astimezone(datetime.UTC) if value.tzinfo else value.replace(tzinfo=datetime.UTC)
         case "timestamp":
             return value.replace(tzinfo=None)
         case name if name.startswith("decimal"):
-            return decimal.Decimal(value)
+            # Adding zero gives it the column's scale, and never rounds.
+            return decimal.Context(prec=99).add(decimal.Decimal(value), decimal.Decimal(f"0e-{name[:-1].split()[1]}"))
     return value
 
 

@@ -38,6 +38,7 @@ CASES = {
     "avro": ("every type of Avro", cases.avro, False),
     "protobuf": ("every type of Protobuf", cases.protobuf, False),
     "json": ("every type of JSON Schema", cases.json_schema, False),
+    "plain": ("plain JSON", cases.plain_json, False),
     "raw.bytes": ("raw bytes, keys, headers and tombstones", cases.raw, False),
     "bad": ("bad records", cases.bad_records, False),
     "transactions": ("aborted transactions", cases.transactions, False),
@@ -99,6 +100,7 @@ def filled(module_servers, node, readers):
         if is_maintained:
             maintain(topic, readers("PyIceberg"), keys)
         topic.rows, topic.schema = topic.expected(), rows.schema_of(topic.catalog.metadata(topic.name))
+        chronik("table", "verify", topic.name, "-b", node.bootstrap)
         return topic
 
     return fill
@@ -153,7 +155,7 @@ def own_fault(reader, case, path, kind):
         return 2
     if case != "changes" or len(path) == 1:
         return None
-    return 3 if reader == "ClickHouse" or (reader == "Daft" and path[1] in ("country", "zip__string")) else None
+    return 3 if reader == "ClickHouse" or (reader == "Daft" and path[1] == "country") else None
 
 
 @pytest.mark.parametrize("case", short_form(CASES, "avro", "protobuf", "json", "bad", "upserts", "merged-changes"))
@@ -207,6 +209,27 @@ def open_node(module_servers):
 def test_a_cluster_without_logins_needs_only_its_url(open_node, readers, name):
     found = readers(name)(Catalog.of(open_node), "rows", open_node.topic.name)
     assert sorted(bytes(row["value"]) for row in found) == [b"coffee", b"tea"]
+
+
+@pytest.fixture(scope="module")
+def orders(module_servers):
+    """Runs the guide's first commands against `chronik dev`, and returns the catalog."""
+    start, commands = re.findall(r"(?ms)^```sh\n(.*?)^```$", PAGE.read_text())[:2]
+    (tools := module_servers.directory / "tools").mkdir()
+    (tools / "chronik").symlink_to(install.chronik_binary())
+    env = {"PATH": f"{tools}:{os.environ['PATH']}", "TMPDIR": module_servers.directory}
+    dev = module_servers.program("dev", ["bash", "-c", f"exec {start.strip()} --port 0"], env=env)
+    dev.wait_for_output("faults on request")
+    bootstrap, url = (re.search(rf"{name}: (\S+)", dev.output())[1] for name in ("bootstrap servers", "catalog"))
+    proc.run(["bash", "-ec", commands], env=env | {"CHRONIK_BOOTSTRAP_SERVER": bootstrap})
+    Catalog(url).wait_current(bootstrap, "orders")
+    return Catalog(url)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", READERS)
+def test_the_guides_lines_of_json_add_up(orders, readers, name):
+    assert readers(name)(orders, "sum", "orders", "price") == pytest.approx(20 + 19.99 + 2.5, rel=1e-15)
 
 
 @pytest.mark.long

@@ -37,6 +37,9 @@ class PyIceberg:
     def count(self, table):
         return self.load(table).scan().count()
 
+    def sum(self, table, column):
+        return sum(row[column] for row in self.rows(table, [column]))
+
     def positions(self, table, conditions):
         from pyiceberg import expressions as its
 
@@ -68,6 +71,9 @@ class Frames(PyIceberg):
 
     def rows(self, table):
         return self.collect(self.frame(table))
+
+    def sum(self, table, column):
+        return self.collect(self.frame(table).select(self.column([column]).sum()))[0][column]
 
 
 class Polars(Frames):
@@ -130,6 +136,9 @@ class Sql:
 
     def count(self, table):
         return self.select("count(*) AS n", table)[0]["n"]
+
+    def sum(self, table, column):
+        return self.select(f"sum({column}) AS n", table)[0]["n"]
 
     def positions(self, table, conditions):
         terms = [f"{'.'.join(self.QUOTE + name + self.QUOTE for name in path)} {how} "

@@ -58,6 +58,7 @@ struct RunningJob {
 /// What a job has done.
 enum Outcome {
     Merged(Change),
+    Abandoned,
     Swept {
         is_erasure_complete: bool,
     },
@@ -310,7 +311,7 @@ impl<'a> Committer<'a> {
     /// Ends the running merge without a change: a column has got another type, so its files are replaced anyway.
     fn abandon_merge(&mut self) {
         let (sender, result) = oneshot::channel();
-        let _ = sender.send(Ok(JobResult::Succeeded.into()));
+        let _ = sender.send(Ok(Outcome::Abandoned));
         self.job = Some(RunningJob { tasks: self.tasks.child(), is_requested: false, result });
     }
 
@@ -401,6 +402,7 @@ impl<'a> Committer<'a> {
         self.entry.is_rebuilding = false;
         match result {
             Ok(Outcome::Merged(change)) => JobResult::Changed(change),
+            Ok(Outcome::Abandoned) => JobResult::Succeeded,
             Ok(Outcome::Swept { is_erasure_complete }) => {
                 if let Some(erasure) = self.entry.erasure.as_mut().filter(|_| is_erasure_complete) {
                     erasure.gone_ms.get_or_insert(self.tables.env().now().0);

@@ -12,6 +12,7 @@
 //! | `node N replace`, `replace-disk` | all its log directories, or the second, are lost |
 //! | `fault NAME N` | one of the site's faults, at node N |
 //! | `wait MILLISECONDS` | |
+//! | `verify-table TOPIC` | `chronik table verify` must find no difference |
 //! | `check` | ends a round |
 //! | `disaster` | the cluster is lost, and restored from its bucket |
 //! | `site NAME ROLES...` | builds another cluster, a standby; the first cluster is `east` |
@@ -103,6 +104,7 @@ impl Operator {
                 self.site.inject(name, node);
             }
             ["wait", millis] => self.client.sleep(Duration::from_millis(millis.parse()?)),
+            ["verify-table", topic] => self.check_verdict(topic)?,
             ["check"] => self.check(false)?,
             ["disaster"] => self.disaster()?,
             ["site", name, ref roles @ ..] => self.add_site(name, roles)?,

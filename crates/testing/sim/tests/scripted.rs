@@ -133,6 +133,36 @@ fn the_faults_that_the_operator_has_found_stay_mended() {
 }
 
 #[test]
+#[cfg(debug_assertions)]
+fn table_verify_finds_wrong_values_and_wrong_keys() {
+    use chronik_types::planted::{self, PlantedFault};
+
+    // The update has a wider key, a price with more places, and Debezium's placeholder for a large value.
+    const SCRIPT: &str = "
+        cluster voter+broker
+        chronik topic create posts -p 1 -r 1 -c chronik.table=upsert -c chronik.table.unwrap=debezium \
+            -c chronik.table.interval.ms=100
+        chronik produce posts --file $FILES/inserts.txt --key-separator |
+        wait 3000
+        chronik produce posts --file $FILES/update.txt --key-separator |
+        wait 1000
+        verify-table posts
+        chronik table drop posts --yes";
+    quiet_halts();
+    journal::collect_log_lines();
+    let violation = |fault| planted::with(fault, || scenarios::operator::replay(SCRIPT, 0, false)).violation;
+    assert_eq!(violation(None), None);
+    for (fault, difference) in [
+        (PlantedFault::KeepPlaceholders, "offset 2 of partition 0 has Debezium's placeholder"),
+        (PlantedFault::CompareKeyBytes, "offset 0 of partition 0 has a row, although a later record"),
+        (PlantedFault::KeepColumnScale, "offset 2 of partition 0 has another value than its record in price"),
+    ] {
+        let found = violation(Some(fault)).unwrap_or_default();
+        assert!(found.contains(difference), "{fault:?}: {found}");
+    }
+}
+
+#[test]
 fn a_brokers_failure_costs_the_controller_a_record_for_each_of_its_replicas() {
     let size = Size { brokers: 10, topics: 10, idle: Duration::from_secs(2) };
     let mut costs = Vec::new();

@@ -254,7 +254,7 @@ impl Operator {
     }
 
     /// Checks that `table verify` finds no difference where there is no reason for one.
-    fn check_verdict(&mut self, topic: &str) -> Result<()> {
+    pub(crate) fn check_verdict(&mut self, topic: &str) -> Result<()> {
         let reasons =
             [Excuse::Lose, Excuse::Restore, Excuse::Truncate, Excuse::Outdate, Excuse::Skip, Excuse::Compact];
         if self.may_have_lost_tables() || reasons.iter().any(|it| self.excuses.covers(*it, topic, 0)) {

@@ -14,7 +14,7 @@ crate::subcommands! {
     List(describe::All) => describe::list,
     /// Show a table's state, its columns, a few rows, and the lines with which each reader queries it
     Describe(describe::Arguments) => describe::run,
-    /// Read all files of a table, and compare its rows with the newest million records; fails if they differ
+    /// Read all files of a table, and compare its values with the newest million records; fails if they differ
     Verify(verify::Arguments) => verify::run,
     /// Write a table anew under today's schema and settings; keeps the rows that the topic no longer has
     Rebuild(rebuild::Arguments) => rebuild::run,
