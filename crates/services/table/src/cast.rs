@@ -118,9 +118,11 @@ fn cast_number(text: &str, to: Primitive) -> Option<Cast<'static>> {
             let mantissa = text.split(['e', 'E']).next()?.trim_matches(['-', '0', '.']);
             let digits = mantissa.bytes().filter(u8::is_ascii_digit).count();
             if !text.contains(['.', 'e', 'E']) {
-                // A rounded id would be somebody else's.
-                let is_exact = real.abs() < EXACT_MAX as f64 || format!("{real:.0}") == text;
-                return is_exact.then_some(Cast::Exact(Value::Real(real)));
+                if real.abs() < EXACT_MAX as f64 || format!("{real:.0}") == text {
+                    return Some(Cast::Exact(Value::Real(real)));
+                }
+                // JavaScript prints large doubles like this. Any other integer may be an id, and must not be rounded.
+                return (real.to_string() == text).then_some(Cast::Near(Value::Real(real)));
             }
             if digits > DOUBLE_DIGITS.into() || (digits > 0 && !real.is_normal()) {
                 return Some(Cast::Near(Value::Real(real)));
