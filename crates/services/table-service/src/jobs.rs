@@ -90,7 +90,9 @@ impl Tables {
             groups.entry(entry.file.partition).or_default().push(Arc::clone(entry));
         }
         let mut groups: Vec<_> = groups.into_values().collect();
-        groups.iter_mut().for_each(|group| group.sort_by_key(|entry| entry.sequence));
+        for group in &mut groups {
+            group.sort_by_key(|entry| entry.sequence);
+        }
         let mut merged = self.merge(&staged, &groups).await?;
         change.added.retain(|file| !merged.removed.remove(&file.path));
         change.added.extend(merged.added);

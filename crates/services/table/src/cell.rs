@@ -227,7 +227,7 @@ impl<'a> CellSink<'a> {
             let name = self.name(node).to_owned();
             match self.open.last_mut().expect("a part follows what it is part of") {
                 (parent, union) if self.shape.unions.contains(parent) => {
-                    *union = Cell::Branch(Box::new((name, cell)))
+                    *union = Cell::Branch(Box::new((name, cell)));
                 }
                 (_, Cell::Struct(fields)) => fields.push((name, cell)),
                 (_, Cell::List(items)) => *items.last_mut().expect("an item has begun") = cell,

@@ -52,7 +52,8 @@ impl Excluded {
             _ if self.is_empty() => {}
             Cell::Struct(fields) => fields.retain_mut(|(name, field)| keeps(name, false, field)),
             Cell::Branch(branch) => {
-                if !keeps(&branch.0, true, &mut branch.1) {
+                let is_kept = keeps(&branch.0, true, &mut branch.1);
+                if !is_kept {
                     *cell = Cell::Null;
                 }
             }

@@ -7,7 +7,7 @@ use super::{Schema, decode};
 use crate::columns::{
     self, ANY_DECIMAL, DAYS, Field, MICROS, Node, NodeId, Primitive, Shape, Sink, TooLarge, TooWide, Value,
 };
-use crate::{InvalidPayload, Json, Notation};
+use crate::{InvalidPayload, Notation};
 
 /// Reads one value into a node.
 #[derive(Debug)]

@@ -70,7 +70,9 @@ impl Evolver {
             }
             (Type::Struct(own), Cell::Struct(fields)) => self.grow_fields(own, fields, Names::Nested, inner),
             (Type::List(element), Cell::List(items)) => {
-                items.iter().for_each(|item| self.grow_column(element, item, inner))
+                for item in items {
+                    self.grow_column(element, item, inner);
+                }
             }
             (Type::Map(entry), Cell::Map(entries)) => {
                 for (_, value) in entries {

@@ -225,20 +225,20 @@ impl Binder<'_> {
 
     /// Returns the column of each field that has one. A column holds one field of a schema.
     fn choose(&self, columns: &[Column], fields: &[Field], names: Names) -> Vec<Option<ColumnId>> {
-        let ranks: [&dyn Fn(&Field, &Column) -> bool; 3] = [
-            &|field, column| column.source() == field.name,
-            &|field, column| column.sources.contains(&field.name),
-            &|field, column| {
+        let matches = |rank, field: &Field, column: &Column| match rank {
+            0 => column.source() == field.name,
+            1 => column.sources.contains(&field.name),
+            _ => {
                 // A number that is used again for another type is another field.
                 let number = field.number.iter().filter(|_| self.is_akin(column, field.node));
                 number.chain(&field.aliases).any(|source| column.sources.contains(source))
-            },
-        ];
+            }
+        };
         let mut chosen = vec![None; fields.len()];
-        for matches in ranks {
+        for rank in 0..3 {
             for (at, field) in fields.iter().enumerate() {
                 let suits = |column: &&Column| {
-                    matches(field, column) && names.has(column) && !chosen.contains(&Some(column.id))
+                    matches(rank, field, column) && names.has(column) && !chosen.contains(&Some(column.id))
                 };
                 chosen[at] = chosen[at].or_else(|| columns.iter().find(suits).map(|column| column.id));
             }
@@ -319,10 +319,10 @@ impl Binder<'_> {
             }
             _ if column.notes.is_union && !is_union => self.binding.is_direct = false,
             (&mut Type::Primitive(own), Node::Primitive(other)) => {
-                self.widen_primitive(column, own, (node, *other))
+                self.widen_primitive(column, own, (node, *other));
             }
             (Type::Struct(own), Node::Struct(fields)) => {
-                self.fields(own, fields, Parent::Struct(id), Names::Nested)
+                self.fields(own, fields, Parent::Struct(id), Names::Nested);
             }
             (Type::List(element), Node::List(item)) => self.widen(element, *item, Parent::Item(id)),
             (Type::Map(entry), Node::Map(key, value)) => {
@@ -383,8 +383,13 @@ pub(crate) fn plain_name(name: &str) -> String {
 /// with a digit.
 fn new_name(siblings: &[Column], field: &str, names: Names) -> String {
     let stem = plain_name(field);
-    let taken: BTreeSet<_> = siblings.iter().map(|other| other.name.to_lowercase()).collect();
     let lower = stem.to_lowercase();
+    // Only the names that begin with the stem matter, and most differ within a few letters.
+    let is_near = |name: &&String| {
+        !stem.is_ascii() || name.chars().flat_map(char::to_lowercase).take(lower.len()).eq(lower.chars())
+    };
+    let taken: BTreeSet<_> =
+        siblings.iter().map(|other| &other.name).filter(is_near).map(|name| name.to_lowercase()).collect();
     let is_reserved =
         names == Names::Writer && (lower.starts_with(OWN_PREFIX) || RESERVED.contains(&&*lower));
     let ending = if names == Names::Own { "_" } else { "" };

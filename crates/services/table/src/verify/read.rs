@@ -73,7 +73,7 @@ fn show(schema: &Json, value: &mut Json) {
         }
         Json::Array(items) => items.iter_mut().for_each(|item| show(part("items"), item)),
         Json::Object(members) if !part("values").is_null() => {
-            members.values_mut().for_each(|one| show(part("values"), one))
+            members.values_mut().for_each(|one| show(part("values"), one));
         }
         Json::Object(members) => {
             for field in part("fields").as_array().unwrap_or_default() {

@@ -123,7 +123,9 @@ impl Rules {
             ) {
                 return Some(name);
             }
-            at.into_iter().for_each(|at| is_matched[at] = true);
+            if let Some(at) = at {
+                is_matched[at] = true;
+            }
         }
         let mut others =
             found.iter().zip(is_matched).filter(|(_, is_matched)| !is_matched).map(|(field, _)| field);
