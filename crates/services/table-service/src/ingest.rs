@@ -275,7 +275,7 @@ impl<'a> Ingest<'a> {
                 }
                 match taken {
                     Taken::Records | Taken::Held(_) if self.position(index).next >= end => {
-                        self.reached.push(index)
+                        self.reached.push(index);
                     }
                     Taken::Held(record) => held.push((record, (index, end))),
                     Taken::Lost => lost.push(index),
