@@ -302,7 +302,7 @@ fn maintenance_bounds_the_files_and_the_snapshots() {
             ..Change::default()
         };
         table = commit(&table, change, now);
-        for group in maintenance::merges(&table, &table.deletes().unwrap(), now) {
+        for group in maintenance::merges(&table, &table.deletes().unwrap(), None, now) {
             let added = vec![file(&table, group.iter().map(|entry| entry.file.rows).sum())];
             let removed = group.iter().map(|entry| entry.file.path.clone()).collect();
             table = commit(&table, Change { added, removed, keeps_rows: true, ..Change::default() }, now);
@@ -349,7 +349,7 @@ fn late_records_are_merged_without_the_large_file_of_their_day() {
     });
     let now = Millis(2 * 86_400_000);
     let table = commit(&table, Change { added: added.into(), ..Change::default() }, now);
-    let merged = maintenance::merges(&table, &table.deletes().unwrap(), now).concat();
+    let merged = maintenance::merges(&table, &table.deletes().unwrap(), None, now).concat();
     assert_eq!(merged.iter().map(|entry| entry.file.size_bytes).sum::<u64>(), 4200);
 }
 
