@@ -160,7 +160,6 @@ def test_lag_columns_and_rows_are_shown(broker, run):
     run("topic alter slow --set chronik.table.interval.ms=100")
     await_table(run, "slow", rows=100, lag=0)
     proc.wait_until("a row is shown", lambda: re.search(r"price +double +2.5", run("table describe slow")))
-    assert_contains(get(f"{broker.console}/table?name=slow"), "price", "double", "green tea")
     assert re.search(r"^chronik_table_store_puts_total [1-9]", get(f"{broker.console}/metrics"), re.M)
 
 
@@ -206,7 +205,7 @@ def test_restored_topic_gets_the_rows_of_its_lost_table(servers):
     run("produce local", stdin="second\n")
     assert_contains(run("table rebuild local"), "2 rows, 1 of them from its old files")
     assert_contains(run("table verify local"), "0 differences")
-    assert_contains(get(f"{new.console}/table?name=orders"), "healthy", "DuckDB", "/iceberg")
+    assert_contains(get(f"{new.console}/table?name=orders"), "healthy", "DuckDB", "/iceberg", "timestamptz", "third")
     assert "origin" not in run("topic describe orders")
     # After a drop, the next table no longer begins with the old one's row.
     run("table drop local --yes")
