@@ -62,6 +62,10 @@ def table_name(topic):
     return topic.replace(".", "_")
 
 
+def create(bootstrap, topic, config):
+    chronik("topic", "create", topic, *(f"--config={key}={value}" for key, value in config.items()), "-b", bootstrap)
+
+
 def alter(bootstrap, topic, config):
     chronik("topic", "alter", topic, *(f"--set={key}={value}" for key, value in config.items()), "-b", bootstrap)
 

@@ -315,7 +315,7 @@ def test_a_location_from_the_catalog_does_not_reach_another_table(servers):
     catalog = start_rest_catalog(servers, store := stores.SeaweedFs(servers))
     node = servers.broker(store.properties() | tiering.BROKER | {"chronik.tables.catalog.url": catalog.url}).start()
     for topic in "mine", "theirs":
-        sites.create_topic(node, topic, 2, APPEND | {"chronik.table.snapshot.retention.ms": 0})
+        tabling.create(node.bootstrap, topic, APPEND | {"chronik.table.snapshot.retention.ms": 0})
         fill(node.bootstrap, topic)
         catalog.wait_current(node.bootstrap, topic)
     own = catalog.metadata("mine")["location"]

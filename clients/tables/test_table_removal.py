@@ -12,9 +12,8 @@ import pytest
 from harness import client, install, proc
 from harness.asserts import assert_contains
 from harness.brokers import AUTHORIZER
-from mirror import sites
 from product.test_table_tools import await_table, commands, with_store
-from tables.tabling import APPEND, UPSERT, Catalog, Reader
+from tables.tabling import APPEND, UPSERT, Catalog, Reader, create
 
 pytestmark = pytest.mark.chronik_only
 BRIEF = {"chronik.table.snapshot.retention.ms": 0}
@@ -69,7 +68,7 @@ def stored(bucket, topic):
 
 
 def test_no_object_has_an_erased_value_and_no_rebuild_brings_it_back(broker, bucket, run, query):
-    sites.create_topic(broker, "people", 1, APPEND)
+    create(broker.bootstrap, "people", APPEND)
     names = ["ada@example", "bob@example", "cyd@example", "zoe@example"]
     send(broker, "people", {f"key-{name}": {"id": at, "to": [{"mail": name}]} for at, name in enumerate(names)})
     send(broker, "people", {"odd": {"id": 9, "to": "ada@example"}})
@@ -95,7 +94,7 @@ def test_no_object_has_an_erased_value_and_no_rebuild_brings_it_back(broker, buc
 
 def test_a_deleted_key_leaves_the_files_within_the_compaction_lag(broker, bucket, run):
     config = UPSERT | BRIEF | {"cleanup.policy": "compact", "max.compaction.lag.ms": 1000}
-    sites.create_topic(broker, "homes", 1, config)
+    create(broker.bootstrap, "homes", config)
     send(broker, "homes", {f"tenant-{at}": {"street": f"street-{at}"} for at in range(10)})
     send(broker, "homes", {"tenant-0": None})
     await_table(run, "homes", rows=9, deleteFiles=0, snapshots=1)
@@ -124,7 +123,7 @@ def test_a_rebuild_changes_a_type_and_keeps_what_the_topic_has_lost(broker, run,
 
 
 def test_expired_rows_stay_gone_and_expire_without_their_topic(broker, run):
-    sites.create_topic(broker, "visits", 1, APPEND | BRIEF | {"chronik.table.retention.ms": 3_600_000})
+    create(broker.bootstrap, "visits", APPEND | BRIEF | {"chronik.table.retention.ms": 3_600_000})
     send(broker, "visits", {"a": {"page": 1}}, timestamp=1000)
     await_table(run, "visits", rows=0)
     run("topic alter visits --set chronik.table.retention.ms=-1")
@@ -149,7 +148,7 @@ def test_a_token_opens_only_the_catalog_and_a_name_only_its_own_table(servers):
     }, listeners={"LOGIN": "SASL_PLAINTEXT"}).with_registry().start()
     run, table = commands(node), "/iceberg/v1/namespaces/kafka/tables/export"
     run("acl add alice all topic:export")
-    sites.create_topic(node, "export", 1, APPEND)
+    create(node.bootstrap, "export", APPEND)
     assert Catalog.of(node, "alice:hers").load("export")["config"]["s3.session-token"]
     form = b"client_id=alice&client_secret=hers"
     token = json.load(urllib.request.urlopen(f"{node.registry}/iceberg/v1/oauth/tokens", form))["access_token"]
