@@ -23,7 +23,7 @@ use crate::{Error, maintenance, names};
 
 /// Converts records whose schemas have their positions as ids.
 pub(crate) struct Topic {
-    schemas: Vec<Arc<Schema>>,
+    pub(crate) schemas: Vec<Arc<Schema>>,
     pub(crate) config: TableConfig,
     pub(crate) converter: Converter,
     pub(crate) rows: Rows,
