@@ -8,7 +8,7 @@ import pytest
 from harness import client, proc
 from harness.registry import Registry, framed, long
 from tables import cases, tabling
-from tables.tabling import UPSERT, Catalog, Reader
+from tables.tabling import APPEND, UPSERT, Catalog, Reader
 from tiered import tiering
 
 pytestmark = pytest.mark.chronik_only
@@ -86,6 +86,13 @@ def test_untouched_values_may_exceed_the_buffer(node):
     table.commit(*(event(0, 0, "c", id_, body=body) for id_, body in wanted))
     table.commit(*(event(1, 0, "u", id_, body=ABSENT) for id_, _ in wanted[20:]))
     assert table.rows("id", "body") == wanted
+
+
+@pytest.mark.long
+def test_an_append_table_warns_of_placeholders(node):
+    table = Table(node, 1, APPEND | DEBEZIUM)
+    table.commit(event(1, 0, "u", 1, body=ABSENT))
+    assert table.warnings() == ["placeholders"]
 
 
 def test_a_truncation_reaches_all_partitions_in_any_order(node):

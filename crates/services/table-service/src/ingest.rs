@@ -27,7 +27,7 @@ use chronik_table::progress::{Position, Progress};
 use chronik_table::rebuild::Replay;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
-use chronik_table::upsert::{Changes, Hasher, Held, Warning};
+use chronik_table::upsert::{Changes, Hasher, Held, Warning, placeholders};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 
@@ -90,6 +90,8 @@ struct Batch {
     replay_end: Option<Offset>,
     /// Whether compaction has removed records before the table had them.
     has_holes: bool,
+    /// Whether a row of an append table has one of Debezium's placeholders.
+    has_placeholders: bool,
     /// Chooses the records of a rebuild.
     rebuild: Option<Arc<Mutex<Replay>>>,
 }
@@ -165,6 +167,9 @@ impl Tables {
         let columns = Arc::clone(batch.converter.columns());
         let mut change = Change { added: output.finish().await?, ..Change::default() };
         progress.bad_records += batch.bad_records;
+        if batch.has_placeholders {
+            progress.warn_of(Warning::Placeholders);
+        }
         batch.converter.report(&mut progress);
         if let Some(changes) = batch.changes.take() {
             let effects;
@@ -220,6 +225,7 @@ impl<'a> Ingest<'a> {
                 .then(|| Changes::new(Hasher::of(table), config, &progress, has_rows)),
             replay_end: None,
             has_holes: false,
+            has_placeholders: false,
             rebuild: None,
         };
         Ingest {
@@ -621,6 +627,9 @@ impl Batch {
         self.records += 1;
         if let Some(rebuild) = self.rebuild.as_ref().filter(|_| converted.has_row) {
             rebuild.lock().note(index, record);
+        }
+        if !is_upsert && converted.has_row && converted.op == Some(b'u') {
+            self.has_placeholders |= !placeholders::in_last_row(self.converter.columns(), rows).is_empty();
         }
         self.bad_records += u64::from(converted.is_bad && self.replay_end.is_none());
         ControlFlow::Continue(())

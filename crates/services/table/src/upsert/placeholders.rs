@@ -53,7 +53,7 @@ fn is_placeholder(rows: &Rows, column: &Column, parent: usize) -> bool {
 }
 
 /// Returns the names of the columns that have a placeholder in the last row.
-pub(super) fn in_last_row(columns: &Columns, rows: &Rows) -> Vec<String> {
+pub fn in_last_row(columns: &Columns, rows: &Rows) -> Vec<String> {
     let found = columns.fields.iter().filter(|column| {
         !column.name.starts_with(OWN_PREFIX) && is_placeholder(rows, column, rows.count() - 1)
     });

@@ -72,6 +72,8 @@ pub enum Warning {
     Restored,
     Replaying,
     UnavailableValue,
+    /// The only one of an append table, which has no earlier versions of rows.
+    Placeholders,
     AmbiguousTruncation,
 }
 
@@ -132,6 +134,11 @@ impl Warning {
                 "unavailable values",
                 "Debezium has left out large values that the table does not have; they are null, and _kafka_error \
                  names them; have Debezium take a snapshot, and then run `chronik table rebuild`",
+            ),
+            Warning::Placeholders => (
+                "placeholders",
+                "some rows have __debezium_unavailable_value for a large value that an UPDATE has not touched; give the \
+                 source's table REPLICA IDENTITY FULL, or use an upsert table",
             ),
             Warning::AmbiguousTruncation => (
                 "truncation",
