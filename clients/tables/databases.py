@@ -13,6 +13,8 @@ from faults.postgres import start_postgres
 # `draw(rng)` returns a value's text for SQL, and `parse` turns the database's text into what DuckDB should return.
 Type = collections.namedtuple("Type", "draw parse")
 MARKED_ROWS = 30
+# The type of the column that gets a default. It is never NULL, for which the Avro converter would send that default.
+DEFAULTED = "integer"
 
 
 def integer(bits, low=None):
@@ -52,7 +54,7 @@ COMMON = {
     "numeric(14,4)": decimal(14, 4), "numeric(30,6)": decimal(27, 6), "date": DATE, "json": JSON,
     "float4": Type(lambda rng: rng.randrange(4000) / 8, float), "float8": Type(lambda rng: rng.random(), float),
     "varchar(20)": Type(lambda rng: rng.choice(["", "tea", 'Grüße "☕"', "12"]), str), "text": Type(noise, str),
-    "time(6)": moment("%T.%f", lambda text: f"{datetime.time.fromisoformat(text):%T.%f}"),
+    "time(6)": moment("%T.%f", lambda text: f"{datetime.time.fromisoformat(text):%T.%f}"), DEFAULTED: integer(32),
 }
 WIDER = {"smallint": "int", "int": "bigint", "numeric(10,2)": "numeric(14,4)", "float4": "float8",
          "varchar(20)": "text"}
@@ -69,7 +71,8 @@ class Database:
             "CREATE TABLE signals (id varchar(42) PRIMARY KEY, type varchar(32), data varchar(2048))")
 
     def literal(self, name):
-        return "NULL" if self.rng.random() < 0.1 else f"'{self.TYPES[self.columns[name]].draw(self.rng)}'"
+        kind = self.columns[name]
+        return "NULL" if kind != DEFAULTED and self.rng.random() < 0.1 else f"'{self.TYPES[kind].draw(self.rng)}'"
 
     def new_id(self):
         self.ids.add(id_ := next(self.fresh_ids) * self.id_step)
@@ -121,7 +124,7 @@ class Database:
         self.sql(f"ALTER TABLE orders ADD COLUMN {name} {self.columns[name]} {default}")
 
     def add_default(self):
-        self.add_column("int", "DEFAULT 7")
+        self.add_column(DEFAULTED, "DEFAULT 7")
 
     def drop_column(self):
         del self.columns[name := self.rng.choice(list(self.columns))]
