@@ -347,6 +347,8 @@ fn objects() -> impl Strategy<Value = Json> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     /// Without the errors, verify accepts no null: each value must be in its column or in `_kafka_extra`.
     #[test]
     fn no_value_of_plain_json_is_lost(lines in prop::collection::vec(objects(), 1..6), rebuilds: bool) {

@@ -87,6 +87,10 @@ impl Evolver {
             ) => {
                 self.grow_number(column, own, cell);
             }
+            // Nothing says whether such a string is base64.
+            (Type::Primitive(Primitive::Binary), Cell::String(_)) if levels.is_some() => {
+                self.warn_of_type(column, "holds the strings of plain JSON as their bytes");
+            }
             _ => {}
         }
     }

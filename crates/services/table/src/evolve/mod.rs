@@ -127,6 +127,13 @@ impl Evolver {
         self.warn("columns".to_owned(), text.to_owned());
     }
 
+    fn warn_of_type(&mut self, Column { name, .. }: &Column, problem: &str) {
+        let text = format!(
+            "the column {name} {problem}: `chronik table rebuild` gives it the type of the newest records"
+        );
+        self.warn(format!("type of {name}"), text);
+    }
+
     fn warn_of_source(&mut self, name: &str) {
         let text = format!(
             "the source's column {name} was renamed, added with a default, or added again, and no event says what \
@@ -310,7 +317,7 @@ impl Binder<'_> {
                     .count()
                     > 1
                 {
-                    self.warn_of_type(column, "does not say which branch of a union it holds");
+                    self.evolver.warn_of_type(column, "does not say which branch of a union it holds");
                 }
                 for branch in branches {
                     self.widen(column, branch.node, parent);
@@ -331,7 +338,7 @@ impl Binder<'_> {
             }
             _ => {
                 if column.ty == Type::Primitive(Primitive::String) && self.is_newer(column) {
-                    self.warn_of_type(column, "holds objects or arrays as strings of JSON");
+                    self.evolver.warn_of_type(column, "holds objects or arrays as strings of JSON");
                 }
                 self.binding.is_direct = false;
             }
@@ -352,13 +359,6 @@ impl Binder<'_> {
         }
         self.binding.is_direct &= matches!(column.ty, Type::Primitive(now) if cast::promotes(other, now));
         self.binding.small.extend((other == Primitive::Long && !column.notes.is_large).then_some(node));
-    }
-
-    fn warn_of_type(&mut self, Column { name, .. }: &Column, problem: &str) {
-        let text = format!(
-            "the column {name} {problem}: `chronik table rebuild` gives it the type of the newest records"
-        );
-        self.evolver.warn(format!("type of {name}"), text);
     }
 }
 
