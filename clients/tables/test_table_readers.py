@@ -54,6 +54,8 @@ LACKS_NULL = {
     "PyIceberg": (1, lambda kind: isinstance(kind.get("element"), dict) and kind["element"]["type"] == "struct"),
     "ClickHouse": (2, lambda _: True),
 }
+# The first values beyond the types that two columns have before they are widened. See the page's note 4.
+NARROW = {("price",): 1 << 128, ("amount",): 10 ** 7}
 UNMAINTAINED = {"chronik.table.maintenance": "false"}
 OPERATORS = {"=": operator.eq, ">=": operator.ge, "<": operator.lt}
 
@@ -170,6 +172,10 @@ def test_answers_equal_those_of_a_consumer(node, filled, readers, name, case, rn
     assert ask("count", topic.name) == len(topic.rows)
     table = [rows.comparable(row, topic.schema) for row in topic.rows]
     chosen = list(filters(table, topic.schema, rng))
+    if (name, case) == ("PyIceberg", "changes"):
+        notes.add(4)
+        chosen = [one for one in chosen if not any(abs(value or 0) >= NARROW[path] for path, _, value in one
+                                                   if path in NARROW)]
     for conditions in sized(rng.sample(chosen, 5), chosen):
         path = conditions[0][0]
         if note := own_fault(name, case, path, kinds[path]):
