@@ -261,7 +261,8 @@ fn inferred_columns_are_bounded() {
 fn connects_json_has_the_types_of_its_schema() {
     let event = |more: &str, after: &str| {
         format!(
-            r#"{{"schema":{{"type":"struct","fields":[{{"field":"op","type":"string"}},{{"field":"after","type":"struct",
+            r#"{{"schema":{{"type":"struct","fields":[{{"field":"op","type":"string"}},
+            {{"field":"after","type":"struct",
             "fields":[{{"field":"n","type":"struct","name":"io.debezium.data.VariableScaleDecimal"}},
             {{"field":"at","type":"string","name":"io.debezium.time.ZonedTimestamp"}}{more}]}}]}},
             "payload":{{"op":"u","after":{after}}}}}"#
@@ -333,9 +334,11 @@ fn verify_finds_any_value_that_differs() {
 }
 
 fn objects() -> impl Strategy<Value = Json> {
-    let leaves = r#"null true 20 -19.99 2.0 1e3 1e400 9007199254740993 18446744073709551616 0.12345678901234567890 "5" "a""#;
-    let leaf =
-        prop::sample::select(leaves.split(' ').map(|text| Json::parse(text).unwrap()).collect::<Vec<_>>());
+    let leaves = r#"null true 20 -19.99 2.0 1e3 1e400 9007199254740993 18446744073709551616
+        0.12345678901234567890 "5" "a""#;
+    let leaf = prop::sample::select(
+        leaves.split_whitespace().map(|text| Json::parse(text).unwrap()).collect::<Vec<_>>(),
+    );
     let object = |inner| {
         let members = prop::collection::btree_map(prop::sample::select(vec!["a", "A", "a.a"]), inner, 0..3);
         members.prop_map(Json::object)

@@ -1,6 +1,6 @@
 //! Widens columns for the values that they get, and infers columns for JSON without a schema.
 
-use chronik_schema::columns::DEPTH_MAX;
+use chronik_schema::columns::{DEPTH_MAX, Value};
 
 use super::{Evolver, NAME_CHARS_MAX, Names, Search, insert};
 use crate::cast::{self, EXACT_MAX, cast};
@@ -102,10 +102,11 @@ impl Evolver {
         {
             self.retype(column, own, wider);
         }
-        let is_large = |cast: cast::Cast<'_>| matches!(cast.value(), chronik_schema::columns::Value::Integer(value) if value.unsigned_abs() > EXACT_MAX);
+        let is_large =
+            |value: Value<'_>| matches!(value, Value::Integer(own) if own.unsigned_abs() > EXACT_MAX);
         if column.ty == Type::Primitive(Primitive::Long)
             && !column.notes.is_large
-            && cast(cell, Primitive::Long).is_some_and(is_large)
+            && cast(cell, Primitive::Long).is_some_and(|long| is_large(long.value()))
         {
             column.notes.is_large = true;
             self.has_changed = true;
