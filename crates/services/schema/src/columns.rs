@@ -6,8 +6,7 @@
 
 use std::ops::Range;
 
-use crate::Json;
-pub use crate::avro::decimal;
+use crate::json::Json;
 
 /// The years 1 to 9999, in microseconds and in days since 1970. Some readers fail on any other.
 pub const MICROS: Range<i64> = -62_135_596_800_000_000..253_402_300_800_000_000;

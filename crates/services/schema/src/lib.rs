@@ -16,7 +16,7 @@ mod protobuf;
 mod schema;
 mod verdict;
 
-pub use avro::respell_as_java;
+pub use avro::{decimal, respell_as_java};
 pub use json::Json;
 pub use json_schema::Allowance;
 pub use protobuf::wire as protobuf_wire;

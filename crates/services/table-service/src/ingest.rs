@@ -20,6 +20,7 @@ use chronik_records::batch::{Entry, Record};
 use chronik_runtime::budget::Kept;
 use chronik_runtime::env::Env;
 use chronik_runtime::owner::{Owner, Party};
+use chronik_table::changes::{Changes, Held};
 use chronik_table::convert::{self, Converter, Halt};
 use chronik_table::maintenance::day;
 use chronik_table::manifest::{Content, PartitionValue};
@@ -27,7 +28,7 @@ use chronik_table::progress::{Position, Progress};
 use chronik_table::rebuild::Replay;
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
-use chronik_table::upsert::{Changes, Hasher, Held, Warning, placeholders};
+use chronik_table::upsert::{Warning, placeholders};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 
@@ -222,7 +223,7 @@ impl<'a> Ingest<'a> {
             env: Arc::clone(&tables.cluster.env),
             deadline: tables.env().elapsed() + ROUND_MAX,
             changes: (table.mode == TableMode::Upsert)
-                .then(|| Changes::new(Hasher::of(table), config, &progress, has_rows)),
+                .then(|| Changes::new(table.hasher(), config, &progress, has_rows)),
             replay_end: None,
             has_holes: false,
             has_placeholders: false,

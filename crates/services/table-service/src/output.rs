@@ -51,7 +51,7 @@ impl<'a> Output<'a> {
             namer,
             content,
             timestamps,
-            hasher: (table.mode == TableMode::Upsert && content == Content::Data).then(|| Hasher::of(table)),
+            hasher: (table.mode == TableMode::Upsert && content == Content::Data).then(|| table.hasher()),
             open: None,
             sending: Vec::new(),
             written: Vec::new(),

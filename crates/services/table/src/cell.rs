@@ -5,9 +5,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_schema::Json;
-use chronik_schema::columns::{Node, NodeId, Shape, Sink, TooLarge, Value, decimal, signed};
+use chronik_schema::columns::{Node, NodeId, Shape, Sink, TooLarge, Value, signed};
 use chronik_schema::json::Members;
+use chronik_schema::{Json, decimal};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, datetime};
 

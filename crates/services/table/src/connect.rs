@@ -5,10 +5,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_schema::Json;
 use chronik_schema::columns::{
-    ANY_DECIMAL, DAYS, DEPTH_MAX, Field, MICROS, Node, NodeId, Shape, TooWide, decimal, time_of_day,
+    ANY_DECIMAL, DAYS, DEPTH_MAX, Field, MICROS, Node, NodeId, Shape, TooWide, time_of_day,
 };
+use chronik_schema::{Json, decimal};
 
 use crate::cell::Cell;
 use crate::columns::Primitive;

@@ -13,6 +13,7 @@ mod ages;
 mod avro;
 mod cast;
 pub mod cell;
+pub mod changes;
 pub mod columns;
 pub mod committer;
 mod connect;

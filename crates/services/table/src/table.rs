@@ -16,6 +16,7 @@ use crate::columns::{self, ColumnId, Columns};
 use crate::manifest::{self, Content, DataFile, Entry, Listed, Manifest, PartitionValue, Spec, Status};
 use crate::metadata::{self, Metadata, Properties, Snapshot, Update};
 use crate::names::Namer;
+use crate::upsert::Hasher;
 
 /// The property with the version of the last commit. See [`crate::names`].
 const VERSION: &str = "chronik.version";
@@ -169,6 +170,10 @@ impl Table {
     /// Returns the version of the last commit.
     pub fn version(&self) -> u64 {
         self.metadata.properties.get(VERSION).and_then(|text| text.parse().ok()).unwrap_or(0)
+    }
+
+    pub fn hasher(&self) -> Hasher {
+        Hasher::new(&self.metadata.table_uuid)
     }
 
     /// Returns the generator of file names for the next commit.

@@ -160,7 +160,7 @@ impl Upsert<'_> {
         let files = &self.tables.files;
         let mut scan = files.scan(file, &Arc::default(), Vec::new()).await?;
         let mut cached = Cached::default();
-        for segment in scan.footer.key_index(&Hasher::of(self.table), file).unwrap_or_default() {
+        for segment in scan.footer.key_index(&self.table.hasher(), file).unwrap_or_default() {
             let fences = Fences::parse(segment, &scan.bytes(segment.fences()).await?);
             cached.segments.push((Arc::new(fences.map_err(unreadable(&file.path))?), None));
         }
@@ -231,7 +231,7 @@ impl Upsert<'_> {
         }
         if cached.hashes.is_empty() {
             let columns = self.select(&Hasher::COLUMNS);
-            let hasher = Hasher::of(self.table);
+            let hasher = self.table.hasher();
             let mut scan = files.scan(file, &columns, Vec::new()).await?;
             while let Some(rows) = scan.next().await? {
                 let columns = Arc::clone(&columns);

@@ -10,11 +10,12 @@ mod patch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_table::changes::{Effects, NewRow, Scope};
 use chronik_table::columns::Columns;
 use chronik_table::manifest::{Content, DataFile, Entry};
 use chronik_table::progress::Progress;
 use chronik_table::table::{Change, Table};
-use chronik_table::upsert::{self, Effects, Key, NewRow, Purge, Scope, Warning};
+use chronik_table::upsert::{self, Key, Purge, Warning};
 use futures_util::future::try_join_all;
 
 use crate::files::CONCURRENT_REQUESTS;

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_runtime::owner::Party;
+use chronik_table::changes::{Patch, Scope, Source};
 use chronik_table::columns;
 use chronik_table::manifest::{Content, DataFile};
 use chronik_table::progress::Progress;
 use chronik_table::rows::Rows;
-use chronik_table::upsert::{self, Key, Patch, Scope, Source, Warning, placeholders};
+use chronik_table::upsert::{self, Key, Warning, placeholders};
 
 use super::{Place, Targets, Upsert};
 use crate::Failure;

@@ -117,7 +117,7 @@ fn check(catalog: Catalog, mode: TableMode, script: &[(&[Given], &str)]) {
                 Unmaintained => world.config.is_maintained = false,
                 Verification => world.requested = Some(Requested::Verify),
                 Edit(is_wanted) => {
-                    world.requested = is_wanted.then_some(Requested::Edit { since: world.elapsed })
+                    world.requested = is_wanted.then_some(Requested::Edit { since: world.elapsed });
                 }
                 JobSucceeds if machine.is_merging() => {
                     event = Event::JobEnded(JobResult::Changed(Change::default()));

@@ -353,6 +353,9 @@ impl Binder<'_> {
             Primitive::String => !matches!(own, Primitive::Binary | Primitive::Timestamp { .. }),
             _ => (own, other) == (Primitive::String, Primitive::Binary) && column.former.is_empty(),
         };
+        if (own, other) == (Primitive::Binary, Primitive::String) && self.is_newer(column) {
+            self.evolver.warn_of_type(column, "holds the text of a field that is no longer binary");
+        }
         let printed = (is_printed && self.is_newer(column)).then_some(other);
         if let Some(wider) = cast::common(own, column.notes.is_large, other).or(printed) {
             self.evolver.retype(column, own, wider);

@@ -1,12 +1,10 @@
 //! Decides which rows the records of an upsert table replace, and writes and reads position deletes.
 //!
-//! A row is identified by the hash of its key, which `keys` decodes if it can. [`Changes`] collects the records of a
+//! A row is identified by the hash of its key, decoded if possible. [`crate::changes`] collects the records of a
 //! round, [`index`] finds the older rows of their keys, and [`placeholders`] completes the rows of Debezium. Reading a
 //! record again on top of its own row, with all that follow it, changes nothing.
 
-mod changes;
 pub mod index;
-mod keys;
 pub mod placeholders;
 mod state;
 
@@ -17,8 +15,7 @@ use siphasher::sip128::SipHasher13;
 
 use crate::columns::{self, Column, ColumnId, Columns, Primitive, Type};
 use crate::rows::Rows;
-use crate::table::Table;
-pub use changes::{Changes, Effects, Held, NewRow, Patch, Scope, Source};
+pub(crate) use state::{EventTime, Truncation, event_time};
 pub use state::{Purge, State, Warning};
 
 /// The column with the decoded key that identifies a row, where that differs from the key's bytes.
@@ -52,20 +49,16 @@ impl Hasher {
     /// The columns that [`Hasher::keys`] reads.
     pub const COLUMNS: [&str; 4] = [columns::PARTITION, columns::OFFSET, columns::KEY, ROW_KEY];
 
-    pub fn of(table: &Table) -> Hasher {
-        Hasher::new(&table.metadata.table_uuid)
-    }
-
-    fn new(seed: &str) -> Hasher {
+    pub(crate) fn new(seed: &str) -> Hasher {
         Hasher(SipHasher13::new_with_key(&SipHasher13::new().hash(seed.as_bytes()).as_bytes()))
     }
 
-    fn key(&self, key: &[u8]) -> Key {
+    pub(crate) fn key(&self, key: &[u8]) -> Key {
         Key::truncated(self.0.hash(key).as_u128())
     }
 
     /// Returns the hash for a record without a key. Only that record itself replaces its row.
-    fn keyless(&self, partition: i64, offset: i64) -> Key {
+    pub(crate) fn keyless(&self, partition: i64, offset: i64) -> Key {
         Key::truncated(!self.0.hash([partition, offset].map(i64::to_le_bytes).as_flattened()).as_u128())
     }
 

@@ -16,47 +16,47 @@ const BACKFILL_PAUSE_MS: u64 = 600_000;
 #[serde(rename_all = "kebab-case", default)]
 pub struct State {
     /// The topic's number of partitions in the last round.
-    pub(super) partitions: usize,
+    pub(crate) partitions: usize,
     /// The checksums of the encoding and of the fields of the last decoded key.
-    pub(super) key_encoding: Option<u32>,
-    pub(super) key_fields: Option<u32>,
+    pub(crate) key_encoding: Option<u32>,
+    pub(crate) key_fields: Option<u32>,
     /// The encoding of the last key that seemed to have one, but was compared as bytes.
-    pub(super) undecoded_encoding: Option<u32>,
+    pub(crate) undecoded_encoding: Option<u32>,
     /// Whether keys have had several encodings. A key's bytes choose its partition, so its row may then be in any.
-    pub(super) keys_move: bool,
+    pub(crate) keys_move: bool,
     /// The highest timestamp of the records with decoded keys, and that before the last change of the encoding.
-    pub(super) newest_ms: Option<i64>,
-    pub(super) newest_former_ms: Option<i64>,
+    pub(crate) newest_ms: Option<i64>,
+    pub(crate) newest_former_ms: Option<i64>,
     /// Whether keys say that the topic has the rows of several tables of a database.
-    pub(super) has_several_sources: bool,
+    pub(crate) has_several_sources: bool,
     /// Whether a record has had placeholders, so that rows may have values which the topic no longer has.
     pub has_placeholders: bool,
     /// The latest TRUNCATE.
-    pub(super) truncation: Option<Truncation>,
+    pub(crate) truncation: Option<Truncation>,
     /// When the table last had the whole topic; before the first such round, when it last made any.
-    pub(super) read_ms: Option<i64>,
-    pub(super) has_caught_up: bool,
+    pub(crate) read_ms: Option<i64>,
+    pub(crate) has_caught_up: bool,
 }
 
 /// The time of a change event, and then that of its record, in microseconds. It orders events across partitions.
-pub(super) type EventTime = (i64, i64);
+pub(crate) type EventTime = (i64, i64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Truncation {
-    pub(super) time: EventTime,
-    pub(super) partition: i32,
-    pub(super) offset: i64,
+pub(crate) struct Truncation {
+    pub(crate) time: EventTime,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
 }
 
 /// The rows that a round deletes whatever their keys are.
 #[derive(Clone, Default)]
 pub struct Purge {
     /// By partition, the offset of the round's last TRUNCATE.
-    pub(super) truncated_below: BTreeMap<i32, i64>,
+    pub(crate) truncated_below: BTreeMap<i32, i64>,
     /// By partition, the first offset that the topic has lost.
-    pub(super) lost_from: BTreeMap<i32, i64>,
+    pub(crate) lost_from: BTreeMap<i32, i64>,
     /// The latest TRUNCATE, if the table may have rows from before it in other partitions.
-    pub(super) truncation: Option<Truncation>,
+    pub(crate) truncation: Option<Truncation>,
 }
 
 /// How an upsert table may differ from its source.
@@ -205,6 +205,6 @@ impl Purge {
     }
 }
 
-pub(super) fn event_time(event_micros: Option<i64>, record_micros: Option<i64>) -> EventTime {
+pub(crate) fn event_time(event_micros: Option<i64>, record_micros: Option<i64>) -> EventTime {
     (event_micros.or(record_micros).unwrap_or(0), record_micros.unwrap_or(0))
 }

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_registry::framing::{Framed, Identifier, Part};
-use chronik_schema::columns::decimal;
+use chronik_schema::decimal;
 use chronik_schema::json::Members;
 use chronik_schema::{Format, Json, Notation, Schema};
 use jiff::SignedDuration;

@@ -3,6 +3,8 @@
 //! Records take effect in the order in which they are read. A key moves to another partition when its encoding changes,
 //! so a record with a new encoding is held back until the other partitions have no more of the old one.
 
+mod keys;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_config::{Decoding, TableConfig};
@@ -10,12 +12,13 @@ use chronik_records::batch::Record;
 use chronik_schema::columns::{Primitive, Value};
 use chronik_types::{Offset, PartitionIndex};
 
-use super::keys::{self, Identity, KeyDecoder};
-use super::state::{EventTime, Truncation, event_time};
-use super::{EVENT_TIME, Hasher, Key, Purge, ROW_KEY, State, Warning, placeholders};
+use self::keys::{Identity, KeyDecoder};
 use crate::convert::{self, Converted, Converter, Halt, Schemas};
 use crate::progress::Progress;
 use crate::rows::Rows;
+use crate::upsert::{
+    EVENT_TIME, EventTime, Hasher, Key, Purge, ROW_KEY, State, Truncation, Warning, event_time, placeholders,
+};
 
 /// The headers with which Debezium links the deletion and the creation that an update of a primary key becomes.
 const NEW_KEY: &[u8] = b"__debezium.newkey";
