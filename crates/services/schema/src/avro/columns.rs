@@ -254,7 +254,7 @@ impl<'a> Reader<'a, '_> {
             How::Decimal(size, limit, scale) => {
                 let bytes = self.bytes(*size)?;
                 let Some(value) = columns::signed(bytes).filter(|value| value.unsigned_abs() < *limit) else {
-                    let number = columns::decimal(bytes.to_vec(), *scale);
+                    let number = super::decimal(bytes.to_vec(), *scale);
                     return Ok(self.sink.json(node, number.unwrap_or_else(|| decode::latin1(bytes)))?);
                 };
                 Value::Decimal(value)
