@@ -37,7 +37,7 @@ pub struct Progress {
     pub missed_offsets: u64,
     pub diverged_offsets: u64,
     gaps: Vec<String>,
-    /// By partition, a range with all offsets that the topic has lost.
+    /// By partition, a range with all offsets that the topic has lost, and whose rows have stayed.
     divergences: BTreeMap<i32, Range<i64>>,
     /// How queries may differ from the source, with the remedy, by subject.
     pub warnings: BTreeMap<String, String>,
@@ -197,7 +197,10 @@ impl Progress {
             self.positions[index.0 as usize] = former;
             end = former.diverged(former.epoch(), end.next);
         }
+        // The rows of the lost records are deleted, so their offsets stay unambiguous.
+        let divergences = self.divergences.clone();
         self.jump(index, end);
+        self.divergences = divergences;
         self.replays.insert(index.0, end);
         self.positions[index.0 as usize] = Position::at(Offset::NONE);
         self.warn_of(Warning::Replaying);

@@ -13,6 +13,8 @@ const RULES: &str = include_str!("../../../../../deploy/prometheus/alerts.yml");
 const AGE_MAX: f64 = 10.0;
 /// What `doctor` finds on the machine where it runs.
 const OF_MACHINE: [&str; 2] = ["limits", "configuration"];
+/// The metrics of what `doctor` only warns of. The load writes a key to any partition, of which upsert tables warn.
+const WARNINGS: [&str; 2] = ["chronik_schedule_aside_records", "chronik_table_warnings"];
 
 /// What each place says; `None` if it is silent.
 pub(super) struct Alarms([(&'static str, Option<String>); 3]);
@@ -50,7 +52,7 @@ impl Operator {
         let group = RULES.split("- name: ").find(|group| group.starts_with("chronik-nodes\n"));
         let lines = group.expect("the rules have a group about nodes").lines();
         let rules = lines.filter_map(|line| line.trim().strip_prefix("expr: "));
-        let mut rules = rules.filter(|rule| !rule.contains("chronik_schedule_aside_records"));
+        let mut rules = rules.filter(|rule| !WARNINGS.iter().any(|metric| rule.contains(metric)));
         let rule = rules.find(|rule| fires(rule, &earlier, pages)).map(String::from);
         Alarms([("doctor", wrong), ("the health page", status), ("the alert rules", rule)])
     }
