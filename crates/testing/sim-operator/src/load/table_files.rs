@@ -13,6 +13,7 @@ use chronik_table::columns::{self, Columns, OWN_PREFIX, Primitive, Type};
 use chronik_table::manifest::{self, Content, Listed, Manifest};
 use chronik_table::metadata::Metadata;
 use chronik_table::parquet::{Footer, Tail};
+use chronik_table::removals::Removals;
 use chronik_table::rows::Rows;
 use chronik_table::table::Table;
 use chronik_table::{names, upsert};
@@ -115,6 +116,7 @@ impl Files {
         let table = Table::new(metadata, mode)?;
         let metadata = &table.metadata;
         let mut named: BTreeSet<String> = metadata.former_files().chain([url]).map(String::from).collect();
+        named.extend(Removals::of(&metadata.properties)?.erasure.map(|erasure| erasure.offsets));
         let mut current = Vec::new();
         for snapshot in &metadata.snapshots {
             named.insert(snapshot.manifest_list.clone());
