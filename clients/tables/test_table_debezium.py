@@ -124,6 +124,6 @@ def test_the_table_equals_the_databases(servers, rng, dialect):
         elif any(warnings):
             pipeline.refresh()
         print(f"{step}: warnings {warnings}, {pipeline.assert_equal()} equal rows", flush=True)
-        proc.wait_until("the warnings are gone", lambda: not any(pipeline.warnings()))
+        proc.eventually(lambda: assert_same([own for own in pipeline.warnings() if own], []))
         for topic in pipeline.topics:
             sites.command(pipeline.cluster, "table", "verify", topic)

@@ -89,6 +89,17 @@ def test_untouched_values_may_exceed_the_buffer(node):
 
 
 @pytest.mark.long
+def test_a_rebuild_warns_while_a_row_lacks_a_value(node):
+    table = Table(node, config=DEBEZIUM)
+    table.commit(event(1, 0, "u", 1, body=ABSENT))
+    table.run(f"topic trim {table.name} --before end --execute")
+    table.run(f"table rebuild {table.name}")
+    assert table.warnings() == ["unavailable values"]
+    table.commit(event(2, 0, "r", 1, body="long"))
+    table.run(f"table rebuild {table.name}")
+    assert table.warnings() == []
+
+
 def test_an_append_table_warns_of_placeholders(node):
     table = Table(node, 1, APPEND | DEBEZIUM)
     table.commit(event(1, 0, "u", 1, body=ABSENT))

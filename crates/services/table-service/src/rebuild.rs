@@ -11,7 +11,7 @@ use chronik_calls::table::Rebuilt;
 use chronik_client::offsets::EARLIEST;
 use chronik_config::{TableConfig, TableMode};
 use chronik_runtime::owner::Party;
-use chronik_table::columns::Columns;
+use chronik_table::columns::{Columns, ERROR};
 use chronik_table::convert::{Converter, SOURCE_CHANGE};
 use chronik_table::manifest::Content;
 use chronik_table::progress::{Position, Progress};
@@ -19,6 +19,7 @@ use chronik_table::rebuild::{ORIGIN, Origin, Pass, Replay};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Change, Table};
 use chronik_table::upsert::Warning;
+use chronik_table::upsert::placeholders::UNAVAILABLE;
 use chronik_types::{Offset, PartitionIndex};
 use parking_lot::Mutex;
 
@@ -100,6 +101,13 @@ impl Tables {
         if kept_rows == 0 {
             progress.end_warning(Warning::MissedRecords);
         }
+        // A later round may have replaced the row that an earlier one has warned of, and a kept row has no round.
+        if progress.upserts.has_placeholders {
+            progress.end_warning(Warning::UnavailableValue);
+            if self.lacks_values(&new).await? {
+                progress.warn_of(Warning::UnavailableValue);
+            }
+        }
         let sums = new.sums();
         let change = Change {
             columns: Some(Arc::clone(&new.columns)),
@@ -108,6 +116,22 @@ impl Tables {
             ..old.emptied()
         };
         Ok((Rebuilt { rows: sums.records.saturating_sub(sums.position_deletes), kept_rows }, change))
+    }
+
+    /// Whether a live row lacks a value for which Debezium has sent a placeholder.
+    async fn lacks_values(&self, table: &Table) -> Result<bool, Failure> {
+        let errors = table.columns.own(ERROR)?;
+        let deletes = table.deletes()?;
+        for entry in table.data_files() {
+            let deleted = self.files.deleted(&entry.file, &deletes.all(entry)).await?;
+            let mut scan = self.files.scan(&entry.file, &table.columns.select(&[errors]), deleted).await?;
+            while let Some(rows) = scan.next().await? {
+                if rows.slices(errors).any(|(_, text)| String::from_utf8_lossy(text).contains(UNAVAILABLE)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 }
 

@@ -9,6 +9,9 @@ use chronik_schema::columns::Value;
 use crate::columns::{Column, Columns, ERROR, OWN_PREFIX, Type};
 use crate::rows::{Buffer, Parent, Rows};
 
+/// What `_kafka_error` says of a placeholder whose value is unknown.
+pub const UNAVAILABLE: &str = "the event leaves this value out, and the table does not have it";
+
 const PLACEHOLDER: &[u8] = b"__debezium_unavailable_value";
 /// As it is, in base64, in hexadecimal, as an `hstore`, and as a UUID.
 const SPELLINGS: [&[u8]; 5] = [
@@ -97,7 +100,7 @@ pub fn fill(
             continue;
         };
         if !rows.iter().any(take) {
-            errors.push(format!("{name}: the event leaves this value out, and the table does not have it"));
+            errors.push(format!("{name}: {UNAVAILABLE}"));
         }
     }
     let is_complete = errors.is_empty();
