@@ -79,8 +79,10 @@ def test_aborted_replaced_and_cancelled_records_never_arrive(servers):
     client.produce(broker.bootstrap, later, [after(None, None, f"id-{at}") for at in range(1000, 1999)])
     assert values(delivered(broker.bootstrap, target, 1000)) == ["second"] * 1000
     broker.restart()
-    assert_contains(proc.eventually(lambda: schedule_command(broker.bootstrap, "describe", later)), "id-1999")
+    # A round whose end was not yet noted is pending until it has been sent again.
+    proc.eventually(lambda: assert_contains(schedule_command(broker.bootstrap, "describe", later), "id-1999"))
     assert "id-1998" not in schedule_command(broker.bootstrap, "describe", later)
+    assert len(delivered(broker.bootstrap, target, 1000)) == 1000
 
 
 def test_a_cancellation_counts_behind_an_open_transaction(broker):

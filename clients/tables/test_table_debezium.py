@@ -8,6 +8,7 @@ import pytest
 
 from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, put_connector, start_worker
 from harness import client, install, proc
+from harness.asserts import assert_same
 from harness.registry import Registry
 from mirror import sites
 from tables import tabling
