@@ -88,7 +88,6 @@ def test_untouched_values_may_exceed_the_buffer(node):
     assert table.rows("id", "body") == wanted
 
 
-@pytest.mark.long
 def test_a_rebuild_warns_while_a_row_lacks_a_value(node):
     table = Table(node, config=DEBEZIUM)
     table.commit(event(1, 0, "u", 1, body=ABSENT))
@@ -100,6 +99,7 @@ def test_a_rebuild_warns_while_a_row_lacks_a_value(node):
     assert table.warnings() == []
 
 
+@pytest.mark.long
 def test_an_append_table_warns_of_placeholders(node):
     table = Table(node, 1, APPEND | DEBEZIUM)
     table.commit(event(1, 0, "u", 1, body=ABSENT))

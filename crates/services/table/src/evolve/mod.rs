@@ -368,10 +368,8 @@ impl Binder<'_> {
 /// Names a new column after its field, and adds it. Returns its position, which is before Chronik's own columns.
 fn insert(columns: &mut Vec<Column>, mut column: Column, names: Names) -> usize {
     column.name = new_name(columns, &column.name, names);
-    let at = columns
-        .iter()
-        .position(|other| names == Names::Writer && Names::Own.has(other))
-        .unwrap_or(columns.len());
+    let own = columns.iter().rev().take_while(|other| names == Names::Writer && Names::Own.has(other));
+    let at = columns.len() - own.count();
     columns.insert(at, column);
     at
 }
@@ -387,14 +385,16 @@ pub(crate) fn plain_name(name: &str) -> String {
 fn new_name(siblings: &[Column], field: &str, names: Names) -> String {
     let stem = plain_name(field);
     let lower = stem.to_lowercase();
-    // Only the names that begin with the stem matter, and most differ within a few letters.
-    let is_near = |name: &&String| {
-        !stem.is_ascii() || name.chars().flat_map(char::to_lowercase).take(lower.len()).eq(lower.chars())
-    };
-    let taken: BTreeSet<_> =
-        siblings.iter().map(|other| &other.name).filter(is_near).map(|name| name.to_lowercase()).collect();
     let is_reserved =
         names == Names::Writer && (lower.starts_with(OWN_PREFIX) || RESERVED.contains(&&*lower));
+    // A table may get thousands of columns at once, so the usual case allocates nothing for each sibling.
+    let differs = |Column { name, .. }: &Column| {
+        !name.eq_ignore_ascii_case(&stem) && (name.len() <= stem.len() || name.is_ascii())
+    };
+    if !is_reserved && stem.is_ascii() && siblings.iter().all(differs) {
+        return stem;
+    }
+    let taken: BTreeSet<_> = siblings.iter().map(|other| other.name.to_lowercase()).collect();
     let ending = if names == Names::Own { "_" } else { "" };
     let numbered = (1..=siblings.len() + 1).map(|number| format!("{stem}_{number}{ending}"));
     let mut candidates = (!is_reserved).then(|| stem.clone()).into_iter().chain(numbered);
