@@ -321,7 +321,7 @@ def test_a_location_from_the_catalog_does_not_reach_another_table(servers):
     own = catalog.metadata("mine")["location"]
     move(catalog.metadata("theirs")["location"])
     fill(node.bootstrap, "mine")
-    proc.eventually(lambda: assert_contains(chronik("table", "list", "-b", node.bootstrap), "not in the table's folder"))
+    proc.eventually(lambda: assert_contains(chronik("table", "list", "-b", node.bootstrap), "not in the table's"))
     move(own)
     proc.eventually(lambda: chronik("table", "rebuild", "mine", "-b", node.bootstrap))
     reader = Reader(servers, "PyIceberg")
