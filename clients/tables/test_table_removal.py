@@ -155,9 +155,18 @@ def test_a_token_opens_only_the_catalog_and_a_name_only_its_own_table(servers):
     sealed = base64.urlsafe_b64decode(token.rpartition(".")[2] + "==")
     assert b"alice" not in sealed and base64.b64encode(b"alice:hers") not in sealed
     assert [status(table, token), status(table, token[:-4]), status("/subjects", token)] == [200, 401, 401]
+    renewal = urllib.request.Request(f"{node.registry}/iceberg/v1/oauth/tokens", b"")
+    renewal.add_header("Authorization", f"Bearer {token}")
+    assert status(table, json.load(urllib.request.urlopen(renewal))["access_token"]) == 200
 
     run("topic delete export")
     run("topic create export")
     assert status(table, token) == 404
     run("acl add alice alter cluster")
     proc.wait_until("she may read the old table", lambda: status(table, token) == 200)
+
+    node.stop()
+    node.properties["listener.name.login.plain.sasl.jaas.config"] = 'x.PlainLoginModule required user_alice="new";'
+    node.start()
+    Catalog.of(node, "alice:new").load("export")
+    assert status(table, token) == 401
