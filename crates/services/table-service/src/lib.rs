@@ -108,6 +108,7 @@ pub struct Tables {
     previews: Semaphore,
     /// The size of the key caches of all upsert tables.
     cached_bytes: Arc<AtomicU64>,
+    spills: Arc<upsert::spill::Spills>,
     accounts: Mutex<days::Accounts>,
 }
 
@@ -177,6 +178,7 @@ impl Tables {
             sweeps: Semaphore::new(1),
             previews: Semaphore::new(1),
             cached_bytes: Arc::default(),
+            spills: upsert::spill::Spills::new(Arc::clone(&coordinators.replicas.dirs)),
             accounts: Mutex::default(),
         }))
     }

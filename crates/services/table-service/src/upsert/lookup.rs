@@ -1,29 +1,35 @@
 //! Finds the live rows of keys in a data file, through the file's index.
 //!
-//! The fences of every index stay in memory: a byte for 64 rows. Its filters, and a bit for each row that tells whether
-//! it is deleted, stay as far as `chronik.tables.cache.bytes` allows. A file of another engine has no index: its key
-//! columns are read, and their hashes are cached in the same way.
+//! The fences of every index stay in memory: a byte for 64 rows. The filters of large files are [copied](super::spill) to
+//! the local disk. Other filters, and a bit for each row that tells whether it is deleted, stay in memory as far as
+//! `chronik.tables.cache.bytes` allows. A file of another engine has no index: its key columns are read, and their
+//! hashes are cached in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use chronik_runtime::budget::Kept;
 use chronik_runtime::owner::Party;
 use chronik_table::manifest::DataFile;
 use chronik_table::table::Table;
-use chronik_table::upsert::index::{self, Fences, Filter};
+use chronik_table::upsert::index::{self, Fences};
 use chronik_table::upsert::{Hasher, Key};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
+use super::spill::Spill;
 use super::{Target, Upsert};
 use crate::files::unreadable;
 use crate::ingest::SERVICE;
 use crate::{Failure, Tables};
 
-/// The memory for a row of a file with an index, and of one without.
-const INDEXED_BITS: u64 = 13;
+/// From so many rows on, a file's filters are kept on the local disk.
+const SPILLED_ROWS_MIN: u64 = 100_000;
+/// The memory for a row of such a file, of another with an index, and of one without.
+const SPILLED_BITS: u64 = 1;
+const INDEXED_BITS: u64 = 14;
 const UNINDEXED_BITS: u64 = 97;
 /// How many ranges of one file are read at a time.
 const CONCURRENT_RANGES: usize = 4;
@@ -38,9 +44,10 @@ pub(crate) struct KeyCache {
 
 #[derive(Default)]
 struct Cached {
-    /// Empty if the file has no index.
-    segments: Vec<(Arc<Fences>, Option<Filter>)>,
-    /// The hashes of the rows of such a file, in batches.
+    /// Each with its filter, if that is in memory. Empty if the file has no index.
+    segments: Vec<(Arc<Fences>, Option<Bytes>)>,
+    spill: Option<Arc<Spill>>,
+    /// The hashes of the rows of a file without an index, in batches.
     hashes: Vec<Arc<[Key]>>,
     deleted: Deleted,
     /// Without it, only the fences are kept.
@@ -135,7 +142,11 @@ impl Upsert<'_> {
         let known = self.cache.files.lock().remove(&file.path);
         let mut cached = if let Some(cached) = known { cached } else { self.open_index(file).await? };
         if cached.reservation.is_none() {
-            let bits = if cached.segments.is_empty() { UNINDEXED_BITS } else { INDEXED_BITS };
+            let bits = match cached.spill {
+                Some(_) => SPILLED_BITS,
+                None if cached.segments.is_empty() => UNINDEXED_BITS,
+                None => INDEXED_BITS,
+            };
             cached.reservation = self.cache.reserve(self.tables, file.rows.saturating_mul(bits).div_ceil(8));
         }
         let mut found = if cached.segments.is_empty() {
@@ -164,7 +175,45 @@ impl Upsert<'_> {
             let fences = Fences::parse(segment, &scan.bytes(segment.fences()).await?);
             cached.segments.push((Arc::new(fences.map_err(unreadable(&file.path))?), None));
         }
+        if file.rows >= SPILLED_ROWS_MIN && !cached.segments.is_empty() {
+            let spills = Arc::clone(&self.tables.spills);
+            cached.spill = files.compute(move || spills.create()).await;
+        }
         Ok(cached)
+    }
+
+    /// Returns those of `keys` that a segment may have, by the nearest copy of its filter.
+    async fn candidates(
+        &self,
+        file: &DataFile,
+        cached: &mut Cached,
+        at: usize,
+        keys: Arc<Vec<Key>>,
+    ) -> Result<Arc<Vec<Key>>, Failure> {
+        let files = &self.tables.files;
+        let (fences, in_memory) = &mut cached.segments[at];
+        let segment = fences.segment;
+        let spill = cached.spill.clone();
+        if let Some(spill) = spill.clone() {
+            let keys = Arc::clone(&keys);
+            if let Some(found) = files.compute(move || spill.candidates(segment, &keys)).await {
+                return Ok(found.into());
+            }
+        } else if cached.reservation.is_none() && !segment.is_worth_filtering(keys.len()) {
+            return Ok(keys);
+        }
+        let filter = match in_memory {
+            Some(filter) => filter.clone(),
+            None => files.get_range(&file.path, segment.filter()).await?,
+        };
+        if spill.is_none() && cached.reservation.is_some() {
+            in_memory.get_or_insert_with(|| Bytes::copy_from_slice(&filter));
+        }
+        let apply = move || {
+            spill.inspect(|spill| spill.write(segment, &filter));
+            segment.candidates(&keys, &filter)
+        };
+        files.compute(apply).await.map(Arc::new).map_err(unreadable(&file.path))
     }
 
     async fn search_index(
@@ -174,22 +223,11 @@ impl Upsert<'_> {
         keys: &Arc<Vec<Key>>,
     ) -> Result<Vec<(Key, u64)>, Failure> {
         let files = &self.tables.files;
-        let is_kept = cached.reservation.is_some();
         let mut found = Vec::new();
-        for (fences, filter) in &mut cached.segments {
-            if filter.is_none() && (is_kept || fences.segment.is_worth_filtering(keys.len())) {
-                let bytes = files.get_range(&file.path, fences.segment.filter()).await?;
-                *filter =
-                    Some(files.compute(move || Filter::parse(&bytes)).await.map_err(unreadable(&file.path))?);
-            }
-            let filter = if is_kept { filter.clone() } else { filter.take() };
-            let fences = Arc::clone(fences);
-            let keys = Arc::clone(keys);
-            let narrow = move || {
-                let keys = filter.map(|filter| Arc::new(filter.candidates(&keys))).unwrap_or(keys);
-                (fences.ranges(&keys), keys)
-            };
-            let (ranges, keys) = files.compute(narrow).await;
+        for at in 0..cached.segments.len() {
+            let keys = self.candidates(file, cached, at, Arc::clone(keys)).await?;
+            let fences = Arc::clone(&cached.segments[at].0);
+            let (ranges, keys) = files.compute(move || (fences.ranges(&keys), keys)).await;
             for some in ranges.chunks(CONCURRENT_RANGES) {
                 let read =
                     try_join_all(some.iter().map(|range| files.get_range(&file.path, range.clone()))).await?;

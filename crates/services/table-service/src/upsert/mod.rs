@@ -6,6 +6,7 @@
 
 mod lookup;
 mod patch;
+pub(crate) mod spill;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,17 +1,16 @@
 //! The index from keys to row positions that each data file of an upsert table contains.
 //!
 //! It consists of *segments*, which lie between the file's row groups, where readers never look. The footer lists them.
-//! A segment has three parts. Numbers are little-endian, and a CRC-32C follows each block and each other part.
+//! A segment has three parts. Numbers are little-endian, and a CRC-32C follows each block, the fences and each page.
 //!
 //! | part | content |
 //! | --- | --- |
 //! | blocks | 256 entries each, sorted: the hash of a key (12 bytes) and the position of its row (4) |
 //! | fences | the first four bytes of each block |
-//! | filter | a Bloom filter of 12 bits for each key, which sets five bits in one word of 64 |
+//! | filter | a Bloom filter of 12 bits for each key, which sets five bits in one word of 64; in pages of 16 words |
 
 use std::ops::Range;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Hasher, Key};
@@ -26,6 +25,9 @@ const ENTRY_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 4;
 const BLOCK_BYTES: usize = BLOCK_ENTRIES * ENTRY_BYTES + CHECKSUM_BYTES;
 const FILTER_BITS: usize = 12;
+const PAGE_WORDS: usize = 16;
+/// The size of the part of a filter that one key needs.
+pub const FILTER_PAGE_BYTES: usize = PAGE_WORDS * size_of::<u64>() + CHECKSUM_BYTES;
 /// A request to the store costs about as much as reading this many more blocks.
 const REQUEST_BLOCKS: usize = 8;
 /// The most blocks that one request reads.
@@ -51,10 +53,6 @@ pub struct Fences {
     pub segment: Segment,
     firsts: Vec<u32>,
 }
-
-/// The filter of a segment. It accepts about one in a hundred of the keys that the segment lacks.
-#[derive(Clone)]
-pub struct Filter(Bytes);
 
 /// Returns the name under which a footer lists its segments. Another table's file has other hashes, and another name.
 pub(crate) fn footer_key(hasher: &Hasher) -> String {
@@ -117,7 +115,9 @@ impl Builder {
             let (word, bits) = filter_bits(key, filter.len());
             filter[word] |= bits;
         }
-        append_checked(&mut out, filter.into_iter().map(u64::to_le_bytes));
+        for page in filter.chunks(PAGE_WORDS) {
+            append_checked(&mut out, page.iter().copied().map(u64::to_le_bytes));
+        }
         assert_eq!(start + out.len() as u64, segment.filter().end, "the count of entries locates all parts");
         self.segments.push(segment);
         out
@@ -144,7 +144,7 @@ impl Segment {
     }
 
     fn filter_words(&self) -> usize {
-        (self.entries * FILTER_BITS).div_ceil(64)
+        (self.entries * FILTER_BITS).div_ceil(64).next_multiple_of(PAGE_WORDS)
     }
 
     /// Returns the bytes of the file for [`Fences::parse`].
@@ -153,10 +153,41 @@ impl Segment {
         start..start + (self.blocks() * size_of::<u32>() + CHECKSUM_BYTES) as u64
     }
 
-    /// Returns the bytes of the file for [`Filter::parse`].
+    /// Returns the bytes of the file for [`Segment::candidates`].
     pub fn filter(&self) -> Range<u64> {
         let start = self.fences().end;
-        start..start + (self.filter_words() * size_of::<u64>() + CHECKSUM_BYTES) as u64
+        start..start + (self.filter_words() / PAGE_WORDS * FILTER_PAGE_BYTES) as u64
+    }
+
+    /// Returns those of the sorted `keys` that the segment may have, and about one in a hundred of those that it lacks.
+    ///
+    /// # Errors
+    /// [`Error::Malformed`] if a page that they need is missing or damaged.
+    pub fn candidates(&self, keys: &[Key], filter: &[u8]) -> Result<Vec<Key>, Error> {
+        self.candidates_by_page(keys, |at| filter.get(at..)?.first_chunk().copied())
+    }
+
+    /// Like [`Segment::candidates`]. `read` returns the page that begins at a byte of the filter.
+    ///
+    /// # Errors
+    /// As [`Segment::candidates`].
+    pub fn candidates_by_page(
+        &self,
+        keys: &[Key],
+        read: impl Fn(usize) -> Option<[u8; FILTER_PAGE_BYTES]>,
+    ) -> Result<Vec<Key>, Error> {
+        let words = self.filter_words();
+        let page_of = |key: &Key| filter_bits(*key, words).0 / PAGE_WORDS;
+        let mut found = Vec::new();
+        for some in keys.chunk_by(|a, b| page_of(a) == page_of(b)) {
+            let page = read(page_of(&some[0]) * FILTER_PAGE_BYTES);
+            let page = checked(page.as_slice().as_flattened())?.as_chunks().0;
+            found.extend(some.iter().filter(|key| {
+                let (word, bits) = filter_bits(**key, words);
+                u64::from_le_bytes(page[word % PAGE_WORDS]) & bits == bits
+            }));
+        }
+        Ok(found)
     }
 
     /// Whether reading the filter for one search of so many keys is cheaper than reading a block for each.
@@ -190,24 +221,6 @@ impl Fences {
         let offset =
             |block| (self.segment.start + (block * BLOCK_BYTES) as u64).min(self.segment.fences().start);
         ranges.into_iter().map(|blocks| offset(blocks.start)..offset(blocks.end)).collect()
-    }
-}
-
-impl Filter {
-    /// # Errors
-    /// [`Error::Malformed`] if the bytes are damaged.
-    pub fn parse(bytes: &[u8]) -> Result<Filter, Error> {
-        checked(bytes).map(Bytes::copy_from_slice).map(Filter)
-    }
-
-    /// Returns those of `keys` that the segment may have.
-    pub fn candidates(&self, keys: &[Key]) -> Vec<Key> {
-        let words = self.0.as_chunks().0;
-        let may_have = |key: &Key| {
-            let (word, bits) = filter_bits(*key, words.len());
-            u64::from_le_bytes(words[word]) & bits == bits
-        };
-        keys.iter().copied().filter(may_have).collect()
     }
 }
 
@@ -250,18 +263,22 @@ mod tests {
         let segment = Segment::parse_list(&builder.finish().1, 20_000, file.len() as u64).unwrap()[0];
         let read = |range: Range<u64>| &file[range.start as usize..range.end as usize];
         let fences = Fences::parse(segment, read(segment.fences())).unwrap();
-        let filter = Filter::parse(read(segment.filter())).unwrap();
+        let filter = read(segment.filter());
         for numbers in [5..6, 18_995..19_005, 0..21_000] {
             let mut keys: Vec<_> = numbers.map(key).collect();
             keys.sort_unstable();
-            let ranges = fences.ranges(&filter.candidates(&keys));
+            let ranges = fences.ranges(&segment.candidates(&keys, filter).unwrap());
             let mut found: Vec<_> =
                 ranges.into_iter().flat_map(|range| search(read(range), &keys).unwrap()).collect();
             found.sort_unstable_by_key(|(_, row)| *row);
             let wanted = entries.iter().filter(|(key, _)| keys.binary_search(key).is_ok());
             assert!(wanted.map(|(key, row)| (*key, u64::from(*row))).eq(found));
         }
-        assert!(filter.candidates(&(20_000..30_000).map(key).collect::<Vec<_>>()).len() < 200);
+        let absent: Vec<_> = (20_000..30_000).map(key).collect();
+        assert!(segment.candidates(&absent, filter).unwrap().len() < 200);
+        for lost in [&[][..], &vec![0; filter.len()]] {
+            assert!(segment.candidates(&absent, lost).is_err());
+        }
         file[100] ^= 1;
         assert!(search(&file[7..][..BLOCK_BYTES], &[]).is_err());
     }
