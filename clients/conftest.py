@@ -13,7 +13,7 @@ import random
 import pytest
 
 pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "kubernetes", "migration", "mirror", "scale",
-                               "schemas", "ship", "tables", "tiered")
+                               "schemas", "ship", "tables", "tiered", "volumes")
 
 from harness import install, proc  # noqa: E402
 from harness.options import options, sized  # noqa: E402

@@ -44,6 +44,7 @@ use rows::{FILL, ROWS, Row, START};
 /// Compare Chronik with its peers under the same load, in one table
 ///
 /// Chronik is built from this tree, unless the environment variable CHRONIK_BIN names a binary.
+/// `cargo xtask bench volumes --help` describes the benchmark on simulated network volumes.
 #[derive(Parser)]
 #[command(name = "cargo xtask bench", bin_name = "cargo xtask bench")]
 struct Arguments {

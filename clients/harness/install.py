@@ -422,6 +422,17 @@ def files():
     return once("files", [source], lambda folder: _run(["cc", "-O2", source, "-o", folder / "files"])) / "files"
 
 
+def volume():
+    """Builds the server of a simulated network volume."""
+    source = PROGRAMS / "c/volume.c"
+
+    def build(folder):
+        fuse = _run(["pkg-config", "--cflags", "--libs", "fuse3"]).split()
+        _run(["cc", "-O2", source, *fuse, "-lm", "-o", folder / "volume"])
+
+    return once("volume", [source], build) / "volume"
+
+
 def paced():
     """Builds the benchmark's fixed-rate producer."""
     source, library = PROGRAMS / "librdkafka/paced.c", librdkafka() / "src"
@@ -456,6 +467,11 @@ def _go(name, *args, module="franz-go"):
 def franz_go():
     """Returns the folder with the programs of `programs/franz-go`, each named after its folder."""
     return _go("franz-go", "build", "./...")
+
+
+@functools.cache
+def traffic():
+    return _go("traffic", "build", "./traffic") / "traffic"
 
 
 def franz_go_tests():

@@ -1,4 +1,6 @@
 //! `cargo xtask bench`: builds the package in `bench/`, and runs it.
+//!
+//! `cargo xtask bench volumes` runs `clients/volumes/bench` instead, which shares its volumes with the suites.
 
 use std::os::unix::process::CommandExt;
 
@@ -17,10 +19,15 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
-    Step::new("build", "cargo build --quiet --release --package chronik-bench --features brokers")
-        .run(repo.root())?;
-    let program = repo.target_dir()?.join("release/chronik-bench");
+    let (program, arguments) = match options.arguments.as_slice() {
+        [first, rest @ ..] if first == "volumes" => (repo.root().join("clients/volumes/bench"), rest),
+        all => {
+            Step::new("build", "cargo build --quiet --release --package chronik-bench --features brokers")
+                .run(repo.root())?;
+            (repo.target_dir()?.join("release/chronik-bench"), all)
+        }
+    };
     let here = std::env::current_dir()?;
-    let error = Step::new("bench", "").program(&program).command(&here).args(&options.arguments).exec();
+    let error = Step::new("bench", "").program(&program).command(&here).args(arguments).exec();
     Err(error).with_context(|| format!("run {}", program.display()))
 }

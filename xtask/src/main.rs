@@ -48,7 +48,7 @@ enum Command {
     Image(image::Options),
     /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences and checksums
     Release(release::Options),
-    /// Compare Chronik with its peers under the same load, in one table
+    /// Compare Chronik with its peers under the same load; `bench volumes` measures it on simulated volumes
     Bench(bench::Options),
 }
 
