@@ -21,6 +21,13 @@ pub(super) fn check_topic(
     if Schedule::target_in(after).is_some() {
         return refuse("a schedule cannot have a table; give its target one");
     }
+    if mode == TableMode::Upsert
+        && after.get("chronik.table.retention.ms").is_some_and(|ms| ms.trim() != "-1")
+    {
+        return refuse(
+            "its rows do not expire; remove chronik.table.retention.ms, and delete keys with tombstones",
+        );
+    }
     match before.and_then(TableMode::of) {
         Some(former) if former == mode => return Ok(()),
         Some(_) => return refuse("its table is of the other kind; first run `chronik table drop`"),
