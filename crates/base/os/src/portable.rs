@@ -80,6 +80,16 @@ pub fn evict(_file: BorrowedFd<'_>, _at: u64) -> bool {
     false
 }
 
+pub fn disable_read_ahead(_file: BorrowedFd<'_>) {}
+
+/// Writes the whole file.
+///
+/// # Errors
+/// A write fails.
+pub fn write_back(file: BorrowedFd<'_>, _at: u64, _len: u64) -> io::Result<()> {
+    Ok(rustix::fs::fsync(file)?)
+}
+
 pub fn advise_unneeded(_file: BorrowedFd<'_>, _at: u64, _len: u64) {}
 
 /// # Errors

@@ -150,8 +150,8 @@ pub enum Urgency {
     Handover,
     /// Longer work that a client waits for. It should run on another thread.
     Background,
-    /// Sequential reads of data that is not cached. They should have few threads of their own, so that syncs wait
-    /// neither for a thread nor behind many reads in the disk's queue.
+    /// Sequential reads of data that is not cached. They should have threads of their own, so that no sync waits
+    /// for one.
     ReadAhead,
     /// Work that nothing waits for, so it may be delayed.
     Maintenance,

@@ -8,14 +8,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use chronik_log::disk::ONE_BY_ONE_MAX;
-use chronik_log::{CheckpointJob, Journal, LogError, Stamps};
+use chronik_log::disk::{STEP_LOGS_MAX, map_parallel, scheduler, step_logs};
+use chronik_log::{CheckpointJob, LogError, Stamps};
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId, TopicPartition};
 use foldhash::fast::FixedState;
 use indexmap::IndexMap;
 use parking_lot::Mutex;
 
-use crate::data_dir::{DataDir, FEW_BARE_LOGS};
+use crate::data_dir::FEW_BARE_LOGS;
 use crate::dirs::Dir;
 use crate::entries::LogCheckpoint;
 use crate::partition::Partition;
@@ -96,18 +96,15 @@ impl Checkpoints {
                 by_dir[partition.dir_index(&self.dirs)].push(partition);
             }
         }
-        for (Dir { data, .. }, partitions) in self.dirs.iter().zip(by_dir) {
+        for (dir @ Dir { data, .. }, partitions) in self.dirs.iter().zip(by_dir) {
             let mut rest = &partitions[..];
             while !rest.is_empty() && !data.is_unusable() {
-                // Sync one log at a time unless urgent: a file system sync also flushes everything that the journal
-                // covers, which would stall producers.
-                let is_urgent = rest.len() > ONE_BY_ONE_MAX || data.is_outrunning_checkpoint();
-                let (some, later) = rest.split_at(if is_urgent { ONE_BY_ONE_MAX.min(rest.len()) } else { 1 });
+                let (some, later) = rest.split_at(step_logs(partitions.len()).min(rest.len()));
                 rest = later;
                 if self.is_closing.load(Ordering::Acquire) {
                     return;
                 }
-                checkpoint_together(data, some);
+                checkpoint_together(dir, some);
             }
             for partition in rest {
                 partition.mark(Work::Checkpoint);
@@ -138,14 +135,13 @@ impl Checkpoints {
     /// Writes the summaries of the bare logs that have changed, if the node keeps logs bare. Call this after a journal
     /// was emptied, because a replay changes the logs that it covers. Blocks.
     pub fn summarize(&self) {
-        let is_postponed = |dir: &DataDir| dir.journal.as_deref().is_some_and(Journal::is_postponed);
-        if self.partitions.count() <= FEW_BARE_LOGS || self.dirs.iter().all(|dir| is_postponed(&dir.data)) {
+        if self.partitions.count() <= FEW_BARE_LOGS {
             return;
         }
         let mut by_dir = vec![Vec::new(); self.dirs.len()];
         self.partitions.visit(Work::Summary, Millis(i64::MIN), |partition| {
             let dir = partition.dir();
-            if self.is_closing.load(Ordering::Acquire) || dir.is_hanging() || is_postponed(&dir) {
+            if self.is_closing.load(Ordering::Acquire) || dir.is_hanging() {
                 return Next::Again;
             }
             let at = partition.dir_index(&self.dirs);
@@ -158,7 +154,7 @@ impl Checkpoints {
             }
             let stamps = Stamps::take(&**log_dir.files().disk(), &log_dir.log_path(&partition.name));
             summaries.extend(partition.with_log(|log, _| log.summarize(stamps)).flatten());
-            if summaries.len() == ONE_BY_ONE_MAX {
+            if summaries.len() == STEP_LOGS_MAX {
                 log_dir.summaries().add(&std::mem::take(summaries));
             }
             Next::Idle
@@ -281,14 +277,17 @@ fn set_listed(dir: &Dir, unlisted: &[(Arc<Partition>, LogCheckpoint)]) -> Result
 }
 
 /// Checkpoints the logs of `partitions` together. Errors are reported to the directory.
-fn checkpoint_together(dir: &Arc<DataDir>, partitions: &[Arc<Partition>]) {
-    let begun = partitions.iter().filter_map(|partition| {
+fn checkpoint_together(Dir { data: dir, log_dir, .. }: &Dir, partitions: &[Arc<Partition>]) {
+    let begun = map_parallel(&**log_dir.files().disk(), partitions.iter().collect(), |partition| {
         // A log that has moved meanwhile is on another file system.
         let job = partition.with_log(|log, _| partition.is_in(dir).then(|| log.begin_checkpoint()))??;
-        Some((partition, job.inspect_err(|error| dir.failed(error)).ok()??))
+        let mut job = job.inspect_err(|error| dir.failed(error)).ok()??;
+        scheduler::Work::Checkpoint.run(|| job.write_back());
+        Some((partition, job))
     });
-    let (changed, jobs): (Vec<_>, Vec<_>) = begun.unzip();
-    let done = CheckpointJob::run_together(jobs, dir.whole_for_checkpoints.as_deref());
+    let (changed, jobs): (Vec<_>, Vec<_>) = begun.into_iter().flatten().unzip();
+    let done = scheduler::Work::Checkpoint
+        .run(|| CheckpointJob::run_together(jobs, dir.whole_for_checkpoints.as_deref()));
     for (partition, done) in changed.into_iter().zip(done) {
         if let Some(Err(error)) = partition.with_log(|log, _| log.finish_checkpoint(done)) {
             dir.failed(&error);

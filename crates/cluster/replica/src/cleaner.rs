@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use chronik_config::{BrokerConfig, CleanerConfig};
+use chronik_log::disk::scheduler;
 use chronik_log::{Cleaning, LogError, LogToClean, OffsetMap, Step};
 use chronik_runtime::blocking;
 use chronik_runtime::clocks::Clocks;
@@ -170,9 +171,8 @@ impl Cleaner {
         loop {
             let config = self.config.load().cleaner.clone();
             let bytes = step_bytes(&config);
-            let (step, back) =
-                blocking::run_as(&*self.env, Urgency::Maintenance, move || (cleaning.step(bytes), cleaning))
-                    .await;
+            let step = move || (scheduler::Work::Compaction.run(|| cleaning.step(bytes)), cleaning);
+            let (step, back) = blocking::run_as(&*self.env, Urgency::Maintenance, step).await;
             cleaning = back;
             let io_bytes = cleaning.take_io_bytes();
             self.metrics.cleaner_bytes.inc_by(io_bytes);

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use chronik_log::disk::scheduler::Device;
 use chronik_log::disk::{Disk, FileSystem, Mode, is_full, replace_file, require};
 use chronik_log::{Journal, LogBounds, LogDir, LogError};
 use chronik_runtime::env::{Env, Urgency};
@@ -18,7 +19,6 @@ use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::backlog_reads::SyncStalls;
 use crate::settings::Settings;
 use crate::sync_rounds::{Queue, SyncRounds};
 
@@ -46,8 +46,9 @@ pub struct DataDir {
     pub journal: Option<Arc<Journal>>,
     /// The logs that wait for a sync, in each [`Queue`].
     rounds: [SyncRounds; 2],
-    /// Whether the journal's syncs have stalled, so that backlog reads must pause.
-    pub sync_stalls: Mutex<SyncStalls>,
+    /// The schedulers of the directory's device, and of the journal's if that is another.
+    pub device: Option<Arc<Device>>,
+    pub journal_device: Option<Arc<Device>>,
     /// The last known bounds of the directory's logs.
     pub bounds: Arc<LogBounds>,
     offline: AtomicBool,
@@ -87,13 +88,17 @@ impl DataDir {
         let path = dir.path().to_owned();
         let disk = dir.files().disk();
         let bounds = dir.bounds();
+        let device = disk.device(&path);
+        let journal_device = dir.journal().and_then(|journal| disk.device(journal.device()?));
         Arc::new(DataDir {
             whole: disk.whole(&path),
             whole_for_checkpoints: disk.whole(&path),
             path,
             journal: dir.journal().cloned(),
             rounds: Default::default(),
-            sync_stalls: Mutex::default(),
+            journal_device: journal_device
+                .filter(|other| device.as_ref().is_none_or(|own| !Arc::ptr_eq(own, other))),
+            device,
             id,
             disk: Arc::clone(disk),
             bounds: Arc::clone(bounds),
@@ -136,6 +141,11 @@ impl DataDir {
 
     pub(crate) fn rounds(&self, queue: Queue) -> &SyncRounds {
         &self.rounds[queue as usize]
+    }
+
+    /// Whether the device is too short of bytes to take both the journal and the logs.
+    pub(crate) fn writes_once(&self) -> bool {
+        self.journal_device.is_none() && self.device.as_deref().is_some_and(Device::writes_once)
     }
 
     /// The number of logs here that have batches and no files yet.
@@ -241,11 +251,6 @@ impl DataDir {
     /// (`log.flush.offset.checkpoint.interval.ms`).
     pub fn needs_early_checkpoint(&self) -> bool {
         self.synced_bytes.load(Ordering::Relaxed) > RECOVERED_BYTES_MAX
-    }
-
-    /// Whether so much has been synced since the running checkpoint began that it must finish quickly.
-    pub(crate) fn is_outrunning_checkpoint(&self) -> bool {
-        self.synced_bytes.load(Ordering::Relaxed) > RECOVERED_BYTES_MAX / 4
     }
 
     /// Resets the per-checkpoint counters at the start of a checkpoint.

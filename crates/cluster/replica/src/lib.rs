@@ -4,7 +4,6 @@
 //! [`checkpoints::Checkpoints`] writes the offsets that recovery starts from after a crash. The metadata image decides
 //! which broker leads a partition, but this crate does not read it: the broker sets the roles.
 
-pub mod backlog_reads;
 pub mod checkpoints;
 pub mod cleaner;
 pub mod closing;

@@ -9,6 +9,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use chronik_log::disk::scheduler::Work;
 use chronik_log::{COPY_STEP_BYTES, CopyPlan, FutureLog, LogError, MoveError};
 use chronik_types::Offset;
 use parking_lot::Mutex;
@@ -127,13 +128,13 @@ impl Move {
         if let Some(reason) = self.lack_of_space(plan.size_bytes() - copying.future.size_bytes())? {
             return Ok(Next::GiveUp(reason));
         }
-        let copied = copying.future.copy(&plan, bytes_max)?;
+        let copied = Work::Move.run(|| copying.future.copy(&plan, bytes_max))?;
         *bytes += copied.bytes;
         *self.progress.lock() = (copying.future.size_bytes(), copying.future.end_offset(&plan));
         if !copied.is_complete {
             return Ok(Next::Copy);
         }
-        *bytes += copying.future.copy_other_files(&plan)?;
+        *bytes += Work::Move.run(|| copying.future.copy_other_files(&plan))?;
         if is_listed {
             return Ok(Next::Switch);
         }

@@ -5,6 +5,8 @@
 //! one round at a time, and the cost of durability hardly grows with the number of partitions and connections.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use chronik_log::{SyncJob, Synced};
 use chronik_types::Millis;
@@ -21,8 +23,8 @@ pub(crate) enum Queue {
 
 /// The owner of a log that takes part in sync rounds. A round calls the methods in this order.
 pub(crate) trait Owner: Send + Sync {
-    /// Begins the sync, unless there is nothing that a round of this queue could do.
-    fn begin_sync(&self, queue: Queue, now: Millis) -> Option<SyncJob>;
+    /// Begins the sync, unless there is nothing that a round of this queue could do. Also returns its bytes.
+    fn begin_sync(&self, queue: Queue, now: Millis) -> Option<(SyncJob, u64)>;
 
     /// Takes the log's sync lock, which is held until the outcome is known. Closing the log waits for it.
     fn sync_lock(&self) -> MutexGuard<'_, ()>;
@@ -36,34 +38,45 @@ pub(crate) trait Owner: Send + Sync {
 
 /// The logs that wait for a queue's next round.
 #[derive(Default)]
-pub(crate) struct SyncRounds(Mutex<Waiting>);
+pub(crate) struct SyncRounds {
+    waiting: Mutex<Waiting>,
+    /// Counts the requests for a sync, also of logs that are queued already.
+    pub(crate) arrivals: AtomicU64,
+}
 
 #[derive(Default)]
 struct Waiting {
     is_running: bool,
     logs: Vec<Arc<dyn Owner>>,
+    /// How long the last round took.
+    last_round: Duration,
 }
 
 impl SyncRounds {
     /// Queues logs. Returns true if no round is running, in which case the caller must run one.
     #[must_use]
     pub(crate) fn join(&self, logs: Vec<Arc<dyn Owner>>) -> bool {
-        let mut waiting = self.0.lock();
+        let mut waiting = self.waiting.lock();
         waiting.logs.extend(logs);
         !waiting.logs.is_empty() && !std::mem::replace(&mut waiting.is_running, true)
     }
 
+    pub(crate) fn last_round(&self) -> Duration {
+        self.waiting.lock().last_round
+    }
+
     /// Takes the logs for a round.
     pub(crate) fn begin(&self) -> Vec<Arc<dyn Owner>> {
-        let mut waiting = self.0.lock();
+        let mut waiting = self.waiting.lock();
         assert!(waiting.is_running, "only the caller that was chosen to run a round begins one");
         std::mem::take(&mut waiting.logs)
     }
 
     /// Ends a round. Returns true if the caller must run another.
     #[must_use]
-    pub(crate) fn end(&self) -> bool {
-        let mut waiting = self.0.lock();
+    pub(crate) fn end(&self, took: Duration) -> bool {
+        let mut waiting = self.waiting.lock();
+        waiting.last_round = took;
         waiting.is_running = !waiting.logs.is_empty();
         waiting.is_running
     }

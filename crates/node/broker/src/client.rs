@@ -8,7 +8,6 @@ use chronik_broker_core::cluster::Cluster;
 use chronik_broker_core::coordinators::writes::Writes;
 use chronik_broker_core::limits::unsent::Unread;
 use chronik_metadata::cluster::{Broker, ClusterState};
-use chronik_replica::backlog_reads::ReadPauses;
 use chronik_runtime::wait::Wait;
 use chronik_security::Principal;
 use chronik_telemetry::Instances;
@@ -68,8 +67,8 @@ pub(crate) struct Client {
     pub(crate) waiting: Mutex<Option<Arc<Wait>>>,
     /// The memory held by this client's unsent responses.
     pub(crate) unread: Unread,
-    /// The last job that reads ahead for this client.
-    pub(crate) read_ahead: Mutex<Option<ReadAheadProgress>>,
+    /// The end of the last job that reads ahead for this client.
+    pub(crate) read_ahead: Mutex<Option<Arc<Wait>>>,
     /// Paces a consumer that reads a backlog.
     pub(crate) pace: Mutex<Pace>,
     /// The broker whose heartbeats use this connection.
@@ -78,14 +77,6 @@ pub(crate) struct Client {
     pub(crate) software: Mutex<Option<(Name, Name)>>,
     /// The client instances that have sent telemetry requests.
     pub(crate) telemetry: Mutex<Instances>,
-}
-
-/// What a connection shares with its job that reads ahead.
-#[derive(Clone)]
-pub(crate) struct ReadAheadProgress {
-    pub(crate) ended: Arc<Wait>,
-    /// Passed on from one job to the next.
-    pub(crate) pauses: Arc<Mutex<ReadPauses>>,
 }
 
 impl Client {

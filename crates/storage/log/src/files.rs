@@ -69,6 +69,10 @@ impl File for Held {
         self.file.write_all_at(parts, at)
     }
 
+    fn write_back(&self) -> io::Result<()> {
+        self.file.write_back()
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         let mut has_failed = self.has_failed.lock();
         if *has_failed {

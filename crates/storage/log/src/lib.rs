@@ -47,7 +47,7 @@ pub use log::{
     LENT_BYTES_MIN, LentBatches, LocalSegment, Located, Log, LogToClean, Lookup, MoveError, Offload,
     OnDamage, Open, ReadAhead, ReadSlice, Recovery, RemotePart, RemovalJob, Repairs, RetentionBlock,
     SegmentExport, SegmentIndexes, SegmentReader, SnapshotRebuild, SyncJob, Synced, TimestampQuery,
-    TruncatedFile, TruncatedTail, Truncation,
+    TruncatedFile, TruncatedTail, Truncation, WriteBack,
 };
 pub use options::{LogOptions, ProducerOptions, Tiering};
 pub use producers::{ProducerError, ProducerSummary, only_open_transactions, open_transactions};

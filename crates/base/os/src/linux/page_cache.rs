@@ -1,6 +1,6 @@
-//! Asks Linux which parts of a file are in the page cache, without waiting for the disk.
+//! Asks Linux which parts of a file are in the page cache, and controls when they move to or from the disk.
 
-use std::io::IoSliceMut;
+use std::io::{self, IoSliceMut};
 use std::num::NonZero;
 use std::os::fd::{AsRawFd, BorrowedFd};
 
@@ -42,6 +42,32 @@ pub fn advise_unneeded(file: BorrowedFd<'_>, at: u64, len: u64) {
     if let Some(len) = NonZero::new(len) {
         // If the advice fails, the pages stay until the kernel needs them.
         let _ = rustix::fs::fadvise(file, at, Some(len), rustix::fs::Advice::DontNeed);
+    }
+}
+
+/// Makes reads through this descriptor fetch only what they ask for.
+pub fn disable_read_ahead(file: BorrowedFd<'_>) {
+    // If the advice fails, reads are only less evenly paced.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
+}
+
+/// Writes the dirty pages among `len` bytes at `at`, or up to the end if `len` is 0, and waits for the device. Neither
+/// the file's metadata nor the device's cache is flushed.
+///
+/// # Errors
+/// A write to the file has failed. A later sync of this descriptor does not report that again.
+#[expect(unsafe_code, reason = "rustix does not wrap `sync_file_range`")]
+pub fn write_back(file: BorrowedFd<'_>, at: u64, len: u64) -> io::Result<()> {
+    let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    // SAFETY: the call takes no pointer, and the descriptor stays open until it returns.
+    if unsafe { libc::sync_file_range(file.as_raw_fd(), at.cast_signed(), len.cast_signed(), flags) } == 0 {
+        return Ok(());
+    }
+    let error = io::Error::last_os_error();
+    match Errno::from_io_error(&error) {
+        // A sandbox lacks or forbids the call.
+        Some(Errno::NOSYS | Errno::PERM) => crate::portable::write_back(file, at, len),
+        _ => Err(error),
     }
 }
 

@@ -69,12 +69,20 @@ impl DiskMonitor {
     }
 
     /// Takes one measurement, `step` after the last. `latency` is the duration of the last probe, or the age of the
-    /// running one if that is more. `assessment` is the controller's, if there is a current one.
-    pub fn observe(&mut self, step: Duration, latency: Duration, assessment: Option<&Assessment>) {
+    /// running one if that is more. `own_delay` is the part that the broker's own queue explains: a busy disk is not
+    /// a broken one. `assessment` is the controller's, if there is a current one.
+    pub fn observe(
+        &mut self,
+        step: Duration,
+        latency: Duration,
+        own_delay: Duration,
+        assessment: Option<&Assessment>,
+    ) {
         let DiskThresholds { failure_timeout: timeout, slow } = self.thresholds;
         self.now += step;
         self.recent.push_back((self.now, latency));
         while self.recent.pop_front_if(|(at, _)| *at + timeout < self.now).is_some() {}
+        let latency = latency.saturating_sub(own_delay);
         let peers = assessment.and_then(|assessment| assessment.peer_sync_latency);
         let is_outlier = latency > peers.unwrap_or_default() * PEER_FACTOR;
         let is_slow = peers.is_some() && is_outlier && slow.is_some_and(|slow| latency > slow);
@@ -134,7 +142,7 @@ mod tests {
             ..Assessment::default()
         });
         for _ in 0..steps {
-            monitor.observe(STEP, Duration::from_millis(latency_ms), assessment.as_ref());
+            monitor.observe(STEP, Duration::from_millis(latency_ms), Duration::ZERO, assessment.as_ref());
         }
         monitor.fault()
     }
@@ -147,6 +155,14 @@ mod tests {
         assert_eq!(observe(&mut disk, 40, 500, Some(400)), None, "all are slow");
         assert_eq!(observe(&mut disk, 40, 500, None), None, "there is no other broker");
         assert_eq!(observe(&mut disk, 7, 500, Some(2)), Some(DiskFault::Slow));
+    }
+
+    #[test]
+    fn a_disk_is_not_slow_for_the_queue_of_its_own_broker() {
+        let assessment = Assessment { peer_sync_latency: Some(Duration::ZERO), ..Assessment::default() };
+        let mut disk = monitor();
+        (0..40).for_each(|_| disk.observe(STEP, STEP * 8, STEP * 8, Some(&assessment)));
+        assert_eq!((disk.fault(), disk.peak_latency()), (None, STEP * 8));
     }
 
     #[test]

@@ -54,7 +54,9 @@ impl Disks {
             let is_in_use = dir.take_has_synced()
                 || at == replicas.checkpoints.metadata_dir() && replicas.cluster.quorum.is_syncing();
             let latency = disk.measure(&replicas.cluster.env, dir, step, is_in_use);
-            disk.monitor.observe(step, latency, assessment);
+            let own_delay =
+                dir.device.iter().chain(&dir.journal_device).map(|device| device.own_delay()).sum();
+            disk.monitor.observe(step, latency, own_delay, assessment);
             let fault = disk.monitor.fault();
             dir.set_hanging(fault == Some(DiskFault::Hanging));
             if dir.set_degraded(fault.is_some()) {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::fetch::Fetched;
+use chronik_log::disk::scheduler::Work;
 use chronik_log::{AbortedTxn, Log, ReadSlice};
 use chronik_records::batch::{Entries, Entry};
 use chronik_replica::partition::{Consumer, Offsets, Partition, Reader, ReaderKind};
@@ -190,6 +191,7 @@ impl Replicas {
             Ok(Batches { bytes, until, aborted, is_remote: false })
         };
         let urgency = if waiter.is_some() { Urgency::Inline } else { Urgency::Background };
-        if is_quick { load() } else { blocking::run_as(env, urgency, load).await }.map_err(ReadError::Local)
+        if is_quick { load() } else { blocking::run_as(env, urgency, || Work::Read.run(load)).await }
+            .map_err(ReadError::Local)
     }
 }

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use chronik_client::suspects::SuspectedBrokers;
 use chronik_config::{BrokerConfig, Validator};
 use chronik_coordinator::engine::Engine;
-use chronik_log::{Folder, Journal, OnDamage, Open};
+use chronik_log::{Folder, OnDamage, Open};
 use chronik_metadata::cluster::{
     ConfigResource, LOST_DIRECTORY, Partition as Registered, RESERVED_DIRECTORIES, ResourceKind, Topic,
     UNAVAILABLE_DIRECTORY,
@@ -42,9 +42,6 @@ use super::outdated::OutdatedSettings;
 use super::replication::Replication;
 use super::unserved::UnservedReplicas;
 use crate::replicas::recently_fenced::{RecentlyFenced, serves_at};
-
-/// An image that changes more partitions than this, as in a failover, goes before the journals' background work.
-const MANY_CHANGES: usize = 256;
 
 /// The state needed to reconcile partitions with the image.
 pub(crate) struct Reconcile {
@@ -137,9 +134,6 @@ impl Reconcile {
                     self.place(image, topic, index);
                 }
             }
-        }
-        if delta.partitions.len() > MANY_CHANGES {
-            self.dirs.iter().filter_map(|dir| dir.data.journal.as_deref()).for_each(Journal::postpone);
         }
         let mut topic: Option<&Arc<Topic>> = None;
         for (id, index) in delta.partitions.iter() {

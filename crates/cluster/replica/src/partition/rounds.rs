@@ -1,6 +1,8 @@
 //! Runs the sync rounds of a log directory ([`crate::sync_rounds`]).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use chronik_log::SyncJob;
 use chronik_runtime::env::{Env, Urgency};
@@ -11,6 +13,10 @@ use crate::sync_rounds::{Owner, Queue};
 /// Followers leave a backlog of logs without files. A new leader creates this many, more than a usual replication
 /// factor, which slows producers down to the rate at which the disk takes new logs.
 const CREATED_FOR_EACH_LEADER: usize = 4;
+
+/// The bounds of the time for which a round waits for more appends. A shorter wait is left out.
+const GATHER_MIN: Duration = Duration::from_millis(8);
+const GATHER_MAX: Duration = Duration::from_millis(24);
 
 /// Queues logs for the next round. With [`Urgency::Inline`] and no round running, it ends before this returns.
 pub(super) fn join(
@@ -29,6 +35,10 @@ pub(super) fn join(
 fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) {
     let after = Arc::clone(env);
     let run = move || {
+        if queue == Queue::Files {
+            gather(&dir);
+        }
+        let began = after.elapsed();
         let logs = dir.rounds(queue).begin();
         sync(&dir, queue, &logs, &*after);
         let mut again = [Vec::new(), Vec::new()];
@@ -42,31 +52,43 @@ fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) 
             join(&dir, next, logs, Urgency::Background, &after);
         }
         dir.maintain_journal(&*after);
-        if dir.rounds(queue).end() {
+        if dir.rounds(queue).end(after.elapsed().saturating_sub(began)) {
             start(dir, queue, Urgency::Background, &after);
         }
     };
     env.block(urgency, Box::new(run));
 }
 
+/// On a saturated device, waits for the appends that follow the last round's acknowledgements. Otherwise producers would
+/// split into two groups that alternate, and each log would cost twice the operations.
+fn gather(dir: &DataDir) {
+    let rounds = dir.rounds(Queue::Files);
+    let longest = GATHER_MAX.min(rounds.last_round() / 3)
+        * chronik_log::disk::scheduler::tune("GATHER", 100) as u32
+        / 100;
+    if let Some(device) = dir.device.as_ref().filter(|_| longest >= GATHER_MIN && dir.writes_once()) {
+        device.gather(longest, || rounds.arrivals.load(Ordering::Relaxed));
+    }
+}
+
 fn sync(dir: &DataDir, queue: Queue, logs: &[Arc<dyn Owner>], env: &dyn Env) {
     let now = env.now();
-    let (owners, jobs): (Vec<_>, Vec<_>) =
+    let (owners, (jobs, bytes)): (Vec<_>, (Vec<_>, Vec<_>)) =
         logs.iter().filter_map(|log| Some((log, log.begin_sync(queue, now)?))).unzip();
     let new = jobs.iter().filter(|job| job.creates_files()).count();
     if queue == Queue::Files && new > 0 {
         dir.with_journal(|journal| journal.create_logs(CREATED_FOR_EACH_LEADER * new));
     }
     let _locks: Vec<_> = owners.iter().map(|owner| owner.sync_lock()).collect();
-    let began = env.elapsed();
+    if queue == Queue::Files
+        && dir.device.as_ref().is_some_and(|device| device.is_long_sync(bytes.iter().sum()))
+    {
+        SyncJob::write_back(&jobs);
+    }
     let outcomes = SyncJob::run_together(jobs, dir.whole.as_deref());
-    let ended = env.elapsed();
     owners.iter().zip(outcomes).for_each(|(owner, synced)| owner.finish_sync(synced));
-    match queue {
-        // The time of the other rounds depends too much on what they write.
-        Queue::Journal if !owners.is_empty() => dir.sync_stalls.lock().note_sync(began, ended),
-        Queue::Journal => {}
+    if queue == Queue::Files {
         // The bounds are recorded before the round answers its requests. A journal entry has them already.
-        Queue::Files => dir.bounds.write_noted(),
+        dir.bounds.write_noted();
     }
 }

@@ -2,6 +2,7 @@
 //! next one starts when it ends.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use chronik_log::{LogBounds, SyncJob, Synced};
 use chronik_runtime::env::{Env, Urgency};
@@ -18,6 +19,9 @@ const INLINE_SYNC_BYTES: u64 = 64 << 10;
 /// While more logs than this wait for their files, a follower's sync does not: its fetcher would hold up the other
 /// partitions of that leader.
 const UNCREATED_AWAITED_MAX: usize = 256;
+
+/// Fewer bytes use the journal even if the device is short of bytes: a log's own sync writes about as many again.
+const WRITE_ONCE_BYTES_MIN: u64 = 8 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sync {
@@ -54,6 +58,7 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
     let mut groups: Vec<Group> = Vec::new();
     for partition in partitions {
         let mut state = partition.state.lock();
+        partition.choose_path(&mut state);
         let Some(queue) = state.request_sync() else { continue };
         let known = groups.iter().position(|group| group.queue == queue && partition.is_in(&group.dir));
         let at = known.unwrap_or_else(|| {
@@ -84,6 +89,17 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
 }
 
 impl Partition {
+    /// Lets the next sync bypass the journal, if that saves bytes which the device lacks.
+    fn choose_path(&self, state: &mut State) {
+        if state.dirty_bytes >= WRITE_ONCE_BYTES_MIN
+            && self.dir().writes_once()
+            && let Some(log) = &mut state.log
+        {
+            log.bypass_journal();
+            self.dir().rounds(Queue::Files).arrivals.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
     /// Has all that the log has appended synced. A small sync that somebody waits for finishes before this returns,
     /// unless another is running or the disk is degraded.
     pub fn sync(self: &Arc<Self>, env: &Arc<dyn Env>) {
@@ -150,7 +166,7 @@ impl Partition {
 }
 
 impl Owner for Partition {
-    fn begin_sync(&self, queue: Queue, now: Millis) -> Option<SyncJob> {
+    fn begin_sync(&self, queue: Queue, now: Millis) -> Option<(SyncJob, u64)> {
         let dir = self.dir();
         let mut state = self.state.lock();
         let log = state.log.as_mut()?;
@@ -158,9 +174,10 @@ impl Owner for Partition {
         if queue == Queue::Journal && job.creates_files() && dir.uncreated_count() > UNCREATED_AWAITED_MAX {
             job.skip_creation();
         }
-        dir.syncs(std::mem::take(&mut state.dirty_bytes));
+        let bytes = std::mem::take(&mut state.dirty_bytes);
+        dir.syncs(bytes);
         (state.is_sync_owed, state.last_sync) = (false, now);
-        Some(job)
+        Some((job, bytes))
     }
 
     fn sync_lock(&self) -> MutexGuard<'_, ()> {

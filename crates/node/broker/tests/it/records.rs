@@ -37,39 +37,6 @@ fn a_backlog_that_is_not_cached_is_read_in_full() {
 }
 
 #[test]
-fn a_backlog_is_read_with_pauses_only_after_a_sync_has_stalled() {
-    for has_stalled in [false, true] {
-        let disk = MemoryDisk::new(1);
-        let (node, env) = node_and_tasks(&disk, &[]);
-        let mut client = Client::new(&node, Listener::Broker);
-        create(&mut client, "orders", &[]);
-        // The most recent batches are not read ahead, so small ones follow the backlog.
-        for len in [600_000; 7].into_iter().chain([1; 100]) {
-            produce(&mut client, "orders", batch(&[&"v".repeat(len)])).unwrap();
-        }
-        *env.slow.lock().unwrap() = has_stalled.then_some((Urgency::Inline, 50));
-        produce(&mut client, "orders", batch(&["a"])).unwrap();
-        *env.slow.lock().unwrap() = Some((Urgency::ReadAhead, 20));
-        disk.set_cached(false);
-        let mut pauses = 0;
-        for offset in 0..6 {
-            let mut response = client.raw(encode(11, &fetch_request("orders", offset))).unwrap();
-            // A fetch waits for at most two jobs.
-            for _ in 0..2 {
-                if response.is_none() {
-                    pauses += 1;
-                    env.wake_all();
-                    response = client.poll(&mut Context::from_waker(Waker::noop()));
-                }
-            }
-            assert!(response.unwrap().len() > 600_000);
-        }
-        assert_eq!(pauses > 0, has_stalled);
-        env.end_spawned();
-    }
-}
-
-#[test]
 fn a_duplicate_is_answered_with_its_original_and_stored_once() {
     let mut client = client();
     create(&mut client, "orders", &[]);

@@ -46,10 +46,8 @@ use crate::process::memory;
 /// The number of threads for background work, and again for reading ahead and for maintenance. They mostly wait for
 /// the disk, so they may outnumber the cores.
 const THREADS: usize = 3;
-/// A sync that takes longer counts as stuck, and another thread is started so that other disks are not blocked.
-const SYNC_STUCK_AFTER: Duration = Duration::from_millis(100);
-/// The same threshold for maintenance jobs, which often take long for good reasons.
-const MAINTENANCE_STUCK_AFTER: Duration = Duration::from_secs(5);
+/// A job that takes longer counts as stuck, and another thread is started so that other disks and work are not blocked.
+const STUCK_AFTER: Duration = Duration::from_millis(100);
 /// The hard limit on each of these kinds of threads, however many are stuck.
 const DISK_THREADS_MAX: usize = 64;
 /// A heavy job that takes longer gets company, and the operating system divides the processors.
@@ -98,9 +96,9 @@ impl TokioEnv {
             Lane::new(name, Limits { jobs_max, stuck_after, threads_max: DISK_THREADS_MAX }, &span)
         };
         let control = for_disk("chronik-control", 1, Duration::ZERO)?;
-        let background = for_disk("chronik-disk", THREADS, SYNC_STUCK_AFTER)?;
-        let read_ahead = for_disk("chronik-read", THREADS, SYNC_STUCK_AFTER)?;
-        let maintenance = for_disk("chronik-maint", THREADS, MAINTENANCE_STUCK_AFTER)?;
+        let background = for_disk("chronik-disk", THREADS, STUCK_AFTER)?;
+        let read_ahead = for_disk("chronik-read", THREADS, STUCK_AFTER)?;
+        let maintenance = for_disk("chronik-maint", THREADS, STUCK_AFTER)?;
         let jobs_max = (processors / 2).max(1);
         let limits =
             Limits { jobs_max, stuck_after: HEAVY_LONG_AFTER, threads_max: jobs_max + HEAVY_SPARE_THREADS };

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_log::disk::scheduler::Work;
 use chronik_log::{Feed, Input, LogError, Staging};
 use chronik_runtime::blocking;
 use chronik_runtime::env::{Env, Urgency};
@@ -35,14 +36,15 @@ impl<T: Send + 'static> Blocking<T> {
     ) -> R {
         let mut value = Blocking { env: Arc::clone(&self.env), value: self.value.take() };
         let run = move || (work(value.value.as_mut().expect("a dropped call ends its job")), value);
-        let (done, mut value) = blocking::run_as(&*self.env, Urgency::Maintenance, run).await;
+        let (done, mut value) =
+            blocking::run_as(&*self.env, Urgency::Maintenance, || Work::Compaction.run(run)).await;
         self.value = value.value.take();
         done
     }
 
     pub(super) async fn finish<R: Send + 'static>(mut self, work: impl FnOnce(T) -> R + Send + 'static) -> R {
         let value = self.value.take().expect("a dropped call ends its job");
-        blocking::run_as(&*self.env, Urgency::Maintenance, move || work(value)).await
+        blocking::run_as(&*self.env, Urgency::Maintenance, || Work::Compaction.run(|| work(value))).await
     }
 }
 

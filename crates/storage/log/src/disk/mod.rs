@@ -9,6 +9,8 @@
 #[path = "../../../../testing/fakes/src/disk/mod.rs"]
 pub mod memory;
 pub mod real;
+mod real_file;
+pub mod scheduler;
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
@@ -46,6 +48,15 @@ pub trait File: Send + Sync + Debug {
     /// # Errors
     /// The write fails. If that is for lack of space ([`is_full`]), nothing is lost and the call may be repeated.
     fn flush(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Passes flushed bytes to the device in [slices](scheduler), so that the sync which follows is short. Makes nothing
+    /// durable.
+    ///
+    /// # Errors
+    /// As [`File::sync_data`], which then fails too.
+    fn write_back(&self) -> io::Result<()> {
         Ok(())
     }
 
@@ -240,6 +251,11 @@ pub trait Disk: Send + Sync + Debug {
         None
     }
 
+    /// Returns the scheduler of the device that holds `path`, if the disk is a real one.
+    fn device(&self, _path: &Path) -> Option<Arc<scheduler::Device>> {
+        None
+    }
+
     /// Bytes that can still be written to the file system that holds `path`, and its size.
     ///
     /// # Errors
@@ -263,9 +279,13 @@ pub trait FileSystem: Send + Sync + Debug {
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()>;
 }
 
-/// The maximum number of logs that background work syncs one by one, which leaves the disk free in between. For more
-/// logs that would take too long, so they are synced in groups of this size.
-pub const ONE_BY_ONE_MAX: usize = 2048;
+/// The most logs that background work handles in one step.
+pub const STEP_LOGS_MAX: usize = 2048;
+
+/// Returns how many of `total` logs a step syncs. Short steps let other work in, and long ones share more syncs.
+pub fn step_logs(total: usize) -> usize {
+    if total > 2 * STEP_LOGS_MAX { STEP_LOGS_MAX } else { STEP_LOGS_MAX / 16 }
+}
 
 /// Makes the files of all jobs durable and returns a result for each. When they are synced one by one, a job's failure
 /// does not affect the others, since its log may just have been deleted. A failed sync of the whole file system fails

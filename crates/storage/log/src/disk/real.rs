@@ -1,10 +1,10 @@
-//! The operating system's files. Positional reads and writes only, so that threads share a descriptor.
+//! The operating system's files.
 
 use std::fs;
-use std::io::{self, IoSlice};
+use std::io;
 use std::ops::RangeInclusive;
-use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,17 +13,12 @@ use std::time::{Duration, SystemTime};
 
 use chronik_os::without_atime;
 use chronik_types::Millis;
-use rustix::buffer::spare_capacity;
 use rustix::fs::{AtFlags, FileType, OFlags};
 use rustix::io::Errno;
 
+use super::real_file::RealFile;
+use super::scheduler::{Device, Work};
 use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp, is_exhausted};
-
-/// The most parts one `pwritev` takes (`IOV_MAX`).
-const PARTS_MAX: usize = 1024;
-
-/// The maximum number of excess bytes that a read may put into a vector's spare capacity.
-const SURPLUS_MAX: usize = 4096;
 
 /// The delay before retrying to open a directory after running out of file descriptors.
 const RETRY: Duration = Duration::from_millis(10);
@@ -76,106 +71,24 @@ fn holds_secrets(path: &Path) -> bool {
 /// Up to this many logs sync their own files, because a sync of the file system also waits for all other writers.
 const SINGLY_MAX: usize = 32;
 
-impl FileSystem for chronik_os::FileSystem {
+/// The same for background work. It has the time, and must not put the others' bytes into the device's queue.
+const BACKGROUND_SINGLY_MAX: usize = 256;
+
+#[derive(Debug)]
+struct RealFileSystem {
+    whole: chronik_os::FileSystem,
+    device: Arc<Device>,
+}
+
+impl FileSystem for RealFileSystem {
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        if count <= SINGLY_MAX {
+        let is_background = Work::current().is_background() && super::scheduler::tune("SINGLY", 1) == 1;
+        if count <= if is_background { BACKGROUND_SINGLY_MAX } else { SINGLY_MAX } {
             each();
             return Ok(());
         }
-        chronik_os::FileSystem::sync(self)
-    }
-}
-
-#[derive(Debug)]
-struct RealFile(fs::File);
-
-impl File for RealFile {
-    fn read_append(&self, into: &mut Vec<u8>, at: u64, len: usize) -> io::Result<usize> {
-        let start = into.len();
-        into.reserve_exact(len);
-        if into.capacity() - start > len + SURPLUS_MAX {
-            // `pread` would fill all spare capacity. Zeroing the wanted range is cheaper than reading the excess.
-            into.resize(start + len, 0);
-            let read = self.read_at(&mut into[start..], at);
-            into.truncate(start + *read.as_ref().unwrap_or(&0));
-            return read;
-        }
-        while into.len() - start < len {
-            let position = at + (into.len() - start) as u64;
-            // The vector may have more room than was asked for: the surplus is cut off below.
-            match rustix::io::pread(&self.0, spare_capacity(into), position) {
-                Ok(0) => break,
-                Ok(_) | Err(Errno::INTR) => {}
-                Err(error) => {
-                    into.truncate(start);
-                    return Err(error.into());
-                }
-            }
-        }
-        into.truncate(start + len);
-        Ok(into.len() - start)
-    }
-
-    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        let mut filled = 0;
-        while filled < buf.len() {
-            match self.0.read_at(&mut buf[filled..], at + filled as u64) {
-                Ok(0) => break,
-                Ok(read) => filled += read,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(filled)
-    }
-
-    fn write_all_at(&self, mut parts: &mut [IoSlice<'_>], mut at: u64) -> io::Result<()> {
-        IoSlice::advance_slices(&mut parts, 0);
-        while !parts.is_empty() {
-            let some = &parts[..parts.len().min(PARTS_MAX)];
-            match rustix::io::pwritev(&self.0, some, at) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => {
-                    at += written as u64;
-                    IoSlice::advance_slices(&mut parts, written);
-                }
-                Err(Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        chronik_os::allocate(&self.0, len)
-    }
-
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
-    }
-
-    fn is_cached(&self, at: u64, len: usize) -> bool {
-        chronik_os::is_cached(self.0.as_fd(), at, len as u64)
-    }
-
-    fn evict(&self, at: u64) -> bool {
-        chronik_os::evict(self.0.as_fd(), at)
-    }
-
-    fn advise_unneeded(&self, at: u64, len: usize) {
-        chronik_os::advise_unneeded(self.0.as_fd(), at, len as u64);
-    }
-
-    fn descriptor(&self, _end: u64) -> Option<BorrowedFd<'_>> {
-        Some(self.0.as_fd())
+        let _request = self.device.begin_sync_of_all();
+        self.whole.sync()
     }
 }
 
@@ -209,7 +122,7 @@ impl Disk for RealDisk {
             .mode(if creates && holds_secrets(path) { 0o600 } else { 0o666 });
         let file =
             without_atime(|flags| options.clone().custom_flags(flags.bits().cast_signed()).open(path))?;
-        Ok(Arc::new(RealFile(file)))
+        Ok(Arc::new(RealFile::new(file)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -249,9 +162,10 @@ impl Disk for RealDisk {
 
     fn in_parallel(&self, count: usize, work: &(dyn Fn(usize) + Sync)) {
         let next = AtomicUsize::new(0);
+        let kind = Work::current();
         let run = || {
             let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-            indexes.take_while(|&at| at < count).for_each(work);
+            kind.run(|| indexes.take_while(|&at| at < count).for_each(work));
         };
         if count <= 1 {
             return run();
@@ -298,7 +212,14 @@ impl Disk for RealDisk {
     }
 
     fn whole(&self, path: &Path) -> Option<Arc<dyn FileSystem>> {
-        chronik_os::FileSystem::open(path).map(|whole| Arc::new(whole) as Arc<dyn FileSystem>)
+        Some(Arc::new(RealFileSystem {
+            whole: chronik_os::FileSystem::open(path)?,
+            device: self.device(path)?,
+        }))
+    }
+
+    fn device(&self, path: &Path) -> Option<Arc<Device>> {
+        fs::metadata(path).ok().map(|found| Device::of(found.dev()))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -347,6 +268,8 @@ fn entries_of(dir: &Path, with_lengths: bool) -> io::Result<Vec<Entry>> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::IoSlice;
+
     use super::*;
 
     #[test]

@@ -15,8 +15,13 @@ use smallvec::SmallVec;
 use super::file::JournalFile;
 use super::format::{Batches, Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
 use super::syncer::{LogFiles, Syncer};
+use crate::disk::scheduler::Work;
 use crate::disk::{File, is_full};
 use crate::error::SyncError;
+
+/// A log with so many bytes is written back before its generation ends. That limits its write buffer, and what a sync of
+/// its own file has to write.
+const UNWRITTEN_BYTES_MAX: usize = 512 << 10;
 
 /// The entries of a journal file since it was last emptied.
 #[derive(Debug)]
@@ -49,6 +54,8 @@ struct Gathered {
     block: Vec<u8>,
     at: usize,
     logs: IndexMap<Arc<str>, CoveredLog, FixedState>,
+    /// The logs that have reached [`UNWRITTEN_BYTES_MAX`].
+    large: Vec<Arc<str>>,
     /// How many of `logs` have been synced since the generation was closed.
     synced: usize,
     is_closed: bool,
@@ -60,7 +67,7 @@ struct CoveredLog {
     /// The base offset of the first segment with entries that are not cancelled.
     first_segment: Offset,
     last: LastEntry,
-    /// The bytes journaled since the log last synced its own file.
+    /// The bytes journaled since the log was last written back.
     bytes: usize,
     unsynced: LogFiles,
 }
@@ -130,7 +137,11 @@ impl Generation {
         });
         log.first_segment = log.first_segment.min(entry.segment);
         log.last = last;
+        let was_small = log.bytes < UNWRITTEN_BYTES_MAX;
         log.bytes += entry.batches.byte_len();
+        if was_small && log.bytes >= UNWRITTEN_BYTES_MAX {
+            gathered.large.push(Arc::clone(&entry.log));
+        }
         log.unsynced.is_new |= entry.is_first;
         for file in files {
             if log.unsynced.files.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
@@ -140,10 +151,19 @@ impl Generation {
         Some(end)
     }
 
-    /// Whether the log has journaled at least `bytes`. If so, resets its counter.
-    pub(super) fn take_bytes(&self, log: &str, bytes: usize) -> bool {
-        let mut gathered = self.gathered.lock();
-        gathered.logs.get_mut(log).filter(|log| log.bytes >= bytes).map(|log| log.bytes = 0).is_some()
+    pub(super) fn has_large_logs(&self) -> bool {
+        !self.gathered.lock().large.is_empty()
+    }
+
+    /// Returns the logs that are due to be written back.
+    pub(super) fn take_large_logs(&self) -> Vec<LogFiles> {
+        let Gathered { logs, large, .. } = &mut *self.gathered.lock();
+        let take = |name: Arc<str>| {
+            let log = &mut logs[&name];
+            log.bytes = 0;
+            log.unsynced.clone()
+        };
+        large.drain(..).map(take).collect()
     }
 
     /// How many percent of the file's maximum length the entries take, rounded up.
@@ -203,7 +223,7 @@ impl Generation {
         if written.durable.clone()? < end {
             // The journal cannot grow, so sync the segments instead. Most of their space is already allocated.
             self.close();
-            match self.sync_logs(syncer, usize::MAX, true) {
+            match self.sync_logs(syncer, usize::MAX, Work::Foreground) {
                 Err(error @ SyncError::Unflushed(_)) => return Err(error),
                 synced => written.durable = synced.map(|()| usize::MAX),
             }
@@ -249,20 +269,15 @@ impl Generation {
     }
 
     /// Flushes and syncs the next `count` logs, and lets go of their files. Blocks.
-    pub(super) fn sync_logs(
-        &self,
-        syncer: &Syncer,
-        count: usize,
-        is_parallel: bool,
-    ) -> Result<(), SyncError> {
+    pub(super) fn sync_logs(&self, syncer: &Syncer, count: usize, work: Work) -> Result<(), SyncError> {
         let gathered = self.gathered.lock();
         assert!(gathered.is_closed, "a log that has been synced gets no more entries in this generation");
         let first = gathered.synced;
         let logs: Vec<_> =
             gathered.logs[first..].values().take(count).map(|log| log.unsynced.clone()).collect();
         drop(gathered);
-        syncer.flush(&logs, is_parallel)?;
-        syncer.sync(&logs, true)?;
+        syncer.flush(&logs, work)?;
+        work.run(|| syncer.sync(&logs, true))?;
         let gathered = &mut *self.gathered.lock();
         gathered.synced = gathered.synced.max(first + logs.len());
         gathered.logs[first..].values_mut().take(count).for_each(|log| log.unsynced.files.clear());

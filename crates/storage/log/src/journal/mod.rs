@@ -36,14 +36,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::bounds::LogBounds;
-use crate::disk::{File, ONE_BY_ONE_MAX, is_full};
+use crate::disk::scheduler::Work;
+use crate::disk::{File, STEP_LOGS_MAX, is_full};
 use crate::error::{LogError, SyncError};
 use crate::files::Files;
 use crate::segment::WriteBuffers;
 use file::JournalFile;
 use format::{FIRST_BLOCK, SECTOR};
 use generation::Generation;
-use policy::{AGE_MAX, Observed, POSTPONED_AGE_MAX, Step, next_step};
+use policy::{AGE_MAX, Observed, Step, next_step};
 use syncer::Syncer;
 
 pub(crate) use deferred::Deferred;
@@ -59,13 +60,8 @@ const FILES: [&str; 2] = ["0.journal", "1.journal"];
 /// A log with more bytes than this to sync syncs its own file: writing them twice would cost more than it saves
 /// (docs/operate/durability.md has the measurement).
 pub(crate) const ENTRY_BYTES_MAX: usize = 56 << 10;
-/// After so many bytes in one journal file a log syncs its own file once, which also limits its write buffer: writing
-/// megabytes at a time would delay other syncs.
-const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 /// A file is only made, grown or kept while the disk has this many times its size free.
 const ROOM_FACTOR: u64 = 8;
-/// How long a call of [`Journal::postpone`] holds.
-const POSTPONEMENT: Duration = Duration::from_secs(3);
 
 /// The settings of a [`Journal`].
 #[derive(Clone, Debug)]
@@ -80,7 +76,7 @@ pub struct JournalOptions {
 
 impl JournalOptions {
     /// The usual value of [`JournalOptions::busy_appends`].
-    pub const BUSY_APPENDS: usize = 1000;
+    pub const BUSY_APPENDS: usize = 100;
 
     /// The options of a journal in its log directory.
     pub fn new(bytes_max: usize) -> JournalOptions {
@@ -122,17 +118,11 @@ struct State {
     was_emptied: bool,
     /// See [`Observed::age`]. Time is counted in ticks.
     age: Duration,
-    /// How much longer the background work is postponed.
-    postponement: Duration,
     /// The first failed sync of a covered log, after which no entry is dropped or cancelled.
     failure: Option<SyncError>,
 }
 
 impl State {
-    fn is_postponed(&self) -> bool {
-        !self.postponement.is_zero() && self.age < POSTPONED_AGE_MAX
-    }
-
     fn used_percent(&self) -> usize {
         self.current.as_deref().map_or(0, Generation::used_percent)
     }
@@ -246,7 +236,7 @@ impl Journal {
         };
         let lacks_descriptors =
             holds_descriptors && !self.files.may_hold_more() && generation.last_entry(&entry.log).is_none();
-        if lacks_descriptors || generation.take_bytes(&entry.log, UNSYNCED_BYTES_MAX) {
+        if lacks_descriptors {
             return None;
         }
         let end = generation.add(entry, files);
@@ -279,17 +269,6 @@ impl Journal {
         self.buffers().take_obstructions()
     }
 
-    /// Holds the background work back for the next 3 s, unless appends need it. Call this while work that clients wait
-    /// for needs the disk and the processors.
-    pub fn postpone(&self) {
-        self.state.lock().postponement = POSTPONEMENT;
-    }
-
-    /// Whether background work on many logs should wait ([`Journal::postpone`]).
-    pub fn is_postponed(&self) -> bool {
-        self.state.lock().is_postponed()
-    }
-
     /// Returns true if the caller must run [`Journal::maintain`] in the background. Call this after syncs.
     #[must_use]
     pub fn claim_maintenance(&self) -> bool {
@@ -310,8 +289,7 @@ impl Journal {
     }
 
     /// Call this after each [`Journal::TICK`]. Notes the time and the free disk space, and goes on like
-    /// [`Journal::maintain`]. Returns true after a file has been emptied or was due to be, once background work is not
-    /// postponed. Blocks.
+    /// [`Journal::maintain`]. Returns true after a file has been emptied or was due to be. Blocks.
     ///
     /// # Errors
     /// As [`Journal::maintain`].
@@ -324,15 +302,13 @@ impl Journal {
             if !is_in_use && state.age >= AGE_MAX {
                 (state.was_emptied, state.age) = (true, Duration::ZERO);
             }
-            state.postponement = state.postponement.saturating_sub(Self::TICK);
         }
         // Another thread may be at work, which can take seconds.
         let Some(rotation) = self.rotation.try_lock() else { return Ok(false) };
         self.measure_room(&rotation);
         drop(rotation);
         self.maintain()?;
-        let mut state = self.state.lock();
-        Ok(!state.is_postponed() && std::mem::take(&mut state.was_emptied))
+        Ok(std::mem::take(&mut self.state.lock().was_emptied))
     }
 
     /// Syncs all covered logs, and goes on with an empty file if the disk has room for one. Blocks.
@@ -349,7 +325,7 @@ impl Journal {
     /// As [`Journal::maintain`].
     pub fn flush(&self) -> Result<(), LogError> {
         self.rotating(|rotation| {
-            self.sync_previous(rotation, usize::MAX, true)?;
+            self.sync_previous(rotation, usize::MAX, Work::Foreground)?;
             self.measure_room(rotation);
             let state = self.state.lock();
             let is_due = state.used_percent() > 0 || state.is_oversized();
@@ -383,9 +359,8 @@ impl Journal {
             lacks_room: state.has_refused && state.room >= self.first_len()
                 || state.is_oversized()
                 || has_buffers && !buffers.has_room(0) && (used_percent > 0 || state.previous.is_some()),
-            is_crowded: self.files.is_crowded(),
             has_paused: has_buffers && buffers.has_paused(),
-            is_postponed: state.is_postponed(),
+            has_large_logs: state.current.as_deref().is_some_and(Generation::has_large_logs),
             has_uncreated: buffers.new_count() > 0,
         })
     }
@@ -400,9 +375,13 @@ impl Journal {
         };
         match step {
             None => return Ok(false),
-            Some(Step::Create) => self.buffers().flush_new(ONE_BY_ONE_MAX).map_err(SyncError::of_flush)?,
+            Some(Step::Create) => self.buffers().flush_new(STEP_LOGS_MAX).map_err(SyncError::of_flush)?,
             Some(Step::Switch) => self.switch(rotation)?,
-            Some(Step::Sync { logs, is_parallel }) => self.sync_previous(rotation, logs, is_parallel)?,
+            Some(Step::Sync(logs)) => self.sync_previous(rotation, logs, Work::Journal)?,
+            Some(Step::WriteBack) => {
+                let logs = self.state.lock().current.as_deref().map(Generation::take_large_logs);
+                self.syncer.flush(&logs.unwrap_or_default(), Work::Journal)?;
+            }
         }
         Ok(true)
     }
@@ -431,9 +410,9 @@ impl Journal {
 
     /// Empties both files at full speed.
     fn rotate(&self, rotation: &mut Rotation) -> Result<(), SyncError> {
-        self.sync_previous(rotation, usize::MAX, true)?;
+        self.sync_previous(rotation, usize::MAX, Work::Foreground)?;
         self.switch(rotation)?;
-        self.sync_previous(rotation, usize::MAX, true)
+        self.sync_previous(rotation, usize::MAX, Work::Foreground)
     }
 
     /// Makes an empty file the current one, or none if the disk has no room for it.
@@ -457,15 +436,10 @@ impl Journal {
     }
 
     /// Syncs the next `count` logs of the previous file, if there is one. After the last, recycles or removes that file.
-    fn sync_previous(
-        &self,
-        rotation: &mut Rotation,
-        count: usize,
-        is_parallel: bool,
-    ) -> Result<(), SyncError> {
+    fn sync_previous(&self, rotation: &mut Rotation, count: usize, work: Work) -> Result<(), SyncError> {
         let Some(previous) = self.state.lock().previous.clone() else { return Ok(()) };
         assert!(rotation.spare.is_none(), "the file that is emptied becomes the spare");
-        previous.sync_logs(&self.syncer, count, is_parallel)?;
+        previous.sync_logs(&self.syncer, count, work)?;
         if previous.unsynced_count() > 0 {
             return Ok(());
         }

@@ -1,16 +1,12 @@
-//! What a journal does in the background, and how fast. [`next_step`] decides all of it.
-//!
-//! Syncing the logs that a full file covers competes with the syncs that producers wait for. So it is done as slowly as
-//! the other file's room allows, in steps that are short enough to be reconsidered in between.
+//! What a journal does in the background. [`next_step`] decides all of it, and the device's
+//! [scheduler](crate::disk::scheduler) decides how fast it goes.
 
 use std::time::Duration;
 
-use crate::disk::ONE_BY_ONE_MAX;
+use crate::disk::step_logs;
 
 /// A file with entries is replaced after this time.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
-/// From this [`Observed::age`] on, work is not postponed.
-pub(super) const POSTPONED_AGE_MAX: Duration = Duration::from_secs(30);
 /// The current file is replaced when so many percent of it are used. The rest takes the entries until then.
 const FULL_PERCENT: usize = 75;
 
@@ -27,12 +23,10 @@ pub(super) struct Observed {
     /// Appends cannot go on as they are: the journal refuses entries, there is no room for write buffers, or the disk
     /// needs the journal's space.
     pub(super) lacks_room: bool,
-    /// The node has more logs than it can keep open.
-    pub(super) is_crowded: bool,
     /// There are write buffers, and no log has appended for a tick.
     pub(super) has_paused: bool,
-    /// Work that clients wait for, such as a failover, needs the disk and the processors.
-    pub(super) is_postponed: bool,
+    /// Some logs have many bytes in the current file.
+    pub(super) has_large_logs: bool,
     /// Some logs have batches and no files.
     pub(super) has_uncreated: bool,
 }
@@ -44,8 +38,10 @@ pub(super) enum Step {
     Create,
     /// Let the other file take the entries.
     Switch,
-    /// Flush and sync the next `logs` of the previous file, on several threads if `is_parallel`.
-    Sync { logs: usize, is_parallel: bool },
+    /// Flush and sync so many more logs of the previous file.
+    Sync(usize),
+    /// Flush the large logs of the current file, and pass them to the device.
+    WriteBack,
 }
 
 /// Returns what to do next, or `None` if nothing is due.
@@ -54,16 +50,12 @@ pub(super) fn next_step(seen: &Observed) -> Option<Step> {
     if !is_urgent && seen.has_uncreated {
         return Some(Step::Create);
     }
-    if !is_urgent && seen.is_postponed {
-        return None;
+    let is_due = seen.used_percent > 0 && (seen.age >= AGE_MAX || seen.has_paused);
+    match seen.covered {
+        Some(covered) => Some(Step::Sync(step_logs(covered))),
+        None if is_urgent || is_due => Some(Step::Switch),
+        None => seen.has_large_logs.then_some(Step::WriteBack),
     }
-    let Some(covered) = seen.covered else {
-        let is_due = seen.used_percent > 0 && (seen.age >= AGE_MAX || seen.has_paused);
-        return (is_urgent || is_due).then_some(Step::Switch);
-    };
-    let is_parallel = is_urgent || seen.has_paused || seen.used_percent >= FULL_PERCENT / 4;
-    let is_gentle = !is_parallel && !seen.is_crowded && covered <= ONE_BY_ONE_MAX;
-    Some(Step::Sync { logs: if is_gentle { 1 } else { ONE_BY_ONE_MAX }, is_parallel })
 }
 
 #[cfg(test)]
@@ -72,11 +64,10 @@ mod tests {
 
     #[test]
     fn the_next_step() {
-        let sync = |logs, is_parallel| Some(Step::Sync { logs, is_parallel });
+        let sync = |logs| Some(Step::Sync(logs));
         let idle = Observed::default();
         let used = Observed { used_percent: 1, age: Duration::from_secs(9), ..idle };
         let syncing = Observed { covered: Some(100), ..used };
-        let postponed = Observed { is_postponed: true, has_paused: true, ..syncing };
         let table = [
             (idle, None),
             (Observed { age: AGE_MAX, has_paused: true, ..idle }, None),
@@ -86,18 +77,13 @@ mod tests {
             (Observed { used_percent: 75, ..used }, Some(Step::Switch)),
             (Observed { age: AGE_MAX, ..used }, Some(Step::Switch)),
             (Observed { has_paused: true, ..used }, Some(Step::Switch)),
-            (Observed { age: AGE_MAX, is_postponed: true, ..used }, None),
-            (syncing, sync(1, false)),
-            (Observed { covered: Some(0), ..syncing }, sync(1, false)),
-            (Observed { covered: Some(3000), ..syncing }, sync(2048, false)),
-            (Observed { is_crowded: true, ..syncing }, sync(2048, false)),
-            (Observed { used_percent: 20, ..syncing }, sync(2048, true)),
-            (Observed { has_paused: true, ..syncing }, sync(2048, true)),
-            (postponed, None),
-            (Observed { used_percent: 74, ..postponed }, None),
-            (Observed { used_percent: 75, ..postponed }, sync(2048, true)),
-            (Observed { has_uncreated: true, ..postponed }, Some(Step::Create)),
-            (Observed { has_uncreated: true, lacks_room: true, ..postponed }, sync(2048, true)),
+            (Observed { has_large_logs: true, ..used }, Some(Step::WriteBack)),
+            (Observed { has_large_logs: true, used_percent: 75, ..used }, Some(Step::Switch)),
+            (syncing, sync(128)),
+            (Observed { covered: Some(0), ..syncing }, sync(128)),
+            (Observed { covered: Some(30_000), ..syncing }, sync(2048)),
+            (Observed { has_uncreated: true, ..syncing }, Some(Step::Create)),
+            (Observed { has_uncreated: true, lacks_room: true, ..syncing }, sync(128)),
         ];
         for (seen, step) in table {
             assert_eq!(next_step(&seen), step, "{seen:?}");

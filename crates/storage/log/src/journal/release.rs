@@ -12,6 +12,7 @@ use chronik_types::Offset;
 use super::Journal;
 use super::generation::{Generation, LastEntry};
 use super::syncer::LogFiles;
+use crate::disk::scheduler::Work;
 use crate::disk::{File, map_parallel};
 use crate::error::{LogError, SyncError};
 use crate::segment::unless_abandoned;
@@ -79,7 +80,7 @@ impl Journal {
     fn cancel(&self, release: &Release, below: Offset) -> Result<bool, SyncError> {
         let Some(current) = &release.current else { return Ok(false) };
         self.refuse_if_failed()?;
-        self.syncer.flush(&release.unsynced, false)?;
+        self.syncer.flush(&release.unsynced, Work::Foreground)?;
         self.syncer.sync(&release.unsynced, false)?;
         self.bounds.write_noted();
         current.cancel(&release.last_entries, below, release.previous.as_deref())

@@ -91,8 +91,6 @@ impl Journal {
             .context("remove", &other)?;
         let former = self.state.lock().current.replace(generation);
         assert!(former.is_none(), "a journal is resumed before its first use");
-        // A node that starts takes no appends, and needs its disk.
-        self.postpone();
         Ok(())
     }
 }

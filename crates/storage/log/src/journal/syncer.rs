@@ -7,6 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
+use crate::disk::scheduler::Work;
 use crate::disk::{Disk, File, FileSystem, is_no_folder, map_parallel, sync_all_in_parallel};
 use crate::error::SyncError;
 use crate::segment::{WriteBuffers, unless_abandoned};
@@ -43,15 +44,20 @@ impl Syncer {
         Syncer { disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
     }
 
-    /// Flushes the logs' write buffers. Blocks.
-    pub(super) fn flush(&self, logs: &[LogFiles], is_parallel: bool) -> Result<(), SyncError> {
-        let flush = |log: &LogFiles| log.files.iter().try_for_each(|file| unless_abandoned(file.flush()));
-        let flushed = if is_parallel {
-            map_parallel(&*self.disk, logs.iter().collect(), flush).into_iter().collect()
-        } else {
-            logs.iter().try_for_each(flush)
+    /// Flushes the logs' write buffers. Background work also writes each back at once, so that no sync of the file
+    /// system finds much to write. Blocks.
+    pub(super) fn flush(&self, logs: &[LogFiles], work: Work) -> Result<(), SyncError> {
+        let flush = |file: &Arc<dyn File>| {
+            // An append may wait for the flush, which therefore takes no turns.
+            unless_abandoned(file.flush()).map_err(SyncError::of_flush)?;
+            if work == Work::Foreground || logs.len() as u64 > crate::disk::scheduler::tune("BULK", 9999) {
+                return Ok(());
+            }
+            work.run(|| file.write_back()).map_err(SyncError::failed)
         };
-        flushed.map_err(SyncError::of_flush)
+        let results =
+            map_parallel(&*self.disk, logs.iter().collect(), |log| log.files.iter().try_for_each(flush));
+        results.into_iter().collect()
     }
 
     /// Syncs logs that have been flushed. If the journal `drops_entries` afterwards, this also finds failed writes to

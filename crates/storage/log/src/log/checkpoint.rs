@@ -16,7 +16,7 @@ use crate::checkpoint::epochs;
 use crate::checkpoint::partition_metadata;
 use crate::checkpoint::txn_checksums::{self, TxnChecksum};
 use crate::disk::{
-    Disk, FileSystem, Mode, is_exhausted, is_full, map_parallel, read_file, remove_if_there,
+    Disk, File, FileSystem, Mode, is_exhausted, is_full, map_parallel, read_file, remove_if_there,
     sync_all_in_parallel,
 };
 use crate::error::LogError;
@@ -97,6 +97,9 @@ pub struct CheckpointJob {
     recovery_point: Offset,
     /// The log's generation when the job was created.
     generation: u64,
+    /// Whether [`CheckpointJob::write_back`] was called, and its error.
+    is_paced: bool,
+    failure: Option<Failure>,
 }
 
 /// The outcome of a [`CheckpointJob`].
@@ -133,7 +136,7 @@ impl CheckpointJob {
         let Some(disk) = jobs.first().map(|job| Arc::clone(&job.disk)) else { return Vec::new() };
         let suffix = if jobs.len() > WITHOUT_SPARES_MAX { SPARE } else { TEMPORARY };
         let mut done = map_parallel(&*disk, jobs, |mut job| {
-            let result = job.write_small(suffix);
+            let result = job.failure.take().map_or_else(|| job.write_small(suffix), Err);
             if job.small_files().next().is_some() && job.is_replaced() {
                 (job.epochs, job.txn_checksums) = (None, None);
             }
@@ -176,18 +179,27 @@ impl CheckpointJob {
         let write = |name, text: &str| {
             let file = self.disk.open(&self.path(name, suffix), Mode::Create)?;
             file.write_all_at(&mut [IoSlice::new(text.as_bytes())], 0)?;
-            if file.len()? > text.len() as u64 { file.set_len(text.len() as u64) } else { Ok(()) }
+            if file.len()? > text.len() as u64 {
+                file.set_len(text.len() as u64)?;
+            }
+            if self.is_paced { file.write_back() } else { Ok(()) }
         };
         self.epochs.iter().try_for_each(|text| write(EPOCHS, text)).map_err(Failure::of)?;
         let Some(checksums) = &self.txn_checksums else { return Ok(()) };
         write(txn_checksums::NAME, &txn_checksums::format(checksums)).map_err(Failure::of)
     }
 
-    fn sync_files(&self, suffix: &str) -> Result<(), Failure> {
+    /// Passes the indexes and snapshots to the device, so that their syncs are short. Blocks. The job reports any error.
+    pub fn write_back(&mut self) {
+        self.is_paced = true;
+        self.failure = self.for_derived_files(|file| file.write_back()).err();
+    }
+
+    fn for_derived_files(&self, work: fn(&dyn File) -> io::Result<()>) -> Result<(), Failure> {
         for &name in &self.names {
             for kind in [Kind::OffsetIndex, Kind::TimeIndex, Kind::TxnIndex, Kind::Snapshot] {
                 match self.disk.open(&self.dir.join(kind.name(name)), Mode::Write) {
-                    Ok(file) => file.sync_data().map_err(Failure::Broken)?,
+                    Ok(file) => work(&*file).map_err(Failure::Broken)?,
                     // Not every segment has every kind of file, and retention may have removed the segment.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     Err(error) if is_exhausted(&error) => return Err(Failure::Full(error)),
@@ -195,6 +207,11 @@ impl CheckpointJob {
                 }
             }
         }
+        Ok(())
+    }
+
+    fn sync_files(&self, suffix: &str) -> Result<(), Failure> {
+        self.for_derived_files(|file| file.sync_data())?;
         let sync = |name| self.disk.open(&self.path(name, suffix), Mode::Write)?.sync_data();
         self.small_files().try_for_each(sync).map_err(Failure::of)?;
         self.disk.sync_dir(&self.dir).map_err(Failure::Broken)
@@ -250,6 +267,8 @@ impl Log {
             epochs,
             recovery_point: self.sync.durable,
             generation: self.generation,
+            is_paced: false,
+            failure: None,
         }
     }
 

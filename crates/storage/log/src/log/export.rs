@@ -14,6 +14,7 @@ use super::recover::replay_batches;
 use super::retention::largest_timestamp;
 use super::{Context, Log};
 use crate::checkpoint::epochs;
+use crate::disk::scheduler::Work;
 use crate::disk::{Mode, read_file, unless_missing};
 use crate::error::LogError;
 use crate::files::Files;
@@ -251,7 +252,8 @@ impl SegmentExport {
         let source = Arc::clone(&self.source);
         let truncations = self.truncations;
         SegmentReader::new(self.segment.size_bytes, move |into, position, len| {
-            let read = source.log(&files)?.read_append(into, position, len);
+            let log = source.log(&files)?;
+            let read = Work::Upload.run(|| log.read_append(into, position, len));
             let is_stale = source.readers.truncations() != truncations;
             if is_stale { Err(io::Error::other("the segment was truncated")) } else { read }
         })

@@ -66,7 +66,7 @@ pub use opening::{OnDamage, Open, Recovery, Repairs, TruncatedTail};
 pub use read::ReadSlice;
 pub use read_ahead::ReadAhead;
 pub use retention::{RemovalJob, RetentionBlock};
-pub use sync::{SyncJob, Synced};
+pub use sync::{SyncJob, Synced, WriteBack};
 pub use tiered::{Offload, RemotePart};
 pub use truncate::Truncation;
 

@@ -1,9 +1,8 @@
 //! Reads ahead of a reader that goes through a segment which is not cached, so that the disk works while a response is
 //! being sent.
 //!
-//! The job leaves the batches in the page cache, with their checksums verified, and holds one chunk at a time. It reads
-//! in order and waits for each read. Asking the kernel for the whole range at once would fill the disk's queue, and
-//! every sync would wait behind it.
+//! The job leaves the batches in the page cache, with their checksums verified, and holds one chunk at a time. It
+//! replaces the kernel's read-ahead, which the device's scheduler could not pace.
 //!
 //! Batches that came from the disk are dropped from the page cache again once their readers are well past them, so that a
 //! long backlog does not displace the recent records of other logs.
@@ -21,7 +20,7 @@ const READS_AHEAD: usize = 4;
 const AHEAD_MIN: usize = 256 << 10;
 const AHEAD_MAX: usize = 8 << 20;
 /// How much is read at a time. It fits into the processor's cache, where it is verified.
-const CHUNK: usize = 128 << 10;
+const CHUNK: usize = 512 << 10;
 
 /// A job that brings batches into the page cache and verifies them.
 #[derive(Debug)]

@@ -18,6 +18,7 @@ use smallvec::SmallVec;
 
 use super::Log;
 use crate::bounds::Bounds;
+use crate::disk::scheduler::Work;
 use crate::disk::{Disk, File, FileSystem, is_obstruction};
 use crate::error::{LogError, SyncError};
 use crate::journal::{ENTRY_BYTES_MAX, Entry, PendingEntry};
@@ -228,6 +229,18 @@ pub struct SyncJob {
     new_log: Option<Arc<BufferedFile>>,
 }
 
+/// The unsynced files of a log.
+#[derive(Debug)]
+#[must_use]
+pub struct WriteBack(SmallVec<[Arc<dyn File>; 1]>);
+
+impl WriteBack {
+    /// Passes their bytes to the device in slices. Blocks, and needs no lock. The log's next sync reports any error.
+    pub fn run(self, work: Work) {
+        let _ = self.0.iter().try_for_each(|file| file.flush().and_then(|()| work.run(|| file.write_back())));
+    }
+}
+
 /// The outcome of a [`SyncJob`].
 #[derive(Debug)]
 #[must_use]
@@ -271,6 +284,16 @@ impl SyncJob {
     /// Runs the sync. Blocks, and needs no lock.
     pub fn run(self) -> Synced {
         Synced { result: self.flush().and_then(|()| self.sync()), job: self }
+    }
+
+    /// Writes the files of large jobs a few slices at a time, so that other syncs do not wait behind all of them. Blocks.
+    pub fn write_back(jobs: &[SyncJob]) {
+        let files: Vec<_> = jobs.iter().filter(|job| !job.is_journaled()).collect();
+        if let Some(first) = files.first() {
+            first
+                .disk
+                .in_parallel(files.len(), &|at| WriteBack(files[at].files.clone()).run(Work::Foreground));
+        }
     }
 
     /// Runs each job like [`SyncJob::run`]. Those that do not use the journal share a sync of the `whole` file system,
@@ -327,6 +350,17 @@ impl Log {
         }
         let entry = self.add_to_journal();
         Some(self.sync_job(entry))
+    }
+
+    /// Returns a job that leaves the next sync little to write, so that this sync does not use the journal.
+    pub fn begin_write_back(&mut self) -> WriteBack {
+        self.bypass_journal();
+        WriteBack(self.sync.pending.dirty.clone())
+    }
+
+    /// Makes what is unsynced now go to the log's own files only.
+    pub fn bypass_journal(&mut self) {
+        self.sync.needs_files |= self.sync.is_dirty();
     }
 
     /// Whether the next sync will use the journal, if that has room.

@@ -141,14 +141,14 @@ pub(crate) fn unless_abandoned(flushed: io::Result<()>) -> io::Result<()> {
 }
 
 /// The files that flushes have written and that are not synced.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Flushed {
     metadata: Unsynced,
     log: Unsynced,
     has_failed: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 enum Unsynced {
     #[default]
     No,
@@ -417,14 +417,29 @@ impl BufferedFile {
         Ok(())
     }
 
-    fn sync_file(&self, unsynced: &Unsynced, path: &Path) -> io::Result<()> {
+    /// Applies `work` to the files that flushes have written. The caller holds the lock of syncs.
+    fn for_written(&self, flushed: &Flushed, work: fn(&dyn File) -> io::Result<()>) -> io::Result<()> {
+        let path = self.segment.path(Kind::Log);
+        let done = self
+            .for_file(&flushed.metadata, &path.with_file_name(partition_metadata::NAME), work)
+            .and_then(|()| self.for_file(&flushed.log, &path, work));
+        self.flushed.lock().has_failed |= done.is_err();
+        done
+    }
+
+    fn for_file(
+        &self,
+        unsynced: &Unsynced,
+        path: &Path,
+        work: fn(&dyn File) -> io::Result<()>,
+    ) -> io::Result<()> {
         match unsynced {
             Unsynced::No => Ok(()),
-            Unsynced::Open(file) => file.sync_data(),
+            Unsynced::Open(file) => work(&**file),
             Unsynced::Closed => match self.files.patient().disk().open(path, Mode::Write) {
                 // The segment or the log has been deleted.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                file => file?.sync_data(),
+                file => work(&*file?),
             },
         }
     }
@@ -509,6 +524,12 @@ impl File for BufferedFile {
         Err(error)
     }
 
+    fn write_back(&self) -> io::Result<()> {
+        let _syncing = self.syncing.lock();
+        let flushed = self.flushed.lock().clone();
+        self.for_written(&flushed, |file| file.write_back())
+    }
+
     /// Syncs what has been flushed.
     fn sync_data(&self) -> io::Result<()> {
         let _syncing = self.syncing.lock();
@@ -517,12 +538,7 @@ impl File for BufferedFile {
             refuse_if(flushed.has_failed)?;
             std::mem::take(flushed)
         };
-        let path = self.segment.path(Kind::Log);
-        let synced = self
-            .sync_file(&flushed.metadata, &path.with_file_name(partition_metadata::NAME))
-            .and_then(|()| self.sync_file(&flushed.log, &path));
-        self.flushed.lock().has_failed |= synced.is_err();
-        synced
+        self.for_written(&flushed, |file| file.sync_data())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

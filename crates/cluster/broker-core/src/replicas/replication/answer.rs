@@ -4,11 +4,13 @@
 use std::sync::Arc;
 
 use chronik_log::EpochEnd;
+use chronik_log::disk::scheduler::Work;
 use chronik_records::batch::{BatchError, Message, Verified, verify};
 use chronik_replica::partition::{
     CopyError, CopyOutcome, Fetched, Partition, make_durable_together, persist_starts,
 };
 use chronik_runtime::blocking;
+use chronik_runtime::env::Urgency;
 use chronik_types::{ErrorCode, Offset};
 use chronik_wire::messages::FetchResponse;
 use chronik_wire::messages::fetch_response::PartitionData;
@@ -17,12 +19,19 @@ use super::fetcher::Fetcher;
 use super::skip::Skip;
 use super::{Key, lag_max};
 
+/// The most bytes of one response that a fetcher takes for replicas which are not in sync, since producers wait for it.
+const BACKLOG_BYTES_MAX: usize = 256 << 10;
+/// A replica's backlog of fewer bytes goes through the journal like any append.
+const BACKLOG_BYTES_MIN: usize = 8 << 10;
+
 /// The follow-up action for a partition after its part of a fetch response.
 enum FollowUp {
     /// The fetch position is still the one that was sent, with this log end offset.
     Unchanged(Offset),
     Nothing,
     Sync(Arc<Partition>),
+    /// Leave the records to the catch-up fetcher.
+    CatchUp,
     Truncate(EpochEnd),
     OutOfRange,
     /// Continue behind the records that are in the object store.
@@ -46,18 +55,22 @@ impl Fetcher {
         let mut syncs = Vec::new();
         let mut diverged = Vec::new();
         let mut restarts = Vec::new();
+        let mut leaving = Vec::new();
+        let mut backlog_bytes = 0;
         for topic in response.responses {
             for mut data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let committed = data.high_watermark;
                 let records = data.records.take().unwrap_or_default();
+                let is_backlog = self.inbox.is_catch_up() && records.len() >= BACKLOG_BYTES_MIN;
                 // Verifying old messages decompresses them, which is too slow for this thread.
                 let records = if Message::parse(&records).is_ok() {
                     blocking::run(&*self.replicas.cluster.env, move || verify(records)).await
                 } else {
                     verify(records)
                 };
-                match self.take(key, epoch, &data, records) {
+                match self.take(key, epoch, &data, records, &mut backlog_bytes) {
+                    FollowUp::CatchUp => leaving.push(key),
                     FollowUp::Unchanged(end) => self.record_unchanged(key, end >= committed),
                     FollowUp::Nothing => self.record_success(key, committed),
                     FollowUp::Sync(partition) => {
@@ -79,6 +92,12 @@ impl Fetcher {
                     FollowUp::Skip(skip) => self.skip(key, skip),
                     FollowUp::BackOff(code) => self.back_off(key, code),
                 }
+                if is_backlog {
+                    self.write_back(key).await;
+                }
+                if self.inbox.is_catch_up() && self.followed.get(&key).is_some_and(|one| one.is_in_sync) {
+                    leaving.push(key);
+                }
             }
         }
         for wait in make_durable_together(syncs, &self.replicas.cluster.env) {
@@ -93,6 +112,22 @@ impl Fetcher {
                 Some(end) => self.truncation_offset(key, end),
                 None => self.handle_out_of_range(key).await,
             }
+        }
+        // A paused log may be being truncated, and must not grow meanwhile.
+        for one in
+            leaving.iter().filter_map(|key| self.followed.get(key)).filter(|one| one.paused_until.is_none())
+        {
+            self.replicas.replication.hand_over(&self.inbox, &one.partition, one.epoch);
+        }
+    }
+
+    /// Passes a partition's appends to its device as background work.
+    async fn write_back(&mut self, key: Key) {
+        let job =
+            self.followed.get(&key).and_then(|one| one.partition.with_log(|log, _| log.begin_write_back()));
+        if let Some(job) = job {
+            blocking::run_as(&*self.replicas.cluster.env, Urgency::Maintenance, || job.run(Work::CatchUp))
+                .await;
         }
     }
 
@@ -113,6 +148,7 @@ impl Fetcher {
         epoch: i32,
         data: &PartitionData,
         records: Result<Option<Verified>, BatchError>,
+        backlog_bytes: &mut usize,
     ) -> FollowUp {
         let (Some(one), Some(sent)) = (self.followed.get(&key), self.session.sent(&key, epoch)) else {
             return FollowUp::Nothing;
@@ -148,6 +184,17 @@ impl Fetcher {
                 return FollowUp::BackOff(ErrorCode::CorruptMessage);
             }
         };
+        if let Some(records) =
+            records.as_ref().filter(|_| sent.position.end < data.high_watermark && !self.inbox.is_catch_up())
+        {
+            let bytes = records.bytes().len();
+            *backlog_bytes += bytes;
+            let is_large =
+                bytes >= BACKLOG_BYTES_MIN && *backlog_bytes > BACKLOG_BYTES_MAX && !one.has_caught_up;
+            if is_large || records.last_offset().0 + 1 < data.high_watermark.0 {
+                return FollowUp::CatchUp;
+            }
+        }
         let fetched = Fetched {
             from: sent.position.end,
             records,

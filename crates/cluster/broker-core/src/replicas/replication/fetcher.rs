@@ -30,7 +30,7 @@ use super::cut::{TruncationOutcome, Truncations};
 use super::session::{SentState, Session, SessionRequest};
 use super::skip::{SkipOutcome, Skips};
 use super::stalls::Pause;
-use super::{Inbox, Key, Keys, is_listed, limit};
+use super::{Assignment, Inbox, Key, Keys, is_listed, limit};
 use crate::replicas::Replicas;
 
 /// The initial backoff after an error. It doubles up to `replica.fetch.backoff.ms`.
@@ -77,7 +77,7 @@ pub(super) struct Fetcher {
 pub(super) struct Followed {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: LeaderEpoch,
-    paused_until: Option<Duration>,
+    pub(super) paused_until: Option<Duration>,
     /// Whether the fetcher's progress lists it as paused, which lasts until a fetch succeeds.
     is_held_up: bool,
     failures: u32,
@@ -85,6 +85,8 @@ pub(super) struct Followed {
     pub(super) failed_skips: u32,
     /// Whether the log reaches the leader's last reported high watermark.
     pub(super) is_in_sync: bool,
+    /// See [`Assignment::has_caught_up`].
+    pub(super) has_caught_up: bool,
 }
 
 enum Event {
@@ -162,7 +164,7 @@ impl Fetcher {
             if let Some(until) = before.and_then(|one| one.paused_until) {
                 self.paused.remove(&(until, key));
             }
-            let Some((partition, epoch)) = change else { continue };
+            let Some(Assignment { partition, epoch, has_caught_up }) = change else { continue };
             // As a former leader, this replica may have unsynced records.
             if partition.position(epoch).is_none() && partition.settings().durable_first() {
                 unsynced.push(Arc::clone(&partition));
@@ -175,6 +177,7 @@ impl Fetcher {
                 failures: 0,
                 failed_skips: 0,
                 is_in_sync: false,
+                has_caught_up,
             };
             self.to_add.push(key, Some(one.partition.last_sync()));
             self.followed.insert(&key, one);

@@ -5,6 +5,9 @@
 //! ([`fetcher`]), and each log directory has its own fetchers, so that a slow disk does not delay the others. One more
 //! task proposes ISR changes ([`isr`]), and one reports replica directories ([`directories`]). Leaders are not elected
 //! here.
+//!
+//! A replica that is far behind is handed to a *catch-up fetcher* until it reaches the high watermark. Its large
+//! responses, the leader's cold reads and its own writes then delay no replica that producers wait for.
 
 mod additions;
 mod answer;
@@ -77,8 +80,18 @@ impl Fetchers {
     }
 }
 
-/// A command for a fetcher: fetch a partition in this epoch or, if `None`, stop fetching it.
-type FetcherCommand = Option<(Arc<Partition>, LeaderEpoch)>;
+/// A fetcher and its catch-up fetcher have numbers that differ in this bit.
+const CATCH_UP: u32 = 1 << 31;
+
+/// A command for a fetcher: fetch a partition or, if `None`, stop fetching it.
+type FetcherCommand = Option<Assignment>;
+
+struct Assignment {
+    partition: Arc<Partition>,
+    epoch: LeaderEpoch,
+    /// Whether it comes back from a catch-up fetcher.
+    has_caught_up: bool,
+}
 
 /// A fetcher's pending commands, one per partition, and what it reports back.
 struct Inbox {
@@ -90,12 +103,16 @@ struct Inbox {
 }
 
 impl Inbox {
+    fn is_catch_up(&self) -> bool {
+        self.number & CATCH_UP != 0
+    }
+
     fn put(&self, key: Key, change: FetcherCommand) {
         self.changes.lock().insert(key, change);
         self.woken.wake();
     }
 
-    fn take(&self) -> ByKey<Option<(Arc<Partition>, LeaderEpoch)>> {
+    fn take(&self) -> ByKey<FetcherCommand> {
         std::mem::take(&mut *self.changes.lock())
     }
 
@@ -116,8 +133,35 @@ impl Replication {
         numbers: Range<u32>,
     ) {
         let key = (partition.topic_id, partition.name.partition);
-        let number = numbers.start + spread(key) % numbers.len() as u32;
+        let mut number = numbers.start + spread(key) % numbers.len() as u32;
+        // A response that is dropped for a hand-over would still count against the leader's throttle.
+        if !partition.settings().topic.leader_throttled_replicas.is_empty()
+            && partition.with_log(|log, _| log.local_start_offset() == log.end_offset()) == Some(true)
+        {
+            number |= CATCH_UP;
+        }
+        let assignment = Assignment { partition: Arc::clone(partition), epoch, has_caught_up: false };
+        self.assign(&mut self.fetchers.lock(), key, (leader, number), assignment);
+    }
+
+    /// Hands a partition to its fetcher's catch-up fetcher or back, unless it has been assigned anew meanwhile.
+    fn hand_over(&self, from: &Inbox, partition: &Arc<Partition>, epoch: LeaderEpoch) {
+        let key = (partition.topic_id, partition.name.partition);
         let mut fetchers = self.fetchers.lock();
+        if !from.changes.lock().contains_key(&key) {
+            let assignment =
+                Assignment { partition: Arc::clone(partition), epoch, has_caught_up: from.is_catch_up() };
+            self.assign(&mut fetchers, key, (from.leader, from.number ^ CATCH_UP), assignment);
+        }
+    }
+
+    fn assign(
+        &self,
+        fetchers: &mut Fetchers,
+        key: Key,
+        (leader, number): (NodeId, u32),
+        assignment: Assignment,
+    ) {
         if fetchers.followed.get(&key).is_some_and(|known| *known != (leader, number)) {
             fetchers.release(key);
         }
@@ -141,7 +185,7 @@ impl Replication {
             self.arrived.wake();
             inbox
         });
-        inbox.put(key, Some((Arc::clone(partition), epoch)));
+        inbox.put(key, Some(assignment));
     }
 
     /// Stops fetching a partition, because this broker now leads it or no longer hosts it.

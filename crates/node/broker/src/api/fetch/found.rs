@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use chronik_broker_core::limits::unsent::Unread;
+use chronik_log::disk::scheduler::Work;
 use chronik_log::{AbortedTxn, LENT_BYTES_MIN, ReadSlice};
 use chronik_records::batch::{Entries, Header};
 use chronik_replica::partition::Partition;
@@ -56,6 +57,17 @@ impl Found {
         !self.slice.awaits_read_ahead()
             && self.slice.is_cached()
             && !(self.read_committed && self.partition.has_aborted_in_files(&self.slice))
+    }
+
+    /// What a read from the disk counts as. Producers may wait for a follower that has reached the high watermark.
+    pub(super) fn work(&self) -> Work {
+        if self.for_consumer {
+            Work::Read
+        } else if self.slice.from() < self.high_watermark {
+            Work::CatchUp
+        } else {
+            Work::Foreground
+        }
     }
 
     pub(super) fn read(self, unread: &Unread) -> Read {

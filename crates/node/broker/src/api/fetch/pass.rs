@@ -316,7 +316,7 @@ impl Pass {
             return self.load_now(replicas, client);
         }
         read_ahead(&self.found, replicas, client);
-        let read = self.read(client.unread.clone());
+        let read = self.read(client.unread.clone(), true);
         let read = move || read.collect::<Vec<_>>();
         let read = blocking::run_as(&*replicas.cluster.env, Urgency::Inline, read).await;
         self.take(read)
@@ -325,15 +325,16 @@ impl Pass {
     /// Reads the located records on the current thread.
     pub(super) fn load_now(mut self, replicas: &Replicas, client: &Client) -> Pass {
         read_ahead(&self.found, replicas, client);
-        let read = self.read(&client.unread);
+        let read = self.read(&client.unread, false);
         self.take(read)
     }
 
-    /// Returns an iterator that reads the located records.
-    fn read<U: Borrow<Unread>>(&mut self, unread: U) -> impl Iterator<Item = Read> + use<U> {
+    /// Returns an iterator that reads the located records. If it `may_wait`, it takes turns on the device.
+    fn read<U: Borrow<Unread>>(&mut self, unread: U, may_wait: bool) -> impl Iterator<Item = Read> + use<U> {
         let mut found = std::mem::take(&mut self.found).into_iter();
         let mut downloaded = std::mem::take(&mut self.downloaded).into_iter();
         std::iter::from_fn(move || match found.next() {
+            Some(found) if may_wait => Some(found.work().run(|| found.read(unread.borrow()))),
             Some(found) => Some(found.read(unread.borrow())),
             None => Some(downloaded.next()?.read(unread.borrow())),
         })

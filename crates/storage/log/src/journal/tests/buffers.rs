@@ -172,10 +172,9 @@ fn buffers_are_flushed_when_the_appends_pause() {
     assert_eq!(counts, [1, 0]);
 }
 
-/// Ticks until the buffers have been flushed, and returns how often. Calls `before` first each time.
-fn ticks_until_flushed(dir: &LogDir, before: impl Fn()) -> usize {
+/// Ticks until the buffers have been flushed, and returns how often.
+fn ticks_until_flushed(dir: &LogDir) -> usize {
     let is_flushed = |_: &usize| {
-        before();
         journal(dir).tick().unwrap();
         journal(dir).buffers().count() == 0
     };
@@ -183,22 +182,11 @@ fn ticks_until_flushed(dir: &LogDir, before: impl Fn()) -> usize {
 }
 
 #[test]
-fn a_flush_is_postponed_for_a_bounded_time() {
-    let disk = MemoryDisk::new(1);
-    let (dir, mut logs) = crowd(&disk);
-    buffering(&disk, &mut logs).sync().unwrap();
-    journal(&dir).postpone();
-    assert_eq!(ticks_until_flushed(&dir, || {}), 6, "three seconds");
-    buffering(&disk, &mut logs).sync().unwrap();
-    assert_eq!(ticks_until_flushed(&dir, || journal(&dir).postpone()), 60, "half a minute");
-}
-
-#[test]
 fn nothing_is_lost_between_two_steps_of_the_background_work() {
     type Then = fn(&LogDir);
     let continuations: [Then; 5] = [
         |_| {},
-        |dir| _ = ticks_until_flushed(dir, || {}),
+        |dir| _ = ticks_until_flushed(dir),
         |dir| journal(dir).make_room().unwrap(),
         |dir| journal(dir).release_all(&["t-3", "t-15"], Offset(i64::MAX)).unwrap(),
         |dir| journal(dir).close().unwrap(),
@@ -212,7 +200,7 @@ fn nothing_is_lost_between_two_steps_of_the_background_work() {
         write_all();
         let half = |rotation: &mut Rotation| {
             journal(&dir).switch(rotation)?;
-            journal(&dir).sync_previous(rotation, 10, false)
+            journal(&dir).sync_previous(rotation, 10, Work::Journal)
         };
         journal(&dir).rotating(half).unwrap();
         assert_eq!(journal(&dir).buffers().count(), 10);

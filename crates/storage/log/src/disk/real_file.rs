@@ -1,0 +1,201 @@
+//! A file of the operating system, whose I/O goes through its device's [scheduler](super::scheduler).
+//!
+//! Reads and writes are positional, so that threads share a descriptor.
+
+use std::fs;
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::{Arc, Once, OnceLock};
+
+use parking_lot::Mutex;
+use rustix::buffer::spare_capacity;
+use rustix::io::Errno;
+
+use super::File;
+use super::scheduler::{Amount, Device, Dirty, Work};
+
+/// The most parts one `pwritev` takes (`IOV_MAX`).
+const PARTS_MAX: usize = 1024;
+/// The maximum number of excess bytes that a read may put into a vector's spare capacity.
+const SURPLUS_MAX: usize = 4096;
+/// Background work leaves fewer dirty bytes than this in a file, since a producer's sync may have to write them.
+const BACKGROUND_DIRTY_MAX: u64 = 256 << 10;
+
+#[derive(Debug)]
+pub(super) struct RealFile {
+    file: fs::File,
+    device: OnceLock<Arc<Device>>,
+    /// `None` until this descriptor writes. An earlier one may have left dirty bytes.
+    dirty: Mutex<Option<Dirty>>,
+    /// The error of a failed write-back, which the kernel does not repeat to the next sync. Locked during a slice.
+    failure: Mutex<Option<io::Error>>,
+    read_ahead_disabled: Once,
+}
+
+impl RealFile {
+    pub(super) fn new(file: fs::File) -> RealFile {
+        RealFile {
+            file,
+            device: OnceLock::new(),
+            dirty: Mutex::default(),
+            failure: Mutex::default(),
+            read_ahead_disabled: Once::new(),
+        }
+    }
+
+    fn device(&self) -> &Device {
+        self.device.get_or_init(|| Device::of(self.file.metadata().map_or(0, |found| found.dev())))
+    }
+
+    fn take_dirty(&self) -> Option<Range<u64>> {
+        self.dirty.lock().as_mut().map(|dirty| self.device().take_dirty(dirty))
+    }
+
+    fn must_take_turns(&self, at: u64, len: usize) -> bool {
+        Work::current().is_background() && !self.is_cached(at, len)
+    }
+
+    fn write_range(&self, at: u64, len: u64) -> io::Result<()> {
+        let mut failure = self.failure.lock();
+        if failure.is_none() {
+            *failure = chronik_os::write_back(self.file.as_fd(), at, len).err();
+        }
+        drop(failure);
+        self.refuse_if_failed()
+    }
+
+    fn refuse_if_failed(&self) -> io::Result<()> {
+        self.failure
+            .lock()
+            .as_ref()
+            .map_or(Ok(()), |error| Err(io::Error::new(error.kind(), error.to_string())))
+    }
+}
+
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        self.take_dirty();
+    }
+}
+
+impl File for RealFile {
+    fn read_append(&self, into: &mut Vec<u8>, at: u64, len: usize) -> io::Result<usize> {
+        let start = into.len();
+        into.reserve_exact(len);
+        if into.capacity() - start > len + SURPLUS_MAX || self.must_take_turns(at, len) {
+            // `pread` would fill all spare capacity. Zeroing the wanted range is cheaper than reading the excess.
+            into.resize(start + len, 0);
+            let read = self.read_at(&mut into[start..], at);
+            into.truncate(start + *read.as_ref().unwrap_or(&0));
+            return read;
+        }
+        while into.len() - start < len {
+            let position = at + (into.len() - start) as u64;
+            // The vector may have more room than was asked for: the surplus is cut off below.
+            match rustix::io::pread(&self.file, spare_capacity(into), position) {
+                Ok(0) => break,
+                Ok(_) | Err(Errno::INTR) => {}
+                Err(error) => {
+                    into.truncate(start);
+                    return Err(error.into());
+                }
+            }
+        }
+        into.truncate(start + len);
+        Ok(into.len() - start)
+    }
+
+    fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buf.len() {
+            let at = at + filled as u64;
+            let left = buf.len() - filled;
+            let request = self.must_take_turns(at, left).then(|| self.device().begin_slice(left as u64));
+            let len = request.as_ref().map_or(left, |request| request.amount.bytes as usize);
+            match self.file.read_at(&mut buf[filled..][..len], at) {
+                Ok(0) => break,
+                Ok(read) => filled += read,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
+
+    fn write_all_at(&self, mut parts: &mut [IoSlice<'_>], at: u64) -> io::Result<()> {
+        let mut end = at;
+        IoSlice::advance_slices(&mut parts, 0);
+        while !parts.is_empty() {
+            let some = &parts[..parts.len().min(PARTS_MAX)];
+            match rustix::io::pwritev(&self.file, some, end) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => {
+                    end += written as u64;
+                    IoSlice::advance_slices(&mut parts, written);
+                }
+                Err(Errno::INTR) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let is_due = {
+            let mut dirty = self.dirty.lock();
+            let dirty = dirty.get_or_insert_default();
+            self.device().add_dirty(dirty, at, end);
+            dirty.len() >= BACKGROUND_DIRTY_MAX && Work::current().is_background()
+        };
+        if is_due { self.write_back() } else { Ok(()) }
+    }
+
+    fn write_back(&self) -> io::Result<()> {
+        let Some(Range { mut start, end }) = self.take_dirty() else {
+            let _request = self.device().begin_slice(0);
+            return self.write_range(0, 0);
+        };
+        while start < end {
+            let request = self.device().begin_slice(end - start);
+            self.write_range(start, request.amount.bytes)?;
+            start += request.amount.bytes;
+        }
+        Ok(())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        let bytes = self.take_dirty().map_or(0, |dirty| dirty.end - dirty.start);
+        let request = self.device().begin(Amount::contiguous(bytes));
+        self.file.sync_data()?;
+        drop(request);
+        self.refuse_if_failed()
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.file.set_len(len)
+    }
+
+    fn allocate(&self, len: u64) -> io::Result<()> {
+        chronik_os::allocate(&self.file, len)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn is_cached(&self, at: u64, len: usize) -> bool {
+        // Even asking would start the kernel's read-ahead, which queues megabytes without taking turns.
+        self.read_ahead_disabled.call_once(|| chronik_os::disable_read_ahead(self.file.as_fd()));
+        chronik_os::is_cached(self.file.as_fd(), at, len as u64)
+    }
+
+    fn evict(&self, at: u64) -> bool {
+        chronik_os::evict(self.file.as_fd(), at)
+    }
+
+    fn advise_unneeded(&self, at: u64, len: usize) {
+        chronik_os::advise_unneeded(self.file.as_fd(), at, len as u64);
+    }
+
+    fn descriptor(&self, _end: u64) -> Option<BorrowedFd<'_>> {
+        Some(self.file.as_fd())
+    }
+}

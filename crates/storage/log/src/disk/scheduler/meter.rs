@@ -1,0 +1,297 @@
+//! Measures a device from the requests of this process: its latency, its best rate, and whether it is the limit.
+//!
+//! The file system's own writes and those of other programs are not seen. Times count from the meter's creation.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::Work;
+
+/// The bytes that an operation is worth. It only relates small requests to large ones: the window corrects the sum.
+pub(super) const OPERATION_COST: u64 = 32 << 10;
+/// Volumes count an operation for each started piece of this size.
+const OPERATION_BYTES: u64 = 256 << 10;
+/// Rates are measured over this time.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// A device that has not shown more is assumed to take this many bytes a second.
+const RATE_MIN: f64 = 20e6;
+/// Foreground requests queue if they take this many times the base latency on average, and at least this long.
+const QUEUED_FACTOR: u32 = 6;
+const QUEUED_MIN: Duration = Duration::from_millis(10);
+/// Writing once has not paid if it ends sooner than this, and is then not tried again for twice as long.
+const TRIAL: Duration = Duration::from_secs(2);
+/// After this time the journal is tried again, since the best rate may have been underestimated.
+const WRITE_ONCE_MAX: Duration = Duration::from_secs(30);
+/// [`Usage::limit`] describes about this much time.
+const RECENT: Duration = Duration::from_secs(10);
+
+/// An amount of I/O.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    pub bytes: u64,
+    pub operations: u64,
+}
+
+/// What a device has too few of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    Bytes,
+    Operations,
+}
+
+/// What a process has done on a device.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Usage {
+    /// The completed requests of each kind of [`Work`], and how long they have waited for their turns.
+    pub done: [Amount; Work::ALL.len()],
+    pub waited: [Duration; Work::ALL.len()],
+    /// For how long each [`Limit`] has slowed producers down.
+    pub limited: [Duration; 2],
+    /// The limit that has done so for most of the last seconds, if any.
+    pub limit: Option<Limit>,
+    /// What was done in a second, on average over the last seconds.
+    pub rate: Amount,
+    /// The latency of a sync on the idle device.
+    pub base_latency: Duration,
+    /// How much background I/O may be in flight.
+    pub window_bytes: u64,
+    /// See [`super::Device::writes_once`].
+    pub writes_once: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Meter {
+    usage: Usage,
+    interval: Interval,
+    /// The foreground requests in flight, and when that number last changed.
+    foreground: u32,
+    changed: Duration,
+    /// The most cost in flight in each of the last intervals.
+    queued: [u64; 4],
+    /// In bytes a second, smoothed over a few intervals.
+    foreground_rate: f64,
+    total_rate: f64,
+    best_rate: f64,
+    /// The share of the [`RECENT`] time that each limit has applied.
+    limited: [f64; 2],
+    writes_once_since: Option<Duration>,
+    next_trial: Duration,
+}
+
+#[derive(Debug, Default)]
+struct Interval {
+    began: Duration,
+    total: Amount,
+    foreground_bytes: u64,
+    /// For how long a foreground request was in flight.
+    busy: Duration,
+    /// The sum of the foreground's latencies in seconds, each multiplied by its bytes.
+    byte_seconds: f64,
+}
+
+impl Amount {
+    /// Returns the amount of one request.
+    pub(crate) fn contiguous(bytes: u64) -> Amount {
+        Amount { bytes, operations: bytes.div_ceil(OPERATION_BYTES).max(1) }
+    }
+
+    /// Bytes and operations as one number, in bytes.
+    pub(super) fn cost(self) -> u64 {
+        self.bytes + self.operations * OPERATION_COST
+    }
+
+    fn add(&mut self, other: Amount) {
+        self.bytes += other.bytes;
+        self.operations += other.operations;
+    }
+}
+
+/// Moves an average towards `value`, which has held for `length`.
+fn smooth(average: f64, value: f64, length: Duration, memory: Duration) -> f64 {
+    average + (value - average) * length.div_duration_f64(length + memory)
+}
+
+impl Meter {
+    /// Notes a request that has `waited` for its turn, and brings the cost in flight to `queued`.
+    pub(super) fn begin(&mut self, work: Work, waited: Range<Duration>, queued: u64) {
+        self.usage.waited[work as usize] += waited.end.saturating_sub(waited.start);
+        self.queued[0] = self.queued[0].max(queued);
+        if !work.is_background() {
+            self.count_busy(waited.end);
+            self.foreground += 1;
+            self.changed = waited.end;
+        }
+    }
+
+    /// Notes a request that was in flight `during` this time.
+    pub(super) fn end(&mut self, work: Work, amount: Amount, during: Range<Duration>) {
+        let now = during.end;
+        self.usage.done[work as usize].add(amount);
+        self.interval.total.add(amount);
+        if !work.is_background() {
+            let latency = now.saturating_sub(during.start);
+            self.count_busy(now);
+            self.foreground -= 1;
+            self.interval.foreground_bytes += amount.bytes;
+            self.interval.byte_seconds += latency.as_secs_f64() * amount.bytes as f64;
+            if (1..OPERATION_COST).contains(&amount.bytes) {
+                self.observe_latency(latency);
+            }
+        }
+        if now >= self.interval.began + INTERVAL {
+            self.end_interval(now);
+        }
+    }
+
+    /// The base latency falls quickly, and rises only by requests that had the device to themselves. Otherwise our own
+    /// queue would raise the target that bounds it.
+    fn observe_latency(&mut self, latency: Duration) {
+        let base = self.usage.base_latency;
+        let was_alone = self.queued[0].max(self.queued[1]) < 4 * OPERATION_COST;
+        let most = if was_alone { base + base / 64 } else { base };
+        self.usage.base_latency = if base.is_zero() { latency } else { latency.clamp(base * 7 / 8, most) };
+    }
+
+    fn count_busy(&mut self, now: Duration) {
+        if self.foreground > 0 {
+            self.interval.busy += now.saturating_sub(std::mem::replace(&mut self.changed, now));
+        }
+    }
+
+    fn end_interval(&mut self, now: Duration) {
+        self.count_busy(now);
+        let past = std::mem::replace(&mut self.interval, Interval { began: now, ..Interval::default() });
+        let length = now.saturating_sub(past.began);
+        let rate = |average, count: u64, memory| {
+            smooth(average, count as f64 / length.as_secs_f64(), length, memory)
+        };
+        self.foreground_rate = rate(self.foreground_rate, past.foreground_bytes, INTERVAL * 2);
+        self.total_rate = rate(self.total_rate, past.total.bytes, INTERVAL * 2);
+        let recent = &mut self.usage.rate;
+        recent.bytes = rate(recent.bytes as f64, past.total.bytes, RECENT / 2) as u64;
+        recent.operations = rate(recent.operations as f64, past.total.operations, RECENT / 2).round() as u64;
+        self.queued.rotate_right(1);
+        self.queued[0] = 0;
+
+        let queued = QUEUED_MIN.max(self.usage.base_latency * QUEUED_FACTOR).as_secs_f64();
+        let is_slow = past.byte_seconds > queued * past.foreground_bytes as f64;
+        let is_saturated = past.busy > length * 3 / 5 && (is_slow || self.writes_once());
+        if is_saturated {
+            // Only now does a lower rate show that the device has become slower.
+            self.best_rate = smooth(self.best_rate, self.total_rate, length, RECENT * 6);
+        }
+        self.best_rate = self.best_rate.max(self.total_rate);
+        let is_large = past.total.bytes >= past.total.operations * OPERATION_COST;
+        let limit =
+            if is_large && self.total_rate > 0.6 * self.best_rate { Limit::Bytes } else { Limit::Operations };
+        let limit = is_saturated.then_some(limit);
+        for one in [Limit::Bytes, Limit::Operations] {
+            let applies = u32::from(limit == Some(one));
+            self.usage.limited[one as usize] += length * applies;
+            self.limited[one as usize] = smooth(self.limited[one as usize], applies.into(), length, RECENT);
+        }
+        self.choose_path(limit, now);
+        if super::tune("TRACE", 0) > 0 {
+            eprintln!(
+                "INT {:.2} fg={:.0} total={:.0} best={:.0} ops={} busy={:?} {limit:?} once={} base={:?}",
+                now.as_secs_f64(),
+                self.foreground_rate / 1e6,
+                self.total_rate / 1e6,
+                self.best_rate / 1e6,
+                past.total.operations,
+                past.busy,
+                self.writes_once(),
+                self.usage.base_latency
+            );
+        }
+    }
+
+    /// The journal writes each byte twice, so it carries half of the best rate. It is bypassed while that gives more.
+    fn choose_path(&mut self, limit: Option<Limit>, now: Duration) {
+        let share = self.foreground_rate / self.best_rate.max(RATE_MIN);
+        match self.writes_once_since {
+            None if limit == Some(Limit::Bytes)
+                && share > 0.45
+                && now >= self.next_trial
+                && super::tune("ONCE", 1) == 1 =>
+            {
+                self.writes_once_since = Some(now);
+            }
+            Some(since) if share < 0.5 && now > since + TRIAL / 2 || now > since + WRITE_ONCE_MAX => {
+                self.writes_once_since = None;
+                self.next_trial = if now < since + TRIAL { now + TRIAL * 2 } else { now };
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn writes_once(&self) -> bool {
+        self.writes_once_since.is_some()
+    }
+
+    pub(super) fn base_latency(&self) -> Duration {
+        self.usage.base_latency
+    }
+
+    /// Whether a foreground request is in flight, or has been a moment ago.
+    pub(super) fn has_foreground(&self, now: Duration) -> bool {
+        self.foreground > 0 || now < self.changed + INTERVAL * 4
+    }
+
+    /// How long so many bytes take at the best rate.
+    pub(super) fn time_for(&self, bytes: u64) -> Duration {
+        Duration::from_secs_f64(bytes as f64 / self.best_rate.max(RATE_MIN))
+    }
+
+    pub(super) fn own_delay(&self) -> Duration {
+        self.time_for(self.queued.into_iter().max().unwrap_or_default())
+    }
+
+    pub(super) fn usage(&mut self, now: Duration) -> Usage {
+        if self.foreground == 0 && now >= self.interval.began + INTERVAL {
+            self.end_interval(now);
+        }
+        let [bytes, operations] = self.limited;
+        let limit = if bytes >= operations { Limit::Bytes } else { Limit::Operations };
+        Usage {
+            limit: (bytes + operations > 0.5).then_some(limit),
+            writes_once: self.writes_once(),
+            ..self.usage
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs equal syncs, one after the other, on a volume of 100 MB/s, 3,000 operations a second and 1 ms.
+    fn sync_for(
+        meter: &mut Meter,
+        seconds: Range<u64>,
+        bytes: u64,
+        operations: u64,
+    ) -> (Option<Limit>, bool) {
+        let amount = Amount { bytes, operations };
+        let latency = Duration::from_micros(1000 + (bytes / 100).max(operations * 333));
+        let mut now = Duration::from_secs(seconds.start);
+        while (now + latency).as_secs() < seconds.end {
+            meter.begin(Work::Foreground, now..now, amount.cost());
+            meter.end(Work::Foreground, amount, now..now + latency);
+            now += latency;
+        }
+        let usage = meter.usage(now);
+        (usage.limit, usage.writes_once)
+    }
+
+    #[test]
+    fn the_journal_is_bypassed_only_while_bytes_are_the_limit() {
+        let meter = &mut Meter::default();
+        assert_eq!(sync_for(meter, 0..20, 8000, 1), (None, false), "busy, but without a queue");
+        assert_eq!(sync_for(meter, 20..40, 5_000_000, 20), (Some(Limit::Bytes), true));
+        assert!((40..70).contains(&meter.own_delay().as_millis()));
+        assert_eq!(sync_for(meter, 40..60, 2_000_000, 400), (Some(Limit::Operations), false));
+        assert_eq!(sync_for(meter, 60..80, 8000, 1), (None, false));
+        assert_eq!(meter.base_latency().as_micros(), 1333);
+    }
+}

@@ -1,0 +1,342 @@
+//! One I/O scheduler for each device, which keeps background work from delaying the syncs that producers wait for.
+//!
+//! A network volume serves requests in order, so no priority of the kernel helps: the queue must stay in this process.
+//! Foreground requests are only measured. Background requests are cut into slices, of which a [`window`] may be in
+//! flight, and the kinds of [`Work`] take turns ([`turns`]). See docs/design/io-scheduler.md.
+//!
+//! - A foreground request never waits here.
+//! - One background slice may always be in flight, and each kind has a share of the turns, so nobody starves.
+//! - A thread has one request at a time, and takes no lock of a log while it has it.
+
+mod meter;
+mod turns;
+mod window;
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex};
+
+use meter::Meter;
+pub use meter::{Amount, Limit, Usage};
+use turns::Turns;
+use window::Window;
+
+/// The largest slice in bytes.
+const SLICE_MAX: u64 = 1 << 20;
+/// A sync that would take longer is written in slices first, so that small ones can pass it.
+const LONG_SYNC: Duration = Duration::from_millis(150);
+
+static DEVICES: Mutex<Vec<Arc<Device>>> = Mutex::new(Vec::new());
+
+thread_local! {
+    static WORK: Cell<Work> = const { Cell::new(Work::Foreground) };
+}
+
+/// TEMPORARY
+pub fn tune(name: &'static str, default: u64) -> u64 {
+    static ALL: std::sync::OnceLock<Vec<(String, u64)>> = std::sync::OnceLock::new();
+    let all = ALL.get_or_init(|| {
+        std::env::vars()
+            .filter_map(|(k, v)| Some((k.strip_prefix("TUNE_")?.to_owned(), v.parse().ok()?)))
+            .collect()
+    });
+    all.iter().find(|one| one.0 == name).map_or(default, |one| one.1)
+}
+
+/// What I/O is done for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// Syncs that producers, in-sync followers or the quorum wait for, and all I/O that names no other kind.
+    Foreground,
+    /// Writing what the journal covers to its logs.
+    Journal,
+    /// Writing indexes and producer snapshots.
+    Checkpoint,
+    /// Reading records that are not cached, for consumers, tables and other services.
+    Read,
+    /// Reading and writing for a replica that is not in sync.
+    CatchUp,
+    /// Copying a log to another log directory.
+    Move,
+    Compaction,
+    /// Reading segments for the object store.
+    Upload,
+}
+
+impl Work {
+    /// All kinds, in the order of their numbers.
+    pub const ALL: [Work; 8] = [
+        Work::Foreground,
+        Work::Journal,
+        Work::Checkpoint,
+        Work::Read,
+        Work::CatchUp,
+        Work::Move,
+        Work::Compaction,
+        Work::Upload,
+    ];
+
+    /// The label in metrics.
+    pub fn name(self) -> &'static str {
+        ["foreground", "journal", "checkpoint", "read", "catch_up", "move", "compaction", "upload"]
+            [self as usize]
+    }
+
+    /// Runs `work`, whose I/O is scheduled as this kind. It may wait for turns, so it must not hold a partition's lock
+    /// during I/O.
+    pub fn run<T>(self, work: impl FnOnce() -> T) -> T {
+        struct Restore(Work);
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                WORK.set(self.0);
+            }
+        }
+        let _restore = Restore(WORK.replace(self));
+        work()
+    }
+
+    pub(super) fn current() -> Work {
+        WORK.get()
+    }
+
+    pub(super) fn is_background(self) -> bool {
+        self != Work::Foreground
+    }
+}
+
+/// The scheduler of one device. All log directories on it share it.
+#[derive(Debug)]
+pub struct Device {
+    id: u64,
+    created: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    window: Window,
+    meter: Meter,
+    /// Each with the condition that its thread waits on.
+    waiting: Turns<Arc<Condvar>>,
+    /// The [cost](Amount::cost) of the requests in flight.
+    foreground: u64,
+    background: u64,
+    /// What open files have in the page cache only, and how often a sync of the file system has reset that.
+    dirty: Amount,
+    epoch: u64,
+}
+
+/// A request that is in flight until it is dropped.
+#[derive(Debug)]
+pub(super) struct Request<'a> {
+    device: &'a Device,
+    work: Work,
+    pub(super) amount: Amount,
+    began: Duration,
+    /// The cost of the background requests in flight when it began, its own included.
+    background: u64,
+}
+
+/// The bytes of one file that are in the page cache only.
+#[derive(Debug, Default)]
+pub(super) struct Dirty {
+    start: u64,
+    end: u64,
+    epoch: u64,
+}
+
+impl Dirty {
+    pub(super) fn len(&self) -> u64 {
+        self.end - self.start
+    }
+}
+
+impl State {
+    /// The most background cost in flight. It grows with a long foreground queue, behind which each slice waits.
+    fn limit(&self) -> u64 {
+        let share = if self.meter.writes_once() { self.foreground / 2 } else { self.foreground };
+        self.window.size().max(share)
+    }
+
+    fn wake_next(&self) {
+        self.waiting.first().map(|turn| turn.notify_one());
+    }
+}
+
+impl Device {
+    /// Returns the scheduler of the device with this `st_dev`.
+    #[expect(clippy::disallowed_methods, reason = "only the real disk has devices")]
+    pub(super) fn of(id: u64) -> Arc<Device> {
+        let mut devices = DEVICES.lock();
+        devices.iter().find(|device| device.id == id).cloned().unwrap_or_else(|| {
+            let device = Arc::new(Device { id, created: Instant::now(), state: Mutex::default() });
+            devices.push(Arc::clone(&device));
+            device
+        })
+    }
+
+    /// The device's major and minor number, as `lsblk` shows them.
+    pub fn name(&self) -> String {
+        let id = self.id as rustix::fs::Dev;
+        format!("{}:{}", rustix::fs::major(id), rustix::fs::minor(id))
+    }
+
+    /// Returns what this process has done on the device.
+    pub fn usage(&self) -> Usage {
+        let mut state = self.state.lock();
+        Usage { window_bytes: state.limit(), ..state.meter.usage(self.created.elapsed()) }
+    }
+
+    /// Whether the device is too short of bytes to write each twice, so that appends should bypass the journal.
+    pub fn writes_once(&self) -> bool {
+        self.state.lock().meter.writes_once()
+    }
+
+    /// Whether one sync of so many bytes would hold up the others for long.
+    pub fn is_long_sync(&self, bytes: u64) -> bool {
+        self.state.lock().meter.time_for(bytes) > LONG_SYNC * tune("LONG", 100) as u32 / 100
+    }
+
+    /// How much of a recent request's latency this process's own queue explains, at the device's best rate.
+    pub fn own_delay(&self) -> Duration {
+        self.state.lock().meter.own_delay()
+    }
+
+    /// Waits while `arrivals` keeps changing, for at most `longest`, so that the next round of syncs is larger.
+    pub fn gather(&self, longest: Duration, arrivals: impl Fn() -> u64) {
+        let end = self.created.elapsed() + longest;
+        let mut seen = None;
+        while seen.replace(arrivals()) != seen && self.created.elapsed() < end {
+            std::thread::sleep(longest / tune("GSTEP", 4) as u32);
+        }
+    }
+
+    /// Begins a request for the first slice of `bytes`, after its turn has come.
+    pub(super) fn begin_slice(&self, bytes: u64) -> Request<'_> {
+        let most = if Work::current().is_background() {
+            window::slice(self.state.lock().limit())
+        } else {
+            SLICE_MAX
+        };
+        self.begin(Amount::contiguous(bytes.min(most).min(SLICE_MAX)))
+    }
+
+    /// Begins a request that cannot be divided, after its turn has come.
+    pub(super) fn begin(&self, amount: Amount) -> Request<'_> {
+        let work = Work::current();
+        let cost = amount.cost();
+        let mut state = self.state.lock();
+        let arrived = self.created.elapsed();
+        let mut began = arrived;
+        if work.is_background() {
+            let turn = Arc::new(Condvar::new());
+            state.waiting.push(work, cost, Arc::clone(&turn));
+            turn.wait_while(&mut state, |state| {
+                let is_next = state.waiting.first().is_some_and(|first| Arc::ptr_eq(first, &turn));
+                !is_next || state.background > 0 && state.background + cost > state.limit()
+            });
+            state.waiting.pop();
+            state.background += cost;
+            state.wake_next();
+            began = self.created.elapsed();
+        } else {
+            state.foreground += cost;
+        }
+        let queued = state.foreground + state.background;
+        state.meter.begin(work, arrived..began, queued);
+        Request { device: self, work, amount, began, background: state.background }
+    }
+
+    /// Begins a sync of the whole file system.
+    pub(super) fn begin_sync_of_all(&self) -> Request<'_> {
+        let mut state = self.state.lock();
+        state.epoch += 1;
+        let dirty = std::mem::take(&mut state.dirty);
+        drop(state);
+        self.begin(Amount {
+            operations: dirty.operations + Amount::contiguous(dirty.bytes).operations,
+            ..dirty
+        })
+    }
+
+    /// Adds the bytes from `start` to `end` to a file's dirty ones.
+    pub(super) fn add_dirty(&self, file: &mut Dirty, start: u64, end: u64) {
+        let mut state = self.state.lock();
+        if file.epoch != state.epoch || file.len() == 0 {
+            *file = Dirty { start, end: start, epoch: state.epoch };
+            state.dirty.operations += u64::from(end > start);
+        }
+        let before = file.len();
+        file.start = file.start.min(start);
+        file.end = file.end.max(end);
+        state.dirty.bytes += file.len() - before;
+    }
+
+    /// Takes a file's dirty bytes, which the caller is about to write.
+    pub(super) fn take_dirty(&self, file: &mut Dirty) -> std::ops::Range<u64> {
+        let file = std::mem::take(file);
+        let mut state = self.state.lock();
+        if file.epoch != state.epoch || file.len() == 0 {
+            return 0..0;
+        }
+        state.dirty.bytes -= file.len();
+        state.dirty.operations -= 1;
+        file.start..file.end
+    }
+}
+
+impl Drop for Request<'_> {
+    fn drop(&mut self) {
+        let state = &mut *self.device.state.lock();
+        let now = self.device.created.elapsed();
+        let cost = self.amount.cost();
+        state.meter.end(self.work, self.amount, self.began..now);
+        if now - self.began > Duration::from_millis(tune("TRACE", 1_000_000)) {
+            eprintln!(
+                "IO {:.3} {:?} {:?} {:?} bg={} lim={} once={}",
+                self.began.as_secs_f64(),
+                now - self.began,
+                self.work,
+                self.amount,
+                self.background,
+                state.limit(),
+                state.meter.writes_once()
+            );
+        }
+        if !self.work.is_background() {
+            state.foreground -= cost;
+            return;
+        }
+        state.background -= cost;
+        // A request of unknown size may not have reached the device.
+        if self.amount.bytes > 0 {
+            let target = window::target(state.meter.base_latency(), state.meter.has_foreground(now));
+            state.window.observe(cost, self.background, now.saturating_sub(self.began), target);
+        }
+        state.wake_next();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_window_stops_the_background_and_not_the_foreground() {
+        let device = Device::of(u64::MAX);
+        let first = Work::Read.run(|| device.begin_slice(u64::MAX));
+        std::thread::scope(|scope| {
+            let second = scope.spawn(|| drop(Work::Move.run(|| device.begin_slice(u64::MAX))));
+            while device.state.lock().waiting.first().is_none() {
+                std::thread::yield_now();
+            }
+            drop(device.begin(Amount::contiguous(1)));
+            assert!(!second.is_finished());
+            drop(first);
+        });
+        let done = device.usage().done.map(|amount| amount.operations);
+        assert_eq!(done, [1, 0, 0, 1, 0, 1, 0, 0]);
+    }
+}

@@ -1,0 +1,66 @@
+//! The order in which waiting background requests are admitted: start-time fair queueing (Goyal, Vin and Cheng, 1996).
+//!
+//! Each kind of work gets a share of the cost by its weight, however many threads it has. An idle kind saves up nothing.
+
+use std::collections::BTreeMap;
+
+use super::Work;
+
+/// The requests that wait.
+#[derive(Debug, Default)]
+pub(super) struct Turns<T> {
+    /// By their virtual start times, and their kinds.
+    waiting: BTreeMap<(u64, usize), T>,
+    /// The virtual time at which each kind's last request ends.
+    ends: [u64; Work::ALL.len()],
+    now: u64,
+}
+
+/// A journal that is not emptied stops producers, and a replica that is not in sync lowers durability.
+fn weight(work: Work) -> u64 {
+    match work {
+        Work::Journal => 8,
+        Work::CatchUp | Work::Read => 2,
+        _ => 1,
+    }
+}
+
+impl<T> Turns<T> {
+    pub(super) fn push(&mut self, work: Work, cost: u64, request: T) {
+        let end = &mut self.ends[work as usize];
+        let start = self.now.max(*end);
+        *end = start + cost / weight(work) + 1;
+        self.waiting.insert((start, work as usize), request);
+    }
+
+    pub(super) fn first(&self) -> Option<&T> {
+        self.waiting.values().next()
+    }
+
+    pub(super) fn pop(&mut self) -> Option<T> {
+        let ((start, _), request) = self.waiting.pop_first()?;
+        self.now = start;
+        Some(request)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shares_follow_the_weights_and_not_the_threads() {
+        let mut turns = Turns::default();
+        let kinds = [(Work::Read, 50), (Work::Journal, 2), (Work::Compaction, 1)];
+        for (at, (work, threads)) in kinds.into_iter().enumerate() {
+            (0..threads).for_each(|_| turns.push(work, 1 << 20, at));
+        }
+        let mut served = [0; 3];
+        for _ in 0..1100 {
+            let at = turns.pop().unwrap();
+            served[at] += 1;
+            turns.push(kinds[at].0, 1 << 20, at);
+        }
+        assert_eq!(served.map(|count| (count + 5) / 10), [20, 80, 10]);
+    }
+}
