@@ -109,16 +109,19 @@ def wait_for_progress(clients, since=None):
 class Writer(Background):
     """An idempotent librdkafka producer that writes to `partitions`, a list of (topic, index), in turn.
 
-    It sends `rate` records a second, or as many as the brokers take. While OUTSTANDING_MAX records wait for their
+    It sends `rate` records of `size` bytes a second, or as many as the brokers take. While too many wait for their
     acknowledgement it sends nothing, so an outage of any length cannot overflow librdkafka's queue.
     `record()` may replace the numbered records, and `on_ack(message)` sees each acknowledged one.
     """
 
     OUTSTANDING_MAX = 8_000
+    OUTSTANDING_BYTES_MAX = 8 << 20
 
-    def __init__(self, servers, bootstrap, partitions, number=0, *, rate=None, config=None, record=None, on_ack=None):
+    def __init__(self, servers, bootstrap, partitions, number=0, *, rate=None, size=100, config=None, record=None,
+                 on_ack=None):
         self.partitions, self.number, self.rate, self.record, self.on_ack = partitions, number, rate, record, on_ack
         self.offsets = {key: array.array("q") for key in partitions}
+        self.size = size
         self.sent = self.acked = 0
         self.errors, self._due = collections.Counter(), time.monotonic()
         self.producer = Producer({
@@ -131,7 +134,8 @@ class Writer(Background):
         super().__init__(servers, partitions)
 
     def step(self):
-        count = min(500, self.OUTSTANDING_MAX - (self.sent - self.acked))
+        outstanding_max = min(self.OUTSTANDING_MAX, self.OUTSTANDING_BYTES_MAX // self.size)
+        count = min(500, outstanding_max - (self.sent - self.acked))
         if self.rate:
             # After a pause, the writer catches up on at most one second.
             self._due = max(self._due, time.monotonic() - 1)
@@ -140,7 +144,7 @@ class Writer(Background):
         for _ in range(count):
             key = topic, index = self.partitions[self.sent % len(self.partitions)]
             sequence = len(self.offsets[key])
-            numbered = (b"%d %d %d " % (self.number, index, sequence)).ljust(100, b".")
+            numbered = (b"%d %d %d " % (self.number, index, sequence)).ljust(self.size, b".")
             self.producer.produce(topic, partition=index, on_delivery=functools.partial(self._delivered, key, sequence),
                                   **(self.record() if self.record else {"value": numbered}))
             self.offsets[key].append(UNACKED)
