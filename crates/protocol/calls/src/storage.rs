@@ -10,6 +10,8 @@ crate::field::messages! {
         /// The partitions that it leads whose last stable offset stands still, by topic and index.
         pub unstable: Vec<(String, i32)>,
         pub others: Vec<BrokerProblem>,
+        /// The volumes that slow producers down. They do not make the broker unhealthy.
+        pub saturated: Vec<BrokerProblem>,
     }
 
     /// A replica that the broker should serve and cannot.

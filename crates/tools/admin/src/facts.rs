@@ -59,6 +59,8 @@ pub struct Facts {
     pub unserved: BTreeMap<NodeId, Unserved>,
     /// What else the live brokers know to be wrong with them.
     pub problems: Vec<(NodeId, BrokerProblem)>,
+    /// The volumes that slow producers down.
+    pub saturated: Vec<(NodeId, BrokerProblem)>,
     /// The partitions whose last stable offset has stood still for some seconds, by topic and index.
     pub unstable: BTreeSet<(String, i32)>,
     pub is_all_allowed: bool,
@@ -93,6 +95,7 @@ impl Facts {
             let storage = client.storage(Some(*id)).map(|storage| {
                 facts.unserved.insert(*id, storage.unserved);
                 facts.problems.extend(storage.problems.into_iter().map(|problem| (*id, problem)));
+                facts.saturated.extend(storage.saturated.into_iter().map(|volume| (*id, volume)));
                 facts.unstable.extend(storage.unstable);
                 storage.dirs
             });
@@ -123,6 +126,7 @@ impl Facts {
             dirs: BTreeMap::new(),
             unserved: BTreeMap::new(),
             problems: Vec::new(),
+            saturated: Vec::new(),
             unstable: BTreeSet::new(),
             is_all_allowed,
         })

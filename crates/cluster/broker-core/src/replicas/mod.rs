@@ -21,6 +21,7 @@ pub mod replication;
 mod service;
 mod settings;
 pub mod unserved;
+mod volumes;
 
 use std::sync::Arc;
 

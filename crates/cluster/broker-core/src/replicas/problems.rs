@@ -7,6 +7,7 @@ use chronik_calls::storage::{BrokerProblem, Problems, UnservedReplica};
 
 use super::Replicas;
 use super::replication::stalls;
+use super::volumes::Volumes;
 
 /// Something that an operator has to mend.
 pub struct Problem {
@@ -51,7 +52,8 @@ impl Replicas {
         let others = others.map(|one| BrokerProblem { text: one.text.into(), remedy: one.remedy.into() });
         let unstable =
             self.unstable.lock().iter().map(|name| (name.topic.to_string(), name.partition.0)).collect();
-        Problems { unserved: unserved.collect(), unstable, others: others.collect() }
+        let saturated = Volumes::measure(self).saturated();
+        Problems { unserved: unserved.collect(), unstable, others: others.collect(), saturated }
     }
 
     /// Describes what the failure detector has found in this broker's disks or network.

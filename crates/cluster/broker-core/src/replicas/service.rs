@@ -11,6 +11,7 @@ use chronik_runtime::usage::DirUsage;
 use futures_util::future::BoxFuture;
 
 use super::replication::{self, stalls};
+use super::volumes::Volumes;
 use super::{Replicas, change_feed, moves};
 use crate::calls::Handlers;
 use crate::service::Service;
@@ -46,7 +47,7 @@ impl Service for Replicas {
         self.measure_unserved();
         self.metrics.replicas_stalled.set(stalls::all(self).iter().map(|stall| stall.replicas as i64).sum());
         self.measure_usage();
-        Page::default()
+        Volumes::measure(self).metrics()
     }
 }
 

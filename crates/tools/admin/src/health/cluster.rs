@@ -239,13 +239,18 @@ fn counted_apart(own: usize, internal: usize, what: &str) -> String {
     }
 }
 
-/// Judges the free space of each writable log directory. Less than `percent_min` of its disk is a warning.
+/// Judges the free space of each writable log directory. Less than `percent_min` of its disk is a warning, and so
+/// is a volume that slows producers down.
 pub fn disks(facts: &Facts, percent_min: u64) -> Vec<Finding> {
     let writable = facts.known_dirs().filter(|(_, dir)| dir.trouble().is_none());
+    let saturated = facts.saturated.iter().map(|(id, volume)| {
+        Finding::warning("disk", format!("broker {id}: {}", volume.text), &*volume.remedy)
+    });
     writable
         .filter_map(|(id, dir)| {
             Some(free_space(&format!("broker {id}: {}", dir.path), dir.space?, percent_min))
         })
+        .chain(saturated)
         .collect()
 }
 
@@ -295,7 +300,7 @@ mod tests {
     use crate::facts::Broker;
     use crate::health::Severity;
     use crate::quorum::Member;
-    use crate::{Address, LogDir};
+    use crate::{Address, BrokerProblem, LogDir};
 
     fn partition(index: i32, leader: Option<i32>, isr: &[i32]) -> Partition {
         Partition {
@@ -332,6 +337,7 @@ mod tests {
             dirs: [(NodeId(1), Ok(vec![dir]))].into(),
             unserved: BTreeMap::new(),
             problems: Vec::new(),
+            saturated: Vec::new(),
             unstable: BTreeSet::new(),
             is_all_allowed: true,
         }
@@ -354,6 +360,15 @@ mod tests {
         assert!(problems[0].why.contains("no broker of the ISR (2)"), "{problems:?}");
         assert_eq!(problems[1].why, "t-0, t-1: the ISR lacks broker 2, which is fenced");
         assert_eq!(disks(&facts, 1)[0].severity, Severity::Warning);
+    }
+
+    #[test]
+    fn a_saturated_volume_is_only_a_warning() {
+        let mut facts = cluster(Vec::new());
+        let before = problems(&facts);
+        facts.saturated.push((NodeId(1), BrokerProblem { text: "busy".into(), remedy: "add one".into() }));
+        assert_eq!(problems(&facts), before);
+        assert_eq!(disks(&facts, 0)[1], Finding::warning("disk", "broker 1: busy", "add one"));
     }
 
     fn member(id: i32, last_caught_up: i64) -> Member {

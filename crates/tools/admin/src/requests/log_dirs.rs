@@ -28,6 +28,8 @@ pub struct Storage {
     pub unserved: Unserved,
     /// What else the broker knows to be wrong with it.
     pub problems: Vec<BrokerProblem>,
+    /// The volumes that slow producers down.
+    pub saturated: Vec<BrokerProblem>,
     /// The partitions that it leads whose last stable offset has stood still for some seconds, by topic and index.
     pub unstable: Vec<(String, i32)>,
 }
@@ -141,7 +143,13 @@ impl Client {
             let name = format!("{}-{}", replica.topic, replica.partition_index);
             unserved.entry(replica.reason.to_string()).or_default().push(name);
         }
-        Ok(Storage { dirs: log_dirs(answer)?, unserved, problems: found.others, unstable: found.unstable })
+        Ok(Storage {
+            dirs: log_dirs(answer)?,
+            unserved,
+            problems: found.others,
+            saturated: found.saturated,
+            unstable: found.unstable,
+        })
     }
 }
 

@@ -167,6 +167,7 @@ mod tests {
             dirs,
             unserved: BTreeMap::new(),
             problems: Vec::new(),
+            saturated: Vec::new(),
             unstable: BTreeSet::new(),
             is_all_allowed,
         }
