@@ -18,7 +18,7 @@ const FILES_MAX: usize = 128;
 /// No copy is made on a disk with fewer free bytes.
 const FREE_BYTES_MIN: u64 = 4 << 30;
 /// Reading one page takes as long as copying so many.
-const PAGES_PER_READ: usize = 64;
+const PAGES_PER_READ: usize = 16;
 /// The name of a file in a log directory, for the moment between its creation and its removal.
 const NAME: &str = "table-filters.tmp";
 
