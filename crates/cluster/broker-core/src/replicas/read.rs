@@ -190,7 +190,7 @@ impl Replicas {
                 if read_committed { partition.aborted_in(epoch, &slice, until)? } else { Vec::new() };
             Ok(Batches { bytes, until, aborted, is_remote: false })
         };
-        let urgency = if waiter.is_some() { Urgency::Inline } else { Urgency::Background };
+        let urgency = if waiter.is_some() { Urgency::Inline } else { Urgency::ReadAhead };
         if is_quick { load() } else { blocking::run_as(env, urgency, || Work::Read.run(load)).await }
             .map_err(ReadError::Local)
     }

@@ -304,17 +304,26 @@ impl Reconcile {
             let is_leaving = !registered.isr.contains(&self.node)
                 && image.state.broker(self.node).is_some_and(|own| own.in_controlled_shutdown);
             let leader = if is_leaving { NodeId::NONE } else { registered.leader };
-            self.fetch_from(&partition, leader, registered.leader_epoch);
+            let is_empty =
+                || partition.read_log(|log| log.local_start_offset() == log.end_offset()) == Some(true);
+            let is_new = !registered.isr.contains(&self.node) && is_empty();
+            self.fetch_from(&partition, leader, registered.leader_epoch, is_new);
         }
     }
 
     /// Assigns the partition to one of its log directory's fetchers for `leader`.
-    pub(super) fn fetch_from(&self, partition: &Arc<Partition>, leader: NodeId, epoch: LeaderEpoch) {
+    pub(super) fn fetch_from(
+        &self,
+        partition: &Arc<Partition>,
+        leader: NodeId,
+        epoch: LeaderEpoch,
+        is_behind: bool,
+    ) {
         debug_assert_ne!(leader, self.node, "a broker never fetches from itself");
         let dir = partition.dir_index(&self.dirs);
         let fetchers = self.config.load().replication.fetchers.max(1);
         let first = dir as u32 * fetchers;
-        self.replication.follow(partition, leader, epoch, first..first + fetchers);
+        self.replication.follow(partition, leader, epoch, first..first + fetchers, is_behind);
     }
 
     fn open(

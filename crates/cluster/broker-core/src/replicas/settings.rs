@@ -106,7 +106,7 @@ impl Reconcile {
         if before.replication.fetchers != fetchers {
             for partition in self.partitions.all() {
                 if let Some((leader, epoch)) = partition.followed() {
-                    self.fetch_from(&partition, leader, epoch);
+                    self.fetch_from(&partition, leader, epoch, false);
                 }
             }
         }

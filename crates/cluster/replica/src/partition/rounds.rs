@@ -47,11 +47,17 @@ fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) 
                 again[next as usize].push(log);
             }
         }
-        dir.bounds.write_noted();
+        if chronik_log::disk::scheduler::tune("BOUNDS", 1) == 1 {
+            dir.bounds.write_noted();
+        }
         for (next, logs) in [Queue::Journal, Queue::Files].into_iter().zip(again) {
             join(&dir, next, logs, Urgency::Background, &after);
         }
         dir.maintain_journal(&*after);
+        let pace = chronik_log::disk::scheduler::tune("PACE", 0);
+        if pace > 0 && queue == Queue::Journal {
+            std::thread::sleep(Duration::from_micros(pace));
+        }
         if dir.rounds(queue).end(after.elapsed().saturating_sub(began)) {
             start(dir, queue, Urgency::Background, &after);
         }

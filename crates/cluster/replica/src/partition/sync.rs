@@ -82,7 +82,10 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
     }
     let may_block = may_block && groups.len() == 1;
     for Group { dir, queue, logs, bytes, is_awaited, creates_files } in groups {
-        let is_quick = bytes <= INLINE_SYNC_BYTES && !creates_files && !dir.is_degraded();
+        let is_quick = bytes <= INLINE_SYNC_BYTES
+            && !creates_files
+            && !dir.is_degraded()
+            && chronik_log::disk::scheduler::tune("INLINE", 1) == 1;
         let urgency = if may_block && is_awaited && is_quick { Urgency::Inline } else { Urgency::Background };
         rounds::join(&dir, queue, logs, urgency, env);
     }

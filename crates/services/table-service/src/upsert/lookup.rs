@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use chronik_log::disk::scheduler::Work;
 use chronik_runtime::budget::Kept;
 use chronik_runtime::owner::Party;
 use chronik_table::manifest::DataFile;
@@ -196,7 +197,9 @@ impl Upsert<'_> {
         let spill = cached.spill.clone();
         if let Some(spill) = spill.clone() {
             let keys = Arc::clone(&keys);
-            if let Some(found) = files.compute(move || spill.candidates(segment, &keys)).await {
+            if let Some(found) =
+                files.compute(move || Work::Read.run(|| spill.candidates(segment, &keys))).await
+            {
                 return Ok(found.into());
             }
         } else if cached.reservation.is_none() && !segment.is_worth_filtering(keys.len()) {
@@ -210,7 +213,7 @@ impl Upsert<'_> {
             in_memory.get_or_insert_with(|| Bytes::copy_from_slice(&filter));
         }
         let apply = move || {
-            spill.inspect(|spill| spill.write(segment, &filter));
+            spill.inspect(|spill| Work::Read.run(|| spill.write(segment, &filter)));
             segment.candidates(&keys, &filter)
         };
         files.compute(apply).await.map(Arc::new).map_err(unreadable(&file.path))

@@ -26,6 +26,9 @@ const RETRY: Duration = Duration::from_millis(10);
 /// How many threads share work on many files: one for each core, within this range. They also wait for the disk.
 const THREADS: RangeInclusive<usize> = 4..=16;
 
+/// The nice value of the threads that help background work, which must not take the processors from a failover.
+const BACKGROUND_NICE: i32 = 10;
+
 /// The file system of this machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
@@ -82,7 +85,9 @@ struct RealFileSystem {
 
 impl FileSystem for RealFileSystem {
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        let is_background = Work::current().is_background() && super::scheduler::tune("SINGLY", 1) == 1;
+        let is_background = Work::current().is_background()
+            && !self.device.syncs_all()
+            && super::scheduler::tune("SINGLY", 1) == 1;
         if count <= if is_background { BACKGROUND_SINGLY_MAX } else { SINGLY_MAX } {
             each();
             return Ok(());
@@ -174,7 +179,14 @@ impl Disk for RealDisk {
         thread::scope(|scope| {
             for _ in 1..cores.clamp(*THREADS.start(), *THREADS.end()).min(count) {
                 // If no thread can be started, this one does all the work.
-                let _ = thread::Builder::new().name("disk".to_owned()).spawn_scoped(scope, run);
+                let _ = thread::Builder::new().name("disk".to_owned()).spawn_scoped(scope, || {
+                    if kind.is_background() {
+                        chronik_os::set_thread_nice(
+                            super::scheduler::tune("NICE", BACKGROUND_NICE as u64) as i32
+                        );
+                    }
+                    run();
+                });
             }
             run();
         });

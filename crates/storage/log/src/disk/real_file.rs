@@ -14,7 +14,7 @@ use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 
 use super::File;
-use super::scheduler::{Amount, Device, Dirty, Work};
+use super::scheduler::{Device, Dirty, Work};
 
 /// The most parts one `pwritev` takes (`IOV_MAX`).
 const PARTS_MAX: usize = 1024;
@@ -111,9 +111,11 @@ impl File for RealFile {
         let mut filled = 0;
         while filled < buf.len() {
             let at = at + filled as u64;
-            let left = buf.len() - filled;
-            let request = self.must_take_turns(at, left).then(|| self.device().begin_slice(left as u64));
-            let len = request.as_ref().map_or(left, |request| request.amount.bytes as usize);
+            let mut len = buf.len() - filled;
+            if Work::current().is_background() {
+                len = self.device().slice_len(at, len as u64) as usize;
+            }
+            let _request = self.must_take_turns(at, len).then(|| self.device().begin_slice(len as u64));
             match self.file.read_at(&mut buf[filled..][..len], at) {
                 Ok(0) => break,
                 Ok(read) => filled += read,
@@ -149,21 +151,26 @@ impl File for RealFile {
     }
 
     fn write_back(&self) -> io::Result<()> {
+        // These write a bounded amount, to files that the next sync of the file system visits anyway.
+        if matches!(Work::current(), Work::Journal | Work::Checkpoint) && self.device().syncs_all() {
+            return Ok(());
+        }
         let Some(Range { mut start, end }) = self.take_dirty() else {
             let _request = self.device().begin_slice(0);
             return self.write_range(0, 0);
         };
         while start < end {
-            let request = self.device().begin_slice(end - start);
-            self.write_range(start, request.amount.bytes)?;
-            start += request.amount.bytes;
+            let len = self.device().slice_len(start, end - start);
+            let _request = self.device().begin_slice(len);
+            self.write_range(start, len)?;
+            start += len;
         }
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let bytes = self.take_dirty().map_or(0, |dirty| dirty.end - dirty.start);
-        let request = self.device().begin(Amount::contiguous(bytes));
+        let request = self.device().begin_sync(bytes);
         self.file.sync_data()?;
         drop(request);
         self.refuse_if_failed()

@@ -76,7 +76,7 @@ pub struct JournalOptions {
 
 impl JournalOptions {
     /// The usual value of [`JournalOptions::busy_appends`].
-    pub const BUSY_APPENDS: usize = 100;
+    pub const BUSY_APPENDS: usize = 1000;
 
     /// The options of a journal in its log directory.
     pub fn new(bytes_max: usize) -> JournalOptions {

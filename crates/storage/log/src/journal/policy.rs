@@ -46,7 +46,8 @@ pub(super) enum Step {
 
 /// Returns what to do next, or `None` if nothing is due.
 pub(super) fn next_step(seen: &Observed) -> Option<Step> {
-    let is_urgent = seen.lacks_room || seen.used_percent >= FULL_PERCENT;
+    let is_urgent = seen.lacks_room
+        || seen.used_percent >= crate::disk::scheduler::tune("FULL", FULL_PERCENT as u64) as usize;
     if !is_urgent && seen.has_uncreated {
         return Some(Step::Create);
     }

@@ -39,7 +39,12 @@ impl Syncer {
     pub(super) fn new(files: &Arc<crate::Files>, dir: &Path, options: &super::JournalOptions) -> Syncer {
         let disk = Arc::clone(files.disk());
         let whole = disk.whole(dir);
-        let buffers = WriteBuffers::new(files, whole.is_some(), options.bytes_max, options.busy_appends);
+        let buffers = WriteBuffers::new(
+            files,
+            whole.is_some(),
+            options.bytes_max,
+            crate::disk::scheduler::tune("BUSY", options.busy_appends as u64) as usize,
+        );
         buffers.set_space(disk.space(dir).ok());
         Syncer { disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
     }
@@ -49,14 +54,15 @@ impl Syncer {
     pub(super) fn flush(&self, logs: &[LogFiles], work: Work) -> Result<(), SyncError> {
         let flush = |file: &Arc<dyn File>| {
             // An append may wait for the flush, which therefore takes no turns.
-            unless_abandoned(file.flush()).map_err(SyncError::of_flush)?;
+            unless_abandoned(Work::Foreground.run(|| file.flush())).map_err(SyncError::of_flush)?;
             if work == Work::Foreground || logs.len() as u64 > crate::disk::scheduler::tune("BULK", 9999) {
                 return Ok(());
             }
-            work.run(|| file.write_back()).map_err(SyncError::failed)
+            file.write_back().map_err(SyncError::failed)
         };
-        let results =
-            map_parallel(&*self.disk, logs.iter().collect(), |log| log.files.iter().try_for_each(flush));
+        let results = work.run(|| {
+            map_parallel(&*self.disk, logs.iter().collect(), |log| log.files.iter().try_for_each(flush))
+        });
         results.into_iter().collect()
     }
 

@@ -417,7 +417,7 @@ impl BufferedFile {
         Ok(())
     }
 
-    /// Applies `work` to the files that flushes have written. The caller holds the lock of syncs.
+    /// Applies `work` to the files that flushes have written.
     fn for_written(&self, flushed: &Flushed, work: fn(&dyn File) -> io::Result<()>) -> io::Result<()> {
         let path = self.segment.path(Kind::Log);
         let done = self
@@ -525,8 +525,10 @@ impl File for BufferedFile {
     }
 
     fn write_back(&self) -> io::Result<()> {
-        let _syncing = self.syncing.lock();
         let flushed = self.flushed.lock().clone();
+        // An open file passes an error on to a concurrent sync by itself, which then need not wait.
+        let is_closed = [&flushed.metadata, &flushed.log].iter().any(|file| matches!(file, Unsynced::Closed));
+        let _syncing = is_closed.then(|| self.syncing.lock());
         self.for_written(&flushed, |file| file.write_back())
     }
 

@@ -45,11 +45,20 @@ pub(crate) struct HeaderScan<'a> {
     buffer_at: u32,
     /// How many bytes the next read asks for.
     chunk: usize,
+    start: u32,
 }
 
 impl<'a> HeaderScan<'a> {
     pub(crate) fn new(file: &'a dyn File, position: u32, end: u32) -> HeaderScan<'a> {
-        HeaderScan { file, position, end, buffer: Vec::new(), buffer_at: position, chunk: HEADERS_CHUNK }
+        HeaderScan {
+            file,
+            position,
+            end,
+            buffer: Vec::new(),
+            buffer_at: position,
+            chunk: HEADERS_CHUNK,
+            start: position,
+        }
     }
 
     fn header(&mut self) -> Result<OwnedHeader, ScanError> {
@@ -81,6 +90,12 @@ impl<'a> HeaderScan<'a> {
         if from + len > self.buffer.len() {
             self.buffer.clear();
             (self.buffer_at, from) = (self.position, 0);
+            // The kernel does not read ahead, so a long scan of a file that is not cached must.
+            if (self.position - self.start) as usize > BATCHES_CHUNK
+                && !self.file.is_cached(self.position.into(), len)
+            {
+                self.chunk = BATCHES_CHUNK;
+            }
             let len = self.chunk.max(len).min((self.end - self.position) as usize);
             self.file.read_append(&mut self.buffer, u64::from(self.position), len).map_err(ScanError::Io)?;
         }

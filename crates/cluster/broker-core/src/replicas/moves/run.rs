@@ -180,7 +180,7 @@ impl Reconcile {
         self.load[one.to] += 1;
         self.forget_move(one, partition.settings().topic.file_delete_delay_ms, one.from, former);
         if let Some((leader, epoch)) = partition.followed() {
-            self.fetch_from(partition, leader, epoch);
+            self.fetch_from(partition, leader, epoch, false);
         }
         let Some(image) = self.image.as_ref().filter(|_| partition.checkpoint().is_some()) else { return };
         if let Some(topic) = image.state.topic(partition.topic_id) {

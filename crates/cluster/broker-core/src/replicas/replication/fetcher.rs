@@ -117,7 +117,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         let is_idle =
             fetcher.followed.is_empty() && fetcher.truncations.are_made() && fetcher.skips.are_made();
         if is_idle && fetcher.replicas.replication.retire(&fetcher.inbox) {
-            return;
+            return fetcher.close_session().await;
         }
         let mut sent = Ok(());
         if fetcher.check_due() {
@@ -176,7 +176,7 @@ impl Fetcher {
                 is_held_up: false,
                 failures: 0,
                 failed_skips: 0,
-                is_in_sync: false,
+                is_in_sync: has_caught_up,
                 has_caught_up,
             };
             self.to_add.push(key, Some(one.partition.last_sync()));
@@ -266,6 +266,20 @@ impl Fetcher {
         let answer = channel.ask(timeout, move |version| request(asking, &config, replica, version));
         self.in_flight.push_back(InFlight { session_epoch, may_wait, answer: Box::pin(answer) });
         Ok(())
+    }
+
+    /// Frees the leader's slot of a catch-up fetcher's session. These come and go, and would displace consumers' sessions.
+    async fn close_session(&mut self) {
+        if self.inbox.is_catch_up()
+            && let Some(closing) = self.session.closing()
+            && let Ok(channel) = self.channel()
+        {
+            let config = self.config();
+            let replica = (self.replicas.cluster.node_id(), self.replicas.cluster.broker_epoch().0);
+            let timeout = Duration::from_millis(config.timeout_ms);
+            // Otherwise the session expires.
+            let _ = channel.ask(timeout, move |version| request(closing, &config, replica, version)).await;
+        }
     }
 
     /// Whether the partition counts against the follower replication quota.

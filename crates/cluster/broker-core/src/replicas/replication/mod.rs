@@ -124,22 +124,18 @@ impl Inbox {
 
 impl Replication {
     /// Starts fetching the partition from `leader` in `epoch`, replacing any earlier assignment. The fetcher is chosen
-    /// from `numbers`.
+    /// from `numbers`, or from their catch-up fetchers if the replica `is_behind`.
     pub(crate) fn follow(
         &self,
         partition: &Arc<Partition>,
         leader: NodeId,
         epoch: LeaderEpoch,
         numbers: Range<u32>,
+        is_behind: bool,
     ) {
         let key = (partition.topic_id, partition.name.partition);
-        let mut number = numbers.start + spread(key) % numbers.len() as u32;
-        // A response that is dropped for a hand-over would still count against the leader's throttle.
-        if !partition.settings().topic.leader_throttled_replicas.is_empty()
-            && partition.with_log(|log, _| log.local_start_offset() == log.end_offset()) == Some(true)
-        {
-            number |= CATCH_UP;
-        }
+        let number =
+            (numbers.start + spread(key) % numbers.len() as u32) | if is_behind { CATCH_UP } else { 0 };
         let assignment = Assignment { partition: Arc::clone(partition), epoch, has_caught_up: false };
         self.assign(&mut self.fetchers.lock(), key, (leader, number), assignment);
     }

@@ -91,6 +91,16 @@ impl Session {
         }
     }
 
+    /// Returns the request that ends the session, if there is one (KIP-227).
+    pub fn closing(&self) -> Option<SessionRequest> {
+        self.is_established().then(|| SessionRequest {
+            id: self.id,
+            epoch: -1,
+            topics: Vec::new(),
+            forgotten: Vec::new(),
+        })
+    }
+
     /// Builds the session's part of the next request.
     pub fn ask(&mut self, bytes_max: u32) -> SessionRequest {
         let is_full = !self.is_established();

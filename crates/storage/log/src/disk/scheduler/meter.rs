@@ -22,6 +22,8 @@ const QUEUED_MIN: Duration = Duration::from_millis(10);
 const TRIAL: Duration = Duration::from_secs(2);
 /// After this time the journal is tried again, since the best rate may have been underestimated.
 const WRITE_ONCE_MAX: Duration = Duration::from_secs(30);
+/// No queue of our own explains more, so a device that hangs is found in any case.
+const OWN_DELAY_MAX: Duration = Duration::from_secs(3);
 /// [`Usage::limit`] describes about this much time.
 const RECENT: Duration = Duration::from_secs(10);
 
@@ -72,6 +74,8 @@ pub(super) struct Meter {
     foreground_rate: f64,
     total_rate: f64,
     best_rate: f64,
+    /// Whether foreground requests have queued in the last interval.
+    is_saturated: bool,
     /// The share of the [`RECENT`] time that each limit has applied.
     limited: [f64; 2],
     writes_once_since: Option<Duration>,
@@ -97,7 +101,7 @@ impl Amount {
 
     /// Bytes and operations as one number, in bytes.
     pub(super) fn cost(self) -> u64 {
-        self.bytes + self.operations * OPERATION_COST
+        self.bytes + self.operations.max(1) * OPERATION_COST
     }
 
     fn add(&mut self, other: Amount) {
@@ -176,14 +180,16 @@ impl Meter {
         let queued = QUEUED_MIN.max(self.usage.base_latency * QUEUED_FACTOR).as_secs_f64();
         let is_slow = past.byte_seconds > queued * past.foreground_bytes as f64;
         let is_saturated = past.busy > length * 3 / 5 && (is_slow || self.writes_once());
+        self.is_saturated = is_saturated;
         if is_saturated {
             // Only now does a lower rate show that the device has become slower.
             self.best_rate = smooth(self.best_rate, self.total_rate, length, RECENT * 6);
         }
         self.best_rate = self.best_rate.max(self.total_rate);
-        let is_large = past.total.bytes >= past.total.operations * OPERATION_COST;
+        let size = past.total.bytes / past.total.operations.max(1);
+        let is_near_best = size >= OPERATION_COST && self.total_rate > 0.6 * self.best_rate;
         let limit =
-            if is_large && self.total_rate > 0.6 * self.best_rate { Limit::Bytes } else { Limit::Operations };
+            if is_near_best || size > OPERATION_BYTES * 3 / 4 { Limit::Bytes } else { Limit::Operations };
         let limit = is_saturated.then_some(limit);
         for one in [Limit::Bytes, Limit::Operations] {
             let applies = u32::from(limit == Some(one));
@@ -229,6 +235,15 @@ impl Meter {
         self.writes_once_since.is_some()
     }
 
+    pub(super) fn is_saturated(&self) -> bool {
+        self.is_saturated
+    }
+
+    /// The bandwidth-delay product: with fewer bytes in flight, the device idles.
+    pub(super) fn pipe_bytes(&self) -> u64 {
+        (self.best_rate * self.usage.base_latency.as_secs_f64()) as u64
+    }
+
     pub(super) fn base_latency(&self) -> Duration {
         self.usage.base_latency
     }
@@ -244,7 +259,7 @@ impl Meter {
     }
 
     pub(super) fn own_delay(&self) -> Duration {
-        self.time_for(self.queued.into_iter().max().unwrap_or_default())
+        self.time_for(self.queued.into_iter().max().unwrap_or_default()).min(OWN_DELAY_MAX)
     }
 
     pub(super) fn usage(&mut self, now: Duration) -> Usage {

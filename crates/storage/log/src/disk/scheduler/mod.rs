@@ -23,10 +23,15 @@ pub use meter::{Amount, Limit, Usage};
 use turns::Turns;
 use window::Window;
 
+const PAGE: u64 = 4096;
 /// The largest slice in bytes.
 const SLICE_MAX: u64 = 1 << 20;
 /// A sync that would take longer is written in slices first, so that small ones can pass it.
 const LONG_SYNC: Duration = Duration::from_millis(150);
+/// See [`Device::syncs_all`].
+const SYNCS_ALL_FOR: Duration = Duration::from_secs(1);
+/// The kernel is taken to have written all of a file but so many bytes.
+const DIRTY_MAX: u64 = 32 << 20;
 
 static DEVICES: Mutex<Vec<Arc<Device>>> = Mutex::new(Vec::new());
 
@@ -126,6 +131,8 @@ struct State {
     /// What open files have in the page cache only, and how often a sync of the file system has reset that.
     dirty: Amount,
     epoch: u64,
+    /// When the foreground last began such a sync.
+    synced_all: Duration,
 }
 
 /// A request that is in flight until it is dropped.
@@ -133,7 +140,7 @@ struct State {
 pub(super) struct Request<'a> {
     device: &'a Device,
     work: Work,
-    pub(super) amount: Amount,
+    amount: Amount,
     began: Duration,
     /// The cost of the background requests in flight when it began, its own included.
     background: u64,
@@ -157,7 +164,7 @@ impl State {
     /// The most background cost in flight. It grows with a long foreground queue, behind which each slice waits.
     fn limit(&self) -> u64 {
         let share = if self.meter.writes_once() { self.foreground / 2 } else { self.foreground };
-        self.window.size().max(share)
+        self.window.size().max(share).max(self.meter.pipe_bytes() * tune("BDP", 100) / 100)
     }
 
     fn wake_next(&self) {
@@ -213,24 +220,46 @@ impl Device {
         }
     }
 
-    /// Begins a request for the first slice of `bytes`, after its turn has come.
-    pub(super) fn begin_slice(&self, bytes: u64) -> Request<'_> {
+    /// Returns the length of the first slice of `len` bytes at `at`. A full one ends with a page.
+    pub(super) fn slice_len(&self, at: u64, len: u64) -> u64 {
         let most = if Work::current().is_background() {
             window::slice(self.state.lock().limit())
         } else {
             SLICE_MAX
         };
-        self.begin(Amount::contiguous(bytes.min(most).min(SLICE_MAX)))
+        let most = most.min(SLICE_MAX);
+        // A short rest is not worth a turn of its own.
+        if len <= most + most / 4 { len } else { most - at % PAGE }
     }
 
-    /// Begins a request that cannot be divided, after its turn has come.
-    pub(super) fn begin(&self, amount: Amount) -> Request<'_> {
+    /// Begins to read or write a slice, after its turn has come.
+    pub(super) fn begin_slice(&self, bytes: u64) -> Request<'_> {
+        self.begin(Amount::contiguous(bytes), true)
+    }
+
+    /// Begins the sync of a file with so many dirty bytes. A small one takes no turn, since others may wait for its locks.
+    pub(super) fn begin_sync(&self, bytes: u64) -> Request<'_> {
+        let amount = if bytes == 0 { Amount::default() } else { Amount::contiguous(bytes) };
+        self.begin(amount, bytes > meter::OPERATION_COST)
+    }
+
+    /// Whether producers keep syncing the whole file system, which writes everybody's bytes with the fewest operations.
+    pub(super) fn syncs_all(&self) -> bool {
+        let state = self.state.lock();
+        state.meter.is_saturated()
+            && self.created.elapsed() < state.synced_all + SYNCS_ALL_FOR
+            && tune("ALL", 1) == 1
+    }
+
+    fn begin(&self, amount: Amount, takes_turn: bool) -> Request<'_> {
         let work = Work::current();
         let cost = amount.cost();
         let mut state = self.state.lock();
         let arrived = self.created.elapsed();
         let mut began = arrived;
-        if work.is_background() {
+        if work.is_background() && !takes_turn {
+            state.background += cost;
+        } else if work.is_background() {
             let turn = Arc::new(Condvar::new());
             state.waiting.push(work, cost, Arc::clone(&turn));
             turn.wait_while(&mut state, |state| {
@@ -253,12 +282,13 @@ impl Device {
     pub(super) fn begin_sync_of_all(&self) -> Request<'_> {
         let mut state = self.state.lock();
         state.epoch += 1;
+        if !Work::current().is_background() {
+            state.synced_all = self.created.elapsed();
+        }
         let dirty = std::mem::take(&mut state.dirty);
         drop(state);
-        self.begin(Amount {
-            operations: dirty.operations + Amount::contiguous(dirty.bytes).operations,
-            ..dirty
-        })
+        let operations = dirty.operations + Amount::contiguous(dirty.bytes).operations;
+        self.begin(Amount { operations, ..dirty }, true)
     }
 
     /// Adds the bytes from `start` to `end` to a file's dirty ones.
@@ -269,8 +299,8 @@ impl Device {
             state.dirty.operations += u64::from(end > start);
         }
         let before = file.len();
-        file.start = file.start.min(start);
         file.end = file.end.max(end);
+        file.start = file.start.min(start).max(file.end.saturating_sub(DIRTY_MAX));
         state.dirty.bytes += file.len() - before;
     }
 
@@ -326,13 +356,13 @@ mod tests {
     #[test]
     fn a_full_window_stops_the_background_and_not_the_foreground() {
         let device = Device::of(u64::MAX);
-        let first = Work::Read.run(|| device.begin_slice(u64::MAX));
+        let first = Work::Read.run(|| device.begin_slice(SLICE_MAX));
         std::thread::scope(|scope| {
-            let second = scope.spawn(|| drop(Work::Move.run(|| device.begin_slice(u64::MAX))));
+            let second = scope.spawn(|| drop(Work::Move.run(|| device.begin_slice(SLICE_MAX))));
             while device.state.lock().waiting.first().is_none() {
                 std::thread::yield_now();
             }
-            drop(device.begin(Amount::contiguous(1)));
+            drop(device.begin_sync(1));
             assert!(!second.is_finished());
             drop(first);
         });

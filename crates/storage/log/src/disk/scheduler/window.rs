@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::meter::OPERATION_COST;
 
-/// Slices are multiples of this many bytes. Smaller ones would waste operations.
+/// Slices have this many bytes, times a power of two. Smaller ones would waste operations.
 const SLICE_MIN: u64 = 128 << 10;
 const SIZE_MIN: u64 = SLICE_MIN + OPERATION_COST;
 const SIZE_MAX: u64 = 16 << 20;
@@ -32,7 +32,7 @@ pub(super) fn target(base_latency: Duration, has_foreground: bool) -> Duration {
 
 /// Returns the bytes of the largest slice for a window.
 pub(super) fn slice(size: u64) -> u64 {
-    size / SIZE_MIN * SLICE_MIN
+    SLICE_MIN << (size / SIZE_MIN).ilog2()
 }
 
 impl Window {
