@@ -305,7 +305,7 @@ impl Reconcile {
                 && image.state.broker(self.node).is_some_and(|own| own.in_controlled_shutdown);
             let leader = if is_leaving { NodeId::NONE } else { registered.leader };
             let is_empty =
-                || partition.read_log(|log| log.local_start_offset() == log.end_offset()) == Some(true);
+                || partition.with_log(|log, _| log.local_start_offset() == log.end_offset()) == Some(true);
             let is_new = !registered.isr.contains(&self.node) && is_empty();
             self.fetch_from(&partition, leader, registered.leader_epoch, is_new);
         }
