@@ -250,7 +250,9 @@ impl DataDir {
     /// Whether so much has been synced that the recovery points are to be written before their time
     /// (`log.flush.offset.checkpoint.interval.ms`).
     pub fn needs_early_checkpoint(&self) -> bool {
-        self.synced_bytes.load(Ordering::Relaxed) > RECOVERED_BYTES_MAX
+        // A checkpoint takes several operations for each log, which a saturated device would take from producers.
+        let factor = if self.device.as_deref().is_some_and(Device::is_saturated) { 4 } else { 1 };
+        self.synced_bytes.load(Ordering::Relaxed) > RECOVERED_BYTES_MAX * factor
     }
 
     /// Resets the per-checkpoint counters at the start of a checkpoint.

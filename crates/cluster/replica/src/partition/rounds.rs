@@ -72,7 +72,8 @@ fn gather(dir: &DataDir) {
     let longest = GATHER_MAX.min(rounds.last_round() / 3)
         * chronik_log::disk::scheduler::tune("GATHER", 100) as u32
         / 100;
-    if let Some(device) = dir.device.as_ref().filter(|_| longest >= GATHER_MIN && dir.writes_once()) {
+    if let Some(device) = dir.device.as_ref().filter(|device| longest >= GATHER_MIN && device.is_saturated())
+    {
         device.gather(longest, || rounds.arrivals.load(Ordering::Relaxed));
     }
 }

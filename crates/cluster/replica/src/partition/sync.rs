@@ -94,12 +94,13 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
 impl Partition {
     /// Lets the next sync bypass the journal, if that saves bytes which the device lacks.
     fn choose_path(&self, state: &mut State) {
-        if state.dirty_bytes >= WRITE_ONCE_BYTES_MIN
-            && self.dir().writes_once()
-            && let Some(log) = &mut state.log
-        {
+        let Some(log) = state.log.as_mut().filter(|_| state.dirty_bytes >= WRITE_ONCE_BYTES_MIN) else {
+            return;
+        };
+        let dir = self.dir();
+        dir.rounds(Queue::Files).arrivals.fetch_add(1, Ordering::Relaxed);
+        if dir.writes_once() {
             log.bypass_journal();
-            self.dir().rounds(Queue::Files).arrivals.fetch_add(1, Ordering::Relaxed);
         }
     }
 

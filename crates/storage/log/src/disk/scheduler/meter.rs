@@ -18,10 +18,12 @@ const RATE_MIN: f64 = 20e6;
 /// Foreground requests queue if they take this many times the base latency on average, and at least this long.
 const QUEUED_FACTOR: u32 = 6;
 const QUEUED_MIN: Duration = Duration::from_millis(10);
-/// Writing once has not paid if it ends sooner than this, and is then not tried again for twice as long.
-const TRIAL: Duration = Duration::from_secs(2);
-/// After this time the journal is tried again, since the best rate may have been underestimated.
-const WRITE_ONCE_MAX: Duration = Duration::from_secs(30);
+/// A change of the path is judged after this time.
+const TRIAL: Duration = Duration::from_millis(750);
+/// After this time the other path is tried again: the load or the device may have changed.
+const RETRY_AFTER: Duration = Duration::from_mins(1);
+/// The share of the best rate that appends get through a saturated journal. It exceeds a half, since large ones bypass it.
+const JOURNALED_SHARE: f64 = 0.55;
 /// No queue of our own explains more, so a device that hangs is found in any case.
 const OWN_DELAY_MAX: Duration = Duration::from_secs(3);
 /// [`Usage::limit`] describes about this much time.
@@ -78,8 +80,20 @@ pub(super) struct Meter {
     is_saturated: bool,
     /// The share of the [`RECENT`] time that each limit has applied.
     limited: [f64; 2],
-    writes_once_since: Option<Duration>,
-    next_trial: Duration,
+    saturated_at: Duration,
+    path: Path,
+    path_since: Duration,
+}
+
+/// How appends of a few KB and more become durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Path {
+    #[default]
+    Journal,
+    /// By a sync of their own files, since the device is short of bytes.
+    Once,
+    /// By the journal, since their own files gave less. If the device stays saturated, it is short of operations.
+    JournalAgain,
 }
 
 #[derive(Debug, Default)]
@@ -138,7 +152,7 @@ impl Meter {
             self.foreground -= 1;
             self.interval.foreground_bytes += amount.bytes;
             self.interval.byte_seconds += latency.as_secs_f64() * amount.bytes as f64;
-            if (1..OPERATION_COST).contains(&amount.bytes) {
+            if (1..OPERATION_COST).contains(&amount.bytes) && !self.is_saturated {
                 self.observe_latency(latency);
             }
         }
@@ -182,12 +196,15 @@ impl Meter {
         let is_saturated = past.busy > length * 3 / 5 && (is_slow || self.writes_once());
         self.is_saturated = is_saturated;
         if is_saturated {
+            self.saturated_at = now;
             // Only now does a lower rate show that the device has become slower.
             self.best_rate = smooth(self.best_rate, self.total_rate, length, RECENT * 6);
         }
         self.best_rate = self.best_rate.max(self.total_rate);
         let size = past.total.bytes / past.total.operations.max(1);
-        let is_near_best = size >= OPERATION_COST && self.total_rate > 0.6 * self.best_rate;
+        let is_near_best = size >= OPERATION_COST
+            && self.total_rate > 0.6 * self.best_rate
+            && self.path != Path::JournalAgain;
         let limit =
             if is_near_best || size > OPERATION_BYTES * 3 / 4 { Limit::Bytes } else { Limit::Operations };
         let limit = is_saturated.then_some(limit);
@@ -212,31 +229,34 @@ impl Meter {
         }
     }
 
-    /// The journal writes each byte twice, so it carries half of the best rate. It is bypassed while that gives more.
+    /// The journal writes each byte twice. It is bypassed while that gives more.
     fn choose_path(&mut self, limit: Option<Limit>, now: Duration) {
         let share = self.foreground_rate / self.best_rate.max(RATE_MIN);
-        match self.writes_once_since {
-            None if limit == Some(Limit::Bytes)
-                && share > 0.45
-                && now >= self.next_trial
-                && super::tune("ONCE", 1) == 1 =>
-            {
-                self.writes_once_since = Some(now);
+        let age = now.saturating_sub(self.path_since);
+        self.path = match self.path {
+            Path::Journal if limit == Some(Limit::Bytes) && share > 0.45 && super::tune("ONCE", 1) == 1 => {
+                Path::Once
             }
-            Some(since) if share < 0.5 && now > since + TRIAL / 2 || now > since + WRITE_ONCE_MAX => {
-                self.writes_once_since = None;
-                self.next_trial = if now < since + TRIAL { now + TRIAL * 2 } else { now };
+            Path::Once if share < JOURNALED_SHARE && age > TRIAL => {
+                if self.is_saturated {
+                    Path::JournalAgain
+                } else {
+                    Path::Journal
+                }
             }
-            _ => {}
-        }
+            Path::JournalAgain if now > self.saturated_at + TRIAL => Path::Journal,
+            Path::Once | Path::JournalAgain if age > RETRY_AFTER => Path::Journal,
+            _ => return,
+        };
+        self.path_since = now;
     }
 
     pub(super) fn writes_once(&self) -> bool {
-        self.writes_once_since.is_some()
+        self.path == Path::Once
     }
 
-    pub(super) fn is_saturated(&self) -> bool {
-        self.is_saturated
+    pub(super) fn is_saturated_at(&self, now: Duration) -> bool {
+        self.is_saturated || !self.saturated_at.is_zero() && now < self.saturated_at + TRIAL
     }
 
     /// The bandwidth-delay product: with fewer bytes in flight, the device idles.

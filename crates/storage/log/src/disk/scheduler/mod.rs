@@ -201,9 +201,17 @@ impl Device {
         self.state.lock().meter.writes_once()
     }
 
+    /// Whether the syncs that producers wait for queue up.
+    pub fn is_saturated(&self) -> bool {
+        self.state.lock().meter.is_saturated_at(self.created.elapsed())
+    }
+
     /// Whether one sync of so many bytes would hold up the others for long.
     pub fn is_long_sync(&self, bytes: u64) -> bool {
-        self.state.lock().meter.time_for(bytes) > LONG_SYNC * tune("LONG", 100) as u32 / 100
+        let meter = &self.state.lock().meter;
+        // Slices take more operations, which only a device that is short of bytes is known to have.
+        meter.time_for(bytes)
+            > LONG_SYNC * if meter.writes_once() { 1 } else { 4 } * tune("LONG", 100) as u32 / 100
     }
 
     /// How much of a recent request's latency this process's own queue explains, at the device's best rate.
@@ -246,7 +254,7 @@ impl Device {
     /// Whether producers keep syncing the whole file system, which writes everybody's bytes with the fewest operations.
     pub(super) fn syncs_all(&self) -> bool {
         let state = self.state.lock();
-        state.meter.is_saturated()
+        state.meter.is_saturated_at(self.created.elapsed())
             && self.created.elapsed() < state.synced_all + SYNCS_ALL_FOR
             && tune("ALL", 1) == 1
     }
