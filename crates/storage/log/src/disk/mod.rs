@@ -284,7 +284,7 @@ pub const STEP_LOGS_MAX: usize = 2048;
 
 /// Returns how many of `total` logs a step syncs. Short steps let other work in, and long ones share more syncs.
 pub fn step_logs(total: usize) -> usize {
-    if total > 2 * STEP_LOGS_MAX { STEP_LOGS_MAX } else { STEP_LOGS_MAX / 16 }
+    if total > 2 * STEP_LOGS_MAX { STEP_LOGS_MAX } else { scheduler::tune("STEP", 32) as usize }
 }
 
 /// Makes the files of all jobs durable and returns a result for each. When they are synced one by one, a job's failure

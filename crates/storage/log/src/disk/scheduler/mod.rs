@@ -164,7 +164,12 @@ impl State {
     /// The most background cost in flight. It grows with a long foreground queue, behind which each slice waits.
     fn limit(&self) -> u64 {
         let share = if self.meter.writes_once() { self.foreground / 2 } else { self.foreground };
-        self.window.size().max(share).max(self.meter.pipe_bytes() * tune("BDP", 100) / 100)
+        self.window.size().max(share)
+    }
+
+    /// The bytes of a background slice. One alone must be able to keep the device busy.
+    fn slice(&self) -> u64 {
+        window::slice(self.limit().max(2 * self.meter.pipe_bytes() * tune("BDP", 100) / 100))
     }
 
     fn wake_next(&self) {
@@ -230,11 +235,7 @@ impl Device {
 
     /// Returns the length of the first slice of `len` bytes at `at`. A full one ends with a page.
     pub(super) fn slice_len(&self, at: u64, len: u64) -> u64 {
-        let most = if Work::current().is_background() {
-            window::slice(self.state.lock().limit())
-        } else {
-            SLICE_MAX
-        };
+        let most = if Work::current().is_background() { self.state.lock().slice() } else { SLICE_MAX };
         let most = most.min(SLICE_MAX);
         // A short rest is not worth a turn of its own.
         if len <= most + most / 4 { len } else { most - at % PAGE }
@@ -245,10 +246,10 @@ impl Device {
         self.begin(Amount::contiguous(bytes), true)
     }
 
-    /// Begins the sync of a file with so many dirty bytes. A small one takes no turn, since others may wait for its locks.
+    /// Begins the sync of a file with so many dirty bytes. With none it takes no turn, since others may wait for its locks.
     pub(super) fn begin_sync(&self, bytes: u64) -> Request<'_> {
         let amount = if bytes == 0 { Amount::default() } else { Amount::contiguous(bytes) };
-        self.begin(amount, bytes > meter::OPERATION_COST)
+        self.begin(amount, bytes > 0)
     }
 
     /// Whether producers keep syncing the whole file system, which writes everybody's bytes with the fewest operations.

@@ -9,7 +9,7 @@ use super::meter::OPERATION_COST;
 
 /// Slices have this many bytes, times a power of two. Smaller ones would waste operations.
 const SLICE_MIN: u64 = 128 << 10;
-const SIZE_MIN: u64 = SLICE_MIN + OPERATION_COST;
+const SIZE_MIN: u64 = OPERATION_COST;
 const SIZE_MAX: u64 = 16 << 20;
 /// The window grows by this fraction (1/n) in a round trip. A volume allows short bursts, so faster growth overshoots.
 const GROWTH_DIVISOR: u64 = 16;
@@ -32,7 +32,7 @@ pub(super) fn target(base_latency: Duration, has_foreground: bool) -> Duration {
 
 /// Returns the bytes of the largest slice for a window.
 pub(super) fn slice(size: u64) -> u64 {
-    SLICE_MIN << (size / SIZE_MIN).ilog2()
+    SLICE_MIN << (size / (SLICE_MIN + OPERATION_COST)).max(1).ilog2()
 }
 
 impl Window {
