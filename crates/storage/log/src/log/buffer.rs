@@ -1,8 +1,8 @@
 //! Decides which appends go to a [write buffer](crate::segment::BufferedFile) and not to the file.
 //!
-//! An append is buffered if the log has no files yet, or if it is small and the node is busy or has too many files to
-//! keep open. Only logs whose appends are synced before they are committed use buffers, and only in a directory with a
-//! journal.
+//! An append is buffered if the log has no files yet, or if it is small and the node is busy, has too many files to keep
+//! open, or would have to read the file's last page. Only logs whose appends are synced before they are committed use
+//! buffers, and only in a directory with a journal.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -87,12 +87,26 @@ impl Log {
         match active.files.buffered() {
             Some(file) if writes_through && !file.is_missing() => None,
             Some(file) => buffers.append(&file, active.size, &copy).then_some(file),
-            None if writes_through || !is_busy && !self.files.is_crowded() => None,
+            None if writes_through || !is_busy && !self.files.is_crowded() && self.is_end_cached(active) => {
+                None
+            }
             None => {
                 let name = self.name().filter(|_| buffers.has_room(len))?;
                 Some(buffers.begin(name, &active.files, active.size, None, Some(copy)))
             }
         }
+    }
+
+    /// Whether a write at the end of the segment need not wait for the disk: the kernel reads a partial page first.
+    fn is_end_cached(&self, active: &Segment) -> bool {
+        let Some(last) = active.size.checked_sub(1) else { return true };
+        // An error in opening the file is reported by the write.
+        let is_cached =
+            active.files.log_on_disk(&self.files).map_or(true, |file| file.is_cached(last.into(), 1));
+        if !is_cached {
+            active.files.readers.note_disk_read(last, active.size);
+        }
+        is_cached
     }
 
     fn buffers(&self) -> Option<&Arc<WriteBuffers>> {
