@@ -282,7 +282,9 @@ fn checkpoint_together(Dir { data: dir, log_dir, .. }: &Dir, partitions: &[Arc<P
         // A log that has moved meanwhile is on another file system.
         let job = partition.with_log(|log, _| partition.is_in(dir).then(|| log.begin_checkpoint()))??;
         let mut job = job.inspect_err(|error| dir.failed(error)).ok()??;
-        scheduler::Work::Checkpoint.run(|| job.write_back());
+        if dir.device.as_ref().is_some_and(|device| device.paces(partitions.len())) {
+            scheduler::Work::Checkpoint.run(|| job.write_back());
+        }
         Some((partition, job))
     });
     let (changed, jobs): (Vec<_>, Vec<_>) = begun.into_iter().flatten().unzip();

@@ -143,6 +143,11 @@ impl DataDir {
         &self.rounds[queue as usize]
     }
 
+    /// Whether a small sync takes less time than handing it to another thread is worth.
+    pub(crate) fn has_quick_syncs(&self) -> bool {
+        self.journal_device.as_deref().or(self.device.as_deref()).is_none_or(Device::is_quick)
+    }
+
     /// Whether the device is too short of bytes to take both the journal and the logs.
     pub(crate) fn writes_once(&self) -> bool {
         self.journal_device.is_none() && self.device.as_deref().is_some_and(Device::writes_once)

@@ -134,7 +134,7 @@ fn runtime() -> anyhow::Result<Runtime> {
     let workers = std::thread::available_parallelism().map_or(2, usize::from).max(2);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let builder = builder
-        .worker_threads(chronik_log::disk::scheduler::tune("WORKERS", workers as u64) as usize)
+        .worker_threads(workers)
         .thread_name("chronik")
         // A thread that `block_in_place` has replaced returns its memory only when it ends.
         .thread_keep_alive(memory::IDLE)

@@ -47,17 +47,11 @@ fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) 
                 again[next as usize].push(log);
             }
         }
-        if chronik_log::disk::scheduler::tune("BOUNDS", 1) == 1 {
-            dir.bounds.write_noted();
-        }
+        dir.bounds.write_noted();
         for (next, logs) in [Queue::Journal, Queue::Files].into_iter().zip(again) {
             join(&dir, next, logs, Urgency::Background, &after);
         }
         dir.maintain_journal(&*after);
-        let pace = chronik_log::disk::scheduler::tune("PACE", 0);
-        if pace > 0 && queue == Queue::Journal {
-            std::thread::sleep(Duration::from_micros(pace));
-        }
         if dir.rounds(queue).end(after.elapsed().saturating_sub(began)) {
             start(dir, queue, Urgency::Background, &after);
         }
@@ -69,9 +63,7 @@ fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) 
 /// split into two groups that alternate, and each log would cost twice the operations.
 fn gather(dir: &DataDir) {
     let rounds = dir.rounds(Queue::Files);
-    let longest = GATHER_MAX.min(rounds.last_round() / 3)
-        * chronik_log::disk::scheduler::tune("GATHER", 100) as u32
-        / 100;
+    let longest = GATHER_MAX.min(rounds.last_round() / 3);
     if let Some(device) = dir.device.as_ref().filter(|device| longest >= GATHER_MIN && device.is_saturated())
     {
         device.gather(longest, || rounds.arrivals.load(Ordering::Relaxed));

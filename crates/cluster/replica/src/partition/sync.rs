@@ -82,10 +82,8 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
     }
     let may_block = may_block && groups.len() == 1;
     for Group { dir, queue, logs, bytes, is_awaited, creates_files } in groups {
-        let is_quick = bytes <= INLINE_SYNC_BYTES
-            && !creates_files
-            && !dir.is_degraded()
-            && chronik_log::disk::scheduler::tune("INLINE", 1) == 1;
+        let is_quick =
+            bytes <= INLINE_SYNC_BYTES && !creates_files && !dir.is_degraded() && dir.has_quick_syncs();
         let urgency = if may_block && is_awaited && is_quick { Urgency::Inline } else { Urgency::Background };
         rounds::join(&dir, queue, logs, urgency, env);
     }
@@ -105,7 +103,7 @@ impl Partition {
     }
 
     /// Has all that the log has appended synced. A small sync that somebody waits for finishes before this returns,
-    /// unless another is running or the disk is degraded.
+    /// unless another is running or the disk is slow.
     pub fn sync(self: &Arc<Self>, env: &Arc<dyn Env>) {
         sync_together([Arc::clone(self)], env);
     }

@@ -281,10 +281,12 @@ pub trait FileSystem: Send + Sync + Debug {
 
 /// The most logs that background work handles in one step.
 pub const STEP_LOGS_MAX: usize = 2048;
+/// So few logs sync their own files, because a sync of the file system also waits for all other writers.
+const SHORT_STEP_LOGS: usize = 32;
 
 /// Returns how many of `total` logs a step syncs. Short steps let other work in, and long ones share more syncs.
 pub fn step_logs(total: usize) -> usize {
-    if total > 2 * STEP_LOGS_MAX { STEP_LOGS_MAX } else { scheduler::tune("STEP", 32) as usize }
+    if total > 2 * STEP_LOGS_MAX { STEP_LOGS_MAX } else { SHORT_STEP_LOGS }
 }
 
 /// Makes the files of all jobs durable and returns a result for each. When they are synced one by one, a job's failure

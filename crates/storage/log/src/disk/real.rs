@@ -18,7 +18,7 @@ use rustix::io::Errno;
 
 use super::real_file::RealFile;
 use super::scheduler::{Device, Work};
-use super::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp, is_exhausted};
+use super::{Disk, Entry, File, FileSystem, Lock, Mode, SHORT_STEP_LOGS, Space, Stamp, is_exhausted};
 
 /// The delay before retrying to open a directory after running out of file descriptors.
 const RETRY: Duration = Duration::from_millis(10);
@@ -71,12 +71,6 @@ fn holds_secrets(path: &Path) -> bool {
     is_bootstrap || path.ancestors().take(2).any(|path| path.ends_with(METADATA_LOG))
 }
 
-/// Up to this many logs sync their own files, because a sync of the file system also waits for all other writers.
-const SINGLY_MAX: usize = 32;
-
-/// The same for background work. It has the time, and must not put the others' bytes into the device's queue.
-const BACKGROUND_SINGLY_MAX: usize = 256;
-
 #[derive(Debug)]
 struct RealFileSystem {
     whole: chronik_os::FileSystem,
@@ -85,10 +79,8 @@ struct RealFileSystem {
 
 impl FileSystem for RealFileSystem {
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        let is_background = Work::current().is_background()
-            && !self.device.syncs_all()
-            && super::scheduler::tune("SINGLY", 1) == 1;
-        if count <= if is_background { BACKGROUND_SINGLY_MAX } else { SINGLY_MAX } {
+        let joins_producers = Work::current().is_background() && self.device.syncs_all();
+        if count <= SHORT_STEP_LOGS && !joins_producers {
             each();
             return Ok(());
         }
@@ -181,9 +173,7 @@ impl Disk for RealDisk {
                 // If no thread can be started, this one does all the work.
                 let _ = thread::Builder::new().name("disk".to_owned()).spawn_scoped(scope, || {
                     if kind.is_background() {
-                        chronik_os::set_thread_nice(
-                            super::scheduler::tune("NICE", BACKGROUND_NICE as u64) as i32
-                        );
+                        chronik_os::set_thread_nice(BACKGROUND_NICE);
                     }
                     run();
                 });
@@ -306,6 +296,19 @@ mod tests {
         assert!(file.is_cached(5, 12_000) && file.is_cached(1 << 20, 1));
         file.set_len(3).unwrap();
         assert_eq!(file.len().unwrap(), 3);
+    }
+
+    #[test]
+    fn background_work_reads_and_writes_the_same_bytes_in_slices() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk.open(&dir.path().join("f"), Mode::Create).unwrap();
+        let bytes: Vec<u8> = (0..700_000u32).flat_map(u32::to_be_bytes).collect();
+        Work::Move.run(|| file.write_all_at(&mut [IoSlice::new(&bytes)], 7)).unwrap();
+        file.sync_data().unwrap();
+        file.advise_unneeded(0, bytes.len());
+        let mut read = Vec::new();
+        Work::Read.run(|| file.read_append(&mut read, 7, 3_000_000)).unwrap();
+        assert!(read == bytes);
     }
 
     #[test]

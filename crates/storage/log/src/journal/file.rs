@@ -59,9 +59,7 @@ impl JournalFile {
     pub(super) fn write_block(&mut self, block: &mut Vec<u8>, at: usize, len_max: usize) -> io::Result<()> {
         block.extend_from_slice(&end_marker(self.generation));
         // Large blocks would gain few syncs from zeros, and double their bytes.
-        if at + block.len() > self.len
-            && block.len() < crate::disk::scheduler::tune("PAD", GROWTH_STEP as u64 / 4) as usize
-        {
+        if at + block.len() > self.len && block.len() < GROWTH_STEP / 4 {
             block.resize((at + block.len()).next_multiple_of(GROWTH_STEP).min(len_max) - at, 0);
         }
         if let Err(error) = self.write_durably(block, at) {

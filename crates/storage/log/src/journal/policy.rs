@@ -46,8 +46,7 @@ pub(super) enum Step {
 
 /// Returns what to do next, or `None` if nothing is due.
 pub(super) fn next_step(seen: &Observed) -> Option<Step> {
-    let is_urgent = seen.lacks_room
-        || seen.used_percent >= crate::disk::scheduler::tune("FULL", FULL_PERCENT as u64) as usize;
+    let is_urgent = seen.lacks_room || seen.used_percent >= FULL_PERCENT;
     if !is_urgent && seen.has_uncreated {
         return Some(Step::Create);
     }
@@ -80,11 +79,11 @@ mod tests {
             (Observed { has_paused: true, ..used }, Some(Step::Switch)),
             (Observed { has_large_logs: true, ..used }, Some(Step::WriteBack)),
             (Observed { has_large_logs: true, used_percent: 75, ..used }, Some(Step::Switch)),
-            (syncing, sync(128)),
-            (Observed { covered: Some(0), ..syncing }, sync(128)),
+            (syncing, sync(32)),
+            (Observed { covered: Some(0), ..syncing }, sync(32)),
             (Observed { covered: Some(30_000), ..syncing }, sync(2048)),
             (Observed { has_uncreated: true, ..syncing }, Some(Step::Create)),
-            (Observed { has_uncreated: true, lacks_room: true, ..syncing }, sync(128)),
+            (Observed { has_uncreated: true, lacks_room: true, ..syncing }, sync(32)),
         ];
         for (seen, step) in table {
             assert_eq!(next_step(&seen), step, "{seen:?}");

@@ -39,12 +39,7 @@ impl Syncer {
     pub(super) fn new(files: &Arc<crate::Files>, dir: &Path, options: &super::JournalOptions) -> Syncer {
         let disk = Arc::clone(files.disk());
         let whole = disk.whole(dir);
-        let buffers = WriteBuffers::new(
-            files,
-            whole.is_some(),
-            options.bytes_max,
-            crate::disk::scheduler::tune("BUSY", options.busy_appends as u64) as usize,
-        );
+        let buffers = WriteBuffers::new(files, whole.is_some(), options.bytes_max, options.busy_appends);
         buffers.set_space(disk.space(dir).ok());
         Syncer { disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
     }
@@ -52,10 +47,12 @@ impl Syncer {
     /// Flushes the logs' write buffers. Background work also writes each back at once, so that no sync of the file
     /// system finds much to write. Blocks.
     pub(super) fn flush(&self, logs: &[LogFiles], work: Work) -> Result<(), SyncError> {
+        let is_paced = work != Work::Foreground
+            && self.disk.device(&self.dir).is_some_and(|device| device.paces(logs.len()));
         let flush = |file: &Arc<dyn File>| {
             // An append may wait for the flush, which therefore takes no turns.
             unless_abandoned(Work::Foreground.run(|| file.flush())).map_err(SyncError::of_flush)?;
-            if work == Work::Foreground || logs.len() as u64 > crate::disk::scheduler::tune("BULK", 9999) {
+            if !is_paced {
                 return Ok(());
             }
             file.write_back().map_err(SyncError::failed)

@@ -76,8 +76,7 @@ impl ReadAhead {
         let Range { start, end } = self.positions;
         readers.note_disk_read(start, self.size);
         let was_cached = log.is_cached(start.into(), (end - start) as usize);
-        let mut scan = BatchScan::new(&*log, start, self.size)
-            .in_chunks_of(crate::disk::scheduler::tune("CHUNK", CHUNK as u64) as usize);
+        let mut scan = BatchScan::new(&*log, start, self.size).in_chunks_of(CHUNK);
         let mut verified = start;
         while verified < end
             && let Some(next) = scan.skip_intact()

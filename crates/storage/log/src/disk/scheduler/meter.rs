@@ -20,10 +20,12 @@ const QUEUED_FACTOR: u32 = 6;
 const QUEUED_MIN: Duration = Duration::from_millis(10);
 /// A change of the path is judged after this time.
 const TRIAL: Duration = Duration::from_millis(750);
-/// After this time the other path is tried again: the load or the device may have changed.
+/// After this time the journal is tried again, and the other path sooner: the load or the device may have changed.
 const RETRY_AFTER: Duration = Duration::from_mins(1);
 /// The share of the best rate that appends get through a saturated journal. It exceeds a half, since large ones bypass it.
 const JOURNALED_SHARE: f64 = 0.55;
+/// A queue of fewer bytes is no backlog.
+const ROUND_BYTES_MIN: u64 = 2 << 20;
 /// No queue of our own explains more, so a device that hangs is found in any case.
 const OWN_DELAY_MAX: Duration = Duration::from_secs(3);
 /// [`Usage::limit`] describes about this much time.
@@ -141,8 +143,8 @@ impl Meter {
         }
     }
 
-    /// Notes a request that was in flight `during` this time.
-    pub(super) fn end(&mut self, work: Work, amount: Amount, during: Range<Duration>) {
+    /// Notes a request that was in flight `during` this time. `queued` still includes it.
+    pub(super) fn end(&mut self, work: Work, amount: Amount, during: Range<Duration>, queued: u64) {
         let now = during.end;
         self.usage.done[work as usize].add(amount);
         self.interval.total.add(amount);
@@ -156,7 +158,8 @@ impl Meter {
                 self.observe_latency(latency);
             }
         }
-        if now >= self.interval.began + INTERVAL {
+        // A much larger request in flight has written an unknown part of its bytes.
+        if now >= self.interval.began + INTERVAL && queued < amount.cost().max(ROUND_BYTES_MIN / 8) * 8 {
             self.end_interval(now);
         }
     }
@@ -214,29 +217,17 @@ impl Meter {
             self.limited[one as usize] = smooth(self.limited[one as usize], applies.into(), length, RECENT);
         }
         self.choose_path(limit, now);
-        if super::tune("TRACE", 0) > 0 {
-            eprintln!(
-                "INT {:.2} fg={:.0} total={:.0} best={:.0} ops={} busy={:?} {limit:?} once={} base={:?}",
-                now.as_secs_f64(),
-                self.foreground_rate / 1e6,
-                self.total_rate / 1e6,
-                self.best_rate / 1e6,
-                past.total.operations,
-                past.busy,
-                self.writes_once(),
-                self.usage.base_latency
-            );
-        }
     }
 
     /// The journal writes each byte twice. It is bypassed while that gives more.
     fn choose_path(&mut self, limit: Option<Limit>, now: Duration) {
-        let share = self.foreground_rate / self.best_rate.max(RATE_MIN);
+        let best = self.best_rate.max(RATE_MIN);
+        let is_behind = self.foreground_rate > 0.45 * best && self.queued[1] >= ROUND_BYTES_MIN;
+        let background = (self.total_rate - self.foreground_rate).min(best / 3.0);
+        let share = self.foreground_rate / (best - background);
         let age = now.saturating_sub(self.path_since);
         self.path = match self.path {
-            Path::Journal if limit == Some(Limit::Bytes) && share > 0.45 && super::tune("ONCE", 1) == 1 => {
-                Path::Once
-            }
+            Path::Journal if limit == Some(Limit::Bytes) && is_behind => Path::Once,
             Path::Once if share < JOURNALED_SHARE && age > TRIAL => {
                 if self.is_saturated {
                     Path::JournalAgain
@@ -245,7 +236,8 @@ impl Meter {
                 }
             }
             Path::JournalAgain if now > self.saturated_at + TRIAL => Path::Journal,
-            Path::Once | Path::JournalAgain if age > RETRY_AFTER => Path::Journal,
+            Path::JournalAgain if age > RETRY_AFTER / 4 => Path::Journal,
+            Path::Once if age > RETRY_AFTER => Path::Journal,
             _ => return,
         };
         self.path_since = now;
@@ -312,7 +304,7 @@ mod tests {
         let mut now = Duration::from_secs(seconds.start);
         while (now + latency).as_secs() < seconds.end {
             meter.begin(Work::Foreground, now..now, amount.cost());
-            meter.end(Work::Foreground, amount, now..now + latency);
+            meter.end(Work::Foreground, amount, now..now + latency, amount.cost());
             now += latency;
         }
         let usage = meter.usage(now);

@@ -39,17 +39,6 @@ thread_local! {
     static WORK: Cell<Work> = const { Cell::new(Work::Foreground) };
 }
 
-/// TEMPORARY
-pub fn tune(name: &'static str, default: u64) -> u64 {
-    static ALL: std::sync::OnceLock<Vec<(String, u64)>> = std::sync::OnceLock::new();
-    let all = ALL.get_or_init(|| {
-        std::env::vars()
-            .filter_map(|(k, v)| Some((k.strip_prefix("TUNE_")?.to_owned(), v.parse().ok()?)))
-            .collect()
-    });
-    all.iter().find(|one| one.0 == name).map_or(default, |one| one.1)
-}
-
 /// What I/O is done for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
@@ -169,7 +158,7 @@ impl State {
 
     /// The bytes of a background slice. One alone must be able to keep the device busy.
     fn slice(&self) -> u64 {
-        window::slice(self.limit().max(2 * self.meter.pipe_bytes() * tune("BDP", 100) / 100))
+        window::slice(self.limit().max(2 * self.meter.pipe_bytes()))
     }
 
     fn wake_next(&self) {
@@ -206,6 +195,17 @@ impl Device {
         self.state.lock().meter.writes_once()
     }
 
+    /// Whether a request takes little longer than waking a thread, as on a local SSD.
+    pub fn is_quick(&self) -> bool {
+        window::target(self.state.lock().meter.base_latency(), true) == window::TARGET_MIN
+    }
+
+    /// Whether background work should write so many logs back one by one. For thousands on a quick device, that would
+    /// take more processor time than their shared sync takes of the device.
+    pub fn paces(&self, logs: usize) -> bool {
+        logs <= super::SHORT_STEP_LOGS || !self.is_quick()
+    }
+
     /// Whether the syncs that producers wait for queue up.
     pub fn is_saturated(&self) -> bool {
         self.state.lock().meter.is_saturated_at(self.created.elapsed())
@@ -215,8 +215,7 @@ impl Device {
     pub fn is_long_sync(&self, bytes: u64) -> bool {
         let meter = &self.state.lock().meter;
         // Slices take more operations, which only a device that is short of bytes is known to have.
-        meter.time_for(bytes)
-            > LONG_SYNC * if meter.writes_once() { 1 } else { 4 } * tune("LONG", 100) as u32 / 100
+        meter.time_for(bytes) > LONG_SYNC * if meter.writes_once() { 1 } else { 4 }
     }
 
     /// How much of a recent request's latency this process's own queue explains, at the device's best rate.
@@ -229,7 +228,7 @@ impl Device {
         let end = self.created.elapsed() + longest;
         let mut seen = None;
         while seen.replace(arrivals()) != seen && self.created.elapsed() < end {
-            std::thread::sleep(longest / tune("GSTEP", 4) as u32);
+            std::thread::sleep(longest / 4);
         }
     }
 
@@ -257,7 +256,6 @@ impl Device {
         let state = self.state.lock();
         state.meter.is_saturated_at(self.created.elapsed())
             && self.created.elapsed() < state.synced_all + SYNCS_ALL_FOR
-            && tune("ALL", 1) == 1
     }
 
     fn begin(&self, amount: Amount, takes_turn: bool) -> Request<'_> {
@@ -331,19 +329,7 @@ impl Drop for Request<'_> {
         let state = &mut *self.device.state.lock();
         let now = self.device.created.elapsed();
         let cost = self.amount.cost();
-        state.meter.end(self.work, self.amount, self.began..now);
-        if now - self.began > Duration::from_millis(tune("TRACE", 1_000_000)) {
-            eprintln!(
-                "IO {:.3} {:?} {:?} {:?} bg={} lim={} once={}",
-                self.began.as_secs_f64(),
-                now - self.began,
-                self.work,
-                self.amount,
-                self.background,
-                state.limit(),
-                state.meter.writes_once()
-            );
-        }
+        state.meter.end(self.work, self.amount, self.began..now, state.foreground + state.background);
         if !self.work.is_background() {
             state.foreground -= cost;
             return;

@@ -16,7 +16,7 @@ const GROWTH_DIVISOR: u64 = 16;
 /// The target is this many times the latency of the idle device, which keeps it busy.
 const TARGET_FACTOR: u32 = 3;
 /// Shorter times say more about the processors than about the device.
-const TARGET_MIN: Duration = Duration::from_millis(1);
+pub(super) const TARGET_MIN: Duration = Duration::from_millis(1);
 /// While nobody produces, the target is this many times as long.
 const IDLE_FACTOR: u32 = 4;
 
@@ -26,8 +26,7 @@ pub(super) struct Window(u64);
 
 /// Returns how long a background request should take at most.
 pub(super) fn target(base_latency: Duration, has_foreground: bool) -> Duration {
-    TARGET_MIN.max(base_latency * super::tune("TARGET", TARGET_FACTOR.into()) as u32)
-        * if has_foreground { 1 } else { IDLE_FACTOR }
+    TARGET_MIN.max(base_latency * TARGET_FACTOR) * if has_foreground { 1 } else { IDLE_FACTOR }
 }
 
 /// Returns the bytes of the largest slice for a window.
