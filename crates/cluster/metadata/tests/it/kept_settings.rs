@@ -90,6 +90,15 @@ fn a_schedule_ends_only_with_consent_and_its_keys_never_move() {
 }
 
 #[test]
+fn only_an_append_table_takes_a_retention() {
+    let mut cluster = cluster();
+    for (topic, mode) in [("a", "upsert"), ("b", "append")] {
+        let settings = format!("chronik.table={mode} chronik.table.retention.ms=5");
+        assert_eq!(alter(&mut cluster, &ConfigResource::topic(topic), &settings).is_ok(), mode == "append");
+    }
+}
+
+#[test]
 fn the_keys_of_an_upsert_table_never_move() {
     let mut cluster = cluster();
     for (topic, mode, refusal) in [("a", "upsert", Some(ErrorCode::InvalidPartitions)), ("b", "append", None)]

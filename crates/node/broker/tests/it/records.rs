@@ -8,7 +8,6 @@ use crate::support::records::{
 use crate::support::{Client, encode, node, node_and_tasks};
 use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{Codec, Compression};
-use chronik_runtime::env::Urgency;
 use chronik_types::ErrorCode;
 use chronik_wire::Listener;
 use chronik_wire::messages::IncrementalAlterConfigsRequest;

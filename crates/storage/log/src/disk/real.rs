@@ -26,7 +26,7 @@ const RETRY: Duration = Duration::from_millis(10);
 /// How many threads share work on many files: one for each core, within this range. They also wait for the disk.
 const THREADS: RangeInclusive<usize> = 4..=16;
 
-/// The nice value of the threads that help background work, which must not take the processors from a failover.
+/// The nice value of the threads that help background work on thousands of logs, which must not slow a failover.
 const BACKGROUND_NICE: i32 = 10;
 
 /// The file system of this machine.
@@ -172,7 +172,7 @@ impl Disk for RealDisk {
             for _ in 1..cores.clamp(*THREADS.start(), *THREADS.end()).min(count) {
                 // If no thread can be started, this one does all the work.
                 let _ = thread::Builder::new().name("disk".to_owned()).spawn_scoped(scope, || {
-                    if kind.is_background() {
+                    if kind.is_background() && count > SHORT_STEP_LOGS {
                         chronik_os::set_thread_nice(BACKGROUND_NICE);
                     }
                     run();

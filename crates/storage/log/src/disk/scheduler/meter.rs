@@ -251,9 +251,9 @@ impl Meter {
         self.is_saturated || !self.saturated_at.is_zero() && now < self.saturated_at + TRIAL
     }
 
-    /// The bandwidth-delay product: with fewer bytes in flight, the device idles.
-    pub(super) fn pipe_bytes(&self) -> u64 {
-        (self.best_rate * self.usage.base_latency.as_secs_f64()) as u64
+    /// How many bytes the device takes in this time, at the best rate.
+    pub(super) fn bytes_in(&self, time: Duration) -> u64 {
+        (self.best_rate * time.as_secs_f64()) as u64
     }
 
     pub(super) fn base_latency(&self) -> Duration {

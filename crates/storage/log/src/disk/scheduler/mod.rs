@@ -158,7 +158,9 @@ impl State {
 
     /// The bytes of a background slice. One alone must be able to keep the device busy.
     fn slice(&self) -> u64 {
-        window::slice(self.limit().max(2 * self.meter.pipe_bytes()))
+        window::slice(
+            (self.limit() / 2).max(self.meter.bytes_in(window::target(self.meter.base_latency(), true))),
+        )
     }
 
     fn wake_next(&self) {

@@ -31,7 +31,7 @@ pub(super) fn target(base_latency: Duration, has_foreground: bool) -> Duration {
 
 /// Returns the bytes of the largest slice for a window.
 pub(super) fn slice(size: u64) -> u64 {
-    SLICE_MIN << (size / (SLICE_MIN + OPERATION_COST)).max(1).ilog2()
+    SLICE_MIN << (size / SLICE_MIN).max(1).ilog2()
 }
 
 impl Window {

@@ -44,6 +44,19 @@ fn buffering<'a>(disk: &MemoryDisk, logs: &'a mut [Log]) -> &'a mut Log {
 }
 
 #[test]
+fn an_append_does_not_wait_for_the_last_page_to_be_read() {
+    let disk = MemoryDisk::new(1);
+    let (dir, _) = start(&disk);
+    let mut log = open(&dir, 0).unwrap();
+    assert!(write(&mut log, 10));
+    for is_cached in [true, false] {
+        disk.set_cached(is_cached);
+        append(&mut log, 10);
+        assert_eq!(log.is_buffered(), !is_cached);
+    }
+}
+
+#[test]
 fn a_new_log_is_read_from_memory_until_its_files_are_created() {
     let disk = MemoryDisk::new(1);
     let (dir, _) = start(&disk);
