@@ -5,7 +5,7 @@ use std::task::{Context, Waker};
 use crate::support::records::{
     batch, compressed, create, delete_records, fetch, fetch_request, idempotent, produce, produce_request,
 };
-use crate::support::{Client, encode, node, node_and_tasks};
+use crate::support::{Client, encode, node};
 use chronik_fakes::disk::MemoryDisk;
 use chronik_records::batch::{Codec, Compression};
 use chronik_types::ErrorCode;
