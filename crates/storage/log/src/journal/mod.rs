@@ -356,6 +356,7 @@ impl Journal {
             used_percent,
             age: state.age,
             covered: state.previous.as_deref().map(Generation::covered_count),
+            unsynced: state.previous.as_deref().map_or(0, Generation::unsynced_count),
             lacks_room: state.has_refused && state.room >= self.first_len()
                 || state.is_oversized()
                 || has_buffers && !buffers.has_room(0) && (used_percent > 0 || state.previous.is_some()),

@@ -1,5 +1,5 @@
 //! What a journal does in the background. [`next_step`] decides all of it, and the device's
-//! [scheduler](crate::disk::scheduler) decides how fast it goes.
+//! [scheduler](crate::disk::scheduler) decides when each write goes.
 
 use std::time::Duration;
 
@@ -9,6 +9,9 @@ use crate::disk::step_logs;
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
 /// The current file is replaced when so many percent of it are used. The rest takes the entries until then.
 const FULL_PERCENT: usize = 75;
+/// The previous file is to be empty when so many percent of the current one are used. Emptying it faster would saturate
+/// a device that has enough capacity on average.
+const EMPTIED_AT_PERCENT: usize = 65;
 
 /// The state of a journal, as far as [`next_step`] depends on it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,6 +23,8 @@ pub(super) struct Observed {
     pub(super) age: Duration,
     /// How many logs the previous file covers. `None` once they are all synced and that file is empty.
     pub(super) covered: Option<usize>,
+    /// How many of those remain to be synced.
+    pub(super) unsynced: usize,
     /// Appends cannot go on as they are: the journal refuses entries, there is no room for write buffers, or the disk
     /// needs the journal's space.
     pub(super) lacks_room: bool,
@@ -51,10 +56,20 @@ pub(super) fn next_step(seen: &Observed) -> Option<Step> {
         return Some(Step::Create);
     }
     let is_due = seen.used_percent > 0 && (seen.age >= AGE_MAX || seen.has_paused);
+    let behind = |covered| {
+        seen.unsynced.saturating_sub(
+            covered * EMPTIED_AT_PERCENT.saturating_sub(seen.used_percent) / EMPTIED_AT_PERCENT,
+        )
+    };
     match seen.covered {
-        Some(covered) => Some(Step::Sync(step_logs(covered))),
+        Some(covered) if is_urgent || seen.age >= AGE_MAX || seen.has_paused => {
+            Some(Step::Sync(step_logs(covered)))
+        }
+        Some(covered) if behind(covered) > 0 || seen.used_percent == 0 || seen.unsynced == 0 => {
+            Some(Step::Sync(behind(covered).clamp(step_logs(covered) / 8, step_logs(covered))))
+        }
         None if is_urgent || is_due => Some(Step::Switch),
-        None => seen.has_large_logs.then_some(Step::WriteBack),
+        _ => seen.has_large_logs.then_some(Step::WriteBack),
     }
 }
 
@@ -67,7 +82,7 @@ mod tests {
         let sync = |logs| Some(Step::Sync(logs));
         let idle = Observed::default();
         let used = Observed { used_percent: 1, age: Duration::from_secs(9), ..idle };
-        let syncing = Observed { covered: Some(100), ..used };
+        let syncing = Observed { covered: Some(100), unsynced: 100, ..used };
         let table = [
             (idle, None),
             (Observed { age: AGE_MAX, has_paused: true, ..idle }, None),
@@ -79,9 +94,12 @@ mod tests {
             (Observed { has_paused: true, ..used }, Some(Step::Switch)),
             (Observed { has_large_logs: true, ..used }, Some(Step::WriteBack)),
             (Observed { has_large_logs: true, used_percent: 75, ..used }, Some(Step::Switch)),
-            (syncing, sync(32)),
-            (Observed { covered: Some(0), ..syncing }, sync(32)),
-            (Observed { covered: Some(30_000), ..syncing }, sync(2048)),
+            (syncing, sync(4)),
+            (Observed { unsynced: 50, ..syncing }, None),
+            (Observed { unsynced: 50, used_percent: 39, ..syncing }, sync(10)),
+            (Observed { unsynced: 50, age: AGE_MAX, ..syncing }, sync(32)),
+            (Observed { covered: Some(0), unsynced: 0, ..syncing }, sync(4)),
+            (Observed { covered: Some(30_000), has_paused: true, ..syncing }, sync(2048)),
             (Observed { has_uncreated: true, ..syncing }, Some(Step::Create)),
             (Observed { has_uncreated: true, lacks_room: true, ..syncing }, sync(32)),
         ];
