@@ -80,7 +80,7 @@ pub fn evict(_file: BorrowedFd<'_>, _at: u64) -> bool {
     false
 }
 
-pub fn disable_read_ahead(_file: BorrowedFd<'_>) {}
+pub fn set_read_ahead(_file: BorrowedFd<'_>, _is_on: bool) {}
 
 /// Writes the whole file.
 ///

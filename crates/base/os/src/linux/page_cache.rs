@@ -45,10 +45,11 @@ pub fn advise_unneeded(file: BorrowedFd<'_>, at: u64, len: u64) {
     }
 }
 
-/// Makes reads through this descriptor fetch only what they ask for.
-pub fn disable_read_ahead(file: BorrowedFd<'_>) {
+/// Sets whether reads through this descriptor fetch more than they ask for.
+pub fn set_read_ahead(file: BorrowedFd<'_>, is_on: bool) {
+    let advice = if is_on { rustix::fs::Advice::Normal } else { rustix::fs::Advice::Random };
     // If the advice fails, reads are only less evenly paced.
-    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random);
+    let _ = rustix::fs::fadvise(file, 0, None, advice);
 }
 
 /// Writes the dirty pages among `len` bytes at `at`, or up to the end if `len` is 0, and waits for the device. Neither

@@ -7,7 +7,8 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
@@ -31,7 +32,7 @@ pub(super) struct RealFile {
     dirty: Mutex<Option<Dirty>>,
     /// The error of a failed write-back, which the kernel does not repeat to the next sync. Locked during a slice.
     failure: Mutex<Option<io::Error>>,
-    read_ahead_disabled: Once,
+    reads_ahead: AtomicBool,
 }
 
 impl RealFile {
@@ -41,7 +42,7 @@ impl RealFile {
             device: OnceLock::new(),
             dirty: Mutex::default(),
             failure: Mutex::default(),
-            read_ahead_disabled: Once::new(),
+            reads_ahead: AtomicBool::new(true),
         }
     }
 
@@ -189,8 +190,12 @@ impl File for RealFile {
     }
 
     fn is_cached(&self, at: u64, len: usize) -> bool {
-        // Even asking would start the kernel's read-ahead, which queues megabytes without taking turns.
-        self.read_ahead_disabled.call_once(|| chronik_os::disable_read_ahead(self.file.as_fd()));
+        // Even asking starts the kernel's read-ahead, which queues megabytes without taking turns. A quick device is
+        // through with them in a moment, and needs them to reach its rate.
+        let is_quick = self.device().is_quick();
+        if self.reads_ahead.swap(is_quick, Ordering::Relaxed) != is_quick {
+            chronik_os::set_read_ahead(self.file.as_fd(), is_quick);
+        }
         chronik_os::is_cached(self.file.as_fd(), at, len as u64)
     }
 

@@ -90,7 +90,7 @@ impl<'a> HeaderScan<'a> {
         if from + len > self.buffer.len() {
             self.buffer.clear();
             (self.buffer_at, from) = (self.position, 0);
-            // The kernel does not read ahead, so a long scan of a file that is not cached must.
+            // The kernel may not read ahead, so a long scan of a file that is not cached must.
             if (self.position - self.start) as usize > BATCHES_CHUNK
                 && !self.file.is_cached(self.position.into(), len)
             {

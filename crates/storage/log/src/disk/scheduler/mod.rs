@@ -14,6 +14,7 @@ mod window;
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
@@ -28,6 +29,8 @@ const PAGE: u64 = 4096;
 const SLICE_MAX: u64 = 1 << 20;
 /// A sync that would take longer is written in slices first, so that small ones can pass it.
 const LONG_SYNC: Duration = Duration::from_millis(150);
+/// See [`Device::is_quick`].
+const QUICK_LATENCY: Duration = Duration::from_micros(500);
 /// See [`Device::syncs_all`].
 const SYNCS_ALL_FOR: Duration = Duration::from_secs(1);
 /// The kernel is taken to have written all of a file but so many bytes.
@@ -106,6 +109,8 @@ pub struct Device {
     id: u64,
     created: Instant,
     state: Mutex<State>,
+    /// Outside of the lock, because every read asks.
+    is_quick: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -174,7 +179,12 @@ impl Device {
     pub(super) fn of(id: u64) -> Arc<Device> {
         let mut devices = DEVICES.lock();
         devices.iter().find(|device| device.id == id).cloned().unwrap_or_else(|| {
-            let device = Arc::new(Device { id, created: Instant::now(), state: Mutex::default() });
+            let device = Arc::new(Device {
+                id,
+                created: Instant::now(),
+                state: Mutex::default(),
+                is_quick: true.into(),
+            });
             devices.push(Arc::clone(&device));
             device
         })
@@ -199,7 +209,7 @@ impl Device {
 
     /// Whether a request takes little longer than waking a thread, as on a local SSD.
     pub fn is_quick(&self) -> bool {
-        window::target(self.state.lock().meter.base_latency(), true) == window::TARGET_MIN
+        self.is_quick.load(Ordering::Relaxed)
     }
 
     /// Whether background work should write so many logs back one by one. For thousands on a quick device, that would
@@ -334,6 +344,7 @@ impl Drop for Request<'_> {
         state.meter.end(self.work, self.amount, self.began..now, state.foreground + state.background);
         if !self.work.is_background() {
             state.foreground -= cost;
+            self.device.is_quick.store(state.meter.base_latency() < QUICK_LATENCY, Ordering::Relaxed);
             return;
         }
         state.background -= cost;

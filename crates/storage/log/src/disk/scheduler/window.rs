@@ -16,7 +16,7 @@ const GROWTH_DIVISOR: u64 = 16;
 /// The target is this many times the latency of the idle device, which keeps it busy.
 const TARGET_FACTOR: u32 = 3;
 /// Shorter times say more about the processors than about the device.
-pub(super) const TARGET_MIN: Duration = Duration::from_millis(1);
+const TARGET_MIN: Duration = Duration::from_millis(1);
 /// While nobody produces, the target is this many times as long.
 const IDLE_FACTOR: u32 = 4;
 
