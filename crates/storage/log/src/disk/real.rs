@@ -18,7 +18,9 @@ use rustix::io::Errno;
 
 use super::real_file::RealFile;
 use super::scheduler::{Device, Work};
-use super::{Disk, Entry, File, FileSystem, Lock, Mode, SHORT_STEP_LOGS, Space, Stamp, is_exhausted};
+use super::{
+    Disk, Entry, File, FileSystem, Lock, Mode, SHORT_STEP_LOGS, STEP_LOGS_MAX, Space, Stamp, is_exhausted,
+};
 
 /// The delay before retrying to open a directory after running out of file descriptors.
 const RETRY: Duration = Duration::from_millis(10);
@@ -172,7 +174,7 @@ impl Disk for RealDisk {
             for _ in 1..cores.clamp(*THREADS.start(), *THREADS.end()).min(count) {
                 // If no thread can be started, this one does all the work.
                 let _ = thread::Builder::new().name("disk".to_owned()).spawn_scoped(scope, || {
-                    if kind.is_background() && count > SHORT_STEP_LOGS {
+                    if kind.is_background() && count >= STEP_LOGS_MAX {
                         chronik_os::set_thread_nice(BACKGROUND_NICE);
                     }
                     run();

@@ -85,13 +85,16 @@ impl File for RealFile {
     fn read_append(&self, into: &mut Vec<u8>, at: u64, len: usize) -> io::Result<usize> {
         let start = into.len();
         into.reserve_exact(len);
-        if into.capacity() - start > len + SURPLUS_MAX || self.must_take_turns(at, len) {
+        let takes_turns = self.must_take_turns(at, len);
+        if into.capacity() - start > len + SURPLUS_MAX || takes_turns && !self.device().is_quick() {
             // `pread` would fill all spare capacity. Zeroing the wanted range is cheaper than reading the excess.
             into.resize(start + len, 0);
             let read = self.read_at(&mut into[start..], at);
             into.truncate(start + *read.as_ref().unwrap_or(&0));
             return read;
         }
+        // Where the kernel reads ahead, slices would not divide the requests.
+        let _request = takes_turns.then(|| self.device().begin_slice(len as u64));
         while into.len() - start < len {
             let position = at + (into.len() - start) as u64;
             // The vector may have more room than was asked for: the surplus is cut off below.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use crate::disk::scheduler::Work;
+use crate::disk::scheduler::{Device, Work};
 use crate::disk::{Disk, File, FileSystem, is_no_folder, map_parallel, sync_all_in_parallel};
 use crate::error::SyncError;
 use crate::segment::{WriteBuffers, unless_abandoned};
@@ -28,6 +28,7 @@ pub(super) struct LogFiles {
 pub(super) struct Syncer {
     disk: Arc<dyn Disk>,
     dir: Arc<Path>,
+    pub(super) device: Option<Arc<Device>>,
     /// A private handle, because the kernel reports a failed write only once per handle.
     whole: Option<Arc<dyn FileSystem>>,
     pub(super) buffers: Arc<WriteBuffers>,
@@ -41,14 +42,14 @@ impl Syncer {
         let whole = disk.whole(dir);
         let buffers = WriteBuffers::new(files, whole.is_some(), options.bytes_max, options.busy_appends);
         buffers.set_space(disk.space(dir).ok());
-        Syncer { disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
+        Syncer { device: disk.device(dir), disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
     }
 
     /// Flushes the logs' write buffers. Background work also writes each back at once, so that no sync of the file
     /// system finds much to write. Blocks.
     pub(super) fn flush(&self, logs: &[LogFiles], work: Work) -> Result<(), SyncError> {
-        let is_paced = work != Work::Foreground
-            && self.disk.device(&self.dir).is_some_and(|device| device.paces(logs.len()));
+        let is_paced =
+            work != Work::Foreground && self.device.as_ref().is_some_and(|device| device.paces(logs.len()));
         let flush = |file: &Arc<dyn File>| {
             // An append may wait for the flush, which therefore takes no turns.
             unless_abandoned(Work::Foreground.run(|| file.flush())).map_err(SyncError::of_flush)?;
