@@ -361,7 +361,7 @@ impl Journal {
                 || state.is_oversized()
                 || has_buffers && !buffers.has_room(0) && (used_percent > 0 || state.previous.is_some()),
             has_paused: has_buffers && buffers.has_paused(),
-            is_quick: self.syncer.device.as_ref().is_some_and(|device| device.is_quick()),
+            prefers_long_steps: self.syncer.device.as_ref().is_some_and(|device| device.prefers_long_steps()),
             has_large_logs: state.current.as_deref().is_some_and(Generation::has_large_logs),
             has_uncreated: buffers.new_count() > 0,
         })

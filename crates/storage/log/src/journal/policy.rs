@@ -30,8 +30,8 @@ pub(super) struct Observed {
     pub(super) lacks_room: bool,
     /// There are write buffers, and no log has appended for a tick.
     pub(super) has_paused: bool,
-    /// See [`crate::disk::scheduler::Device::is_quick`].
-    pub(super) is_quick: bool,
+    /// See [`crate::disk::scheduler::Device::prefers_long_steps`].
+    pub(super) prefers_long_steps: bool,
     /// Some logs have many bytes in the current file.
     pub(super) has_large_logs: bool,
     /// Some logs have batches and no files.
@@ -64,8 +64,7 @@ pub(super) fn next_step(seen: &Observed) -> Option<Step> {
         )
     };
     match seen.covered {
-        // There the processors limit short steps before the device does.
-        Some(covered) if seen.is_quick && behind(covered) > covered / 4 => Some(Step::Sync(STEP_LOGS_MAX)),
+        Some(_) if seen.prefers_long_steps => Some(Step::Sync(STEP_LOGS_MAX)),
         Some(covered) if is_urgent || seen.age >= AGE_MAX || seen.has_paused => {
             Some(Step::Sync(step_logs(covered)))
         }
@@ -99,7 +98,7 @@ mod tests {
             (Observed { has_large_logs: true, ..used }, Some(Step::WriteBack)),
             (Observed { has_large_logs: true, used_percent: 75, ..used }, Some(Step::Switch)),
             (syncing, sync(4)),
-            (Observed { is_quick: true, used_percent: 30, ..syncing }, sync(2048)),
+            (Observed { prefers_long_steps: true, ..syncing }, sync(2048)),
             (Observed { unsynced: 50, ..syncing }, None),
             (Observed { unsynced: 50, used_percent: 39, ..syncing }, sync(10)),
             (Observed { unsynced: 50, age: AGE_MAX, ..syncing }, sync(32)),

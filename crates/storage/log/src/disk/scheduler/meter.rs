@@ -80,6 +80,8 @@ pub(super) struct Meter {
     best_rate: f64,
     /// Whether foreground requests have queued in the last interval.
     is_saturated: bool,
+    /// Whether they have kept the device busy for half of it, with large writes.
+    is_streaming: bool,
     /// The share of the [`RECENT`] time that each limit has applied.
     limited: [f64; 2],
     saturated_at: Duration,
@@ -205,6 +207,7 @@ impl Meter {
         }
         self.best_rate = self.best_rate.max(self.total_rate);
         let size = past.total.bytes / past.total.operations.max(1);
+        self.is_streaming = past.busy > length / 2 && size >= 2 * OPERATION_COST;
         let is_near_best = size >= OPERATION_COST
             && self.total_rate > 0.6 * self.best_rate
             && self.path != Path::JournalAgain;
@@ -245,6 +248,10 @@ impl Meter {
 
     pub(super) fn writes_once(&self) -> bool {
         self.path == Path::Once
+    }
+
+    pub(super) fn is_streaming(&self) -> bool {
+        self.is_streaming
     }
 
     pub(super) fn is_saturated_at(&self, now: Duration) -> bool {

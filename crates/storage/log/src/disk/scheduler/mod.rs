@@ -212,6 +212,11 @@ impl Device {
         self.is_quick.load(Ordering::Relaxed)
     }
 
+    /// Whether producers use so much of a quick device that the syncs of many short steps would lower their rate.
+    pub fn prefers_long_steps(&self) -> bool {
+        self.is_quick() && self.state.lock().meter.is_streaming()
+    }
+
     /// Whether background work should write so many logs back one by one. For thousands on a quick device, that would
     /// take more processor time than their shared sync takes of the device.
     pub fn paces(&self, logs: usize) -> bool {
