@@ -53,6 +53,8 @@ pub(crate) struct WriteBuffers {
     /// The number of small appends in this tick and in the one before, and from how many on all are buffered.
     appends: [AtomicUsize; 2],
     busy_appends: usize,
+    /// Whether an earlier tick has had appends. Until then the node is starting, and has not paused.
+    has_appended: AtomicBool,
     registry: Mutex<Registry>,
 }
 
@@ -174,6 +176,7 @@ impl WriteBuffers {
             count_max: AtomicUsize::new(0),
             closed_unsynced: AtomicBool::new(false),
             appends: Default::default(),
+            has_appended: AtomicBool::new(false),
             busy_appends,
             registry: Mutex::default(),
         })
@@ -192,7 +195,9 @@ impl WriteBuffers {
     /// Begins a new tick of the journal, with so much free `space`.
     pub(crate) fn tick(&self, space: Option<Space>) {
         self.set_space(space);
-        self.appends[1].store(self.appends[0].swap(0, Ordering::Relaxed), Ordering::Relaxed);
+        let count = self.appends[0].swap(0, Ordering::Relaxed);
+        self.appends[1].store(count, Ordering::Relaxed);
+        self.has_appended.fetch_or(count > 0, Ordering::Relaxed);
     }
 
     /// Counts a small append. Returns whether there are so many that a write for each would be a burden.
@@ -203,7 +208,8 @@ impl WriteBuffers {
 
     /// Whether no append has been counted for a whole tick.
     pub(crate) fn has_paused(&self) -> bool {
-        self.appends.iter().all(|count| count.load(Ordering::Relaxed) == 0)
+        self.has_appended.load(Ordering::Relaxed)
+            && self.appends.iter().all(|count| count.load(Ordering::Relaxed) == 0)
     }
 
     /// Whether `len` more bytes may be buffered.

@@ -380,6 +380,6 @@ mod tests {
             drop(first);
         });
         let done = device.usage().done.map(|amount| amount.operations);
-        assert_eq!(done, [1, 0, 0, 1, 0, 1, 0, 0]);
+        assert_eq!(done, [1, 0, 0, 4, 0, 4, 0, 0]);
     }
 }
