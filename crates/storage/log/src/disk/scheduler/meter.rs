@@ -157,7 +157,7 @@ impl Meter {
             self.interval.foreground_bytes += amount.bytes;
             self.interval.byte_seconds += latency.as_secs_f64() * amount.bytes as f64;
             if (1..OPERATION_COST).contains(&amount.bytes) && !self.is_saturated {
-                self.observe_latency(latency);
+                self.observe_latency(latency, queued == amount.cost());
             }
         }
         // A much larger request in flight has written an unknown part of its bytes.
@@ -166,12 +166,11 @@ impl Meter {
         }
     }
 
-    /// The base latency falls quickly, and rises only by requests that had the device to themselves. Otherwise our own
+    /// The base latency is a low quantile. It rises only by requests that had the device to themselves, or our own
     /// queue would raise the target that bounds it.
-    fn observe_latency(&mut self, latency: Duration) {
+    fn observe_latency(&mut self, latency: Duration, was_alone: bool) {
         let base = self.usage.base_latency;
-        let was_alone = self.queued[0].max(self.queued[1]) < 4 * OPERATION_COST;
-        let most = if was_alone { base + base / 64 } else { base };
+        let most = if was_alone { base + base / 128 } else { base };
         self.usage.base_latency = if base.is_zero() { latency } else { latency.clamp(base * 7 / 8, most) };
     }
 
