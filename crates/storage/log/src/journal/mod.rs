@@ -354,6 +354,7 @@ impl Journal {
         let used_percent = state.used_percent();
         next_step(&Observed {
             used_percent,
+            previous_percent: state.previous.as_deref().map_or(0, Generation::used_percent),
             age: state.age,
             covered: state.previous.as_deref().map(Generation::covered_count),
             unsynced: state.previous.as_deref().map_or(0, Generation::unsynced_count),
@@ -433,6 +434,7 @@ impl Journal {
         assert!(state.previous.is_none(), "only one journal file is emptied at a time");
         state.room = if next.is_some() { room } else { 0 };
         state.has_refused = false;
+        state.age = Duration::ZERO;
         state.previous = std::mem::replace(&mut state.current, next).inspect(|previous| previous.close());
         Ok(())
     }
@@ -459,7 +461,7 @@ impl Journal {
             self.remove_file(&file)?;
         }
         let mut state = self.state.lock();
-        (state.previous, state.was_emptied, state.age) = (None, true, Duration::ZERO);
+        (state.previous, state.was_emptied) = (None, true);
         Ok(())
     }
 

@@ -5,13 +5,10 @@ use std::time::Duration;
 
 use crate::disk::{STEP_LOGS_MAX, step_logs};
 
-/// A file with entries is replaced after this time.
+/// A file with entries is replaced after this time, and emptied within the same time again.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(10);
 /// The current file is replaced when so many percent of it are used. The rest takes the entries until then.
 const FULL_PERCENT: usize = 75;
-/// The previous file is to be empty when so many percent of the current one are used. Emptying it faster would saturate
-/// a device that has enough capacity on average.
-const EMPTIED_AT_PERCENT: usize = 65;
 
 /// The state of a journal, as far as [`next_step`] depends on it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,7 +16,9 @@ const EMPTIED_AT_PERCENT: usize = 65;
 pub(super) struct Observed {
     /// How many percent of the current file are used, rounded up.
     pub(super) used_percent: usize,
-    /// The time since a file was last emptied, or found empty when it was due.
+    /// The same for the previous file.
+    pub(super) previous_percent: usize,
+    /// The time since the files last changed places, or were found empty when that was due.
     pub(super) age: Duration,
     /// How many logs the previous file covers. `None` once they are all synced and that file is empty.
     pub(super) covered: Option<usize>,
@@ -58,11 +57,11 @@ pub(super) fn next_step(seen: &Observed) -> Option<Step> {
         return Some(Step::Create);
     }
     let is_due = seen.used_percent > 0 && (seen.age >= AGE_MAX || seen.has_paused);
-    let behind = |covered| {
-        seen.unsynced.saturating_sub(
-            covered * EMPTIED_AT_PERCENT.saturating_sub(seen.used_percent) / EMPTIED_AT_PERCENT,
-        )
-    };
+    // The previous file is to be empty shortly before the current one has as many bytes. Emptying it faster would
+    // saturate a device that has enough capacity on average.
+    let goal = (seen.previous_percent.min(FULL_PERCENT) * 7 / 8).max(1);
+    let behind =
+        |covered| seen.unsynced.saturating_sub(covered * goal.saturating_sub(seen.used_percent) / goal);
     match seen.covered {
         Some(_) if seen.prefers_long_steps => Some(Step::Sync(STEP_LOGS_MAX)),
         Some(covered) if is_urgent || seen.age >= AGE_MAX || seen.has_paused => {
@@ -85,7 +84,7 @@ mod tests {
         let sync = |logs| Some(Step::Sync(logs));
         let idle = Observed::default();
         let used = Observed { used_percent: 1, age: Duration::from_secs(9), ..idle };
-        let syncing = Observed { covered: Some(100), unsynced: 100, ..used };
+        let syncing = Observed { covered: Some(100), unsynced: 100, previous_percent: 75, ..used };
         let table = [
             (idle, None),
             (Observed { age: AGE_MAX, has_paused: true, ..idle }, None),
@@ -98,6 +97,7 @@ mod tests {
             (Observed { has_large_logs: true, ..used }, Some(Step::WriteBack)),
             (Observed { has_large_logs: true, used_percent: 75, ..used }, Some(Step::Switch)),
             (syncing, sync(4)),
+            (Observed { previous_percent: 12, ..syncing }, sync(10)),
             (Observed { prefers_long_steps: true, ..syncing }, sync(2048)),
             (Observed { unsynced: 50, ..syncing }, None),
             (Observed { unsynced: 50, used_percent: 39, ..syncing }, sync(10)),
