@@ -69,6 +69,9 @@ pub struct Usage {
 pub(super) struct Meter {
     usage: Usage,
     interval: Interval,
+    /// The requests in flight, and whether the last one has found no other.
+    requests: u32,
+    is_alone: bool,
     /// The foreground requests in flight, and when that number last changed.
     foreground: u32,
     changed: Duration,
@@ -138,6 +141,8 @@ impl Meter {
     pub(super) fn begin(&mut self, work: Work, waited: Range<Duration>, queued: u64) {
         self.usage.waited[work as usize] += waited.end.saturating_sub(waited.start);
         self.queued[0] = self.queued[0].max(queued);
+        self.is_alone = self.requests == 0;
+        self.requests += 1;
         if !work.is_background() {
             self.count_busy(waited.end);
             self.foreground += 1;
@@ -148,6 +153,7 @@ impl Meter {
     /// Notes a request that was in flight `during` this time. `queued` still includes it.
     pub(super) fn end(&mut self, work: Work, amount: Amount, during: Range<Duration>, queued: u64) {
         let now = during.end;
+        self.requests -= 1;
         self.usage.done[work as usize].add(amount);
         self.interval.total.add(amount);
         if !work.is_background() {
@@ -156,8 +162,8 @@ impl Meter {
             self.foreground -= 1;
             self.interval.foreground_bytes += amount.bytes;
             self.interval.byte_seconds += latency.as_secs_f64() * amount.bytes as f64;
-            if (1..OPERATION_COST).contains(&amount.bytes) && !self.is_saturated {
-                self.observe_latency(latency, queued == amount.cost());
+            if (1..OPERATION_COST).contains(&amount.bytes) && self.is_alone {
+                self.observe_latency(latency);
             }
         }
         // A much larger request in flight has written an unknown part of its bytes.
@@ -166,11 +172,11 @@ impl Meter {
         }
     }
 
-    /// The base latency is a low quantile. It rises only by requests that had the device to themselves, or our own
-    /// queue would raise the target that bounds it.
-    fn observe_latency(&mut self, latency: Duration, was_alone: bool) {
+    /// The base latency is a low quantile of the requests that had the device to themselves. Others may have waited
+    /// behind our own queue, or found their bytes written by another sync.
+    fn observe_latency(&mut self, latency: Duration) {
         let base = self.usage.base_latency;
-        let most = if was_alone { base + base / 128 } else { base };
+        let most = base + base / 128;
         self.usage.base_latency = if base.is_zero() { latency } else { latency.clamp(base * 7 / 8, most) };
     }
 
