@@ -162,9 +162,6 @@ impl Meter {
             self.foreground -= 1;
             self.interval.foreground_bytes += amount.bytes;
             self.interval.byte_seconds += latency.as_secs_f64() * amount.bytes as f64;
-            if (1..OPERATION_COST).contains(&amount.bytes) && self.is_alone {
-                self.observe_latency(latency);
-            }
         }
         // A much larger request in flight has written an unknown part of its bytes.
         if now >= self.interval.began + INTERVAL && queued < amount.cost().max(ROUND_BYTES_MIN / 8) * 8 {
@@ -172,9 +169,12 @@ impl Meter {
         }
     }
 
-    /// The base latency is a low quantile of the requests that had the device to themselves. Others may have waited
+    /// The base latency is a low quantile of the small syncs that had the device to themselves. Others may have waited
     /// behind our own queue, or found their bytes written by another sync.
-    fn observe_latency(&mut self, latency: Duration) {
+    pub(super) fn observe_sync(&mut self, bytes: u64, latency: Duration) {
+        if !self.is_alone || !(1..OPERATION_COST).contains(&bytes) {
+            return;
+        }
         let base = self.usage.base_latency;
         let most = base + base / 128;
         self.usage.base_latency = if base.is_zero() { latency } else { latency.clamp(base * 7 / 8, most) };
@@ -216,8 +216,7 @@ impl Meter {
         let is_near_best = size >= OPERATION_COST
             && self.total_rate > 0.6 * self.best_rate
             && self.path != Path::JournalAgain;
-        let limit =
-            if is_near_best || size > OPERATION_BYTES * 3 / 4 { Limit::Bytes } else { Limit::Operations };
+        let limit = if is_near_best || size > OPERATION_BYTES / 2 { Limit::Bytes } else { Limit::Operations };
         let limit = is_saturated.then_some(limit);
         for one in [Limit::Bytes, Limit::Operations] {
             let applies = u32::from(limit == Some(one));
@@ -317,6 +316,7 @@ mod tests {
         while (now + latency).as_secs() < seconds.end {
             meter.begin(Work::Foreground, now..now, amount.cost());
             meter.end(Work::Foreground, amount, now..now + latency, amount.cost());
+            meter.observe_sync(bytes, latency);
             now += latency;
         }
         let usage = meter.usage(now);

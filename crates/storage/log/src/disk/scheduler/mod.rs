@@ -136,6 +136,8 @@ pub(super) struct Request<'a> {
     work: Work,
     amount: Amount,
     began: Duration,
+    /// Whether it is the sync of a file. A slice may find its pages written, and not reach the device.
+    is_sync: bool,
     /// The cost of the background requests in flight when it began, its own included.
     background: u64,
 }
@@ -265,7 +267,9 @@ impl Device {
     /// Begins the sync of a file with so many dirty bytes. With none it takes no turn, since others may wait for its locks.
     pub(super) fn begin_sync(&self, bytes: u64) -> Request<'_> {
         let amount = if bytes == 0 { Amount::default() } else { Amount::contiguous(bytes) };
-        self.begin(amount, bytes > 0)
+        let mut request = self.begin(amount, bytes > 0);
+        request.is_sync = true;
+        request
     }
 
     /// Whether producers keep syncing the whole file system, which writes everybody's bytes with the fewest operations.
@@ -299,7 +303,7 @@ impl Device {
         }
         let queued = state.foreground + state.background;
         state.meter.begin(work, arrived..began, queued);
-        Request { device: self, work, amount, began, background: state.background }
+        Request { device: self, work, amount, began, is_sync: false, background: state.background }
     }
 
     /// Begins a sync of the whole file system.
@@ -349,6 +353,9 @@ impl Drop for Request<'_> {
         state.meter.end(self.work, self.amount, self.began..now, state.foreground + state.background);
         if !self.work.is_background() {
             state.foreground -= cost;
+            if self.is_sync {
+                state.meter.observe_sync(self.amount.bytes, now.saturating_sub(self.began));
+            }
             self.device.is_quick.store(state.meter.base_latency() < QUICK_LATENCY, Ordering::Relaxed);
             return;
         }
@@ -365,6 +372,14 @@ impl Drop for Request<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_lone_syncs_give_the_base_latency() {
+        let device = Device::of(u64::MAX - 1);
+        drop(device.begin_slice(1));
+        drop((device.begin_sync(1), device.begin_sync(1)));
+        assert_eq!(device.usage().base_latency, Duration::ZERO);
+    }
 
     #[test]
     fn a_full_window_stops_the_background_and_not_the_foreground() {
