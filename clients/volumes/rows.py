@@ -38,7 +38,7 @@ def rows(mb_per_second):
         "light": Row("2 MB/s to 100 partitions, and a consumer that follows", 12, LIGHT),
         "pauses": Row("light, while one volume stands still for half a second in every three", 12, LIGHT),
         "third": Row("a third of a volume's rate", 36, LIGHT | {"rate": max(1, mb_per_second // 3)}),
-        "rebuild": Row("light, while a node copies its logs from the others' disks, until all ISRs are whole", 12, LIGHT),
+        "rebuild": Row("light, while a node copies logs that are not cached, until all ISRs are whole", 12, LIGHT),
         "cold": Row("light, beside a consumer of records that are not cached", 8, LIGHT),
         "txn": Row("one producer's transactions of ten records", 10, {"transactional": True, "producers": 1}, 12),
         "large": Row("as fast as possible, in batches of 128 KiB", 15, LARGE),
