@@ -27,6 +27,7 @@ settings! { Reader, Broker;
         pub replication: ReplicationConfig = ReplicationConfig::read(read),
         pub services_memory_bytes: u64 = "chronik.services.memory.bytes",
         pub schedule_buffer_bytes: u64 = "chronik.schedule.buffer.bytes",
+        pub balance: crate::BalanceConfig = crate::BalanceConfig::resolve(read.layers),
         pub tables: crate::TablesConfig = crate::TablesConfig::read(read),
         /// Cordoned log directories, and moves between them.
         pub log_dirs: LogDirsConfig = LogDirsConfig::read(read),

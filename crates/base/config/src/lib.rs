@@ -9,6 +9,7 @@
 
 mod alter;
 mod authorizer;
+mod balance;
 mod broker;
 mod checks;
 mod concern;
@@ -49,6 +50,7 @@ mod value;
 
 pub use alter::{AlterOp, Altered, alter, check_change, check_overrides, check_supported};
 pub use authorizer::AuthorizerConfig;
+pub use balance::{BalanceConfig, BalanceMode};
 pub use broker::{
     BrokerConfig, CleanerConfig, ListenerLimits, MaintenanceConfig, NetworkConfig, ReplicationConfig,
     RequestLimits, TopicCreation,

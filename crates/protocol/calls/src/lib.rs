@@ -4,6 +4,7 @@
 //! which is sent like any of Kafka's requests and is answered with a [`Reply`]. The modules have the parts of requests
 //! and responses, and the [`headers`] with which producers instruct a schedule.
 
+pub mod balance;
 mod call;
 mod field;
 pub mod headers;

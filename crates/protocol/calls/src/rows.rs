@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
-use crate::{mirror, schedule, share, storage, table, task};
+use crate::{balance, mirror, schedule, share, storage, table, task};
 
 crate::call::calls! {
     /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
@@ -207,6 +207,19 @@ crate::call::calls! {
     /// Has a topic's next table begin empty.
     ClearTableOrigin { topic: String } -> (),
         versions 0.., by Controller, needs [AlterConfigs on Topic(topic)], changes (topic);
+
+    /// Gives the controller a broker's load. Returns whether it has all reports since the broker last listed all of its
+    /// replicas; if not, the broker does that again.
+    ReportLoad { report: balance::Report } -> bool,
+        versions 0.., by Controller, needs [ClusterAction on Cluster];
+
+    /// Returns the sustained load of brokers and partitions. It is empty with `chronik.balance=off`.
+    DescribeLoad {} -> balance::Load,
+        versions 0.., by Controller, needs [Describe on Cluster];
+
+    /// Describes the automatic balancing: its settings, its moves under way, and why it waits.
+    DescribeBalancer {} -> balance::Status,
+        versions 0.., by Controller, needs [Describe on Cluster];
 
     /// Has the leader of the schema registry's topic decide an HTTP request with the rights of its client, whose
     /// principal and address are encoded as in an Envelope. Also returns the offset after the request's records.

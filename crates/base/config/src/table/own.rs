@@ -49,6 +49,14 @@ keys! { OWN, Broker;
         "A log directory whose syncs are slower than this and than other brokers' hands over its partitions; 0 disables it.";
     "chronik.change.feed.enable", Boolean = "true", Any, Low, ReadOnly, public, Acts,
         "Whether a new cluster gets the topic __meta, and this broker writes every change of the cluster's metadata to it.";
+    "chronik.balance", String = "advise", OneOf(&["off", "advise", "auto"]), High, ClusterWide, public, Acts,
+        "With advise, load is measured for plans and new partitions; with auto, the controller also balances and heals.";
+    "chronik.balance.exclude", List = "", Texts, Medium, ClusterWide, public, Acts,
+        "Patterns with * and ?, for the topics that balancing and healing leave where they are.";
+    "chronik.balance.heal.delay.ms", Long = "900000", Min(1000), Medium, ClusterWide, public, Acts,
+        "How long a broker must be down before chronik.balance=auto makes its replicas again on other brokers.";
+    "chronik.balance.window.ms", Long = "300000", Range(1000, 86_400_000), Low, ClusterWide, public, Acts,
+        "The time over which load is measured. A load counts when it has lasted for half of this time.";
     "chronik.topic.rules", String = "", TopicRules, Medium, ClusterWide, public, Acts,
         "What the controller allows of topics, such as `small: partitions<=12 except for admin; safe: replicas>=3`.";
     "chronik.tier.url", String = null, Any, High, ReadOnly, public, Acts,

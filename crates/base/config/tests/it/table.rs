@@ -19,6 +19,7 @@ const OTHER_DEFAULTS: &[(&str, &str)] = &[
 /// Prefixes of more keys that Kafka's `ConfigDef`s lack: ours for mirrors, tiered storage and the registry, their
 /// aliases, and those that its plugins read.
 const OTHER_PREFIXES: &[&str] = &[
+    "chronik.balance",
     "chronik.mirror",
     "chronik.registry.",
     "chronik.share.",

@@ -1,0 +1,64 @@
+//! The settings of balancing (docs/design/balancing.md).
+
+use std::time::Duration;
+
+use super::setting::{Reader, key, settings};
+use super::{Layers, NoOverrides, matches_pattern};
+
+/// The values of `chronik.balance`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BalanceMode {
+    /// No load is reported.
+    Off,
+    /// The load places new partitions, and commands plan with it.
+    Advise,
+    /// The active controller also moves leaderships and replicas.
+    Auto,
+}
+
+impl BalanceMode {
+    pub fn name(self) -> &'static str {
+        match self {
+            BalanceMode::Off => "off",
+            BalanceMode::Advise => "advise",
+            BalanceMode::Auto => "auto",
+        }
+    }
+}
+
+settings! { Reader, Broker;
+    /// Whether and when the cluster is balanced.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub struct BalanceConfig(read) {
+        pub mode: BalanceMode = match &*read.get::<String>(key!("chronik.balance")) {
+            "off" => BalanceMode::Off,
+            "auto" => BalanceMode::Auto,
+            _ => BalanceMode::Advise,
+        },
+        /// Patterns of topic names.
+        pub excluded_topics: Vec<String> = "chronik.balance.exclude",
+        /// How long a broker must be down before its replicas are made again elsewhere.
+        pub heal_delay: Duration = Duration::from_millis(read.get(key!("chronik.balance.heal.delay.ms"))),
+        /// The time over which load is measured.
+        pub window: Duration = Duration::from_millis(read.get(key!("chronik.balance.window.ms"))),
+    }
+}
+
+impl BalanceConfig {
+    /// How often in a window each broker reports its load.
+    pub const REPORTS_PER_WINDOW: u32 = 10;
+
+    /// Resolves the settings. They concern the whole cluster, so a dynamic value of one broker does not count.
+    pub fn resolve(layers: &Layers<'_>) -> BalanceConfig {
+        let layers = Layers { broker: &NoOverrides, cluster: layers.cluster, file: layers.file };
+        BalanceConfig::read(&Reader::of_broker(&layers))
+    }
+
+    pub fn excludes(&self, topic: &str) -> bool {
+        self.excluded_topics.iter().any(|pattern| matches_pattern(pattern, topic))
+    }
+
+    pub fn report_interval(&self) -> Duration {
+        self.window / Self::REPORTS_PER_WINDOW
+    }
+}

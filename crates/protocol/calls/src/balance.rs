@@ -1,0 +1,89 @@
+//! The load that brokers measure, and what the active controller makes of it (docs/design/balancing.md).
+
+use std::collections::BTreeMap;
+
+use chronik_types::{NodeId, PartitionIndex, TopicId};
+
+crate::field::messages! {
+    /// The sustained load of a cluster.
+    #[derive(Default)]
+    pub struct Load {
+        /// The time over which the rates were measured. It is shorter than the window under a new controller.
+        pub measured_ms: u64,
+        /// The brokers that report. The load of any other, and of the partitions that it leads, is unknown.
+        pub brokers: BTreeMap<NodeId, Disks>,
+        /// A partition that is missing here although its leader reports is empty and idle.
+        pub partitions: BTreeMap<(TopicId, PartitionIndex), PartitionLoad>,
+    }
+
+    /// The volumes of a broker's online log directories.
+    #[derive(Copy, Default)]
+    pub struct Disks {
+        pub total_bytes: u64,
+        /// Includes the removed replicas whose files are about to be deleted.
+        pub free_bytes: u64,
+        /// The free space of the fullest volume that takes new replicas. A larger replica may not fit.
+        pub room_bytes: u64,
+        /// The share of the time in which the busiest volume has slowed producers down.
+        pub busy_percent: u8,
+    }
+
+    /// The size of a partition, and its clients' traffic in bytes a second. Replication is not included.
+    #[derive(Copy, Default)]
+    pub struct PartitionLoad {
+        /// On the leader's disk; remote segments do not count.
+        pub size_bytes: u64,
+        pub bytes_in: u64,
+        /// What consumers read from the leader.
+        pub bytes_out: u64,
+        /// What consumers read from all followers together.
+        pub follower_bytes_out: u64,
+    }
+
+    /// What a broker has measured since its last report.
+    #[derive(Default)]
+    pub struct Report {
+        pub broker: NodeId,
+        pub broker_epoch: i64,
+        /// Counts the reports since the broker last began to list all of its replicas, from 0.
+        pub sequence: u64,
+        /// Whether the next report has more replicas for the same time.
+        pub has_more: bool,
+        pub elapsed_ms: u64,
+        pub disks: Disks,
+        /// The replicas that have changed or were read.
+        pub replicas: Vec<ReplicaReport>,
+    }
+
+    /// The size of a replica, and the bytes that clients have written and read since the last report.
+    #[derive(Copy)]
+    pub struct ReplicaReport {
+        pub topic_id: TopicId,
+        pub partition: PartitionIndex,
+        pub size_bytes: u64,
+        pub bytes_in: u64,
+        pub bytes_out: u64,
+    }
+
+    /// The active controller's settings for balancing, and what it does about them.
+    #[derive(Default)]
+    pub struct Status {
+        /// `chronik.balance`.
+        pub mode: String,
+        /// `chronik.balance.exclude`.
+        pub excluded_topics: Vec<String>,
+        /// Why the automatic mode begins no move now, as a clause such as "broker 3 is down".
+        pub waits_because: Option<String>,
+        /// The automatic reassignments under way.
+        pub moves: Vec<Move>,
+    }
+
+    /// A replica that the controller is moving.
+    pub struct Move {
+        pub topic: String,
+        pub partition: PartitionIndex,
+        pub from: NodeId,
+        pub to: NodeId,
+        pub reason: String,
+    }
+}
