@@ -25,6 +25,8 @@ settings! { Reader, Broker;
         pub maintenance: MaintenanceConfig = MaintenanceConfig::read(read),
         pub cleaner: CleanerConfig = CleanerConfig::read(read),
         pub replication: ReplicationConfig = ReplicationConfig::read(read),
+        pub client_racks: crate::ClientRacks =
+            crate::ClientRacks::parse(&read.get::<Vec<Arc<str>>>(key!("chronik.client.racks"))).unwrap_or_default(),
         pub services_memory_bytes: u64 = "chronik.services.memory.bytes",
         pub schedule_buffer_bytes: u64 = "chronik.schedule.buffer.bytes",
         pub balance: crate::BalanceConfig = crate::BalanceConfig::resolve(read.layers),

@@ -187,6 +187,8 @@ pub enum Valid {
     ShareOffsetReset,
     /// The rules of a [`TopicPolicy`](crate::TopicPolicy).
     TopicRules,
+    /// The entries of [`ClientRacks`](crate::ClientRacks).
+    ClientRacks,
 }
 
 /// Chronik's level of support for a key.

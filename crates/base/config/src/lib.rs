@@ -12,6 +12,7 @@ mod authorizer;
 mod balance;
 mod broker;
 mod checks;
+mod client_racks;
 mod concern;
 mod coordinator;
 mod describe;
@@ -56,6 +57,7 @@ pub use broker::{
     RequestLimits, TopicCreation,
 };
 pub use checks::check_values;
+pub use client_racks::ClientRacks;
 pub use concern::{Concern, concern, outdated};
 pub use coordinator::CoordinatorConfig;
 pub use describe::{

@@ -163,6 +163,7 @@ impl Key {
             Valid::NonEmpty => Ok(()),
             Valid::ThrottledReplicas => self.check_throttled(value),
             Valid::ShareOffsetReset => self.check_offset_reset(&value.to_string()),
+            Valid::ClientRacks => super::ClientRacks::parse(value.elements()).map(drop),
             Valid::TopicRules => super::TopicPolicy::parse(&value.to_string()).map(drop),
         }
     }

@@ -28,6 +28,12 @@ impl Network {
         self.address
     }
 
+    /// Returns how many bits of an address the prefix leaves open. The smaller of two networks has fewer.
+    pub fn host_bits(self) -> u8 {
+        let all_bits = if self.address.is_ipv4() { 32 } else { 128 };
+        self.prefix_bits.map_or(0, |bits| all_bits - bits)
+    }
+
     /// Whether `address` is in the network. An IPv6 network other than a mapped one has no IPv4 addresses.
     pub fn contains(self, address: IpAddr) -> bool {
         let mut own = self.address;

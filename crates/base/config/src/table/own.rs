@@ -15,6 +15,8 @@ keys! { OWN, Broker;
         "Memory that schedules, tables, share groups, schema validation, the console and the HTTP API share.";
     "chronik.console.hosts", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Host names besides localhost under which the HTTP port and the registry are reached, such as console.example.";
+    "chronik.client.racks", List = "", ClientRacks, Medium, ClusterWide, public, Acts,
+        "The racks of clients that name none, by their networks, such as `10.0.0.0/20=a,10.0.16.0/20=b`.";
     "chronik.console.networks", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Addresses or networks (10.0.0.0/8) of other machines and of proxies that may use the console.";
     "chronik.console.oidc.client.id", String = null, Any, Medium, ReadOnly, public, Acts,

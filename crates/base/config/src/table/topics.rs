@@ -87,8 +87,8 @@ keys! { TOPICS, Broker;
     "replica.lag.time.max.ms", Long = "30000", Any, High, ReadOnly, public, Acts,
         "A follower that has not caught up for this long leaves the in-sync replicas.";
     "replica.selector.class", String = null, OneOf(&["org.apache.kafka.common.replica.LeaderSelector",
-        "org.apache.kafka.common.replica.RackAwareReplicaSelector"]), Medium, ReadOnly, public, Acts,
-        "Java class that chooses the replica that a consumer reads from.";
+        "org.apache.kafka.common.replica.RackAwareReplicaSelector"]), Medium, ClusterWide, public, Acts,
+        "Whether consumers read from leaders, or from an in-sync replica in their own rack.";
     "replica.socket.receive.buffer.bytes", Int = "65536", Any, High, ReadOnly, public,
         NoMeaning("the system sizes the buffers of connections to other nodes"),
         "SO_RCVBUF of connections to leaders.";

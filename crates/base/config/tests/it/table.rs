@@ -46,6 +46,7 @@ const OTHERS: &[&str] = &[
     "chronik.failure.timeout.ms",
     "chronik.disk.slow.ms",
     "chronik.services.memory.bytes",
+    "chronik.client.racks",
     "chronik.console.hosts",
     "chronik.console.networks",
     "chronik.console.oidc.client.id",
@@ -103,7 +104,8 @@ fn every_key_of_kafka_is_known_with_its_facts() {
         assert_eq!(key.default, other.or(row.default), "{}", row.name);
         assert_eq!(key.internal, row.internal, "{}", row.name);
         assert_eq!(key.importance, importance(row.importance), "{}", row.name);
-        if row.scope == Scope::Broker {
+        // Only Chronik changes the selector without a restart.
+        if row.scope == Scope::Broker && row.name != "replica.selector.class" {
             assert_eq!(key.update.name(), row.update, "{}", row.name);
         } else {
             assert_eq!(key.update, UpdateMode::ClusterWide, "{}", row.name);
@@ -161,6 +163,7 @@ fn check_bounds(key: &Key, row: &Row<'_>) {
         | Valid::SomeTexts
         | Valid::ThrottledReplicas
         | Valid::ShareOffsetReset
+        | Valid::ClientRacks
         | Valid::TopicRules => return,
     };
     // Exceptions: Kafka only requires `authorizer.class.name` to be non-null and validates `interval.ms` outside its
