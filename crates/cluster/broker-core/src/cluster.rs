@@ -119,10 +119,8 @@ impl Route for Cluster {
         };
         let topic = topic.ok_or(Error::Missing)?;
         let partition = topic.partition(wanted.index).ok_or(Error::Missing)?;
-        let broker = image.state.broker(partition.leader).ok_or(Error::NoLeader)?;
-        let endpoint = broker.endpoint(&self.options.listeners.inter_broker).ok_or(Error::NoLeader)?;
         Ok(Leader {
-            broker: Broker { id: partition.leader, host: Arc::clone(&endpoint.host), port: endpoint.port },
+            broker: self.broker(partition.leader).ok_or(Error::NoLeader)?,
             partition: Routed {
                 topic: Arc::clone(&topic.name),
                 topic_id: topic.id,
@@ -130,6 +128,12 @@ impl Route for Cluster {
                 leader_epoch: partition.leader_epoch,
             },
         })
+    }
+
+    fn broker(&self, id: NodeId) -> Option<Broker> {
+        let image = self.image();
+        let endpoint = image.state.broker(id)?.endpoint(&self.options.listeners.inter_broker)?;
+        Some(Broker { id, host: Arc::clone(&endpoint.host), port: endpoint.port })
     }
 
     fn changed(&self) -> Arc<Wait> {
@@ -364,9 +368,8 @@ impl Cluster {
 
     /// Returns the channel to another broker, or `None` if its address is unknown.
     pub fn channel_to(&self, broker: NodeId, purpose: Purpose) -> Option<Arc<Channel>> {
-        let image = self.image();
-        let endpoint = image.state.broker(broker)?.endpoint(&self.options.listeners.inter_broker)?;
-        Some(self.peers.channel(&endpoint.host, endpoint.port, purpose))
+        let broker = self.broker(broker)?;
+        Some(self.peers.channel(&broker.host, broker.port, purpose))
     }
 
     /// Returns a client with which the subsystem named `user` appends to and reads topics of this cluster.
@@ -376,6 +379,7 @@ impl Cluster {
             route: self.clone(),
             user,
             request_timeout: REQUEST_TIMEOUT,
+            rack: self.options.rack.clone(),
         }
     }
 

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,12 +16,10 @@ use chronik_wire::messages::fetch_response::PartitionData;
 use futures_util::future::BoxFuture;
 
 use crate::Error;
-use crate::peers::{Channel, Purpose};
+use crate::peers::Purpose;
 use crate::route::{PartitionRef, Routed, TopicRef};
 use crate::topic_client::{Attempt, Led, Results, Retry, TopicClient, only};
 
-/// From this version on, Fetch names topics by id (KIP-516).
-const BY_ID: i16 = 13;
 /// The most that a node decompresses a batch to.
 pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of a response, however many partitions it has.
@@ -87,15 +84,14 @@ impl Read {
     /// Sends [`Read::request`] at once, for a response of up to `max_bytes`.
     pub(crate) fn ask(
         self,
-        channel: &Arc<Channel>,
-        timeout: Duration,
-        partitions: &[Routed],
+        client: &TopicClient,
+        led: &Led,
         from: Vec<Offset>,
         max_bytes: i32,
     ) -> Attempt<Fetched> {
-        let request = FetchRequest { max_bytes, ..self.request(partitions, &from) };
-        let response = channel.request(partitions[0].version_max(BY_ID), timeout, request);
-        let indexes: Vec<_> = partitions.iter().map(|one| one.index).collect();
+        let request = FetchRequest { max_bytes, ..self.request(&led.partitions, &from) };
+        let response = client.send_fetch(led, request);
+        let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
         Box::pin(async move {
             let response = response.await?;
             Error::check(response.error_code, None)?;
@@ -122,7 +118,7 @@ impl TopicClient {
         Box::pin(async move {
             let call = |led: &Led| {
                 let from = led.positions.iter().map(|&at| from[at]).collect();
-                read.ask(&led.channel, self.request_timeout, &led.partitions, from, RESPONSE_BYTES_MAX)
+                read.ask(self, led, from, RESPONSE_BYTES_MAX)
             };
             self.scatter(partitions, Purpose::TopicFetches(self.user), retry, &call).await
         })

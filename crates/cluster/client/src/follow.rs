@@ -151,9 +151,7 @@ impl Shared {
         loop {
             let from = led.positions.iter().map(|&at| self.state.lock().positions[at]).collect();
             let read = Read { wait, ..self.read };
-            let results = read
-                .ask(&led.channel, self.client.request_timeout, &led.partitions, from, read.bytes_max)
-                .await;
+            let results = read.ask(&self.client, &led, from, read.bytes_max).await;
             let results = results.unwrap_or_else(|error| vec![Err(error); led.partitions.len()]);
             let mut events = Vec::new();
             for (partition, result) in led.partitions.iter().zip(results) {

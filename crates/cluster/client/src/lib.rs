@@ -16,6 +16,7 @@ pub mod metadata;
 pub mod offsets;
 pub mod peers;
 pub mod produce;
+mod referral;
 pub mod route;
 pub mod suspects;
 pub mod topic_client;

@@ -85,7 +85,7 @@ impl MetadataRoute {
 
     /// Returns the channel to a broker of the last response, or to the local one.
     pub fn channel_to(&self, id: NodeId) -> Option<Arc<Channel>> {
-        let broker = self.reached_at(&self.state.lock(), id)?;
+        let broker = self.broker(id)?;
         Some(self.peers.channel(&broker.host, broker.port, Purpose::TopicRequests(self.bootstrap.user)))
     }
 
@@ -186,6 +186,10 @@ impl Route for MetadataRoute {
             topic.partitions[found.map_err(|_| Error::Missing)?];
         let partition = Routed { topic: topic.name.clone(), topic_id: topic.id, index, leader_epoch };
         Ok(Leader { broker: self.reached_at(&state, leader).ok_or(Error::NoLeader)?, partition })
+    }
+
+    fn broker(&self, id: NodeId) -> Option<Broker> {
+        self.reached_at(&self.state.lock(), id)
     }
 
     fn changed(&self) -> Arc<Wait> {

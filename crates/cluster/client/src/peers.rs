@@ -75,6 +75,8 @@ pub enum Purpose {
     TopicRequests(&'static str),
     /// Fetches of a topic client. The string names the component that uses the client.
     TopicFetches(&'static str),
+    /// The same component's fetches from followers, which must not queue behind one that waits for records.
+    FollowerFetches(&'static str),
 }
 
 impl Purpose {
@@ -92,6 +94,7 @@ impl Purpose {
             | Purpose::Mirroring(_)
             | Purpose::Relay(_)
             | Purpose::TopicRequests(_)
+            | Purpose::FollowerFetches(_)
             | Purpose::TopicFetches(_) => Destination::Broker,
         }
     }

@@ -55,6 +55,9 @@ pub trait Route: Send + Sync + 'static {
     /// `Missing` for an unknown partition, `NoLeader`, or the reason why the route cannot be used.
     fn leader(&self, partition: &PartitionRef) -> Result<Leader, Error>;
 
+    /// Returns a broker's address, if it is known.
+    fn broker(&self, id: NodeId) -> Option<Broker>;
+
     /// Completes with the next change. Call it before [`Route::leader`], or a change may be missed.
     fn changed(&self) -> Arc<Wait>;
 

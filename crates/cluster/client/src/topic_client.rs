@@ -81,6 +81,8 @@ pub struct TopicClient {
     pub user: &'static str,
     /// A connection is closed if a response takes longer.
     pub request_timeout: Duration,
+    /// The rack that its fetches name, so that they get records from a replica there.
+    pub rack: Option<Arc<str>>,
 }
 
 impl TopicClient {

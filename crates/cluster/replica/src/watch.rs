@@ -14,6 +14,9 @@ use foldhash::fast::FixedState;
 use indexmap::IndexSet;
 use parking_lot::Mutex;
 
+/// The high watermark in a fetch that does not wait for a higher one (KIP-1166).
+pub const NO_HIGH_WATERMARK: Offset = Offset(i64::MAX);
+
 /// A client's fetch of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionFetch {
@@ -22,6 +25,8 @@ pub struct PartitionFetch {
     pub current_leader_epoch: LeaderEpoch,
     pub last_fetched_epoch: LeaderEpoch,
     pub log_start_offset: Offset,
+    /// A follower is answered as soon as the high watermark is above this.
+    pub high_watermark: Offset,
 }
 
 /// The time of a session's last fetch, shared with the partitions that the session follows without listing them.
@@ -49,7 +54,8 @@ pub enum PartitionEvent {
     /// What a fetch returns besides the records has changed: the log's start, the in-sync replicas. It wakes
     /// no request.
     Changed,
-    /// The leader or epoch changed, the partition was closed, or its log directory failed.
+    /// The leader or epoch changed, the partition was closed, its log directory failed, or as a follower it may have to
+    /// refer its consumers to the leader.
     Role,
 }
 
@@ -63,6 +69,8 @@ pub struct Watch {
 #[derive(Default)]
 struct Pending {
     slots: IndexSet<u32, FixedState>,
+    /// The slots in which a follower waits for the high watermark too.
+    awaiting_commits: IndexSet<u32, FixedState>,
     /// Whether an unprocessed change should end a wait.
     is_urgent: bool,
     parked: Option<Arc<Wait>>,
@@ -83,7 +91,7 @@ impl Watch {
         marks.slots.insert(slot);
         let wakes = match news {
             PartitionEvent::Appended | PartitionEvent::Role => true,
-            PartitionEvent::Committed => self.follower.is_none(),
+            PartitionEvent::Committed => self.follower.is_none() || marks.awaiting_commits.contains(&slot),
             PartitionEvent::Changed => false,
         };
         if wakes {
@@ -91,6 +99,15 @@ impl Watch {
             if let Some(wait) = marks.parked.take() {
                 wait.complete(ErrorCode::None);
             }
+        }
+    }
+
+    /// Notes that the [`PartitionFetch::high_watermark`] of `slot` changes.
+    pub(crate) fn note_awaited(&self, slot: u32, before: Offset, after: Offset) {
+        if before == NO_HIGH_WATERMARK && after != NO_HIGH_WATERMARK && self.follower.is_some() {
+            self.marks.lock().awaiting_commits.insert(slot);
+        } else if before != NO_HIGH_WATERMARK && after == NO_HIGH_WATERMARK {
+            self.marks.lock().awaiting_commits.swap_remove(&slot);
         }
     }
 
@@ -133,6 +150,22 @@ mod tests {
         assert_eq!(one.outcome(), Some(ErrorCode::None));
         assert_eq!(consumer.take().into_iter().collect::<Vec<_>>(), [3, 4]);
         assert_eq!(follower.take().len(), 2);
+    }
+
+    #[test]
+    fn a_commit_wakes_a_follower_only_where_it_has_named_its_high_watermark() {
+        let watch = Watch::new(Some(NodeId(2)));
+        let wakes = |slot| {
+            let wait = Wait::new();
+            watch.take();
+            watch.park(&wait);
+            watch.note(slot, PartitionEvent::Committed);
+            wait.outcome().is_some()
+        };
+        watch.note_awaited(3, NO_HIGH_WATERMARK, Offset(7));
+        assert!(wakes(3) && !wakes(4));
+        watch.note_awaited(3, Offset(7), NO_HIGH_WATERMARK);
+        assert!(!wakes(3));
     }
 
     #[test]

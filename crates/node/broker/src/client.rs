@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
 use chronik_broker_core::cluster::Cluster;
@@ -17,6 +18,7 @@ use parking_lot::Mutex;
 
 use crate::auth::login::Login;
 use crate::limits::pace::Pace;
+use crate::limits::referrals::Referrals;
 use crate::limits::refused_batches::RefusedBatches;
 
 /// How the client is authenticated.
@@ -71,6 +73,10 @@ pub(crate) struct Client {
     pub(crate) read_ahead: Mutex<Option<Arc<Wait>>>,
     /// Paces a consumer that reads a backlog.
     pub(crate) pace: Mutex<Pace>,
+    /// The partitions for which this consumer was referred to a follower.
+    pub(crate) referrals: Mutex<Referrals>,
+    /// Whether the replica selector has ever placed this consumer in this broker's rack.
+    pub(crate) was_near: AtomicBool,
     /// The broker whose heartbeats use this connection.
     pub(crate) broker: Mutex<Option<(NodeId, BrokerEpoch)>>,
     /// The name and version of the client's software (KIP-511).
@@ -96,6 +102,8 @@ impl Client {
             unread,
             read_ahead: Mutex::default(),
             pace: Mutex::default(),
+            referrals: Mutex::default(),
+            was_near: AtomicBool::new(false),
             broker: Mutex::default(),
             software: Mutex::default(),
             telemetry: Mutex::default(),

@@ -17,6 +17,7 @@ pub mod share;
 pub mod storage;
 pub mod table;
 pub mod task;
+pub mod zone;
 
 pub use call::{AnsweredBy, Arguments, Call, Refusal, Reply, Right, Row, encode_response};
 pub use field::{Field, Layouts};

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
-use crate::{balance, mirror, schedule, share, storage, table, task};
+use crate::{balance, mirror, schedule, share, storage, table, task, zone};
 
 crate::call::calls! {
     /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
@@ -26,6 +26,10 @@ crate::call::calls! {
 
     /// Describes the broker's requests to its object store, and its replicas of these partitions, by topic.
     DescribeTiering { partitions: BTreeMap<String, Vec<i32>> } -> storage::TierState,
+        versions 0.., by EachBroker, needs [Describe on Cluster];
+
+    /// Returns the broker's recent bytes by path and zone, and its busiest clients outside its own zone.
+    DescribeZoneTraffic {} -> zone::Report,
         versions 0.., by EachBroker, needs [Describe on Cluster];
 
     /// Writes, reads, lists and deletes a small object. Returns why that failed, if it did.

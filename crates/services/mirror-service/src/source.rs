@@ -9,12 +9,12 @@ use chronik_broker_core::cluster::Cluster;
 use chronik_client::Error;
 use chronik_client::metadata::{Bootstrap, MetadataRoute};
 use chronik_client::peers::Peers;
-use chronik_client::route::{Leader, PartitionRef, Route, TopicRef};
+use chronik_client::route::{Broker, Leader, PartitionRef, Route, TopicRef};
 use chronik_client::topic_client::{NAMED_MAX, TopicClient};
 use chronik_config::MirrorConfig;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Wait;
-use chronik_types::{ErrorCode, Name, TopicPartition};
+use chronik_types::{ErrorCode, Name, NodeId, TopicPartition};
 use chronik_wire::messages::MetadataResponse;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -61,7 +61,8 @@ impl Source {
             own_id: Arc::clone(&cluster.cluster_id),
             ids: Mutex::new(Ids { expected: config.cluster_id.clone(), found: None }),
         });
-        let client = TopicClient { peers, route: route.clone(), user: "mirror", request_timeout: TIMEOUT };
+        let client =
+            TopicClient { peers, route: route.clone(), user: "mirror", request_timeout: TIMEOUT, rack: None };
         Source { client, route }
     }
 
@@ -121,6 +122,10 @@ impl CheckedRoute {
 impl Route for CheckedRoute {
     fn leader(&self, partition: &PartitionRef) -> Result<Leader, Error> {
         self.check().and_then(|()| self.route.leader(partition))
+    }
+
+    fn broker(&self, id: NodeId) -> Option<Broker> {
+        self.check().ok().and_then(|()| self.route.broker(id))
     }
 
     fn changed(&self) -> Arc<Wait> {

@@ -358,7 +358,7 @@ impl<'a> Ingest<'a> {
             {
                 wanted.last_fetched_epoch = positions[at].epoch();
             }
-            let response = led.channel.request(i16::MAX, client.request_timeout, request);
+            let response = client.send_fetch(led, request);
             let indexes: Vec<_> = led.partitions.iter().map(|one| one.index).collect();
             Box::pin(async move {
                 let response = response.await?;

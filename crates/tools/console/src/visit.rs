@@ -184,6 +184,7 @@ impl Visit {
             InProcess { node: self.console.node.id(), connect },
             Arc::clone(&self.visitor),
         )
+        .in_rack(self.console.node.options().rack.clone())
     }
 
     /// Returns a `chronik` command line with `arguments`, adding `-b` unless the listener has the default address.

@@ -90,6 +90,7 @@ impl Read<'_> {
         }
         let wanted = PartitionFetch {
             fetch_offset: from,
+            high_watermark: chronik_replica::watch::NO_HIGH_WATERMARK,
             max_bytes: i32::MAX,
             current_leader_epoch: self.epoch,
             last_fetched_epoch: LeaderEpoch::NONE,

@@ -255,6 +255,7 @@ mod tests {
     fn wanted(offset: i64) -> PartitionFetch {
         PartitionFetch {
             fetch_offset: Offset(offset),
+            high_watermark: crate::watch::NO_HIGH_WATERMARK,
             max_bytes: 1000,
             current_leader_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,

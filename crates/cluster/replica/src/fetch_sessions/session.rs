@@ -19,7 +19,7 @@ use super::{
     next_epoch,
 };
 use crate::partition::Partition;
-use crate::watch::{LastFetch, PartitionFetch, Watch};
+use crate::watch::{LastFetch, NO_HIGH_WATERMARK, PartitionFetch, Watch};
 
 /// About the memory that a slot takes, without the name of its topic. A slot stays when its partition is forgotten.
 const SLOT_BYTES: usize = 256;
@@ -116,8 +116,8 @@ impl Session {
         session.last_fetch.set(now);
         for (key, wanted) in &request.wanted {
             // If a partition is listed twice, the last entry wins, as in Kafka.
-            match session.by_key.get(key).and_then(|at| session.slots[*at as usize].as_mut()) {
-                Some(slot) => slot.wanted = *wanted,
+            match session.by_key.get(key).and_then(|at| Some((*at, session.slots[*at as usize].as_mut()?))) {
+                Some((at, slot)) => slot.want(*wanted, &session.watch, at),
                 None => drop(session.add(key, *wanted)),
             }
         }
@@ -152,6 +152,7 @@ impl Session {
             self.slots.push(Some(slot));
             (self.slots.len() - 1) as u32
         };
+        self.watch.note_awaited(at, NO_HIGH_WATERMARK, wanted.high_watermark);
         self.pending.add(at);
         self.by_key.insert(key, at);
         at
@@ -187,7 +188,7 @@ impl Session {
                     {
                         slot.reported = None;
                     }
-                    slot.wanted = *wanted;
+                    slot.want(*wanted, &self.watch, at);
                     self.pending.list(at);
                 }
                 None => {
@@ -205,6 +206,7 @@ impl Session {
                 && let Some(slot) = self.slots[at as usize].take()
             {
                 slot.unwatch(&self.watch);
+                self.watch.note_awaited(at, slot.wanted.high_watermark, NO_HIGH_WATERMARK);
                 self.free.push(at);
                 if let Some(memory) = &mut self.memory {
                     memory.release(name_bytes(key));
@@ -315,6 +317,11 @@ impl Drop for Session {
 }
 
 impl Slot {
+    fn want(&mut self, wanted: PartitionFetch, watch: &Watch, at: u32) {
+        watch.note_awaited(at, self.wanted.high_watermark, wanted.high_watermark);
+        self.wanted = wanted;
+    }
+
     fn unwatch(&self, watch: &Arc<Watch>) {
         if let Some(partition) = &self.watched {
             partition.unwatch(watch);

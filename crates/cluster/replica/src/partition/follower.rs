@@ -9,13 +9,15 @@ use chronik_log::{AppendError, EpochEnd};
 use chronik_records::batch::Verified;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch};
 
+use super::nearest::Demand;
 use super::{InitialCopy, Partition, Role, State};
-use crate::watch::PartitionEvent;
+use crate::watch::{NO_HIGH_WATERMARK, PartitionEvent};
 
 pub(super) struct Following {
     pub(super) leader: NodeId,
     /// The high watermark that the leader last reported.
     pub(super) leader_high_watermark: Offset,
+    pub(super) demand: Demand,
 }
 
 /// The offsets and epoch that a follower sends in its next fetch.
@@ -25,6 +27,8 @@ pub struct Position {
     /// The epoch of the last record, or -1 if there is none.
     pub last_epoch: LeaderEpoch,
     pub start: Offset,
+    /// The leader's last high watermark while consumers read from this follower, and otherwise [`NO_HIGH_WATERMARK`].
+    pub high_watermark: Offset,
 }
 
 /// What a leader sent for a partition.
@@ -84,10 +88,16 @@ impl Partition {
             && epoch == state.leader_epoch
             && following.leader == leader
         {
+            // The replica may have left the ISR.
+            state.notify_watches(PartitionEvent::Role);
             return false;
         }
         state.raise_leader_epoch(epoch);
-        state.role = Role::Follower(Following { leader, leader_high_watermark: state.high_watermark });
+        state.role = Role::Follower(Following {
+            leader,
+            leader_high_watermark: state.high_watermark,
+            demand: Demand::None,
+        });
         state.fail(ErrorCode::NotLeaderOrFollower);
         if chronik_types::planted!(TruncateToHighWatermark)
             && let State { log: Some(log), high_watermark, .. } = &mut *state
@@ -116,7 +126,7 @@ impl Partition {
     /// fetch now: its log end still needs a sync, a truncation is under way, or its directory is offline or given up.
     pub fn position(&self, epoch: LeaderEpoch) -> Option<Position> {
         let state = self.state.lock();
-        state.following(epoch)?;
+        let following = state.following(epoch)?;
         let log = state.log.as_ref()?;
         let dir = self.dir();
         let is_held_up = state.is_truncating || dir.is_offline() || dir.is_given_up();
@@ -125,7 +135,12 @@ impl Partition {
         }
         let last_epoch = log.latest_epoch().unwrap_or(LeaderEpoch::NONE);
         let start = state.rare.durable_start.unwrap_or(log.start_offset());
-        Some(Position { end: log.end_offset(), last_epoch, start })
+        let high_watermark = if following.demand == Demand::None {
+            NO_HIGH_WATERMARK
+        } else {
+            following.leader_high_watermark
+        };
+        Some(Position { end: log.end_offset(), last_epoch, start, high_watermark })
     }
 
     /// Applies a fetch response from the leader of `epoch`.
@@ -154,8 +169,15 @@ impl Partition {
             bytes = records.bytes().len();
             state.dirty_bytes += bytes as u64;
         }
-        if let Role::Follower(following) = &mut state.role {
-            following.leader_high_watermark = fetched.high_watermark;
+        let is_behind = log.end_offset() < fetched.high_watermark;
+        if let Role::Follower(following) = &mut state.role
+            && std::mem::replace(&mut following.leader_high_watermark, fetched.high_watermark)
+                < fetched.high_watermark
+        {
+            following.demand = following.demand.after_commit(fetched.received);
+            if is_behind {
+                state.notify_watches(PartitionEvent::Role);
+            }
         }
         state.advance();
         if let Some(log) = &mut state.log

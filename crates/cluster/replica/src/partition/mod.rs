@@ -49,6 +49,7 @@ use crate::watch::{PartitionEvent, Watch};
 pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;
 pub use leader::{AppendOutcome, LeaderAssignment};
+pub use nearest::FollowerState;
 pub use read::{Consumer, FollowerFetch, Readable, Reader, ReaderKind};
 pub use starts::persist_starts;
 pub use truncate::{PendingTruncation, Saved};

@@ -1,6 +1,9 @@
 //! Which replica a consumer should read from (KIP-392): the leader, or one that is in sync and in the consumer's own
 //! rack.
 //!
+//! A follower serves a record once it knows that it is committed. So while it has consumers, its fetches name the high
+//! watermark that it knows, and the leader answers as soon as there is a higher one (KIP-1166).
+//!
 //! Source: `ReplicaManager.findPreferredReadReplica`, `RackAwareReplicaSelector`.
 
 use std::cmp::Reverse;
@@ -8,18 +11,69 @@ use std::time::Duration;
 
 use chronik_types::{NodeId, Offset};
 
-use super::{Partition, Role};
-use crate::watch::LastFetch;
+use super::{Offsets, Partition, Role};
+use crate::watch::{LastFetch, PartitionEvent};
+
+/// A follower has no consumers any more once a commit has stayed unread for this many seconds.
+const UNREAD_SECONDS_MAX: u32 = 10;
+
+/// Whether consumers read from a follower. It lapses only with commits, since an idle partition costs nothing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Demand {
+    None,
+    /// A consumer has fetched since the last commit.
+    Fetched,
+    /// None has fetched since a commit at this second of elapsed time.
+    UnreadSince(u32),
+}
+
+impl Demand {
+    pub(super) fn after_commit(self, now: Duration) -> Demand {
+        let now = now.as_secs() as u32;
+        match self {
+            Demand::Fetched => Demand::UnreadSince(now),
+            Demand::UnreadSince(since) if now.saturating_sub(since) < UNREAD_SECONDS_MAX => self,
+            _ => Demand::None,
+        }
+    }
+}
+
+/// What a follower knows when a consumer fetches from it.
+pub struct FollowerState {
+    /// [`NodeId::NONE`] if the partition has no leader.
+    pub leader: NodeId,
+    pub offsets: Offsets,
+    /// Whether the leader has committed records that this log lacks. The replica has then left the ISR, whatever its
+    /// metadata says.
+    pub is_behind: bool,
+    /// Whether it had no consumers before, so that its [`Partition::position`] has changed.
+    pub is_first_consumer: bool,
+}
 
 impl Partition {
+    /// Notes that a consumer fetches from this follower. Returns `None` if the replica does not follow.
+    pub fn note_consumer(&self) -> Option<FollowerState> {
+        let mut state = self.state.lock();
+        let offsets = state.offsets_from(Offset::NONE).ok()?;
+        let Role::Follower(following) = &mut state.role else { return None };
+        Some(FollowerState {
+            leader: following.leader,
+            offsets,
+            is_behind: offsets.log_end < following.leader_high_watermark,
+            is_first_consumer: std::mem::replace(&mut following.demand, Demand::Fetched) == Demand::None,
+        })
+    }
+
+    /// Makes parked fetches and fetch sessions examine this partition again.
+    pub fn wake_fetches(&self) {
+        self.state.lock().notify_watches(PartitionEvent::Role);
+    }
+
     /// Returns the preferred read replica for `offset`, or `None` for this broker itself. `is_near` says whether a
-    /// broker, including `own`, is reachable and in the consumer's rack.
-    pub fn nearest(&self, offset: Offset, own: NodeId, is_near: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    /// follower is reachable and in the consumer's rack.
+    pub fn nearest(&self, offset: Offset, is_near: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         let state = self.state.lock();
         let Role::Leader(leading) = &state.role else { return None };
-        if is_near(own) {
-            return None;
-        }
         let end = state.log.as_ref()?.end_offset();
         let holds = leading.others.iter().filter(|replica| {
             leading.isr.contains(&replica.id) && replica.start <= offset && offset <= replica.end

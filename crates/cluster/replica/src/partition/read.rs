@@ -73,6 +73,8 @@ pub struct Readable {
     pub is_held_back: bool,
     /// Whether the records at the fetch offset are only in the object store. There is no slice then.
     pub is_remote: bool,
+    /// Whether this replica is a follower.
+    pub is_follower: bool,
 }
 
 impl Partition {
@@ -95,6 +97,7 @@ impl Partition {
             is_catching_up: false,
             is_held_back: false,
             is_remote: false,
+            is_follower: matches!(state.role, Role::Follower(_)),
         };
         let is_mirror = state.leads_mirror();
         // A consumer that comes from a mirror's source may be ahead of the copy, and waits for it.

@@ -194,6 +194,7 @@ fn what_was_decided_in_another_epoch_is_not_appended() {
 fn wanted(epoch: i32, offset: i64, last_epoch: i32) -> PartitionFetch {
     PartitionFetch {
         fetch_offset: Offset(offset),
+        high_watermark: crate::watch::NO_HIGH_WATERMARK,
         max_bytes: 1 << 20,
         current_leader_epoch: LeaderEpoch(epoch),
         last_fetched_epoch: LeaderEpoch(last_epoch),
@@ -454,21 +455,41 @@ fn consumers_read_from_a_follower_what_it_knows_as_committed() {
 }
 
 #[test]
+fn a_follower_names_its_high_watermark_only_while_consumers_read_from_it() {
+    let follower = fresh();
+    follow(&follower, 4);
+    follower.copy(LeaderEpoch(4), &copied(0, 4, &["a", "b", "c", "d"], 0), Millis(1)).unwrap();
+    follower.sync(&at_once());
+    let named_after = |committed, seconds| {
+        let received = Duration::from_secs(seconds);
+        let news = Fetched { high_watermark: Offset(committed), received, ..nothing_new(4) };
+        follower.copy(LeaderEpoch(4), &news, Millis(1)).unwrap();
+        follower.position(LeaderEpoch(4)).unwrap().high_watermark.0
+    };
+    assert_eq!(named_after(1, 0), i64::MAX);
+    assert!(follower.note_consumer().unwrap().is_first_consumer);
+    assert!(!follower.note_consumer().unwrap().is_first_consumer);
+    assert_eq!(named_after(2, 3600), 2, "the consumer of a quiet partition has had nothing to read");
+    assert_eq!(named_after(3, 3609), 3);
+    assert_eq!(named_after(4, 3610), i64::MAX, "it has gone");
+    assert!(!follower.note_consumer().unwrap().is_behind);
+    named_after(5, 3611);
+    assert!(follower.note_consumer().unwrap().is_behind);
+}
+
+#[test]
 fn the_nearest_replica_is_in_sync_and_holds_the_offset() {
-    let own = chronik_types::NodeId(1);
     let leader = fresh();
     lead(&leader, 4, 1, &[1, 2]);
     append(&leader, &["a", "b"], false).unwrap();
     leader.sync(&at_once());
     fetch(&leader, 2, 4, 1, 0).unwrap();
     fetch(&leader, 3, 4, 2, 0).unwrap();
-    let near = |offset, ids: &'static [i32]| {
-        leader.nearest(Offset(offset), own, |id| ids.contains(&id.0)).map(|id| id.0)
-    };
+    let near =
+        |offset, ids: &'static [i32]| leader.nearest(Offset(offset), |id| ids.contains(&id.0)).map(|id| id.0);
     assert_eq!(near(0, &[2]), Some(2));
     assert_eq!(near(2, &[2]), None, "it is not there yet");
     assert_eq!(near(0, &[3]), None, "not in sync");
-    assert_eq!(near(0, &[1, 2]), None, "the leader is as near");
     assert_eq!(near(0, &[]), None);
 }
 

@@ -22,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_broker_core::coordinators::membership;
 use chronik_broker_core::produce::{Arrival, Forwarder, ProduceHook, RESERVED_EPOCHS, Refused, Route};
+use chronik_calls::zone::Path;
 use chronik_config::{TopicConfig, Writer};
 use chronik_coordinator::Producer;
 use chronik_metadata::cluster::Topic;
@@ -94,6 +95,10 @@ super::route!(ProduceRequest => start);
 
 fn start(context: &RequestContext, request: ProduceRequest) -> Started {
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    if let Some(zone) = context.zone("") {
+        let batches = request.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.records);
+        context.count_traffic(Path::Produce, zone, batches.map(Bytes::len).sum());
+    }
     let name = |topic: &ProduceTopic| Some(find(&context.image().state, &topic.topic).ok()?.name.clone());
     let hooks = context.shared.produce_hooks.iter();
     let holds: Vec<_> =

@@ -264,6 +264,9 @@ impl Fetch {
         for counter in [&metrics.bytes_out, &metrics.bytes_consumed, &queue.source.traffic.bytes_consumed] {
             counter.inc_by(records.len() as u64);
         }
+        if let Some(zone) = self.context.zone("") {
+            self.context.count_traffic(chronik_calls::zone::Path::Fetch, zone, records.len());
+        }
         metrics.shares.acquired.inc_by(delivery.records);
         let acquired = delivery.ranges.iter().map(|range| AcquiredRecords {
             first_offset: range.offsets.start,

@@ -11,6 +11,7 @@ pub(crate) mod registry;
 mod sender;
 pub(crate) mod shared;
 pub(crate) mod throttle;
+pub(crate) mod zones;
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -15,6 +15,7 @@ use chronik_runtime::metrics::Metrics;
 use chronik_share_service::Shares;
 
 use super::quota_usage::QuotaUsage;
+use super::zones::ZoneTraffic;
 use crate::auth::login::Logins;
 use crate::limits::in_flight::InFlight;
 use crate::telemetry::Telemetry;
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     /// Rate-limits the logging of authorization failures.
     pub(crate) refusals: LineLimit,
     pub(crate) quota_usage: QuotaUsage,
+    pub(crate) zones: Arc<ZoneTraffic>,
     pub(crate) telemetry: Arc<Telemetry>,
     pub(crate) mirrors: Arc<chronik_mirror_service::Mirrors>,
     pub(crate) tables: Option<Arc<chronik_table_service::Tables>>,

@@ -4,4 +4,5 @@ pub(crate) mod cost;
 pub(crate) mod in_flight;
 pub(crate) mod order;
 pub(crate) mod pace;
+pub(crate) mod referrals;
 pub(crate) mod refused_batches;

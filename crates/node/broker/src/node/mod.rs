@@ -83,7 +83,7 @@ impl Node {
     pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let open_files_max = options.open_files_max;
         let core = BrokerCore::boot(env, options)?;
-        let Services { all, shares, registry, handlers, mirrors, tables } = Services::new(&core);
+        let Services { all, shares, registry, handlers, mirrors, tables, zones } = Services::new(&core);
         let metrics = Arc::clone(&core.replicas.metrics);
         let bytes_max = core.cluster.config().network.queued_request_bytes_max;
         let hooks = all.iter().cloned().filter_map(|service| service.produce_hook());
@@ -97,6 +97,7 @@ impl Node {
             handlers,
             mirrors,
             tables,
+            zones,
             liveness_probes: LivenessProbes::new(&core.cluster),
             telemetry: Telemetry::new(&core.cluster, &metrics),
             metrics: Arc::clone(&metrics),

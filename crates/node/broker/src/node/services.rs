@@ -15,6 +15,7 @@ use chronik_table_service::Tables;
 use chronik_tier_service::Tiering;
 
 use super::table_schemas::TableSchemas;
+use crate::context::zones::ZoneTraffic;
 
 /// The services of a node, and by name those that requests call.
 pub(super) struct Services {
@@ -24,6 +25,7 @@ pub(super) struct Services {
     pub(super) handlers: Handlers,
     pub(super) mirrors: Arc<Mirrors>,
     pub(super) tables: Option<Arc<Tables>>,
+    pub(super) zones: Arc<ZoneTraffic>,
 }
 
 impl Services {
@@ -37,9 +39,11 @@ impl Services {
             Arc::new(TableSchemas { registry, cluster: Arc::clone(&core.coordinators.cluster) }) as _
         });
         let tables = Tables::new(&core.coordinators, schemas);
+        let zones = ZoneTraffic::new(&core.cluster);
         let rows = [
             row(Some(&core.replicas)),
             row(Some(&core.coordinators)),
+            row(Some(&zones)),
             row(Some(&shares)),
             row(tiering.as_ref()),
             row(registry.as_ref()),
@@ -58,7 +62,7 @@ impl Services {
         for service in &all {
             Arc::clone(service).calls(&mut handlers);
         }
-        Services { all, shares, registry, handlers, mirrors, tables }
+        Services { all, shares, registry, handlers, mirrors, tables, zones }
     }
 }
 

@@ -129,6 +129,7 @@ impl Fetcher {
             end: position.fetch_offset(),
             last_epoch: position.last_epoch(),
             start: Offset::NONE,
+            high_watermark: chronik_replica::watch::NO_HIGH_WATERMARK,
         };
         self.session.want(key, SentState { epoch: source_epoch, position });
     }

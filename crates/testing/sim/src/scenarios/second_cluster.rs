@@ -124,7 +124,7 @@ impl Oracle {
                 user,
             };
             let route = MetadataRoute::new(Arc::clone(&peers), bootstrap);
-            (route.clone(), TopicClient { peers, route, user, request_timeout: TIMEOUT })
+            (route.clone(), TopicClient { peers, route, user, request_timeout: TIMEOUT, rack: None })
         };
         let client = |user| connect("x required username=reader password=secret;", user).1;
         let (stranger, _) = connect("x required username=reader password=guess;", "stranger");

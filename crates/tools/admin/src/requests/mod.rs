@@ -106,6 +106,7 @@ impl Client {
         let platform = platform::current();
         let connector = platform.connector(options.security.as_ref());
         Client::on(platform, connector, options.bootstrap, None, options.timeout)
+            .in_rack(options.security.and_then(|properties| properties.rack))
     }
 
     /// Creates a client that reaches its cluster through `connector`. `local` is the broker that has the first of the
@@ -127,8 +128,13 @@ impl Client {
         let tasks = Tasks::new(executor.env());
         let peers = Peers::foreign(executor.env(), Arc::clone(&tasks), CLIENT_ID, Arc::clone(&connector));
         let route = MetadataRoute::new(Arc::clone(&peers), bootstrap.clone());
-        let topics =
-            TopicClient { peers, route: route.clone(), user: CLIENT_ID, request_timeout: bootstrap.timeout };
+        let topics = TopicClient {
+            peers,
+            route: route.clone(),
+            user: CLIENT_ID,
+            request_timeout: bootstrap.timeout,
+            rack: None,
+        };
         Client { executor, connector, bootstrap, tasks, route, topics, visitor: None }
     }
 
@@ -148,7 +154,13 @@ impl Client {
             timeout.min(self.timeout()),
         );
         client.visitor.clone_from(&self.visitor);
-        client
+        client.in_rack(self.topics.rack.clone())
+    }
+
+    /// Has the client read records from replicas in `rack`, where the cluster offers that.
+    pub fn in_rack(mut self, rack: Option<Arc<str>>) -> Client {
+        self.topics.rack = rack;
+        self
     }
 
     /// Returns the client's clocks and source of randomness.

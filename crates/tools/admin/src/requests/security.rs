@@ -1,7 +1,7 @@
 //! A command's credentials and trusted certificates, read from `--command-config`: a client properties file, as for
 //! Kafka's tools.
 //!
-//! Only `bootstrap.servers`, `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `sasl.kerberos.*`,
+//! Only `bootstrap.servers`, `client.rack`, `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `sasl.kerberos.*`,
 //! `sasl.oauthbearer.*`, `sasl.login.*` and `ssl.*` are used, and for the schema registry `schema.registry.url`,
 //! `schema.registry.ssl.*` and `basic.auth.user.info`. Keys meant for other clients are ignored.
 
@@ -24,6 +24,8 @@ use chronik_security::sasl::kerberos::Name;
 pub struct Security {
     /// `bootstrap.servers`; only used when the file is a profile.
     pub bootstrap: Vec<Address>,
+    /// `client.rack`.
+    pub rack: Option<Arc<str>>,
     pub protocol: SecurityProtocol,
     pub listener: Arc<ListenerSecurity>,
     /// The Kerberos principal of the node in this process, which is reached without a host name.
@@ -102,6 +104,7 @@ impl Security {
             servers.map(|server| server.parse().map_err(|error| anyhow!("bootstrap.servers: {error}")));
         Ok(Security {
             bootstrap: bootstrap.collect::<Result<_>>()?,
+            rack: properties.get("client.rack").map(|rack| rack.trim().into()),
             registry: of_registry(properties),
             ..Security::of_listener(properties::security(properties)?)?
         })
@@ -117,6 +120,7 @@ impl Security {
         let protocol = listener.protocol;
         Ok(Security {
             bootstrap: Vec::new(),
+            rack: None,
             protocol,
             listener,
             local_service: None,

@@ -209,7 +209,10 @@ impl Fetcher {
             self.count_copied(bytes);
         }
         match copied {
-            Ok(CopyOutcome::Nothing) if fetched.log_start <= sent.position.start => {
+            Ok(CopyOutcome::Nothing)
+                if fetched.log_start <= sent.position.start
+                    && fetched.high_watermark <= sent.position.high_watermark =>
+            {
                 FollowUp::Unchanged(fetched.from)
             }
             Ok(CopyOutcome::Nothing | CopyOutcome::Cached) | Err(CopyError::Stale) => FollowUp::Nothing,

@@ -70,6 +70,8 @@ pub(super) struct Fetcher {
     pub(super) truncations: Truncations,
     pub(super) skips: Skips,
     in_flight: VecDeque<InFlight>,
+    /// Whether a partition has got its first consumer since the last request.
+    has_new_consumer: bool,
     failures: u32,
 }
 
@@ -110,6 +112,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         truncations: Truncations::default(),
         skips: Skips::default(),
         in_flight: VecDeque::new(),
+        has_new_consumer: false,
         failures: 0,
     };
     loop {
@@ -183,6 +186,11 @@ impl Fetcher {
             self.followed.insert(&key, one);
             has_added = true;
         }
+        let consumed = std::mem::take(&mut *self.inbox.consumed.lock());
+        for key in consumed {
+            self.has_new_consumer = true;
+            self.mark_due(key);
+        }
         self.inbox.progress.lock().followed = self.followed.len();
         if !unsynced.is_empty() {
             for wait in make_durable_together(unsynced, &self.replicas.cluster.env) {
@@ -210,7 +218,7 @@ impl Fetcher {
         last.may_wait
             && self.in_flight.len() < IN_FLIGHT_MAX
             && self.session.is_established()
-            && !self.to_add.is_empty()
+            && (self.has_new_consumer || !self.to_add.is_empty())
     }
 
     fn ask(&mut self) -> Result<(), CallError> {
@@ -221,6 +229,7 @@ impl Fetcher {
         let until = now + Duration::from_millis(config.backoff_ms);
         let held_back = limit(&config, config.follower_rate_max)
             .and_then(|limit| self.replicas.replication.copied.exceeded_for(limit, now));
+        self.has_new_consumer = false;
         let added = self.to_add.take(ADDED_MAX);
         for key in std::mem::take(&mut self.due).into_iter().chain(added) {
             let Some(one) = self.followed.get(&key).filter(|one| one.paused_until.is_none()) else {
@@ -418,7 +427,7 @@ impl Fetcher {
 
     fn note_answered(&self) {
         let mut progress = self.inbox.progress.lock();
-        progress.unanswered_since = None;
+        progress.unanswered_since = (!self.in_flight.is_empty()).then(|| self.replicas.cluster.env.elapsed());
         progress.error = None;
     }
 

@@ -69,9 +69,15 @@ struct Fetchers {
     inboxes: BTreeMap<(NodeId, u32), Arc<Inbox>>,
     /// The fetcher that each partition is assigned to.
     followed: PartitionMap<Key, (NodeId, u32)>,
+    /// The followers that consumers have fetched from.
+    consumed: Keys,
 }
 
 impl Fetchers {
+    fn inbox_of(&self, key: Key) -> Option<&Arc<Inbox>> {
+        self.inboxes.get(self.followed.get(&key)?)
+    }
+
     fn release(&mut self, key: Key) {
         let inbox = self.followed.remove(&key).and_then(|fetcher| self.inboxes.get(&fetcher));
         if let Some(inbox) = inbox {
@@ -98,6 +104,8 @@ struct Inbox {
     leader: NodeId,
     number: u32,
     changes: Mutex<ByKey<FetcherCommand>>,
+    /// The partitions that have got their first consumer since the fetcher last looked.
+    consumed: Mutex<Keys>,
     woken: AtomicWaker,
     progress: Mutex<stalls::Progress>,
 }
@@ -118,7 +126,11 @@ impl Inbox {
 
     fn poll_changed(&self, cx: &Context<'_>) -> Poll<()> {
         self.woken.register(cx.waker());
-        if self.changes.lock().is_empty() { Poll::Pending } else { Poll::Ready(()) }
+        if self.changes.lock().is_empty() && self.consumed.lock().is_empty() {
+            Poll::Pending
+        } else {
+            Poll::Ready(())
+        }
     }
 }
 
@@ -174,6 +186,7 @@ impl Replication {
                 leader,
                 number,
                 changes: Mutex::default(),
+                consumed: Mutex::default(),
                 woken: AtomicWaker::new(),
                 progress: Mutex::default(),
             });
@@ -186,7 +199,19 @@ impl Replication {
 
     /// Stops fetching a partition, because this broker now leads it or no longer hosts it.
     pub(crate) fn release(&self, topic: TopicId, index: PartitionIndex) {
-        self.fetchers.lock().release((topic, index));
+        let mut fetchers = self.fetchers.lock();
+        fetchers.consumed.swap_remove(&(topic, index));
+        fetchers.release((topic, index));
+    }
+
+    /// Has a follower that has got its first consumer tell the leader at once that it waits for commits.
+    pub fn note_consumer(&self, key: Key) {
+        let mut fetchers = self.fetchers.lock();
+        fetchers.consumed.insert(key);
+        if let Some(inbox) = fetchers.inbox_of(key) {
+            inbox.consumed.lock().insert(key);
+            inbox.woken.wake();
+        }
     }
 
     /// Returns the brokers that this one fetches from.

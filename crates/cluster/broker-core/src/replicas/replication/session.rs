@@ -114,6 +114,7 @@ impl Session {
                 fetch_offset: sent.position.end,
                 last_fetched_epoch: sent.position.last_epoch,
                 log_start_offset: sent.position.start,
+                high_watermark: sent.position.high_watermark,
                 partition_max_bytes: i32::try_from(bytes_max).unwrap_or(i32::MAX),
                 ..Default::default()
             };
@@ -224,7 +225,12 @@ mod tests {
 
     fn ask(session: &mut Session, ends: &[(i32, i64)]) -> SessionRequest {
         for &(index, end) in ends {
-            let position = Position { end: Offset(end), last_epoch: LeaderEpoch(2), start: Offset(0) };
+            let position = Position {
+                end: Offset(end),
+                last_epoch: LeaderEpoch(2),
+                start: Offset(0),
+                high_watermark: Offset(0),
+            };
             session.want(key(index), SentState { epoch: LeaderEpoch(3), position });
         }
         session.ask(100)

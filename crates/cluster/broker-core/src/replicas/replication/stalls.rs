@@ -1,4 +1,5 @@
-//! Finds followers that have not fetched for seconds, whatever the cause, for the log, `/healthz` and the metrics.
+//! Finds followers that have not fetched for seconds, whatever the cause, for the log, `/healthz`, the metrics and
+//! their consumers.
 //!
 //! A fetcher records what it is waiting for, and another task looks at that. So a fetcher that hangs is reported too. A
 //! throttled replica is not stalled.
@@ -85,10 +86,34 @@ impl Progress {
     }
 }
 
-fn stall_of(replicas: &Replicas, inbox: &Inbox) -> Option<Stall> {
+/// Returns the time before which a wait must have begun to be a stall.
+fn limit(replicas: &Replicas) -> Option<Duration> {
     let wait = Duration::from_millis(replicas.cluster.config.load().replication.wait_ms);
-    let limit = replicas.cluster.env.elapsed().checked_sub(STALLED_AFTER + wait)?;
-    inbox.progress.lock().stall(inbox.leader, limit)
+    replicas.cluster.env.elapsed().checked_sub(STALLED_AFTER + wait)
+}
+
+fn stall_of(replicas: &Replicas, inbox: &Inbox) -> Option<Stall> {
+    inbox.progress.lock().stall(inbox.leader, limit(replicas)?)
+}
+
+/// Whether a follower has stopped fetching, so that it cannot know what has been committed since.
+pub fn is_stalled(replicas: &Replicas, key: Key) -> bool {
+    let inbox = replicas.replication.fetchers.lock().inbox_of(key).cloned();
+    let Some((inbox, limit)) = inbox.zip(limit(replicas)) else { return false };
+    let progress = inbox.progress.lock();
+    let paused_since = progress.paused.get(&key).map(|paused| paused.since);
+    progress.unanswered_since.into_iter().chain(paused_since).any(|since| since < limit)
+}
+
+/// Wakes the consumers of stalled followers, which then refer them to their leaders.
+fn wake_consumers(replicas: &Replicas) {
+    let consumed = replicas.replication.fetchers.lock().consumed.clone();
+    for (topic, index) in consumed.into_iter().filter(|key| is_stalled(replicas, *key)) {
+        // Whoever holds the partition's lock may be waiting for the disk.
+        if let Some(partition) = replicas.partitions.get(topic, index).filter(|it| !it.dir().is_hanging()) {
+            partition.wake_fetches();
+        }
+    }
 }
 
 /// Returns the stalls of all fetchers.
@@ -100,8 +125,10 @@ pub fn all(replicas: &Replicas) -> Vec<Stall> {
 pub(super) async fn watch(replicas: Arc<Replicas>) {
     loop {
         replicas.cluster.env.sleep(CHECK_INTERVAL).await;
+        let mut has_stall = false;
         for inbox in replicas.replication.inboxes() {
             let stall = stall_of(&replicas, &inbox);
+            has_stall |= stall.is_some();
             let was_stalled = std::mem::replace(&mut inbox.progress.lock().is_logged, stall.is_some());
             match stall {
                 Some(Stall { leader, replicas, example, reason }) if !was_stalled => tracing::warn!(
@@ -113,6 +140,9 @@ pub(super) async fn watch(replicas: Arc<Replicas>) {
                 }
                 _ => {}
             }
+        }
+        if has_stall {
+            wake_consumers(&replicas);
         }
     }
 }

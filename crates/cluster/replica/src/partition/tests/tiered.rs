@@ -34,7 +34,12 @@ fn a_follower_keeps_the_leaders_start_until_tiering_is_switched_off() {
         "these are out of date"
     );
     assert!(start_behind(&follower, 3, (0, 9)));
-    let position = Position { end: Offset(9), last_epoch: LeaderEpoch(1), start: Offset(2) };
+    let position = Position {
+        end: Offset(9),
+        last_epoch: LeaderEpoch(1),
+        start: Offset(2),
+        high_watermark: crate::watch::NO_HIGH_WATERMARK,
+    };
     assert_eq!(follower.position(LeaderEpoch(3)), Some(position));
     let bounds = || follower.dir().bounds.get(follower.topic_id, PartitionIndex(0)).unwrap();
     assert_eq!(bounds(), Bounds { start: Offset(2), end: Offset(9) });

@@ -1,37 +1,25 @@
 //! Who fetches, what it may read, and how much it waits for.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_calls::zone::Zone;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::fetch_sessions::{PartitionKey, SessionTopic};
 use chronik_replica::partition::ReaderKind;
+use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
-use chronik_types::{ErrorCode, Name, NodeId};
 use chronik_wire::TopicKey;
 
+use super::selector::Selector;
 use crate::context::RequestContext;
-
-/// A consumer's rack, and the listener that it connected to.
-pub(super) struct ConsumerRack {
-    pub(super) rack: Name,
-    pub(super) listener: Arc<str>,
-}
-
-impl ConsumerRack {
-    pub(super) fn has(&self, image: &MetadataImage, id: NodeId) -> bool {
-        image.state.broker(id).is_some_and(|broker| {
-            broker.rack.as_deref() == Some(&*self.rack)
-                && broker.is_active()
-                && broker.endpoint(&self.listener).is_some()
-        })
-    }
-}
 
 pub(super) struct Limits {
     pub(super) who: ReaderKind,
     pub(super) requester: RequestContext,
-    pub(super) consumer_rack: Option<ConsumerRack>,
+    /// `None` for a follower.
+    pub(super) selector: Option<Selector>,
+    /// Where the requester is; `None` if this broker has no rack.
+    pub(super) zone: Option<Zone>,
     pub(super) min_bytes: usize,
     pub(super) max_bytes: usize,
     pub(super) max_wait: Duration,

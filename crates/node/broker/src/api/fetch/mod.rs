@@ -9,20 +9,22 @@
 //!
 //! A response in a fetch session is also bounded in partitions. The others follow in the next ones, without a wait.
 //!
-//! Since version 11 a consumer may fetch from followers; with a rack-aware `replica.selector.class` the leader directs
-//! it to the nearest replica. A consumer that reads a backlog in bursts is paced ([`crate::limits::pace`]).
+//! Since version 11 a consumer may fetch from followers ([`selector`]). A consumer that reads a backlog in bursts
+//! is paced ([`crate::limits::pace`]).
 //!
 //! Records that are only in the object store are served once they are in memory, and count as not available until
 //! then. If they cannot be read, the error waits like the records, so that clients do not retry in a tight loop. A
 //! fetch that asks for no wait and would be empty waits for them up to `remote.fetch.max.wait.ms`.
 //!
 //! A follower (`replica_id >= 0`) reads up to the log end offset, and its fetch offset advances the high watermark. Its
-//! wait ends with the next append, or when it sends another request on the same connection.
+//! wait ends with the next append, when it sends another request on the same connection, or when the high watermark
+//! passes the one that it has named (KIP-1166).
 
 mod found;
 mod limits;
 mod pass;
 mod read_ahead;
+mod selector;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,8 +43,9 @@ use smallvec::SmallVec;
 use crate::client::Client;
 use crate::context::RequestContext;
 use crate::reply::{Reply, Started, parked};
-use limits::{ConsumerRack, Limits};
+use limits::Limits;
 use pass::{Pass, response};
+use selector::Selector;
 
 /// The first version that lets consumers fetch from followers (KIP-392).
 const SINCE_FOLLOWERS: i16 = 11;
@@ -74,7 +77,12 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
     let mut limits = Limits {
         who: who(replicas, context.header.version, &request),
         requester: context.clone(),
-        consumer_rack: consumer_rack(replicas, client, &request),
+        selector: Selector::of(context, &request),
+        zone: if request.replica_id.0 < 0 {
+            context.zone(&request.rack_id)
+        } else {
+            context.zone_of_broker(request.replica_id)
+        },
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
         max_bytes: usize::try_from(request.max_bytes)
             .unwrap_or(0)
@@ -167,16 +175,6 @@ fn who(replicas: &Replicas, version: i16, request: &FetchRequest) -> ReaderKind 
     })
 }
 
-/// Returns the consumer's rack, if it sent one and rack-aware replica selection is on.
-fn consumer_rack(replicas: &Replicas, client: &Client, request: &FetchRequest) -> Option<ConsumerRack> {
-    let is_consumer = request.replica_id.0 < 0 && !request.rack_id.is_empty();
-    let chooses = is_consumer && replicas.cluster.config.load().replication.rack_aware;
-    chooses.then(|| ConsumerRack {
-        rack: request.rack_id.clone(),
-        listener: Arc::clone(&client.peer.listener_name),
-    })
-}
-
 /// Parks the fetch until it has enough data or times out. `first`, the pass already made, is used if it is enough once
 /// pending syncs have finished.
 async fn wait_and_read(
@@ -261,6 +259,7 @@ fn open_session(
                 current_leader_epoch: partition.current_leader_epoch,
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start_offset: partition.log_start_offset,
+                high_watermark: partition.high_watermark,
             };
             (key(partition.index), wanted)
         })

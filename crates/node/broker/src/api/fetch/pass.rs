@@ -6,12 +6,13 @@ use std::sync::Arc;
 use chronik_broker_core::limits::INLINE_READ_BYTES_MAX;
 use chronik_broker_core::limits::unsent::Unread;
 use chronik_broker_core::replicas::{Replicas, replication};
+use chronik_calls::zone::Path;
 use chronik_log::ReadSlice;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::fetch_sessions::{
     FetchContext, PartitionKey, ReportedState, Requeue, Session, SessionTopic,
 };
-use chronik_replica::partition::{Partition, Readable, Reader, ReaderKind};
+use chronik_replica::partition::{Offsets, Partition, Readable, Reader, ReaderKind};
 use chronik_replica::watch::{PartitionEvent, PartitionFetch};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
@@ -22,8 +23,9 @@ use chronik_wire::fetch::{FetchResponse, FetchedPartition, FetchedTopic, NodeEnd
 use smallvec::SmallVec;
 
 use super::found::{Downloaded, Found, Read};
-use super::limits::{ConsumerRack, Limits, topic_key};
+use super::limits::{Limits, topic_key};
 use super::read_ahead::read_ahead;
+use super::selector::{Selector, ToLeader};
 use crate::api::topics::endpoints;
 use crate::client::Client;
 
@@ -51,7 +53,7 @@ pub(super) struct Pass {
     quota: Option<bool>,
     /// Bytes read from throttled replicas.
     throttled_bytes: u64,
-    /// A partition has an error, a diverging epoch or a preferred read replica, so respond at once.
+    /// A partition has an error, a diverging epoch, a preferred read replica or an awaited commit, so respond at once.
     is_urgent: bool,
     /// More records are available than fit in the response, so waiting cannot add any.
     is_full: bool,
@@ -144,7 +146,7 @@ impl Pass {
         let partition = found.as_ref().map_err(|code| *code);
         let (answer, read_again) =
             match partition.and_then(|partition| self.visit(scan, session, at, partition, wanted)) {
-                Ok(visit) => (visit.answer, visit.read_again),
+                Ok(visited) => visited,
                 // The follower has seen the new leader epoch first. The partition notifies the session when it has too,
                 // which is sooner than the follower would retry.
                 Err(ErrorCode::UnknownLeaderEpoch)
@@ -160,20 +162,23 @@ impl Pass {
                 }
             };
         let has_changed = session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
+        self.is_urgent |=
+            has_changed && answer.high_watermark > wanted.high_watermark && scan.limits.is_follower();
         if !scan.context.incremental || read_again || has_changed {
             session.keep(at);
             self.partitions.push((Examined { at, read_again }, answer));
         }
     }
 
-    fn visit<'a>(
+    /// Returns a partition's answer, and whether the next request must read it even without a change.
+    fn visit(
         &mut self,
         scan: &Scan<'_>,
         session: &mut Session,
         slot: u32,
-        partition: &'a Arc<Partition>,
+        partition: &Arc<Partition>,
         mut wanted: PartitionFetch,
-    ) -> Result<Visit<'a>, ErrorCode> {
+    ) -> Result<(FetchedPartition, bool), ErrorCode> {
         let has_room =
             scan.context.session_id == 0 || self.found.len() + self.downloaded.len() < WITH_RECORDS_MAX;
         let left = if has_room { scan.limits.max_bytes.saturating_sub(self.bytes) } else { 0 };
@@ -184,12 +189,21 @@ impl Pass {
             let epoch = partition.leader_epoch();
             let reader =
                 Reader { who: &scan.limits.who, max_bytes, at_least_one: self.bytes == 0, held_back };
-            let readable = scan.read(partition, &wanted, reader)?;
+            let read = scan.read(partition, &wanted, reader);
+            if let Some(selector) = &scan.limits.selector
+                && let Some(ToLeader { state, is_urgent }) =
+                    selector.leader(&scan.limits.requester, partition, read.as_ref())?
+            {
+                self.is_urgent |= is_urgent;
+                let answer = without_records(partition, &state.offsets);
+                return Ok((FetchedPartition { preferred_read_replica: state.leader, ..answer }, true));
+            }
+            let readable = read?;
             session.set_catching_up(slot, readable.is_catching_up);
             if readable.is_held_back {
                 session.throttle(slot);
             }
-            let mut answer = FetchedPartition::refused(partition.name.partition, ErrorCode::None);
+            let mut answer = without_records(partition, &readable.offsets);
             let location = scan.locate(partition, &wanted, &readable, &mut answer);
             let is_last_room = max_bytes == left;
             let mut visit = Visit {
@@ -212,7 +226,7 @@ impl Pass {
                     }
                 }
             }
-            return Ok(visit);
+            return Ok((visit.answer, visit.read_again));
         }
     }
 
@@ -399,6 +413,13 @@ impl Pass {
             }
         }
         requester.shared.metrics.bytes_out.inc_by(self.bytes as u64);
+        if let Some(zone) = limits.zone {
+            requester.count_traffic(
+                if is_consumer { Path::Fetch } else { Path::Replication },
+                zone,
+                self.bytes,
+            );
+        }
         if self.throttled_bytes > 0 {
             replication::count_served(requester.replicas(), self.throttled_bytes);
         }
@@ -489,25 +510,30 @@ impl Scan<'_> {
         readable: &Readable,
         answer: &mut FetchedPartition,
     ) -> Location {
-        answer.high_watermark = readable.offsets.high_watermark;
-        answer.last_stable_offset = readable.offsets.last_stable;
-        answer.log_start_offset = readable.offsets.log_start;
-        let nearest = |rack: &ConsumerRack| {
-            partition
-                .nearest(wanted.fetch_offset, self.replicas.cluster.node_id(), |id| rack.has(self.image, id))
+        let nearest = |selector: &Selector| {
+            selector.follower(&self.limits.requester, partition, wanted.fetch_offset, readable)
         };
         if let Some(diverging) = readable.diverging {
             answer.diverging_epoch = Some((diverging.epoch, diverging.end_offset));
         } else if readable.is_remote && self.limits.is_follower() {
             // Kafka's followers take their log start offset from this answer.
             answer.error = ErrorCode::OffsetMovedToTieredStorage;
-        } else if let Some(nearest) = self.limits.consumer_rack.as_ref().and_then(nearest) {
+        } else if let Some(nearest) = self.limits.selector.as_ref().and_then(nearest) {
             answer.preferred_read_replica = nearest;
         } else {
             answer.aborted_transactions = self.limits.reads_committed().then(Vec::new);
             return if readable.is_remote { Location::Remote } else { Location::Local };
         }
         Location::Redirect
+    }
+}
+
+fn without_records(partition: &Partition, offsets: &Offsets) -> FetchedPartition {
+    FetchedPartition {
+        high_watermark: offsets.high_watermark,
+        last_stable_offset: offsets.last_stable,
+        log_start_offset: offsets.log_start,
+        ..FetchedPartition::refused(partition.name.partition, ErrorCode::None)
     }
 }
 

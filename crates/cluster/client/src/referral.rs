@@ -1,0 +1,132 @@
+//! Fetches that name the client's rack, and follow the leader's referrals to replicas there (KIP-392).
+//!
+//! Every fetch goes to the leader first, which checks the epochs and offsets and says where the partitions end. A
+//! follower only supplies records. So a caller sees what the leader would have answered, at the cost of a round trip
+//! without records. If a follower fails, or the fetch must wait for new records, the leader is asked again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_types::{ErrorCode, Name, NodeId};
+use chronik_wire::messages::fetch_request::FetchPartition;
+use chronik_wire::messages::fetch_response::PartitionData;
+use chronik_wire::messages::{FetchRequest, FetchResponse};
+use futures_util::future::BoxFuture;
+
+use crate::Error;
+use crate::peers::Purpose;
+use crate::topic_client::{Led, TopicClient};
+
+/// From this version on, Fetch names topics by id (KIP-516).
+const BY_ID: i16 = 13;
+/// A fetch of fewer bytes is a lookup, which is not worth a second round trip.
+const REFERRED_BYTES_MIN: i32 = 4 << 10;
+/// How long a follower may wait to learn that the records are committed.
+const FOLLOWER_WAIT_MS: i32 = 500;
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl TopicClient {
+    /// Sends a fetch of one topic's partitions, without a session, at once. The response has no referrals.
+    pub fn send_fetch(
+        &self,
+        led: &Led,
+        request: FetchRequest,
+    ) -> BoxFuture<'static, Result<FetchResponse, Error>> {
+        let version_max = led.partitions[0].version_max(BY_ID);
+        let leader = Arc::clone(&led.channel);
+        let timeout = self.request_timeout;
+        let ask_leader = move |request: FetchRequest| leader.request(version_max, timeout, request);
+        let is_lookup = request.topics[0].partitions[0].partition_max_bytes < REFERRED_BYTES_MIN;
+        let Some(rack_id) = self.rack.clone().filter(|_| !is_lookup) else {
+            return Box::pin(ask_leader(request));
+        };
+        let request = FetchRequest { rack_id, ..request };
+        let first = ask_leader(request.clone());
+        let client = self.clone();
+        Box::pin(async move {
+            let mut response = first.await?;
+            if !has_referral(&response)
+                || client
+                    .ask_followers(version_max, &request, &mut response.responses[0].partitions)
+                    .await
+                    .is_some()
+            {
+                return Ok(response);
+            }
+            // Chronik serves a consumer that comes back, and spares it the detour for a while.
+            let response = ask_leader(request.clone()).await?;
+            if !has_referral(&response) {
+                return Ok(response);
+            }
+            ask_leader(FetchRequest { rack_id: Name::default(), ..request }).await
+        })
+    }
+
+    /// Replaces the referrals among the leader's `answers` with records. Returns `None` if the leader must be asked
+    /// again.
+    async fn ask_followers(
+        &self,
+        version_max: i16,
+        request: &FetchRequest,
+        answers: &mut [PartitionData],
+    ) -> Option<()> {
+        answers.sort_unstable_by_key(|answer| answer.partition_index);
+        let find = |answers: &[PartitionData], index| {
+            answers.binary_search_by_key(&index, |it| it.partition_index).ok()
+        };
+        let followers: BTreeSet<NodeId> = answers.iter().filter_map(referral).collect();
+        for follower in followers {
+            let has_records_there = |wanted: &FetchPartition| {
+                find(answers, wanted.partition).map(|at| &answers[at]).is_some_and(|answer| {
+                    let end = if request.isolation_level == 0 {
+                        answer.high_watermark
+                    } else {
+                        answer.last_stable_offset
+                    };
+                    referral(answer) == Some(follower) && wanted.fetch_offset < end
+                })
+            };
+            let max_bytes = request.max_bytes.saturating_sub(record_bytes(answers));
+            let mut part = FetchRequest { max_bytes, max_wait_ms: FOLLOWER_WAIT_MS, ..request.clone() };
+            part.topics[0].partitions.retain(has_records_there);
+            if max_bytes <= 0 || part.topics[0].partitions.is_empty() {
+                continue;
+            }
+            let broker = self.route.broker(follower)?;
+            let channel = self.peers.channel(&broker.host, broker.port, Purpose::FollowerFetches(self.user));
+            let supplied =
+                channel.request(version_max, FOLLOWER_TIMEOUT, part).await.ok()?.responses.pop()?.partitions;
+            let has_failed =
+                |data: &PartitionData| data.error_code != ErrorCode::None || referral(data).is_some();
+            if record_bytes(&supplied) == 0 || supplied.iter().any(has_failed) {
+                return None;
+            }
+            for data in supplied {
+                let at = find(answers, data.partition_index)?;
+                let answer = &mut answers[at];
+                answer.high_watermark = answer.high_watermark.max(data.high_watermark);
+                answer.last_stable_offset = answer.last_stable_offset.max(data.last_stable_offset);
+                answer.aborted_transactions = data.aborted_transactions;
+                answer.records = data.records;
+            }
+        }
+        for answer in &mut *answers {
+            answer.preferred_read_replica = NodeId::NONE;
+        }
+        (request.max_wait_ms == 0 || record_bytes(answers) > 0).then_some(())
+    }
+}
+
+fn referral(answer: &PartitionData) -> Option<NodeId> {
+    Some(answer.preferred_read_replica).filter(|replica| *replica != NodeId::NONE)
+}
+
+fn has_referral(response: &FetchResponse) -> bool {
+    response.responses.iter().flat_map(|topic| &topic.partitions).any(|answer| referral(answer).is_some())
+}
+
+fn record_bytes(answers: &[PartitionData]) -> i32 {
+    let bytes: usize = answers.iter().flat_map(|answer| &answer.records).map(bytes::Bytes::len).sum();
+    i32::try_from(bytes).unwrap_or(i32::MAX)
+}

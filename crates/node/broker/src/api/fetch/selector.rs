@@ -1,0 +1,135 @@
+//! Chooses the replica that a consumer reads from (KIP-392): a leader refers it to a follower in its rack, and that
+//! follower refers it back as soon as the leader would no longer choose it.
+//!
+//! Clients stay with a replica for minutes, or for as long as it reports no error. So the choice is checked whenever a
+//! fetch examines a partition, and all that may keep records from a follower's consumers notifies their fetches.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use chronik_broker_core::replicas::replication::stalls;
+use chronik_metadata::cluster::{Broker, Partition as Registered};
+use chronik_metadata::image::MetadataImage;
+use chronik_replica::partition::{FollowerState, Partition, Readable};
+use chronik_types::{ErrorCode, Name, NodeId, Offset};
+use chronik_wire::client::SOFTWARE_NAME;
+use chronik_wire::fetch::FetchRequest;
+
+use crate::context::RequestContext;
+
+/// The first version whose clients follow a referral although they have named no rack.
+const SINCE_UNASKED_REFERRALS: i16 = 12;
+
+/// What decides where a consumer's fetch is served.
+pub(super) struct Selector {
+    /// The consumer's rack, if the selector is rack-aware and this broker is in another.
+    other_rack: Option<Name>,
+    /// Whether the settings that placed the consumer in this broker's rack have changed since.
+    is_displaced: bool,
+    follows_referrals: bool,
+}
+
+/// A follower's answer to a consumer that it does not serve.
+pub(super) struct ToLeader {
+    pub(super) state: FollowerState,
+    /// If not, the answer waits like one without records: a Kafka leader may refer the consumer straight back.
+    pub(super) is_urgent: bool,
+}
+
+impl Selector {
+    /// Returns `None` for a follower's fetch.
+    pub(super) fn of(context: &RequestContext, request: &FetchRequest) -> Option<Selector> {
+        if request.replica_id.0 >= 0 {
+            return None;
+        }
+        let client = &context.client;
+        let config = context.cluster().config.load();
+        let named = Some(&request.rack_id).filter(|rack| !rack.is_empty());
+        // Chronik's own readers name a rack unless they need the leader, as a mirror does.
+        let is_own = || client.software.lock().as_ref().is_some_and(|(name, _)| &**name == SOFTWARE_NAME);
+        let follows_referrals =
+            named.is_some() || context.header.version >= SINCE_UNASKED_REFERRALS && !is_own();
+        let chooses = config.replication.rack_aware && follows_referrals;
+        let rack = if chooses { named.or_else(|| config.client_racks.of(client.peer.address)) } else { None };
+        let is_near = rack.is_some() && rack == context.cluster().options.rack.as_ref();
+        if is_near {
+            client.was_near.store(true, Ordering::Relaxed);
+        } else if rack.is_some() {
+            client.referrals.lock().begin_fetch();
+        }
+        Some(Selector {
+            other_rack: rack.filter(|_| !is_near).cloned(),
+            is_displaced: !is_near && client.was_near.load(Ordering::Relaxed),
+            follows_referrals,
+        })
+    }
+
+    /// On a leader, returns the follower that the consumer should read from at `offset`.
+    pub(super) fn follower(
+        &self,
+        context: &RequestContext,
+        partition: &Partition,
+        offset: Offset,
+        readable: &Readable,
+    ) -> Option<NodeId> {
+        let rack = self.other_rack.as_ref()?;
+        let image = context.image();
+        let leaving = &registered(&image, partition)?.rare.removing_replicas;
+        let is_near = |broker: &Arc<Broker>| {
+            broker.rack.as_ref() == Some(rack)
+                && broker.is_active()
+                && !leaving.contains(&broker.id)
+                && broker.endpoint(&context.client.peer.listener_name).is_some()
+        };
+        let nearest = partition.nearest(offset, |id| image.state.broker(id).is_some_and(is_near))?;
+        let key = (partition.topic_id, partition.name.partition);
+        let now = context.cluster().env.elapsed();
+        context.client.referrals.lock().refer(key, offset, readable.read_again, now).then_some(nearest)
+    }
+
+    /// On a follower, decides whether the consumer must go to the leader instead of getting what was `read`.
+    ///
+    /// Errors: `NOT_LEADER_OR_FOLLOWER` if it must, and cannot be referred.
+    pub(super) fn leader(
+        &self,
+        context: &RequestContext,
+        partition: &Partition,
+        read: Result<&Readable, &ErrorCode>,
+    ) -> Result<Option<ToLeader>, ErrorCode> {
+        // Only the leader can tell that a position is wrong, upon which a consumer skips or repeats records.
+        let (lacks_position, has_records) = match read {
+            Ok(readable) if readable.is_follower => (readable.diverging.is_some(), readable.read_again),
+            Err(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetNotAvailable) => (true, false),
+            _ => return Ok(None),
+        };
+        let Some(state) = partition.note_consumer() else { return Ok(None) };
+        let key = (partition.topic_id, partition.name.partition);
+        if state.is_first_consumer {
+            context.replicas().replication.note_consumer(key);
+        }
+        // The pass's own image may be older than the notification that has led here.
+        let image = context.image();
+        let own = context.cluster().node_id();
+        let registered = registered(&image, partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let is_in_sync = !state.is_behind
+            && registered.isr.contains(&own)
+            && image.state.broker(own).is_some_and(|own| own.is_active());
+        let leader = image.state.broker(state.leader);
+        // Kafka's selector has other rules, and its leaders do not serve a consumer that comes back.
+        let is_chronik = leader.is_some_and(|leader| leader.is_chronik());
+        let is_unwanted =
+            is_chronik && (self.is_displaced || registered.rare.removing_replicas.contains(&own));
+        let is_stalled = !has_records && stalls::is_stalled(context.replicas(), key);
+        if is_in_sync && !(lacks_position || is_unwanted || is_stalled) {
+            return Ok(None);
+        }
+        if leader.is_none() || !self.follows_referrals {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(Some(ToLeader { state, is_urgent: is_chronik || !is_in_sync }))
+    }
+}
+
+fn registered<'a>(image: &'a MetadataImage, partition: &Partition) -> Option<&'a Registered> {
+    image.state.topic(partition.topic_id)?.partition(partition.name.partition)
+}
