@@ -28,5 +28,6 @@ pub mod tier;
 pub mod transactions;
 pub mod view;
 pub mod visitor;
+pub mod zones;
 
 pub use requests::*;

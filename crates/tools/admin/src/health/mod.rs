@@ -14,6 +14,7 @@ mod tasks;
 mod tier;
 mod transactions;
 mod way_back;
+mod zones;
 
 pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
 pub use deferred::deferred;
@@ -23,6 +24,7 @@ pub use schedules::schedule;
 pub use tables::{has_tables, table, tables};
 pub use tier::try_stores;
 pub use way_back::way_back;
+pub use zones::zones;
 
 use crate::Client;
 use crate::facts::Facts;

@@ -4,6 +4,7 @@ use chronik_admin::facts::Facts;
 use chronik_admin::health::{self, Finding};
 use chronik_admin::quorum::{Quorum, describe};
 use chronik_admin::text::{counted, joined, named};
+use chronik_admin::zones::Traffic;
 use chronik_admin::{Client, ClientOptions, Topic, authorizer, platform};
 use chronik_metadata::cluster::REMOTE_LOG_METADATA_TOPIC;
 
@@ -65,6 +66,7 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
         findings.push(Finding::fine("replication", format!("all replicas of {topics} are in sync")));
     }
     findings.extend(health::disks(&facts, FREE_PERCENT));
+    findings.extend(Traffic::ask(&mut client, &facts).iter().flat_map(health::zones));
     let has_catalog = facts.topics.iter().any(|topic| topic.name == REMOTE_LOG_METADATA_TOPIC);
     let writers = authorizer::writers_of_cluster(&mut client, has_catalog);
     findings.extend(writers.into_iter().map(|text| Finding::fine("rights", text)));

@@ -1,6 +1,7 @@
 //! `/`: the cluster's nodes, their disks, the quorum, and any problems.
 
 pub(crate) mod broker;
+pub(crate) mod zones;
 
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ const FREE_PERCENT: u64 = 1;
 /// Renders the overview page.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let cluster = Facts::ask(&mut visit.client(), visit.client_for(SHORT_TIMEOUT))?;
+    let racks = chronik_admin::zones::racks(&cluster).len();
     let hidden = cluster.hidden();
     let mut problems = health::problems(&mut visit.client_for(SHORT_TIMEOUT), &cluster);
     problems.extend(
@@ -43,6 +45,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         @for trouble in &problems { (render_problem(trouble)) }
         dl.facts {
             div { dt { "Brokers" } dd { (count(cluster.brokers.len() as i64)) } }
+            @if racks > 0 { div { dt { "Zones" } dd { a href="/zones" title="Traffic between zones" { (count(racks as i64)) } } } }
             div { dt { "Topics" } dd { a href="/topics" { (count(topics.len() as i64)) } } }
             div { dt { "Partitions" } dd { (count(partitions(&topics) as i64)) } }
             @if let Some(quorum) = cluster.quorum() {
