@@ -3,7 +3,15 @@
 use std::time::Duration;
 
 use super::setting::{Reader, key, settings};
-use super::{Layers, NoOverrides, matches_pattern};
+use super::{Layers, Lookup, NoOverrides, matches_pattern};
+
+/// The topic setting that names a rack for the topic's leaders.
+pub const LEADER_RACK: &str = "chronik.leader.rack";
+
+/// Returns the rack that a topic's overrides prefer for its leaders.
+pub fn leader_rack_in(overrides: &dyn Lookup) -> Option<&str> {
+    overrides.get(LEADER_RACK).map(str::trim).filter(|rack| !rack.is_empty())
+}
 
 /// The values of `chronik.balance`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

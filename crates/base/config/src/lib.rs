@@ -51,7 +51,7 @@ mod value;
 
 pub use alter::{AlterOp, Altered, alter, check_change, check_overrides, check_supported};
 pub use authorizer::AuthorizerConfig;
-pub use balance::{BalanceConfig, BalanceMode};
+pub use balance::{BalanceConfig, BalanceMode, LEADER_RACK, leader_rack_in};
 pub use broker::{
     BrokerConfig, CleanerConfig, ListenerLimits, MaintenanceConfig, NetworkConfig, ReplicationConfig,
     RequestLimits, TopicCreation,

@@ -14,3 +14,5 @@ pub mod mirror;
 pub mod records;
 pub mod stop;
 pub mod why;
+
+pub use chronik_planner as planner;

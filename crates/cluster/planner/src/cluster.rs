@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_types::{NodeId, PartitionIndex};
+use chronik_types::{NodeId, PartitionIndex, TopicId};
 use smallvec::SmallVec;
 
 /// The usual value of [`Cluster::rate_min`].
@@ -39,7 +39,7 @@ pub struct Broker {
 pub enum State {
     /// It gives and takes replicas and leaderships.
     Open,
-    /// It runs, keeps what it has, and takes nothing.
+    /// It runs, and takes nothing. It gives nothing for the sake of balance.
     Cordoned,
     /// It is expected back, and keeps its replicas.
     Down,
@@ -54,11 +54,14 @@ pub enum State {
 pub struct Disk {
     pub total_bytes: u64,
     pub free_bytes: u64,
+    /// The largest replica that is sure to fit, since a replica cannot span volumes.
+    pub room_bytes: u64,
 }
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
+    pub id: TopicId,
     pub name: Arc<str>,
     /// Whether balancing and healing leave it alone. Its load counts all the same.
     pub is_excluded: bool,
@@ -82,11 +85,13 @@ pub struct Partition {
     pub bytes: Option<u64>,
 }
 
-/// What clients ask of a partition's leader, in bytes per second. The planner adds the replication.
+/// What clients ask of a partition, in bytes per second. The planner adds the replication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     pub bytes_in: u64,
+    /// What consumers read from the leader, and from all followers together.
     pub bytes_out: u64,
+    pub follower_bytes_out: u64,
 }
 
 impl Broker {

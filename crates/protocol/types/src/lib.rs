@@ -12,6 +12,7 @@ mod partition_map;
 pub mod planted;
 pub mod properties;
 pub mod share;
+mod size;
 mod sparse;
 mod topic_name;
 
@@ -23,5 +24,6 @@ pub use ids::{
 };
 pub use network::{InvalidNetwork, Network};
 pub use partition_map::{PartitionMap, PartitionOf};
+pub use size::size_text;
 pub use sparse::{Emptiable, Sparse};
 pub use topic_name::check_topic_name;

@@ -47,6 +47,7 @@ pub(super) const AREAS: &[&[Key]] = &[
     registry::REGISTRY,
     registry::VALIDATION,
     mirror::MIRROR,
+    own::PLACEMENT,
     schedule::SCHEDULE,
     schedule::SCHEDULES,
     tables::TABLE,

@@ -78,3 +78,8 @@ keys! { OWN, Broker;
     "chronik.tier.replace.delay.ms", Long = "900000", Min(0), Low, ClusterWide, public, Acts,
         "How long remote segments stay after merged or compacted ones have replaced them.";
 }
+
+keys! { PLACEMENT, Topic;
+    "chronik.leader.rack", String = null, Any, Low, ClusterWide, internal, Acts,
+        "The rack in which the topic's leaders should be. It acts on new partitions, and whenever the cluster is balanced.";
+}

@@ -8,7 +8,7 @@ mod configuration;
 mod internal_topics;
 mod leadership;
 mod options;
-mod placement;
+mod planning;
 pub mod quota;
 mod random;
 mod sessions;
@@ -28,7 +28,7 @@ pub use internal_topics::{
 };
 pub use leadership::STEP_PARTITIONS;
 pub use options::ClusterOptions;
-pub use placement::{Placement, PlacementError, Slot, place};
+pub use planning::add_load;
 pub use random::{Random, Seed};
 pub use sessions::Sessions;
 pub use state::*;

@@ -36,13 +36,6 @@ impl Random {
         (self.bits() % bound as u64) as usize
     }
 
-    /// Puts the elements into a random order.
-    pub fn shuffle<T>(&mut self, elements: &mut [T]) {
-        for at in (1..elements.len()).rev() {
-            elements.swap(at, self.below(at + 1));
-        }
-    }
-
     /// Returns a random version 4 UUID (RFC 4122). Like Kafka's ids, it is never a reserved value and its text form
     /// never starts with a dash, which command lines would take for an option
     /// (`org.apache.kafka.common.Uuid.randomUuid`).

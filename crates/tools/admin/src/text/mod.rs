@@ -5,6 +5,7 @@ pub mod quota;
 pub mod time;
 
 use anyhow::Result;
+pub use chronik_types::size_text as size;
 
 /// Parses `key=value`. The value of a setting in milliseconds or bytes may have a unit (`retention.ms=7d`,
 /// `segment.bytes=64MiB`), and is returned as the plain number that brokers take.
@@ -59,19 +60,6 @@ pub fn plural(number: usize, what: &str) -> String {
 /// Formats a count with its noun: `1 topic`, `3 topics`.
 pub fn counted(number: usize, what: &str) -> String {
     format!("{number} {}", plural(number, what))
-}
-
-/// Formats a byte count in binary units: `512 B`, `1.5 KiB`, `150 MiB`.
-pub fn size(bytes: u64) -> String {
-    const UNITS: [&str; 6] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
-    let mut value = bytes as f64;
-    let mut unit = 0;
-    while value >= 1023.5 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    let places = usize::from(unit > 0 && value < 99.95);
-    format!("{value:.places$} {}", UNITS[unit])
 }
 
 /// Formats each item, with `separator` between them.

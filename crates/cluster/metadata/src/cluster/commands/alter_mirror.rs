@@ -381,7 +381,8 @@ impl<'a> Planner<'a> {
         let brokers = i16::try_from(state.brokers().len()).unwrap_or(i16::MAX);
         let like_source = source.replicas.min(brokers).max(self.context.options.default_replication_factor);
         let factor = self.mirror.replication_factor.map_or(like_source, |factor| factor as i16);
-        let assigned = self.assigner.place(source.partitions, factor, &mut self.random)?;
+        let rack = chronik_config::leader_rack_in(&overrides);
+        let assigned = self.assigner.place(source.partitions, factor, rack, &mut self.random)?;
         let mut plain = overrides.clone();
         mirrored.restore_limit(&mut plain);
         let created =
@@ -555,7 +556,8 @@ impl<'a> Planner<'a> {
             return Err(excessive());
         }
         let factor = create_partitions::replication_factor(topic) as i16;
-        let assigned = self.assigner.place(source.partitions - existing, factor, &mut self.random)?;
+        let rack = self.context.state.leader_rack(&topic.name);
+        let assigned = self.assigner.place(source.partitions - existing, factor, rack, &mut self.random)?;
         let change = |(index, replicas)| {
             let partition = Partition { leader_epoch, ..self.assigner.partition(replicas) };
             partition.to_change(topic.id, PartitionIndex(index), self.context.state.metadata_version())

@@ -1,12 +1,12 @@
 //! Replica assignment for new partitions, automatic or manual, and the initial state of such a partition.
 
+use chronik_planner::{Placement, PlacementError, State, place};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, Sparse};
 use uuid::Uuid;
 
 use super::{CommandError, Context};
-use crate::cluster::{
-    Broker, Nodes, Partition, Placement, PlacementError, Random, Slot, UNASSIGNED_DIRECTORY, place,
-};
+use crate::cluster::planning::add_disks;
+use crate::cluster::{Broker, Nodes, Partition, Random, UNASSIGNED_DIRECTORY};
 
 /// A partition's replica list, with the preferred leader first.
 pub(super) type Replicas = Nodes;
@@ -14,7 +14,7 @@ pub(super) type Replicas = Nodes;
 /// Assigns replicas, for all partitions of one command.
 pub(super) struct Assigner<'a> {
     context: &'a Context<'a>,
-    slots: Vec<Slot>,
+    brokers: Vec<chronik_planner::Broker>,
 }
 
 impl<'a> Assigner<'a> {
@@ -23,10 +23,11 @@ impl<'a> Assigner<'a> {
         // down and will return.
         let is_leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
         let usable = context.state.brokers().filter(|broker| !is_leaving(broker) && !broker.is_cordoned());
-        let slots = usable
-            .map(|broker| Slot { id: broker.id, rack: broker.rack.clone(), fenced: broker.fenced })
+        let mut brokers: Vec<_> = usable
+            .map(|broker| broker.planned(if broker.fenced { State::Down } else { State::Open }))
             .collect();
-        Assigner { context, slots }
+        add_disks(&mut brokers, context.load);
+        Assigner { context, brokers }
     }
 
     /// Places partitions over the brokers.
@@ -34,13 +35,15 @@ impl<'a> Assigner<'a> {
         &self,
         partitions: i32,
         replication_factor: i16,
+        leader_rack: Option<&str>,
         random: &mut Random,
     ) -> Result<Vec<Replicas>, CommandError> {
         let refused = |why: &str| {
             let message = format!("Replication factor {replication_factor} is not possible: {why}");
             CommandError::new(ErrorCode::InvalidReplicationFactor, message)
         };
-        let placed = place(Placement { partitions, replication_factor }, &self.slots, random)
+        let placement = Placement { partitions, replication_factor, leader_rack };
+        let placed = place(placement, &self.brokers, &mut |bound| random.below(bound))
             .map_err(|error| match self.context.state.brokers().find(|broker| broker.is_cordoned()).map(|broker| broker.id) {
                 Some(id) if error == PlacementError::AllFenced => refused(&format!(
                     "no broker can take a replica. All log directories of broker {id} are cordoned: lift that with \
@@ -48,6 +51,7 @@ impl<'a> Assigner<'a> {
                 )),
                 _ => refused(&error.to_string()),
             })?;
+        let placed: Vec<Replicas> = placed.iter().map(|replicas| Nodes::from_slice(replicas)).collect();
         let has_active = |replicas: &Replicas| replicas.iter().any(|id| self.is_active(*id));
         if !placed.iter().all(has_active) {
             return Err(refused("every broker is down or shutting down."));

@@ -5,6 +5,7 @@
 //! topic of this name is left alone. Clients can neither create nor delete it.
 
 use chronik_config::NoOverrides;
+use chronik_planner::{State, extend};
 use chronik_types::{NodeId, PartitionIndex, TopicId};
 
 use super::alter_configs::record;
@@ -69,7 +70,10 @@ pub(super) fn decide(context: &Context<'_>, command: CreateMetaTopic) -> Decisio
         return Decision::reply(CreatedMetaTopic::TooEarly);
     }
     let active = context.state.brokers().filter(|broker| broker.is_active());
-    let replicas: Replicas = active.map(|broker| broker.id).take(META_REPLICAS).collect();
+    let brokers: Vec<_> = active.map(|broker| broker.planned(State::Open)).collect();
+    let mut chosen = extend(&[], META_REPLICAS, &brokers, 0);
+    chosen.sort_unstable();
+    let replicas = Replicas::from_slice(&chosen);
     let partition = Assigner::new(context).partition(replicas);
     let mut random = Random::new(command.seed);
     let mut topic = TopicId(random.id());

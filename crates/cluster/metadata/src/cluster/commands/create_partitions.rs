@@ -84,7 +84,7 @@ fn extend(
     }
     let factor = replication_factor(topic);
     let assigned = match &more.assignments {
-        None => assigner.place(additional, factor as i16, random)?,
+        None => assigner.place(additional, factor as i16, context.state.leader_rack(&topic.name), random)?,
         Some(assignments) => {
             if assignments.len() != additional as usize {
                 let given = assignments.len();

@@ -114,7 +114,7 @@ fn create(
         let partitions = or_default(topic.partitions, context.options.num_partitions);
         let factor = or_default(topic.replication_factor, context.options.default_replication_factor);
         check_counts(topic)?;
-        assigner.place(partitions, factor, random)?
+        assigner.place(partitions, factor, chronik_config::leader_rack_in(&overrides), random)?
     } else {
         manual_assignment(assigner, topic)?
     };

@@ -8,6 +8,7 @@
 //!   records have gone with those brokers, it is deleted, and then created again.
 
 use chronik_config::{Lookup, NoOverrides};
+use chronik_planner::extend;
 use chronik_types::{NodeId, PartitionIndex};
 
 use super::alter_configs::record;
@@ -101,8 +102,7 @@ fn is_lost(state: &ClusterState, partition: &Partition) -> bool {
 }
 
 /// Picks the replicas that a partition should have, or `None` if it has them. With `moves`, it leaves unregistered
-/// brokers, and cordoned ones as far as others can take their place. Brokers in unused racks are preferred; ties rotate
-/// by partition index.
+/// brokers, and cordoned ones as far as others can take their place.
 fn target(
     state: &ClusterState,
     index: PartitionIndex,
@@ -120,17 +120,9 @@ fn target(
     let stays = |id: &NodeId| !moves || state.broker(*id).is_some_and(|broker| !broker.is_cordoned());
     let mut replicas: Replicas = partition.replicas.iter().copied().filter(stays).collect();
     let wanted = REPLICAS.max(partition.replicas.len());
-    let mut free: Vec<_> = state
-        .brokers()
-        .filter(|broker| broker.is_active() && !broker.is_cordoned() && !replicas.contains(&broker.id))
-        .collect();
-    let turn = (index.0 as usize).checked_rem(free.len()).unwrap_or(0);
-    free.rotate_left(turn);
-    while replicas.len() < wanted && !free.is_empty() {
-        let racks: Vec<_> =
-            replicas.iter().filter_map(|id| state.broker(*id)).map(|broker| &broker.rack).collect();
-        let next = free.iter().position(|broker| !racks.contains(&&broker.rack)).unwrap_or(0);
-        replicas.push(free.remove(next).id);
+    if replicas.len() < wanted {
+        replicas =
+            extend(&replicas, wanted, &state.planned_brokers(), index.0 as usize).into_iter().collect();
     }
     for &cordoned in partition.replicas.iter().filter(|id| is_registered(id) && !stays(id)) {
         if replicas.len() < wanted {

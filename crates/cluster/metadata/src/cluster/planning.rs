@@ -1,0 +1,97 @@
+//! The planner's input, made from the cluster's state and the load that its brokers have reported.
+
+use chronik_calls::balance::Load;
+use chronik_config::leader_rack_in;
+use chronik_planner::{self as planner, Disk, RATE_MIN, State, Traffic};
+use chronik_types::PartitionIndex;
+
+use super::{Broker, ClusterState, ConfigResource, META_TOPIC, Partition};
+use crate::records::Name;
+
+impl ClusterState {
+    /// Returns the cluster as the planner sees it. No broker is given up, and no topic is excluded. `__meta` is left
+    /// out, since [`super::MaintainInternalTopics`] moves it.
+    pub fn planner_input(&self, load: &Load) -> planner::Cluster {
+        let topics =
+            self.topics_from("").filter(|topic| &*topic.name != META_TOPIC).map(|topic| planner::Topic {
+                id: topic.id,
+                name: topic.name.clone(),
+                is_excluded: false,
+                leader_rack: self.leader_rack(&topic.name).map(Name::from),
+                partitions: topic
+                    .partitions
+                    .iter()
+                    .map(|(index, partition)| planned(*index, partition))
+                    .collect(),
+            });
+        let brokers = self.planned_brokers();
+        let mut cluster = planner::Cluster { brokers, topics: topics.collect(), rate_min: RATE_MIN };
+        add_load(&mut cluster, load);
+        cluster
+    }
+
+    pub(super) fn planned_brokers(&self) -> Vec<planner::Broker> {
+        let state = |broker: &Broker| match (broker.is_active(), broker.is_cordoned()) {
+            (true, false) => State::Open,
+            (true, true) => State::Cordoned,
+            (false, _) => State::Down,
+        };
+        self.brokers().map(|broker| broker.planned(state(broker))).collect()
+    }
+
+    /// Returns the rack that a topic prefers for its leaders.
+    pub(crate) fn leader_rack(&self, topic: &Name) -> Option<&str> {
+        leader_rack_in(self.config(&ConfigResource::topic(topic.clone()))?)
+    }
+}
+
+impl Broker {
+    pub(super) fn planned(&self, state: State) -> planner::Broker {
+        planner::Broker::new(self.id, self.rack.clone(), state)
+    }
+}
+
+fn planned(index: PartitionIndex, partition: &Partition) -> planner::Partition {
+    let staying = partition.replicas.iter().filter(|id| !partition.rare.removing_replicas.contains(id));
+    planner::Partition {
+        index,
+        replicas: staying.copied().collect(),
+        isr: partition.isr.iter().copied().collect(),
+        leader: partition.has_leader().then_some(partition.leader),
+        is_moving: partition.is_reassigning(),
+        traffic: None,
+        bytes: None,
+    }
+}
+
+/// Fills in what `load` knows: the brokers that report, and the partitions that they lead.
+pub fn add_load(cluster: &mut planner::Cluster, load: &Load) {
+    add_disks(&mut cluster.brokers, load);
+    for topic in &mut cluster.topics {
+        for partition in &mut topic.partitions {
+            if partition.leader.is_some_and(|leader| load.brokers.contains_key(&leader)) {
+                let measured = load.partitions.get(&(topic.id, partition.index)).copied().unwrap_or_default();
+                partition.bytes = Some(measured.size_bytes);
+                partition.traffic = Some(Traffic {
+                    bytes_in: measured.bytes_in,
+                    bytes_out: measured.bytes_out,
+                    follower_bytes_out: measured.follower_bytes_out,
+                });
+            }
+        }
+    }
+}
+
+pub(super) fn add_disks(brokers: &mut [planner::Broker], load: &Load) {
+    for broker in brokers {
+        if let Some(disks) = load.brokers.get(&broker.id) {
+            broker.is_measured = true;
+            broker.busy_percent = Some(disks.busy_percent);
+            broker.disk = (disks.total_bytes > 0).then_some(Disk {
+                total_bytes: disks.total_bytes,
+                free_bytes: disks.free_bytes,
+                room_bytes: disks.room_bytes,
+            });
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Evens out the numbers of replicas and of leaderships, of each topic and in all.
+//!
+//! Counts stand in for load where there is none, or none is known. They never undo what load has decided: a partition
+//! that carries load does not move for them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::model::{Cause, Model, Role, Step};
+use crate::shift::{ANY_LEVEL, Shift, average, gains, may_gain};
+use crate::{Goal, Measure};
+
+/// The gain for which [`Goal::Maintain`] moves anything, in percent and as a number.
+const MAINTAIN_PERCENT: u64 = 12;
+const MAINTAIN_COUNT: u64 = 2;
+/// A partition up to this size has carried no load worth remembering.
+const EMPTY_BYTES: u64 = 1 << 20;
+/// Load is respected from this fraction (1/n) of the rate at which it is balanced, so that the two do not alternate.
+const RESPECTED_DIVISOR: u64 = 4;
+
+pub(crate) fn balance(model: &mut Model<'_>, goal: Goal) {
+    let nodes = model.open.clone();
+    for role in [Role::Replica, Role::Leader] {
+        let measure = role.count();
+        let before = model.levels(measure, &nodes);
+        let is_cautious = goal != Goal::Balance;
+        if is_cautious && !may_gain(&before, MAINTAIN_PERCENT, MAINTAIN_COUNT) {
+            continue;
+        }
+        let share = average(&before);
+        let accepts = |model: &Model<'_>, step| {
+            respects_load(model, step, share) && (!is_cautious || respects_sizes(model, step))
+        };
+        let shift = Shift {
+            measure,
+            role,
+            nodes: &nodes,
+            topic: None,
+            cause: Cause::Uneven(measure),
+            accepts: &accepts,
+        };
+        model.attempt(|model| {
+            let uneven = unevenness(model, role);
+            even(model, shift, is_cautious);
+            unevenness(model, role) < uneven
+                && (!is_cautious
+                    || gains(&before, &model.levels(measure, &nodes), MAINTAIN_PERCENT, MAINTAIN_COUNT))
+        });
+    }
+}
+
+/// Whether a step leaves the load alone. A broker that is not measured is brought to `share`, whatever that moves.
+fn respects_load(model: &Model<'_>, Step { role, item, from, to }: Step, share: u64) -> bool {
+    let weights = model.items[item].weight(role, from);
+    let respects = |measure: Measure| {
+        let weight = weights.of(measure);
+        weight <= model.idle.of(measure)
+            || model.peak.of(measure) < model.cluster.rate_min / RESPECTED_DIVISOR
+            || !model.matters(measure) && model.level(measure, to) + weight <= model.level(measure, from)
+    };
+    respects(Measure::Written) && respects(Measure::Sent)
+        || !model.nodes[from].broker.is_measured && model.level(role.count(), from) > share + 1
+        || !model.nodes[to].broker.is_measured && model.level(role.count(), to) < share
+}
+
+/// Whether a step makes the stored bytes no less even. Sizes remember the load: a quiet night must not undo the day.
+fn respects_sizes(model: &Model<'_>, Step { role, item, from, to }: Step) -> bool {
+    let held = |node: usize| match role {
+        Role::Replica => model.nodes[node].sums.bytes,
+        Role::Leader => model.nodes[node].sums.led_bytes,
+    };
+    model.items[item].bytes <= EMPTY_BYTES || held(to) + model.items[item].bytes <= held(from)
+}
+
+/// Returns the sums of the squares of the brokers' counts: in all, and of each topic.
+fn unevenness(model: &Model<'_>, role: Role) -> (u64, u64) {
+    let holders =
+        model.items.iter().flat_map(|item| item.holders(role).iter().map(|node| (item.topic, *node)));
+    (
+        model.nodes.iter().map(|node| node.sums.of(role.count()).pow(2)).sum(),
+        holders.map(|(topic, node)| model.topic_count(topic, role, node)).sum(),
+    )
+}
+
+/// Evens out each topic, and then the sums. If `is_cautious`, a topic's step must also help the sums.
+fn even(model: &mut Model<'_>, shift: Shift<'_>, is_cautious: bool) {
+    let helps_sums = |model: &Model<'_>, step: Step| {
+        (!is_cautious || model.level(shift.measure, step.from) > model.level(shift.measure, step.to) + 1)
+            && (shift.accepts)(model, step)
+    };
+    for topic in 0..model.topics.len() {
+        if model.topics[topic].items.len() > 1 {
+            passes(
+                model,
+                Shift { topic: Some(topic), cause: Cause::UnevenTopic, accepts: &helps_sums, ..shift },
+            );
+        }
+    }
+    let keeps_topic_even = |model: &Model<'_>, step: Step| {
+        let count = |node| model.topic_count(model.items[step.item].topic, step.role, node);
+        (shift.accepts)(model, step) && count(step.from) > count(step.to)
+    };
+    passes(model, Shift { accepts: &keeps_topic_even, ..shift });
+    match shift.role {
+        Role::Replica => passes(model, shift),
+        Role::Leader => {
+            pass_on(model, Shift { accepts: &keeps_topic_even, ..shift });
+            pass_on(model, shift);
+        }
+    }
+}
+
+/// Takes first the steps that any even result needs, and then the others.
+fn passes(model: &mut Model<'_>, shift: Shift<'_>) {
+    const PASSES_MAX: usize = 4;
+    let levels = shift.levels(model);
+    let levels = || shift.nodes.iter().map(|node| levels[*node]);
+    if levels().max() <= levels().min().map(|lowest| lowest + 1) {
+        return;
+    }
+    let low = levels().sum::<u64>() / shift.nodes.len() as u64;
+    let high = levels().sum::<u64>().div_ceil(shift.nodes.len() as u64);
+    for band in [high..=low, high..=high, low..=low] {
+        shift.pass(model, band);
+    }
+    for _ in 0..PASSES_MAX {
+        if !shift.pass(model, ANY_LEVEL) {
+            break;
+        }
+    }
+}
+
+/// For each leader and each of its followers, the partitions that the follower may be able to take over.
+type Handovers = Vec<BTreeMap<usize, Vec<usize>>>;
+
+/// Passes leaderships along chains of brokers, where the full ones share no partition with the empty ones.
+fn pass_on(model: &mut Model<'_>, shift: Shift<'_>) {
+    let levels = model.levels(Measure::Leaders, shift.nodes);
+    if levels.iter().all(|level| *level <= levels[0] + 1) {
+        return;
+    }
+    let mut handovers: Handovers = vec![BTreeMap::new(); model.nodes.len()];
+    let list = |handovers: &mut Handovers, model: &Model<'_>, item: usize| {
+        let Some(leader) = model.items[item].leader else { return };
+        for follower in model.items[item].nodes.iter().filter(|node| **node != leader) {
+            handovers[leader].entry(*follower).or_default().push(item);
+        }
+    };
+    (0..model.items.len()).for_each(|item| list(&mut handovers, model, item));
+    let mut givers = shift.nodes.to_vec();
+    while let Some(&from) = givers.iter().min_by_key(|node| Reverse(model.level(Measure::Leaders, **node))) {
+        let chain = chain(model, shift, &mut handovers, from);
+        if chain.is_empty() {
+            givers.retain(|node| *node != from);
+        }
+        for step in chain {
+            model.take(step, shift.cause);
+            list(&mut handovers, model, step.item);
+        }
+    }
+}
+
+/// Returns a shortest chain of steps from `start` to a broker with at least two leaderships fewer.
+fn chain(model: &Model<'_>, shift: Shift<'_>, handovers: &mut Handovers, start: usize) -> Vec<Step> {
+    let level = |node: usize| model.level(Measure::Leaders, node);
+    let mut came: Vec<Option<Step>> = vec![None; model.nodes.len()];
+    let mut reached = vec![start];
+    while let Some(&emptiest) = reached.iter().min_by_key(|node| level(**node)) {
+        if level(emptiest) + 2 <= level(start) {
+            return std::iter::successors(came[emptiest], |step| came[step.from]).collect();
+        }
+        for from in std::mem::take(&mut reached) {
+            for (&to, items) in handovers[from].iter_mut().filter(|(to, _)| **to != start) {
+                while came[to].is_none()
+                    && let Some(&item) = items.last()
+                {
+                    came[to] = shift.first_step(model, item, from, &[to]);
+                    match came[to] {
+                        Some(_) => reached.push(to),
+                        None => items.truncate(items.len() - 1),
+                    }
+                }
+            }
+        }
+    }
+    Vec::new()
+}

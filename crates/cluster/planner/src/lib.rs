@@ -1,0 +1,68 @@
+//! Decides where replicas and leaderships belong (docs/design/balancing.md).
+//!
+//! [`plan`] is a pure function from a [`Cluster`] and its measured load to moves, for the controller and for commands.
+//! [`replicate`] plans another replication factor, and [`place`] places new partitions.
+//!
+//! `model` is the cluster as a plan changes it, and `limits` says which steps are allowed. `repair` takes the steps
+//! that are necessary. `load` and `counts` take those that even the brokers out, and `shift` is their search.
+
+mod cluster;
+mod counts;
+mod limits;
+mod load;
+mod model;
+mod moves;
+mod place;
+mod reason;
+mod repair;
+mod shift;
+
+pub use cluster::{Broker, Cluster, Disk, Partition, RATE_MIN, Replicas, State, Topic, Traffic};
+use model::Model;
+pub use moves::{Blocked, Load, Move, Obstacle, Outcome, Plan};
+pub use place::{Placement, PlacementError, extend, place};
+pub use reason::{Figures, Measure, Reason};
+
+/// How often the stages are repeated at most, since one can open a way for another.
+const ROUNDS_MAX: usize = 4;
+
+/// How far a plan goes. Each goal includes those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// Empties the brokers that are draining or given up. A plan that has such moves has no others.
+    Evacuate,
+    /// Spreads replicas over racks, relieves filling disks, and brings leaders to their topics' racks. Evens out load
+    /// and counts only for a gain that noise does not explain.
+    Maintain,
+    /// Also takes small gains, and evens out counts exactly.
+    Balance,
+}
+
+/// Returns the moves towards `goal`. The same input gives the same plan.
+pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
+    let before = Model::new(cluster);
+    let mut model = before.clone();
+    let blocked = repair::evacuate(&mut model);
+    if goal != Goal::Evacuate && model.steps.is_empty() {
+        repair::spread_over_racks(&mut model);
+        repair::relieve_disks(&mut model);
+        repair::prefer_racks(&mut model);
+        for _ in 0..ROUNDS_MAX {
+            let steps = model.steps.len();
+            load::balance(&mut model, goal);
+            counts::balance(&mut model, goal);
+            if model.steps.len() == steps {
+                break;
+            }
+        }
+    }
+    Plan::between(&before, &model, blocked)
+}
+
+/// Returns the moves that give each partition of `topic` `factor` replicas. No partition loses its leader.
+pub fn replicate(cluster: &Cluster, topic: &str, factor: usize) -> Plan {
+    let before = Model::new(cluster);
+    let mut model = before.clone();
+    let blocked = repair::replicate(&mut model, topic, factor.max(1));
+    Plan::between(&before, &model, blocked)
+}

@@ -1,0 +1,86 @@
+//! The limits that no gain in balance outweighs: racks, cordons, disk space, busy devices, and what must stay.
+
+use crate::State;
+use crate::model::{Model, Node, Role, Step};
+
+/// No replica is copied to a disk that would then be fuller, not even to replace a lost one.
+pub(crate) const DISK_FULL_PERCENT: u64 = 90;
+/// A disk that is fuller is relieved.
+pub(crate) const DISK_FILLING_PERCENT: u64 = 80;
+/// Relief ends here, and balancing fills no disk further. The distance to the mark above keeps replicas from returning.
+pub(crate) const DISK_TARGET_PERCENT: u64 = 75;
+/// A device that is this busy takes no writes from one that is less busy.
+pub(crate) const BUSY_PERCENT: u8 = 50;
+
+impl Node {
+    /// Whether it can take a replica, and its disk is then at most `percent` full. An unknown disk refuses nothing.
+    pub(crate) fn has_room(&self, bytes: u64, percent: u64) -> bool {
+        self.broker.disk.is_none_or(|disk| {
+            let used = disk.used_bytes().saturating_add(self.arriving_bytes + bytes);
+            bytes <= disk.room_bytes
+                && (used <= disk.total_bytes / 100 * percent || self.is_small_on_disk(bytes))
+        })
+    }
+
+    /// Whether its replicas and `more` bytes are at most a tenth of the free space. If the disk is full all the same,
+    /// other files fill it, and moves make no difference.
+    pub(crate) fn is_small_on_disk(&self, more: u64) -> bool {
+        self.broker
+            .disk
+            .is_some_and(|disk| self.sums.bytes + self.leaving_bytes + more < disk.free_bytes / 10)
+    }
+
+    pub(crate) fn busy_percent(&self) -> u8 {
+        self.broker.busy_percent.unwrap_or(0)
+    }
+}
+
+impl Model<'_> {
+    /// Returns how many replicas of a partition are in the rack of `node`, without the one on `except`.
+    pub(crate) fn rack_mates(&self, item: usize, node: usize, except: usize) -> usize {
+        let is_mate = |other: &&usize| **other != except && self.nodes[**other].rack == self.nodes[node].rack;
+        self.items[item].nodes.iter().filter(is_mate).count()
+    }
+
+    /// Whether a node is in the rack that the partition's topic prefers for its leaders.
+    pub(crate) fn is_preferred(&self, item: usize, node: usize) -> bool {
+        self.topics[self.items[item].topic].leader_rack == Some(self.nodes[node].rack)
+    }
+
+    pub(crate) fn is_in_sync(&self, item: usize, node: usize) -> bool {
+        self.items[item].source.isr.contains(&self.nodes[node].broker.id)
+    }
+
+    /// Whether this role of a partition may move although its broker stays.
+    pub(crate) fn may_move(&self, item: usize, role: Role) -> bool {
+        self.items[item].is_free && (role == Role::Leader || self.items[item].is_whole)
+    }
+
+    /// Whether a step is allowed, other than in an evacuation.
+    pub(crate) fn allows(&self, Step { role, item, from, to }: Step) -> bool {
+        let partition = &self.items[item];
+        let taker = &self.nodes[to];
+        let fits = match role {
+            Role::Leader => {
+                from != to
+                    && partition.nodes.contains(&to)
+                    && (partition.is_whole || self.is_in_sync(item, to))
+            }
+            Role::Replica => {
+                let is_busier = taker.busy_percent() >= BUSY_PERCENT.max(self.nodes[from].busy_percent());
+                !partition.nodes.contains(&to)
+                    && self.rack_mates(item, to, from) <= self.rack_mates(item, from, from)
+                    && taker.has_room(partition.bytes, DISK_TARGET_PERCENT)
+                    && !(is_busier
+                        && self.matters(crate::Measure::Written)
+                        && partition.written > self.idle.written)
+            }
+        };
+        fits && taker.broker.state == State::Open
+            && self.may_move(item, role)
+            && partition.holders(role).contains(&from)
+            && (partition.leader != Some(from)
+                || !self.is_preferred(item, from)
+                || self.is_preferred(item, to))
+    }
+}

@@ -1,0 +1,392 @@
+//! The cluster as a plan changes it, step by step. Brokers, racks, topics and partitions are numbered from 0.
+//!
+//! The sums of each broker follow every step, and steps can be taken back. A partition that was not measured counts as
+//! the average of its topic or, if nothing is known of that, of the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use chronik_types::NodeId;
+use smallvec::SmallVec;
+
+use crate::{Broker, Cluster, Measure, Partition, State};
+
+/// A topic with more partitions keeps its counts for each broker. Those of a smaller one are counted when needed.
+const COUNTED_PARTITIONS_MAX: usize = 8;
+/// Larger measurements are cut, so that a wrong one cannot overflow the sums.
+const FIGURE_MAX: u64 = 1 << 44;
+/// A partition is idle if it has less than this fraction (1/n) of the average partition's load.
+const IDLE_DIVISOR: u64 = 50;
+
+pub(crate) type Nodes = SmallVec<[usize; 4]>;
+
+#[derive(Clone)]
+pub(crate) struct Model<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) nodes: Vec<Node>,
+    /// The nodes that are [`State::Open`].
+    pub(crate) open: Vec<usize>,
+    pub(crate) topics: Vec<TopicItems>,
+    pub(crate) items: Vec<Item<'a>>,
+    pub(crate) steps: Vec<(Step, Cause)>,
+    /// The highest sums of any broker before the first step.
+    pub(crate) peak: Sums,
+    /// The load up to which a partition is idle.
+    pub(crate) idle: Sums,
+}
+
+/// A broker.
+#[derive(Clone)]
+pub(crate) struct Node {
+    pub(crate) broker: Broker,
+    /// All brokers without a rack share one.
+    pub(crate) rack: usize,
+    pub(crate) sums: Sums,
+    /// The bytes that this plan and the running reassignments copy to it.
+    pub(crate) arriving_bytes: u64,
+    /// The bytes that they take away. That space is free only later, so no step relies on it.
+    pub(crate) leaving_bytes: u64,
+}
+
+/// What a broker carries, or what one replica or leadership adds to that.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Sums {
+    pub(crate) replicas: u64,
+    pub(crate) leaders: u64,
+    pub(crate) written: u64,
+    pub(crate) sent: u64,
+    pub(crate) bytes: u64,
+    pub(crate) led_bytes: u64,
+}
+
+/// A topic.
+#[derive(Clone)]
+pub(crate) struct TopicItems {
+    pub(crate) items: Range<usize>,
+    pub(crate) leader_rack: Option<usize>,
+    /// For each node, by [`Role`]. Empty for a small topic.
+    counts: Vec<[u32; 2]>,
+}
+
+/// A partition.
+#[derive(Clone)]
+pub(crate) struct Item<'a> {
+    pub(crate) source: &'a Partition,
+    pub(crate) topic: usize,
+    pub(crate) nodes: Nodes,
+    /// The preferred leader if that is in sync, since it leads sooner or later. Otherwise the present one.
+    pub(crate) leader: Option<usize>,
+    pub(crate) bytes: u64,
+    pub(crate) written: u64,
+    /// What each replica sends, and what the leader sends beyond that.
+    served: u64,
+    led: u64,
+    /// Whether its leadership may move for the sake of balance.
+    pub(crate) is_free: bool,
+    /// Whether all of its replicas are in sync.
+    pub(crate) is_whole: bool,
+}
+
+/// What a step moves. A leader's replica takes the leadership along.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Replica,
+    Leader,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Step {
+    pub(crate) role: Role,
+    pub(crate) item: usize,
+    pub(crate) from: usize,
+    pub(crate) to: usize,
+}
+
+/// Why a step is taken. The finished plan adds the figures, which makes it a [`crate::Reason`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Evacuation,
+    Factor,
+    Racks,
+    Disk,
+    LeaderRack,
+    Device,
+    Uneven(Measure),
+    UnevenTopic,
+}
+
+impl Sums {
+    pub(crate) fn of(&self, measure: Measure) -> u64 {
+        match measure {
+            Measure::Replicas => self.replicas,
+            Measure::Leaders => self.leaders,
+            Measure::Written => self.written,
+            Measure::Sent => self.sent,
+        }
+    }
+
+    fn combine(self, other: Sums, with: impl Fn(u64, u64) -> u64) -> Sums {
+        Sums {
+            replicas: with(self.replicas, other.replicas),
+            leaders: with(self.leaders, other.leaders),
+            written: with(self.written, other.written),
+            sent: with(self.sent, other.sent),
+            bytes: with(self.bytes, other.bytes),
+            led_bytes: with(self.led_bytes, other.led_bytes),
+        }
+    }
+}
+
+impl Role {
+    pub(crate) fn count(self) -> Measure {
+        match self {
+            Role::Replica => Measure::Replicas,
+            Role::Leader => Measure::Leaders,
+        }
+    }
+}
+
+impl Item<'_> {
+    /// Returns the nodes that have this role.
+    pub(crate) fn holders(&self, role: Role) -> &[usize] {
+        match role {
+            Role::Replica => &self.nodes,
+            Role::Leader => self.leader.as_slice(),
+        }
+    }
+
+    /// Returns what `node` sheds if it gives up this role.
+    pub(crate) fn weight(&self, role: Role, node: usize) -> Sums {
+        let replicas = u64::from(role == Role::Replica);
+        let leaders = u64::from(self.leader == Some(node));
+        Sums {
+            replicas,
+            leaders,
+            written: replicas * self.written,
+            sent: replicas * self.served + leaders * self.led,
+            bytes: replicas * self.bytes,
+            led_bytes: leaders * self.bytes,
+        }
+    }
+}
+
+impl<'a> Model<'a> {
+    pub(crate) fn new(cluster: &'a Cluster) -> Model<'a> {
+        let partitions = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
+        let nodes = nodes_of(cluster);
+        let ids: Vec<NodeId> = nodes.iter().map(|node| node.broker.id).collect();
+        let mut model = Model {
+            cluster,
+            open: (0..nodes.len()).filter(|node| nodes[*node].broker.state == State::Open).collect(),
+            nodes,
+            topics: Vec::with_capacity(cluster.topics.len()),
+            items: Vec::with_capacity(partitions().count()),
+            steps: Vec::new(),
+            peak: Sums::default(),
+            idle: Sums::default(),
+        };
+        let usual = averages(partitions(), [0; 4]);
+        for topic in &cluster.topics {
+            let preferred = topic
+                .leader_rack
+                .as_ref()
+                .and_then(|rack| model.nodes.iter().find(|node| node.broker.rack.as_ref() == Some(rack)));
+            let is_large = topic.partitions.len() > COUNTED_PARTITIONS_MAX;
+            model.topics.push(TopicItems {
+                items: model.items.len()..model.items.len() + topic.partitions.len(),
+                leader_rack: preferred.map(|node| node.rack),
+                counts: vec![[0; 2]; if is_large { ids.len() } else { 0 }],
+            });
+            let usual = averages(topic.partitions.iter(), usual);
+            for partition in &topic.partitions {
+                model.push(partition, &ids, usual);
+            }
+        }
+        let sums = || model.nodes.iter().map(|node| node.sums);
+        model.peak = sums().fold(Sums::default(), |peak, sums| peak.combine(sums, u64::max));
+        let all = sums().fold(Sums::default(), |all, sums| all.combine(sums, u64::saturating_add));
+        model.idle.written = all.written / all.replicas.max(1) / IDLE_DIVISOR;
+        model.idle.sent = all.sent / all.leaders.max(1) / IDLE_DIVISOR;
+        model
+    }
+
+    /// Adds a partition of the last topic.
+    fn push(&mut self, source: &'a Partition, ids: &[NodeId], usual: [u64; 4]) {
+        let number = |id: &NodeId| ids.binary_search(id).ok();
+        let measured = figures(source);
+        let [bytes, written, read, read_from_followers] =
+            std::array::from_fn(|at| measured[at].unwrap_or(usual[at]));
+        let followers = source.replicas.len().saturating_sub(1) as u64;
+        let served = read_from_followers.checked_div(followers).unwrap_or(0);
+        let will_lead =
+            |id: &&NodeId| source.leader.is_some() && (source.is_moving || source.isr.contains(id));
+        let preferred = source.replicas.first().filter(will_lead);
+        let present = source.leader.as_ref().filter(|id| source.replicas.contains(id));
+        let topic = self.topics.len() - 1;
+        self.items.push(Item {
+            source,
+            topic,
+            nodes: source.replicas.iter().filter_map(number).collect(),
+            leader: preferred.or(present).and_then(number),
+            bytes,
+            written,
+            served,
+            led: (read + written * followers).saturating_sub(served),
+            is_free: preferred.is_some() && !source.is_moving && !self.cluster.topics[topic].is_excluded,
+            is_whole: source.replicas.iter().all(|id| source.isr.contains(id)),
+        });
+        let item = self.items.len() - 1;
+        for at in 0..self.items[item].nodes.len() {
+            self.account(item, Role::Replica, self.items[item].nodes[at], u64::wrapping_add);
+        }
+        if source.is_moving {
+            for node in source.replicas.iter().filter(|id| !source.isr.contains(id)).filter_map(number) {
+                self.nodes[node].arriving_bytes += bytes;
+            }
+            for node in source.isr.iter().filter(|id| !source.replicas.contains(id)).filter_map(number) {
+                self.nodes[node].leaving_bytes += bytes;
+            }
+        }
+    }
+
+    pub(crate) fn level(&self, measure: Measure, node: usize) -> u64 {
+        self.nodes[node].sums.of(measure)
+    }
+
+    /// Returns the levels of `nodes`, the lowest first.
+    pub(crate) fn levels(&self, measure: Measure, nodes: &[usize]) -> Vec<u64> {
+        let mut levels: Vec<u64> = nodes.iter().map(|node| self.level(measure, *node)).collect();
+        levels.sort_unstable();
+        levels
+    }
+
+    /// Whether there is enough of a load to balance it.
+    pub(crate) fn matters(&self, measure: Measure) -> bool {
+        self.peak.of(measure) >= self.cluster.rate_min.max(1)
+    }
+
+    /// Returns for how many partitions of a topic a node has this role.
+    pub(crate) fn topic_count(&self, topic: usize, role: Role, node: usize) -> u64 {
+        let TopicItems { items, counts, .. } = &self.topics[topic];
+        match counts.get(node) {
+            Some(counts) => counts[role as usize].into(),
+            None => {
+                self.items[items.clone()].iter().filter(|item| item.holders(role).contains(&node)).count()
+                    as u64
+            }
+        }
+    }
+
+    /// Whether a node had a replica of this partition before the plan.
+    pub(crate) fn had(&self, item: usize, node: usize) -> bool {
+        self.items[item].source.replicas.contains(&self.nodes[node].broker.id)
+    }
+
+    pub(crate) fn take(&mut self, step: Step, cause: Cause) {
+        self.apply(step);
+        self.steps.push((step, cause));
+    }
+
+    /// Runs `stage`, and takes its steps back unless it returns true.
+    pub(crate) fn attempt(&mut self, stage: impl FnOnce(&mut Self) -> bool) {
+        let kept = self.steps.len();
+        if !stage(self) {
+            for (step, _) in self.steps.split_off(kept).into_iter().rev() {
+                self.apply(Step { from: step.to, to: step.from, ..step });
+            }
+        }
+    }
+
+    fn apply(&mut self, Step { role, item, from, to }: Step) {
+        match role {
+            Role::Replica => self.remove_replica(item, from),
+            Role::Leader => self.account(item, role, from, u64::wrapping_sub),
+        }
+        if self.items[item].leader == Some(from) {
+            self.items[item].leader = Some(to);
+        }
+        match role {
+            Role::Replica => self.add_replica(item, to),
+            Role::Leader => self.account(item, role, to, u64::wrapping_add),
+        }
+    }
+
+    pub(crate) fn add_replica(&mut self, item: usize, node: usize) {
+        assert!(!self.items[item].nodes.contains(&node), "a broker has at most one replica of a partition");
+        self.items[item].nodes.push(node);
+        self.account(item, Role::Replica, node, u64::wrapping_add);
+        if self.had(item, node) {
+            self.nodes[node].leaving_bytes -= self.items[item].bytes;
+        } else {
+            self.nodes[node].arriving_bytes += self.items[item].bytes;
+        }
+    }
+
+    pub(crate) fn remove_replica(&mut self, item: usize, node: usize) {
+        self.account(item, Role::Replica, node, u64::wrapping_sub);
+        self.items[item].nodes.retain(|other| *other != node);
+        if self.had(item, node) {
+            self.nodes[node].leaving_bytes += self.items[item].bytes;
+        } else {
+            self.nodes[node].arriving_bytes -= self.items[item].bytes;
+        }
+    }
+
+    /// Adds the weight of a role to a node's sums, or subtracts it.
+    fn account(&mut self, item: usize, role: Role, node: usize, with: impl Fn(u64, u64) -> u64) {
+        let weight = self.items[item].weight(role, node);
+        self.nodes[node].sums = self.nodes[node].sums.combine(weight, &with);
+        if let Some([replicas, leaders]) = self.topics[self.items[item].topic].counts.get_mut(node) {
+            *replicas = with((*replicas).into(), weight.replicas) as u32;
+            *leaders = with((*leaders).into(), weight.leaders) as u32;
+        }
+    }
+}
+
+/// Returns the brokers that are registered or have a replica, by id.
+fn nodes_of(cluster: &Cluster) -> Vec<Node> {
+    let mut brokers = cluster.brokers.clone();
+    let mut ids: BTreeSet<NodeId> = brokers.iter().map(|broker| broker.id).collect();
+    let used =
+        cluster.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
+    brokers.extend(used.filter(|id| ids.insert(**id)).map(|id| Broker::new(*id, None, State::Down)));
+    brokers.sort_by_key(|broker| broker.id);
+    let racks = number_racks(&brokers);
+    let node =
+        |(broker, rack)| Node { broker, rack, sums: Sums::default(), arriving_bytes: 0, leaving_bytes: 0 };
+    brokers.into_iter().zip(racks).map(node).collect()
+}
+
+/// Returns the number of each broker's rack.
+pub(crate) fn number_racks(brokers: &[Broker]) -> Vec<usize> {
+    let mut numbers = BTreeMap::new();
+    let numbered = brokers.iter().map(|broker| {
+        let unused = numbers.len();
+        *numbers.entry(&broker.rack).or_insert(unused)
+    });
+    numbered.collect()
+}
+
+/// Returns a partition's size, and the three rates of its traffic.
+fn figures(Partition { bytes, traffic, .. }: &Partition) -> [Option<u64>; 4] {
+    let all = [
+        *bytes,
+        traffic.map(|traffic| traffic.bytes_in),
+        traffic.map(|traffic| traffic.bytes_out),
+        traffic.map(|traffic| traffic.follower_bytes_out),
+    ];
+    all.map(|figure| Some(figure?.min(FIGURE_MAX)))
+}
+
+/// Returns the average of each of the [`figures`] where it is known, or else that of `otherwise`.
+fn averages<'a>(partitions: impl Iterator<Item = &'a Partition>, otherwise: [u64; 4]) -> [u64; 4] {
+    let mut sums = [0_u64; 4];
+    let mut counts = [0; 4];
+    for partition in partitions {
+        for (at, figure) in figures(partition).into_iter().enumerate() {
+            sums[at] = sums[at].saturating_add(figure.unwrap_or(0));
+            counts[at] += u64::from(figure.is_some());
+        }
+    }
+    std::array::from_fn(|at| sums[at].checked_div(counts[at]).unwrap_or(otherwise[at]))
+}

@@ -1,0 +1,232 @@
+//! Places new partitions: across as many racks as possible, and evenly across brokers.
+//!
+//! A new partition has no load, and the controller waits for the answer. So this looks at no other partition: it gives
+//! each topic the even counts that a plan would, in a time that does not depend on the size of the cluster's topics.
+//!
+//! The leader is the open broker that leads the fewest partitions of the topic. Each other replica goes to the rack
+//! with the fewest replicas of its partition, and there to the broker with the fewest replicas of the topic. A broker
+//! whose disk is full is used only where racks or the replication factor need it. Ties go to the device that is not
+//! busy, and are otherwise broken at random, so that each broker shares partitions with many others.
+//!
+//! As in Kafka's `StripedReplicaPlacer`, a broker that is down never leads, and is used only if its rack has no other.
+
+use std::cmp::Reverse;
+
+use chronik_types::NodeId;
+
+use crate::limits::{BUSY_PERCENT, DISK_FULL_PERCENT};
+use crate::model::number_racks;
+use crate::{Broker, Replicas, State};
+
+/// How many random placements are tried in search of an even one.
+const TRIES: usize = 4;
+
+/// What to place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Placement<'a> {
+    pub partitions: i32,
+    pub replication_factor: i16,
+    /// The rack that the topic prefers for its leaders.
+    pub leader_rack: Option<&'a str>,
+}
+
+/// Why placement failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlacementError {
+    /// The replication factor is zero or negative.
+    #[error("a partition cannot have {0} replicas.")]
+    NotPositive(i16),
+    /// No broker can lead.
+    #[error("every broker is down.")]
+    AllFenced,
+    /// More replicas than brokers.
+    #[error(
+        "{wanted} replicas need as many brokers, but those that are registered and not cordoned number {brokers}."
+    )]
+    TooFewBrokers {
+        /// How many replicas were asked for.
+        wanted: i16,
+        /// How many brokers could hold one.
+        brokers: usize,
+    },
+}
+
+/// Returns the replicas of each partition, on brokers that are open or down. `below` draws a number below its argument.
+///
+/// # Errors
+/// If the replication factor is not positive, no broker is open, or there are too few brokers.
+pub fn place(
+    placement: Placement<'_>,
+    brokers: &[Broker],
+    below: &mut dyn FnMut(usize) -> usize,
+) -> Result<Vec<Replicas>, PlacementError> {
+    let wanted = placement.replication_factor;
+    let empty = Shares::new(brokers, placement.leader_rack, |broker| {
+        matches!(broker.state, State::Open | State::Down)
+    });
+    if wanted <= 0 {
+        return Err(PlacementError::NotPositive(wanted));
+    }
+    if empty.brokers.iter().all(|share| share.is_down) {
+        return Err(PlacementError::AllFenced);
+    }
+    if empty.brokers.len() < wanted as usize {
+        return Err(PlacementError::TooFewBrokers { wanted, brokers: empty.brokers.len() });
+    }
+    let mut attempt = || {
+        let mut shares = empty.clone();
+        let placed: Vec<Replicas> =
+            (0..placement.partitions).map(|_| shares.next(wanted as usize, below)).collect();
+        (shares.spread(), placed)
+    };
+    let mut best = attempt();
+    for _ in 1..TRIES {
+        // Rarely, alternating between racks leaves one broker with two more replicas than another. Another random order
+        // fixes that.
+        if best.0 <= 1 || !empty.can_be_even() {
+            break;
+        }
+        best = std::cmp::min_by_key(best, attempt(), |(spread, _)| *spread);
+    }
+    Ok(best.1)
+}
+
+/// Returns `replicas` with open brokers added, up to `wanted` in all. Partitions break ties differently by their `turn`.
+pub fn extend(replicas: &[NodeId], wanted: usize, brokers: &[Broker], turn: usize) -> Replicas {
+    let mut shares =
+        Shares::new(brokers, None, |broker| broker.state == State::Open && !replicas.contains(&broker.id));
+    for (broker, rack) in brokers.iter().zip(number_racks(brokers)) {
+        shares.racks[rack].of_partition += usize::from(replicas.contains(&broker.id));
+    }
+    let turn = turn.checked_rem(shares.brokers.len()).unwrap_or(0);
+    shares.brokers.rotate_left(turn);
+    let mut replicas = Replicas::from_slice(replicas);
+    shares.add_followers(&mut replicas, wanted);
+    replicas
+}
+
+/// A broker, with the replicas and leaderships of the topic assigned to it so far.
+#[derive(Clone)]
+struct Share {
+    id: NodeId,
+    rack: usize,
+    is_down: bool,
+    is_full: bool,
+    is_busy: bool,
+    is_preferred: bool,
+    replicas: usize,
+    led: usize,
+}
+
+/// A rack, with the replicas of the topic assigned to its brokers so far.
+#[derive(Clone, Default)]
+struct Rack {
+    brokers: usize,
+    replicas: usize,
+    /// Number of replicas of the current partition.
+    of_partition: usize,
+}
+
+impl Rack {
+    /// Replicas per broker, in thousandths.
+    fn load(&self) -> usize {
+        self.replicas * 1000 / self.brokers
+    }
+}
+
+#[derive(Clone)]
+struct Shares {
+    brokers: Vec<Share>,
+    racks: Vec<Rack>,
+}
+
+impl Shares {
+    fn new(brokers: &[Broker], leader_rack: Option<&str>, takes: impl Fn(&Broker) -> bool) -> Shares {
+        let is_full = |broker: &Broker| {
+            broker.disk.is_some_and(|disk| u64::from(disk.used_percent()) >= DISK_FULL_PERCENT)
+        };
+        // If every disk that is known is full, an unknown one is no better.
+        let has_choice =
+            brokers.iter().any(|broker| takes(broker) && broker.disk.is_some() && !is_full(broker));
+        let racks = number_racks(brokers);
+        let rack_count = racks.iter().max().map_or(0, |last| last + 1);
+        let mut shares =
+            Shares { brokers: Vec::with_capacity(brokers.len()), racks: vec![Rack::default(); rack_count] };
+        for (broker, rack) in brokers.iter().zip(racks).filter(|(broker, _)| takes(broker)) {
+            shares.racks[rack].brokers += 1;
+            shares.brokers.push(Share {
+                id: broker.id,
+                rack,
+                is_down: broker.state == State::Down,
+                is_full: has_choice && is_full(broker),
+                is_busy: broker.busy_percent >= Some(BUSY_PERCENT),
+                is_preferred: leader_rack.is_some() && broker.rack.as_deref() == leader_rack,
+                replicas: 0,
+                led: 0,
+            });
+        }
+        shares
+    }
+
+    /// Places the replicas of the next partition. Requires a broker that is not down.
+    fn next(&mut self, count: usize, below: &mut dyn FnMut(usize) -> usize) -> Replicas {
+        for at in (1..self.brokers.len()).rev() {
+            self.brokers.swap(at, below(at + 1));
+        }
+        for rack in &mut self.racks {
+            rack.of_partition = 0;
+        }
+        let open = self.brokers.iter().enumerate().filter(|(_, share)| !share.is_down);
+        let leader = open.min_by_key(|(_, share)| {
+            (
+                share.is_full,
+                !share.is_preferred,
+                share.led,
+                self.racks[share.rack].load(),
+                share.replicas,
+                share.is_busy,
+            )
+        });
+        let (leader, _) = leader.expect("the caller found an open broker");
+        self.brokers[leader].led += 1;
+        let mut replicas = Replicas::new();
+        self.add(leader, &mut replicas);
+        self.add_followers(&mut replicas, count);
+        replicas
+    }
+
+    fn add_followers(&mut self, replicas: &mut Replicas, count: usize) {
+        while replicas.len() < count {
+            let free = self.brokers.iter().enumerate().filter(|(_, share)| !replicas.contains(&share.id));
+            // On a tie, use the broker with the most leaderships as a follower, so that the others remain free to lead.
+            let follower = free.min_by_key(|(_, share)| {
+                let rack = &self.racks[share.rack];
+                let counts = (share.replicas, Reverse(share.led));
+                (rack.of_partition, share.is_full, rack.load(), share.is_down, counts, share.is_busy)
+            });
+            let Some((follower, _)) = follower else { return };
+            self.add(follower, replicas);
+        }
+    }
+
+    /// Whether every broker can get an equal share.
+    fn can_be_even(&self) -> bool {
+        let size = |share: &Share| self.racks[share.rack].brokers;
+        let is_usual = |share: &Share| !(share.is_down || share.is_full || share.is_preferred);
+        self.brokers.iter().all(|share| is_usual(share) && size(share) == size(&self.brokers[0]))
+    }
+
+    /// Returns the difference between the highest and the lowest replica count of any broker.
+    fn spread(&self) -> usize {
+        let replicas = || self.brokers.iter().map(|share| share.replicas);
+        replicas().max().unwrap_or(0) - replicas().min().unwrap_or(0)
+    }
+
+    fn add(&mut self, at: usize, replicas: &mut Replicas) {
+        let share = &mut self.brokers[at];
+        share.replicas += 1;
+        self.racks[share.rack].replicas += 1;
+        self.racks[share.rack].of_partition += 1;
+        replicas.push(share.id);
+    }
+}

@@ -1,0 +1,138 @@
+//! Why a partition moves, in figures.
+
+use std::fmt;
+use std::sync::Arc;
+
+use chronik_types::{NodeId, size_text};
+
+/// Something that brokers should have even shares of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Measure {
+    Replicas,
+    Leaders,
+    /// The bytes per second that a broker appends, as leader or follower.
+    Written,
+    /// The bytes per second that it sends to consumers and followers.
+    Sent,
+}
+
+/// What a broker has now, and after the whole plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Figures {
+    pub broker: NodeId,
+    pub before: u64,
+    pub after: u64,
+}
+
+/// Why a partition moves. It is displayed as a clause.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reason {
+    Drained {
+        broker: NodeId,
+    },
+    GivenUp {
+        broker: NodeId,
+        in_sync: usize,
+        replicas: usize,
+    },
+    ReplicationFactor {
+        before: usize,
+        after: usize,
+    },
+    /// The partition can be in more racks.
+    Racks {
+        before: usize,
+        after: usize,
+    },
+    FillingDisk {
+        broker: NodeId,
+        used_percent: u8,
+        bytes: u64,
+    },
+    LeaderRack {
+        rack: Arc<str>,
+    },
+    /// The partition writes `rate` bytes per second to a saturated device.
+    BusyDevice {
+        broker: NodeId,
+        busy_percent: u8,
+        rate: u64,
+    },
+    /// The move shifts `amount` from one broker to another.
+    Uneven {
+        measure: Measure,
+        amount: u64,
+        from: Figures,
+        to: Figures,
+    },
+    /// The figures count only the partition's own topic.
+    UnevenTopic {
+        measure: Measure,
+        from: Figures,
+        to: Figures,
+    },
+}
+
+impl Reason {
+    /// Whether the move is due whatever the load and the counts are.
+    pub fn is_repair(&self) -> bool {
+        !matches!(self, Reason::BusyDevice { .. } | Reason::Uneven { .. } | Reason::UnevenTopic { .. })
+    }
+}
+
+impl Measure {
+    /// Formats a value: `12`, `1.5 MiB/s`.
+    pub fn text(self, value: u64) -> String {
+        match self {
+            Measure::Replicas | Measure::Leaders => value.to_string(),
+            Measure::Written | Measure::Sent => format!("{}/s", size_text(value)),
+        }
+    }
+
+    fn compare(self, f: &mut fmt::Formatter<'_>, from: &Figures, to: &Figures, whose: &str) -> fmt::Result {
+        let (verb, noun) = match self {
+            Measure::Replicas => ("has", format!(" of {whose} replicas")),
+            Measure::Leaders => ("leads", format!(" of {whose} partitions")),
+            Measure::Written => ("writes", String::new()),
+            Measure::Sent => ("sends", String::new()),
+        };
+        write!(f, "broker {} {verb} {}{noun}", from.broker, self.text(from.before))?;
+        write!(f, " and broker {} {verb} {}", to.broker, self.text(to.before))?;
+        write!(f, " (planned: {} and {})", self.text(from.after), self.text(to.after))
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reason::Drained { broker } => write!(f, "broker {broker} is being drained"),
+            Reason::GivenUp { broker, in_sync, replicas } => {
+                write!(f, "broker {broker} stays away, which leaves {in_sync} of {replicas} replicas in sync")
+            }
+            Reason::ReplicationFactor { before, after } => {
+                write!(f, "the replication factor changes from {before} to {after}")
+            }
+            Reason::Racks { before, after } => {
+                write!(f, "the replicas can be in {after} racks instead of {before}")
+            }
+            Reason::FillingDisk { broker, used_percent, bytes } => {
+                write!(
+                    f,
+                    "the disk of broker {broker} is {used_percent}% full, and this frees {}",
+                    size_text(*bytes)
+                )
+            }
+            Reason::LeaderRack { rack } => write!(f, "the topic prefers rack {rack} for its leaders"),
+            Reason::BusyDevice { broker, busy_percent, rate } => {
+                let rate = Measure::Written.text(*rate);
+                write!(f, "the disk of broker {broker} is {busy_percent}% busy; this shifts {rate}")
+            }
+            Reason::Uneven { measure: measure @ (Measure::Written | Measure::Sent), amount, from, to } => {
+                measure.compare(f, from, to, "")?;
+                write!(f, "; this shifts {}", measure.text(*amount))
+            }
+            Reason::Uneven { measure, from, to, .. } => measure.compare(f, from, to, "the"),
+            Reason::UnevenTopic { measure, from, to } => measure.compare(f, from, to, "the topic's"),
+        }
+    }
+}

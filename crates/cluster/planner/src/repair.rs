@@ -1,0 +1,216 @@
+//! The steps that are taken whatever they do to the balance. Each goes to the broker that suits it best.
+
+use std::cmp::Reverse;
+
+use crate::limits::{BUSY_PERCENT, DISK_FILLING_PERCENT, DISK_FULL_PERCENT, DISK_TARGET_PERCENT};
+use crate::model::{Cause, Model, Node, Role, Step};
+use crate::{Measure, Obstacle, State};
+
+/// A replica with less than this fraction (1/n) of the average size on a filling disk is not worth moving.
+const SMALL_DIVISOR: u64 = 10;
+
+/// Replaces the replicas of brokers that are draining or given up. Returns the partitions where that is impossible.
+pub(crate) fn evacuate(model: &mut Model<'_>) -> Vec<(usize, Obstacle)> {
+    let mut leaving = Vec::new();
+    for (at, item) in model.items.iter().enumerate() {
+        let leaves = |node: &&usize| match model.nodes[**node].broker.state {
+            State::Draining => true,
+            State::GivenUp => !item.source.is_moving && !model.cluster.topics[item.topic].is_excluded,
+            State::Open | State::Cordoned | State::Down => false,
+        };
+        leaving.extend(item.nodes.iter().filter(leaves).map(|node| (at, *node)));
+    }
+    // Those with the fewest copies are the most urgent. The light ones come last, and fill the gaps.
+    leaving.sort_by_key(|(item, _)| {
+        let item = &model.items[*item];
+        (item.source.isr.len(), Reverse((item.written, item.bytes)))
+    });
+    let mut blocked = Vec::new();
+    for (item, from) in leaving {
+        match new_replica(model, item, Some(from)) {
+            Ok(to) => {
+                if model.items[item].leader == Some(from) {
+                    let others = model.items[item].nodes.iter().copied();
+                    let able =
+                        others.filter(|node| model.open.contains(node) && model.is_in_sync(item, *node));
+                    let key = |node: &usize| {
+                        (!model.is_preferred(item, *node), burden(model, item, Role::Leader, *node))
+                    };
+                    if let Some(to) = able.min_by_key(key) {
+                        model.take(Step { role: Role::Leader, item, from, to }, Cause::Evacuation);
+                    }
+                }
+                model.take(Step { role: Role::Replica, item, from, to }, Cause::Evacuation);
+            }
+            Err(obstacle) => blocked.push((item, obstacle)),
+        }
+    }
+    blocked
+}
+
+/// Chooses the broker for a new replica, which may replace another.
+///
+/// A partition loses a rack only if an operator drains the last open broker of that rack.
+fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Result<usize, Obstacle> {
+    let partition = &model.items[item];
+    partition.leader.ok_or(Obstacle::NoLeader)?;
+    let old = replaced.map(|node| &model.nodes[node]);
+    let is_lost = old.is_some_and(|old| old.broker.state == State::GivenUp);
+    let is_in_old_rack = |node: usize| old.is_some_and(|old| old.rack == model.nodes[node].rack);
+    let mates = |node: usize| model.rack_mates(item, node, replaced.unwrap_or(node));
+    let needs_own_rack = replaced.is_some_and(|old| mates(old) == 0)
+        && (is_lost || model.open.iter().any(|node| is_in_old_rack(*node)));
+    let free = model.open.iter().copied().filter(|node| !partition.nodes.contains(node));
+    free.clone().next().ok_or(Obstacle::NoBroker)?;
+    let apart = free.filter(|node| !needs_own_rack || mates(*node) == 0);
+    apart.clone().next().ok_or(Obstacle::NoRack)?;
+    let roomy = apart.filter(|node| model.nodes[*node].has_room(partition.bytes, DISK_FULL_PERCENT));
+    let best = roomy.min_by_key(|node| {
+        (
+            mates(*node),
+            is_lost && !is_in_old_rack(*node),
+            !model.is_preferred(item, *node),
+            !model.nodes[*node].has_room(partition.bytes, DISK_TARGET_PERCENT),
+            burden(model, item, Role::Replica, *node),
+        )
+    });
+    best.ok_or(Obstacle::NoRoom)
+}
+
+/// Ranks the takers of a role: by their load if the partition adds to it, then by their counts.
+fn burden(model: &Model<'_>, item: usize, role: Role, node: usize) -> (Option<(bool, u64)>, u64, u64) {
+    let partition = &model.items[item];
+    let measure = if role == Role::Leader { Measure::Sent } else { Measure::Written };
+    let weight = partition.weight(role, partition.leader.unwrap_or(node)).of(measure);
+    let is_loaded = model.matters(measure) && weight > model.idle.of(measure);
+    (
+        is_loaded.then(|| (model.nodes[node].busy_percent() >= BUSY_PERCENT, model.level(measure, node))),
+        model.topic_count(partition.topic, role, node),
+        model.level(role.count(), node),
+    )
+}
+
+/// Returns the best allowed step that moves a role from `from` to one of the open nodes that are `wanted`.
+fn best_step(
+    model: &Model<'_>,
+    item: usize,
+    role: Role,
+    from: usize,
+    wanted: impl Fn(usize) -> bool,
+) -> Option<Step> {
+    let takers: &[usize] = if role == Role::Leader { &model.items[item].nodes } else { &model.open };
+    let steps = takers.iter().filter(|to| wanted(**to)).map(|&to| Step { role, item, from, to });
+    steps.filter(|step| model.allows(*step)).min_by_key(|step| (burden(model, item, role, step.to), step.to))
+}
+
+/// Separates replicas that needlessly share a rack. While only some brokers name a rack, nothing is known to be shared.
+pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
+    if model.open.iter().any(|node| model.nodes[*node].broker.rack.is_none()) {
+        return;
+    }
+    let wider = |model: &Model<'_>, item: usize| {
+        let crowded =
+            model.items[item].nodes.iter().copied().filter(|node| model.rack_mates(item, *node, *node) > 0);
+        let follows = |node: usize| model.items[item].leader != Some(node);
+        let from = crowded.max_by_key(|node| (follows(*node), burden(model, item, Role::Replica, *node)))?;
+        best_step(model, item, Role::Replica, from, |to| model.rack_mates(item, to, from) == 0)
+    };
+    for item in 0..model.items.len() {
+        while let Some(step) = wider(model, item) {
+            model.take(step, Cause::Racks);
+        }
+    }
+}
+
+/// Moves replicas off the disks that are filling, cordoned ones included.
+pub(crate) fn relieve_disks(model: &mut Model<'_>) {
+    let excess = |node: &Node, percent: u64| {
+        node.broker.disk.map_or(0, |disk| {
+            disk.used_bytes().saturating_sub(node.leaving_bytes + disk.total_bytes / 100 * percent)
+        })
+    };
+    let is_filling = |node: &Node| excess(node, DISK_FILLING_PERCENT) > 0 && !node.is_small_on_disk(0);
+    let mut filling: Vec<usize> =
+        (0..model.nodes.len()).filter(|node| is_filling(&model.nodes[*node])).collect();
+    filling.sort_by_key(|node| Reverse(model.nodes[*node].broker.disk.map(crate::Disk::used_percent)));
+    for from in filling {
+        let sums = model.nodes[from].sums;
+        let small = sums.bytes / sums.replicas.max(1) / SMALL_DIVISOR;
+        let held =
+            model.items.iter().zip(0..).filter(|(item, _)| item.nodes.contains(&from) && item.bytes > small);
+        let mut held: Vec<(u64, usize)> = held.map(|(item, at)| (item.bytes, at)).collect();
+        held.sort_unstable();
+        while let needed @ 1.. = excess(&model.nodes[from], DISK_TARGET_PERCENT)
+            && !held.is_empty()
+        {
+            // The largest that is not needlessly large, or else the smallest.
+            let (_, item) =
+                held.remove(held.partition_point(|(bytes, _)| *bytes <= needed).saturating_sub(1));
+            let has_space = |to: usize| {
+                model.nodes[to].broker.disk.is_some() && excess(&model.nodes[to], DISK_TARGET_PERCENT) == 0
+            };
+            if let Some(step) = best_step(model, item, Role::Replica, from, has_space) {
+                model.take(step, Cause::Disk);
+            }
+        }
+    }
+}
+
+/// Brings leaders to the racks that their topics prefer. That takes a copy only where the rack has no replica.
+pub(crate) fn prefer_racks(model: &mut Model<'_>) {
+    for item in 0..model.items.len() {
+        let partition = &model.items[item];
+        let is_preferred = |node: usize| model.is_preferred(item, node);
+        if model.topics[partition.topic].leader_rack.is_some()
+            && let Some(from) = partition.leader.filter(|leader| !is_preferred(*leader))
+        {
+            let role =
+                if partition.nodes.iter().copied().any(is_preferred) { Role::Leader } else { Role::Replica };
+            if let Some(step) = best_step(model, item, role, from, is_preferred) {
+                model.take(step, Cause::LeaderRack);
+            }
+        }
+    }
+}
+
+/// Changes a topic's replication factor. Returns the partitions where that is impossible.
+pub(crate) fn replicate(model: &mut Model<'_>, topic: &str, factor: usize) -> Vec<(usize, Obstacle)> {
+    let topic = model.cluster.topics.iter().position(|known| &*known.name == topic);
+    let items = topic.map_or(0..0, |topic| model.topics[topic].items.clone());
+    items.filter_map(|item| Some((item, resize(model, item, factor).err()?))).collect()
+}
+
+/// Adds or removes replicas. First go those that are out of sync, then cordoned ones, then those that share a rack.
+fn resize(model: &mut Model<'_>, item: usize, factor: usize) -> Result<(), Obstacle> {
+    while model.items[item].nodes.len() != factor {
+        let partition = &model.items[item];
+        let node;
+        if partition.nodes.len() < factor {
+            node = new_replica(model, item, None)?;
+            model.add_replica(item, node);
+        } else {
+            // The controller would not end the move before the replicas that stay are in sync.
+            if partition.nodes.iter().filter(|node| model.is_in_sync(item, **node)).count() < factor {
+                return Err(Obstacle::OutOfSync);
+            }
+            let leader = partition.leader.ok_or(Obstacle::NoLeader)?;
+            let mut ranked = partition.nodes.clone();
+            ranked.sort_by_key(|node| {
+                (
+                    partition.source.leader != Some(model.nodes[*node].broker.id),
+                    !model.is_in_sync(item, *node),
+                    !model.open.contains(node),
+                    model.rack_mates(item, *node, *node),
+                    burden(model, item, Role::Replica, *node),
+                )
+            });
+            node = ranked[ranked.len() - 1];
+            if node == leader {
+                model.take(Step { role: Role::Leader, item, from: leader, to: ranked[0] }, Cause::Factor);
+            }
+            model.remove_replica(item, node);
+        }
+        model.steps.push((Step { role: Role::Replica, item, from: node, to: node }, Cause::Factor));
+    }
+    Ok(())
+}
