@@ -247,7 +247,8 @@ fn check_broker(resource: Resource, overrides: &Overrides<'_>) -> Result<(), Con
         return Err(ConfigError::Conflict(format!("{RULES} holds for the whole cluster: name no broker")));
     }
     if resource == Resource::Broker
-        && let Some(names) = names(&|name, _| crate::MirrorConfig::owns(name))
+        && let Some(names) =
+            names(&|name, _| crate::MirrorConfig::owns(name) || crate::BalanceConfig::owns(name))
     {
         return Err(ConfigError::Conflict(format!("{names} holds for the whole cluster: name no broker")));
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::setting::{Reader, key, settings};
-use super::{Layers, Lookup, NoOverrides, matches_pattern};
+use super::{Layers, Lookup, matches_pattern};
 
 /// The topic setting that names a rack for the topic's leaders.
 pub const LEADER_RACK: &str = "chronik.leader.rack";
@@ -47,6 +47,8 @@ settings! { Reader, Broker;
         pub excluded_topics: Vec<String> = "chronik.balance.exclude",
         /// How long a broker must be down before its replicas are made again elsewhere.
         pub heal_delay: Duration = Duration::from_millis(read.get(key!("chronik.balance.heal.delay.ms"))),
+        /// The bytes a second that some broker must write or send before that load is balanced.
+        pub rate_min: u64 = "chronik.balance.min.bytes.per.second",
         /// The time over which load is measured.
         pub window: Duration = Duration::from_millis(read.get(key!("chronik.balance.window.ms"))),
     }
@@ -56,10 +58,13 @@ impl BalanceConfig {
     /// How often in a window each broker reports its load.
     pub const REPORTS_PER_WINDOW: u32 = 10;
 
-    /// Resolves the settings. They concern the whole cluster, so a dynamic value of one broker does not count.
     pub fn resolve(layers: &Layers<'_>) -> BalanceConfig {
-        let layers = Layers { broker: &NoOverrides, cluster: layers.cluster, file: layers.file };
-        BalanceConfig::read(&Reader::of_broker(&layers))
+        BalanceConfig::read(&Reader::of_broker(layers))
+    }
+
+    /// Whether a key is one of these settings, which no single broker can be given.
+    pub fn owns(key: &str) -> bool {
+        key.starts_with("chronik.balance")
     }
 
     pub fn excludes(&self, topic: &str) -> bool {

@@ -29,7 +29,7 @@ settings! { Reader, Broker;
             crate::ClientRacks::parse(&read.get::<Vec<Arc<str>>>(key!("chronik.client.racks"))).unwrap_or_default(),
         pub services_memory_bytes: u64 = "chronik.services.memory.bytes",
         pub schedule_buffer_bytes: u64 = "chronik.schedule.buffer.bytes",
-        pub balance: crate::BalanceConfig = crate::BalanceConfig::resolve(read.layers),
+        pub balance: crate::BalanceConfig = crate::BalanceConfig::read(read),
         pub tables: crate::TablesConfig = crate::TablesConfig::read(read),
         /// Cordoned log directories, and moves between them.
         pub log_dirs: LogDirsConfig = LogDirsConfig::read(read),

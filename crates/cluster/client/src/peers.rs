@@ -57,6 +57,8 @@ pub enum Purpose {
     Forwarding,
     /// A partition leader's ISR changes (AlterPartition).
     InSync,
+    /// A broker's reports of its load.
+    Load,
     /// A partition leader's requests to a transaction coordinator.
     Transactions,
     /// Transaction markers from a coordinator to the partition leaders.
@@ -83,7 +85,7 @@ impl Purpose {
     /// Returns the kind of listener that the connection goes to, which determines its TLS and SASL settings.
     fn destination(self) -> Destination {
         match self {
-            Purpose::Quorum | Purpose::Lifecycle | Purpose::Forwarding | Purpose::InSync => {
+            Purpose::Quorum | Purpose::Lifecycle | Purpose::Forwarding | Purpose::InSync | Purpose::Load => {
                 Destination::Controller
             }
             Purpose::Transactions

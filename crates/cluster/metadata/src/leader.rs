@@ -67,6 +67,11 @@ impl<M: Machine, T> Leader<M, T> {
         &self.machine
     }
 
+    /// Returns the machine, for setting inputs of its decisions that are not in the log.
+    pub fn machine_mut(&mut self) -> &mut M {
+        &mut self.machine
+    }
+
     /// Returns the number of callers that are waiting for a reply.
     pub fn parked(&self) -> usize {
         self.parked.len()

@@ -22,6 +22,7 @@ use chronik_metadata::leader::Leader;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
 
 use super::backlog::{Backlog, Pending, Subject, Submitted};
+use super::balancer::Balancer;
 use super::room::RETRY;
 use super::silence::BrokerSilences;
 use super::{Quorum, State};
@@ -71,6 +72,7 @@ pub(super) struct ActiveController {
     /// Brokers whose heartbeat connection ended, and which have not been heard from since.
     pub(super) detached: BTreeSet<(NodeId, BrokerEpoch)>,
     pub(super) silences: BrokerSilences,
+    pub(super) balancer: Balancer,
     since: Duration,
     balanced_at: Duration,
     /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
@@ -206,6 +208,7 @@ impl Quorum {
                     this.create_meta_topic(&mut state);
                     this.maintain_internal_topics(&mut state);
                     this.elect(&mut state);
+                    this.balance(&mut state);
                     this.expire_tokens(&mut state);
                     let now = this.millis();
                     let is_held_up = state.is_waiting_for_disk()
@@ -365,6 +368,7 @@ impl Quorum {
         // The previous controller may have been waiting to give these brokers their leaderships back.
         let idle = machine.state().brokers().filter(|broker| !machine.state().leads(broker.id));
         let returning = idle.map(|broker| (broker.id, None)).collect();
+        let balancer = Balancer::new(&machine, self.env.elapsed());
         let leader = Leader::new(machine, elected.epoch, state.raft.log_end(), state.builder.end());
         state.controlling = Some(ActiveController {
             leader,
@@ -372,6 +376,7 @@ impl Quorum {
             sessions,
             detached: BTreeSet::new(),
             silences: BrokerSilences::default(),
+            balancer,
             since: self.env.elapsed(),
             balanced_at: self.env.elapsed(),
             returning,

@@ -10,6 +10,7 @@
 mod actions;
 mod append;
 mod backlog;
+mod balancer;
 mod batches;
 mod boot;
 mod committed;
@@ -55,6 +56,7 @@ use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
+use balancer::BalanceMetrics;
 pub use committed::Committed;
 pub use contacts::Contacts;
 use control::{ActiveController, PendingLeadership};
@@ -94,6 +96,7 @@ pub struct Quorum {
     /// The number of raft requests in flight.
     sending: AtomicUsize,
     contacts: Contacts,
+    balance_metrics: BalanceMetrics,
     state: Critical<State>,
 }
 
@@ -208,6 +211,7 @@ impl Quorum {
             fetches: Changes::default(),
             sending: AtomicUsize::new(0),
             contacts: Contacts::default(),
+            balance_metrics: BalanceMetrics::default(),
             state: Critical::new(state),
         });
         let mut state = quorum.state.lock();

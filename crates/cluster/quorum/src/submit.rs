@@ -146,6 +146,11 @@ impl Quorum {
             controlling.conclude(&subject, self.millis());
         }
         let Some(batch) = batch else { return Self::deliver(state) };
+        controlling.balancer.observe(
+            controlling.leader.machine().state(),
+            &batch.changes,
+            self.env.elapsed(),
+        );
         let mut actions = Vec::new();
         let mut next = batch.base_offset;
         for part in metadata_batch::divided(self.env.now(), &batch.changes) {

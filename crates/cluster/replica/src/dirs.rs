@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use chronik_log::LogDir;
 use parking_lot::Mutex;
@@ -27,6 +27,8 @@ pub struct Dir {
     pub has_unknown_folders: AtomicBool,
     /// Folders and files, marked as deleted, that the start has found and not removed yet.
     pub deleted: Mutex<Vec<PathBuf>>,
+    /// The size of the removed replicas whose files wait for `file.delete.delay.ms`.
+    pub removed_bytes: AtomicU64,
     /// The content of the checkpoint files. No other lock is taken under this one.
     pub entries: Mutex<Entries>,
     /// Held while the checkpoint files are written.

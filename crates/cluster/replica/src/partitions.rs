@@ -53,6 +53,7 @@ impl Partitions {
         *self.sorted.lock() = None;
         let slot = open.slots.remove(&(topic, index))?;
         let partition = open.by_slot.remove(slot as usize);
+        self.shared.load.forget(slot as usize);
         drop(open);
         partition.stop_measuring();
         Some(partition)
@@ -107,6 +108,18 @@ impl Partitions {
             Next::Idle
         });
         taken
+    }
+
+    /// Has the next round of `work` visit every partition.
+    pub fn mark_all(&self, work: Work) {
+        for (_, partition) in &self.open.read().by_slot {
+            partition.mark(work);
+        }
+    }
+
+    /// Starts to count the bytes of clients from zero, for [`Partition::take_load`], or stops that.
+    pub fn count_load(&self, is_enabled: bool) {
+        self.shared.load.reset(is_enabled);
     }
 
     /// Whether a partition may be marked for `work`.

@@ -35,6 +35,8 @@ pub enum Work {
     Summary,
     /// Uploading segments, and expiring remote ones. Changes mark only the partitions that are or were tiered.
     Tiering,
+    /// Reporting sizes and traffic to the controller.
+    Load,
     /// Updating the gauges that sum over partitions.
     Metrics,
 }

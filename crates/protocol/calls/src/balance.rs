@@ -8,7 +8,7 @@ crate::field::messages! {
     /// The sustained load of a cluster.
     #[derive(Default)]
     pub struct Load {
-        /// The time over which the rates were measured. It is shorter than the window under a new controller.
+        /// For how long all of these brokers have reported to this controller, up to `chronik.balance.window.ms`.
         pub measured_ms: u64,
         /// The brokers that report. The load of any other, and of the partitions that it leads, is unknown.
         pub brokers: BTreeMap<NodeId, Disks>,
@@ -72,6 +72,10 @@ crate::field::messages! {
         pub mode: String,
         /// `chronik.balance.exclude`.
         pub excluded_topics: Vec<String>,
+        /// `chronik.balance.min.bytes.per.second`.
+        pub rate_min: u64,
+        /// The brokers whose replicas the automatic mode makes again, even while it waits with other moves.
+        pub given_up: Vec<NodeId>,
         /// Why the automatic mode begins no move now, as a clause such as "broker 3 is down".
         pub waits_because: Option<String>,
         /// The automatic reassignments under way.

@@ -223,7 +223,7 @@ crate::call::calls! {
 
     /// Describes the automatic balancing: its settings, its moves under way, and why it waits.
     DescribeBalancer {} -> balance::Status,
-        versions 0.., by Controller, needs [Describe on Cluster];
+        versions 0.., by Controller, needs [Describe on Cluster, Describe on Topic];
 
     /// Has the leader of the schema registry's topic decide an HTTP request with the rights of its client, whose
     /// principal and address are encoded as in an Envelope. Also returns the offset after the request's records.

@@ -230,4 +230,8 @@ faults! {
     TrustTableFiles,
     /// A table goes on at its next offset without asking whether the log still has its last epoch.
     SkipTableDivergence,
+    /// Automatic balancing makes a broker's replicas again as soon as it is down.
+    HealAtOnce,
+    /// Automatic balancing ignores `chronik.balance.exclude`.
+    MoveExcludedTopics,
 }

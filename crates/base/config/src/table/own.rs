@@ -57,6 +57,8 @@ keys! { OWN, Broker;
         "Patterns with * and ?, for the topics that balancing and healing leave where they are.";
     "chronik.balance.heal.delay.ms", Long = "900000", Min(1000), Medium, ClusterWide, public, Acts,
         "How long a broker must be down before chronik.balance=auto makes its replicas again on other brokers.";
+    "chronik.balance.min.bytes.per.second", Long = "1048576", Min(1), Low, ClusterWide, public, Acts,
+        "Traffic is balanced only if some broker writes or sends at least this much.";
     "chronik.balance.window.ms", Long = "300000", Range(1000, 86_400_000), Low, ClusterWide, public, Acts,
         "The time over which load is measured. A load counts when it has lasted for half of this time.";
     "chronik.topic.rules", String = "", TopicRules, Medium, ClusterWide, public, Acts,

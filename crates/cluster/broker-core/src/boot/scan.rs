@@ -112,6 +112,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
             unrecovered: AtomicUsize::new(if found.clean { 0 } else { unrecovered }),
             awaits_room: AtomicBool::new(false),
             has_unknown_folders: AtomicBool::new(false),
+            removed_bytes: 0.into(),
             deleted: parking_lot::Mutex::new(deleted),
             entries: parking_lot::Mutex::new(Entries::new(entries, found.listed)),
             checkpointing: parking_lot::Mutex::default(),

@@ -5,6 +5,7 @@ mod allocate_producer_ids;
 pub mod alter_mirror;
 mod alter_partition;
 mod assign_replicas_to_dirs;
+pub mod balance;
 mod broker_heartbeat;
 mod broker_registration;
 mod controller_registration;

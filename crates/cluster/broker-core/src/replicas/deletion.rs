@@ -1,6 +1,7 @@
 //! Deletes the files of replicas that left this broker. All logs that one image removes are renamed together, and
 //! deleted after a delay.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,11 +16,19 @@ use uuid::Uuid;
 
 use super::reconcile::Reconcile;
 
+/// The logs of one directory that are deleted together.
+#[derive(Default)]
+pub(crate) struct PendingDeletion {
+    pub(super) names: BTreeSet<TopicPartition>,
+    /// The size of those that were open.
+    pub(super) bytes: u64,
+}
+
 impl Reconcile {
     /// Queues a log for deletion with the default delay, because its topic's settings are unknown.
     pub(super) fn delete_files(&mut self, at: usize, name: &TopicPartition) {
         let delay_ms = self.plain.topic.file_delete_delay_ms;
-        self.pending_deletions.entry((at, delay_ms)).or_default().insert(name.clone());
+        self.pending_deletions.entry((at, delay_ms)).or_default().names.insert(name.clone());
     }
 
     /// Renames the directories of all logs queued for deletion, and removes them after their delay
@@ -27,7 +36,8 @@ impl Reconcile {
     /// journal on a full disk are removed all the same, to make room, and stay queued so that their names are not
     /// reused.
     pub(super) fn start_deletions(&mut self) {
-        for ((at, delay_ms), names) in std::mem::take(&mut self.pending_deletions) {
+        for ((at, delay_ms), PendingDeletion { names, bytes }) in std::mem::take(&mut self.pending_deletions)
+        {
             let dir = &self.dirs[at];
             for name in &names {
                 dir.entries.lock().remove(name);
@@ -43,7 +53,7 @@ impl Reconcile {
             }
             match marked {
                 Ok(paths) if paths.is_empty() => {}
-                Ok(paths) => self.remove_later(delay_ms, at, paths),
+                Ok(paths) => self.free_later(delay_ms, at, paths, bytes),
                 Err(error) => {
                     dir.has_unknown_folders.store(true, Ordering::Relaxed);
                     dir.data.failed(&error);
@@ -51,14 +61,14 @@ impl Reconcile {
             }
             if is_full {
                 dir.awaits_room.store(true, Ordering::Release);
-                self.pending_deletions.insert((at, delay_ms), names);
+                self.pending_deletions.insert((at, delay_ms), PendingDeletion { names, bytes: 0 });
             }
         }
     }
 
     /// Whether a deleted log still has this name in the directory with index `at`.
     pub(super) fn awaits_deletion(&self, at: usize, name: &TopicPartition) -> bool {
-        self.pending_deletions.range((at, 0)..(at + 1, 0)).any(|(_, names)| names.contains(name))
+        self.pending_deletions.range((at, 0)..(at + 1, 0)).any(|(_, pending)| pending.names.contains(name))
     }
 
     /// Removes in the background what the start has found marked as deleted.
@@ -72,6 +82,12 @@ impl Reconcile {
     }
 
     pub(super) fn remove_later(&self, delay_ms: u64, at: usize, paths: Vec<PathBuf>) {
+        self.free_later(delay_ms, at, paths, 0);
+    }
+
+    /// Like [`Reconcile::remove_later`]. Meanwhile `bytes` are reported as free, or balancing would relieve the disk twice.
+    fn free_later(&self, delay_ms: u64, at: usize, paths: Vec<PathBuf>, bytes: u64) {
+        self.dirs[at].removed_bytes.fetch_add(bytes, Ordering::Relaxed);
         let env = Arc::clone(&self.env);
         let dirs = Arc::clone(&self.dirs);
         self.tasks.spawn(async move {
@@ -81,6 +97,7 @@ impl Reconcile {
                 // Delete one at a time: no request waits for this, and other work needs the disk.
                 blocking::run_as(&*env, Urgency::Maintenance, move || remove(&dirs[at], &path)).await;
             }
+            dirs[at].removed_bytes.fetch_sub(bytes, Ordering::Relaxed);
         });
     }
 }

@@ -8,6 +8,7 @@ pub(crate) mod damage;
 mod deletion;
 pub(crate) mod found;
 pub(crate) mod full_disk;
+mod load;
 pub mod moves;
 mod offline;
 pub(crate) mod offload;

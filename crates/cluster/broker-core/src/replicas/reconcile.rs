@@ -34,6 +34,7 @@ use indexmap::IndexMap;
 use uuid::Uuid;
 
 use super::damage::on_damage;
+use super::deletion::PendingDeletion;
 use super::found::{FoundLog, OpenFailure, Opened, ToOpen, Unclaimed, Unopened, open_log};
 use super::moves::Moves;
 use super::moves::found::FoundFutures;
@@ -83,7 +84,7 @@ pub(crate) struct Reconcile {
     /// Partitions per log directory, to place new ones. A move is counted just after its switch.
     pub(crate) load: Vec<isize>,
     /// Logs queued for deletion, by directory index and delete delay in ms. Each group is renamed together.
-    pub(crate) pending_deletions: BTreeMap<(usize, u64), BTreeSet<TopicPartition>>,
+    pub(crate) pending_deletions: BTreeMap<(usize, u64), PendingDeletion>,
     /// `chronik.log.dirs.lost`.
     pub(crate) lost_dirs: Vec<Uuid>,
     /// The ids of the tiered topics and missing directories for which an error was already logged.
@@ -288,6 +289,7 @@ impl Reconcile {
                 isr: registered.isr.clone(),
                 barred: others.clone().filter(is_barred).copied().collect(),
                 others: others.copied().collect(),
+                has_unfinished_copy: registered.unfinished_copy().is_some(),
             };
             if partition.lead(assignment, self.env.elapsed()) {
                 self.replication.release(topic.id, index);
@@ -604,11 +606,14 @@ impl Reconcile {
         }
         self.discard_futures((id, index));
         self.markers.remove(&self.dirs, (id, index));
+        let bytes = self.partitions.get(id, index).and_then(|it| it.view()).map_or(0, |view| view.bytes);
         let open = self.partitions.get(id, index).zip(self.close_partition(id, index));
         self.dirs.iter().for_each(|dir| dir.data.bounds.forget(id, index));
         let Some((partition, at)) = open else { return };
         let delay_ms = partition.settings().topic.file_delete_delay_ms;
         let name = TopicPartition { topic: name.clone(), partition: index };
-        self.pending_deletions.entry((at, delay_ms)).or_default().insert(name);
+        let pending = self.pending_deletions.entry((at, delay_ms)).or_default();
+        pending.names.insert(name);
+        pending.bytes += bytes;
     }
 }

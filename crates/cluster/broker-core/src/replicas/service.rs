@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 
 use super::replication::{self, stalls};
 use super::volumes::Volumes;
-use super::{Replicas, change_feed, moves};
+use super::{Replicas, change_feed, load, moves};
 use crate::calls::Handlers;
 use crate::service::Service;
 
@@ -58,6 +58,7 @@ impl Replicas {
         }
         replication::start(self);
         moves::start(self);
+        load::start(self);
     }
 
     /// Describes any problem with the node's disks or network.

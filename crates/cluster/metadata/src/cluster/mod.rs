@@ -15,6 +15,9 @@ mod sessions;
 mod state;
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use chronik_calls::balance::Load;
 
 use crate::machine::{Decision, DecisionContext, Machine};
 use crate::records::Change;
@@ -38,12 +41,13 @@ pub use state::*;
 pub struct ClusterMachine {
     options: ClusterOptions,
     state: ClusterState,
+    load: Arc<Load>,
 }
 
 impl ClusterMachine {
     /// Creates a machine that continues from `state`. An empty state is a new cluster.
     pub fn new(options: ClusterOptions, state: ClusterState) -> Self {
-        ClusterMachine { options, state }
+        ClusterMachine { options, state, load: Arc::default() }
     }
 
     /// Returns the state after all changes applied so far.
@@ -55,6 +59,15 @@ impl ClusterMachine {
     pub fn share_memory_with(&mut self, equal: &ClusterState) {
         debug_assert!(equal.partition_count() > 100 || self.state == *equal, "the states are equal");
         self.state = equal.clone();
+    }
+
+    /// Sets the load by which new partitions are placed. It has the partitions with traffic, and not their sizes.
+    pub fn set_load(&mut self, load: Arc<Load>) {
+        self.load = load;
+    }
+
+    pub fn load(&self) -> &Load {
+        &self.load
     }
 
     /// Returns the node's settings that decisions depend on.
@@ -88,7 +101,10 @@ impl Machine for ClusterMachine {
     type Reply = CommandReply;
 
     fn decide(&self, at: DecisionContext, command: Command) -> Decision<Change, CommandReply> {
-        commands::decide(&Context { options: &self.options, state: &self.state, at }, command)
+        commands::decide(
+            &Context { options: &self.options, state: &self.state, load: &self.load, at },
+            command,
+        )
     }
 
     fn apply(&mut self, change: &Change) {
@@ -117,5 +133,6 @@ impl Machine for ClusterMachine {
 pub(crate) struct Context<'a> {
     pub(crate) options: &'a ClusterOptions,
     pub(crate) state: &'a ClusterState,
+    pub(crate) load: &'a Load,
     pub(crate) at: DecisionContext,
 }

@@ -73,6 +73,8 @@ pub enum Cause {
     MoveCompleted,
     /// A reassignment was cancelled.
     MoveCancelled,
+    /// Automatic balancing made another replica the preferred one, and elected it.
+    LeadershipMoved,
     /// The preferred replica was elected.
     PreferredElection,
     /// A replica that was not in sync was elected: records may be lost.
@@ -99,6 +101,7 @@ impl fmt::Display for Cause {
             Cause::MoveStarted => "reassignment started",
             Cause::MoveCompleted => "reassignment completed",
             Cause::MoveCancelled => "reassignment cancelled",
+            Cause::LeadershipMoved => "leadership moved",
             Cause::PreferredElection => "preferred replica elected",
             Cause::UncleanElection => "unclean election: records may be lost",
             Cause::Election => "election",
@@ -116,6 +119,9 @@ pub(super) fn of(step: &Step, events: &[(Place, BrokerEvent)]) -> Cause {
     if before.is_unclean_election(after) {
         // Report an unclean election ahead of any other cause, because records may have been lost.
         return Cause::UncleanElection;
+    }
+    if step.balancer_reason.is_some() && !after.is_reassigning() {
+        return if before.is_reassigning() { Cause::MoveCancelled } else { Cause::LeadershipMoved };
     }
     let concerned = events.iter().find(|(_, event)| concerns(*event, before, after));
     match concerned {

@@ -1,6 +1,6 @@
 //! Reconstructs a partition's leadership history from the metadata log (`chronik cluster why TOPIC-PARTITION`).
 //!
-//! The log does not record reasons. But a broker event that changed a partition (fencing, unfencing, registration,
+//! Only automatic balancing records its reasons. But a broker event that changed a partition (fencing, registration,
 //! controlled shutdown, unregistration) is in the same batch as the change, or in the same run of full batches if it
 //! took several steps. A change without such an event came from an ISR proposal, an election, a reassignment or a
 //! directory assignment, and the change itself shows which. The history starts at the snapshot, if the log has one.
@@ -34,6 +34,8 @@ pub struct Step {
     pub place: Place,
     /// The cause of the change.
     pub cause: Cause,
+    /// The reason that automatic balancing has given, if the change is its own.
+    pub balancer_reason: Option<Name>,
     /// The partition before; `None` if there was none.
     pub before: Option<Partition>,
     /// The partition after; `None` if it is gone.
@@ -41,6 +43,14 @@ pub struct Step {
 }
 
 impl Step {
+    /// Describes the cause.
+    pub fn explanation(&self) -> String {
+        match (&self.balancer_reason, self.cause) {
+            (None, cause) => cause.to_string(),
+            (Some(reason), cause) => format!("{cause} automatically: {reason}"),
+        }
+    }
+
     /// Whether this step changed the leader, including to or from no leader.
     pub fn changes_leader(&self) -> bool {
         leader(self.before.as_ref()) != leader(self.after.as_ref())
@@ -149,6 +159,9 @@ impl Why {
                 let is_cleared =
                     self.pending.last().is_some_and(|step| step.cause == Cause::EligibilityCleared);
                 self.note(place, if is_cleared { Cause::EligibilityCleared } else { Cause::Unknown }, after);
+                if let Some(step) = self.pending.last_mut() {
+                    step.balancer_reason.clone_from(&record.balancer_reason);
+                }
             }
             Record::ClearElr(record) if record.topic_name.is_empty() || record.topic_name == self.topic => {
                 self.clear_elr(place);
@@ -181,7 +194,7 @@ impl Why {
 
     fn note(&mut self, place: Place, cause: Cause, after: Option<Partition>) {
         let before = std::mem::replace(&mut self.now, after.clone());
-        self.pending.push(Step { place, cause, before, after });
+        self.pending.push(Step { place, cause, balancer_reason: None, before, after });
     }
 
     fn clear_elr(&mut self, place: Place) {
@@ -198,6 +211,11 @@ impl Why {
         for mut step in self.pending.drain(..) {
             if step.cause == Cause::Unknown {
                 step.cause = cause::of(&step, &self.events);
+            }
+            if let (Cause::MoveCompleted, Some(before), Some(after)) = (step.cause, &step.before, &step.after)
+                && before.automatic_swap().is_some_and(|swap| after.isr.contains(&swap.to))
+            {
+                step.balancer_reason.clone_from(&before.rare.balancer_reason);
             }
             self.steps.push(step);
         }

@@ -80,7 +80,7 @@ fn recorder() -> Recorder {
 fn render(history: &History) -> String {
     let mut text = String::new();
     for step in &history.steps {
-        write!(text, "{:3} {}", step.place.offset, step.cause).unwrap();
+        write!(text, "{:3} {}", step.place.offset, step.explanation()).unwrap();
         if let Some(now) = &step.after {
             write!(text, ": leader={} isr={:?} replicas={:?}", now.leader, now.isr, now.replicas).unwrap();
         }

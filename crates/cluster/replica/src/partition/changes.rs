@@ -13,6 +13,7 @@ use chronik_types::{LeaderEpoch, Offset, PartitionEpoch};
 use parking_lot::Mutex;
 
 use super::leader::{Leading, Replica};
+use super::load::LoadCounts;
 use super::{Partition, Role, State};
 use crate::entries::LogCheckpoint;
 use crate::schedule::{Kinds, Schedule, Work};
@@ -22,6 +23,7 @@ const UPKEEP: Kinds = Work::Retention.bit()
     | Work::SavedStart.bit()
     | Work::Producers.bit()
     | Work::Compaction.bit()
+    | Work::Load.bit()
     | Work::Metrics.bit();
 
 /// The work that writes the checkpoint files.
@@ -32,6 +34,7 @@ const ENTRIES: Kinds = Work::HighWatermark.bit() | Work::CheckpointEntry.bit();
 pub(crate) struct Shared {
     /// Taken under a partition's lock. No other lock is taken under it.
     pub(crate) schedule: Mutex<Schedule>,
+    pub(crate) load: LoadCounts,
     /// How often a partition has been locked.
     #[cfg(debug_assertions)]
     pub(crate) locks: std::sync::atomic::AtomicU64,
@@ -157,6 +160,11 @@ impl Tracked {
             shared.locks.fetch_add(1, Ordering::Relaxed);
         }
         Locked { tracked: self, state: self.state.lock(), before: None }
+    }
+
+    /// Returns what the partition shares with the others, and its slot.
+    pub(super) fn registration(&self) -> Option<(&Shared, usize)> {
+        Some((self.registered.get()?, self.slot.load(Ordering::Relaxed) as usize))
     }
 
     fn mark(&self, kinds: Kinds) {

@@ -50,7 +50,8 @@ impl State {
             Role::Leader(leading) => {
                 let in_sync = leading.isr.len();
                 let replicas = leading.replicas();
-                [true, true, in_sync < replicas, in_sync < self.settings.min_in_sync(replicas)]
+                let wanted = replicas - usize::from(leading.has_unfinished_copy);
+                [true, true, in_sync < wanted, in_sync < self.settings.min_in_sync(replicas)]
             }
             _ => [true, false, false, false],
         };

@@ -29,6 +29,8 @@ pub struct LeaderAssignment {
     pub others: Nodes,
     /// The replicas that must not join the ISR, because their disk is full or has lost their log.
     pub barred: Nodes,
+    /// Whether one of the replicas is a copy that automatic balancing has yet to finish.
+    pub has_unfinished_copy: bool,
 }
 
 pub(super) struct Leading {
@@ -40,6 +42,8 @@ pub(super) struct Leading {
     pub(super) proposed: Option<Nodes>,
     /// The other replicas.
     pub(super) others: Vec<Replica>,
+    /// See [`LeaderAssignment`]. Such a copy does not make the partition under-replicated.
+    pub(super) has_unfinished_copy: bool,
 }
 
 /// The leader's view of a follower (`Replica`).
@@ -148,7 +152,8 @@ impl Partition {
                 now,
                 &self.metrics,
             );
-            if is_current {
+            if is_current && let Role::Leader(leading) = &mut state.role {
+                leading.has_unfinished_copy = assignment.has_unfinished_copy;
                 state.bar(&assignment.barred);
             }
             return false;
@@ -167,8 +172,14 @@ impl Partition {
         }
         let in_sync = |id: &NodeId| assignment.isr.contains(id).then_some(now);
         let others = assignment.others.iter().map(|id| Replica::new(*id, in_sync(id))).collect();
-        let leading =
-            Leading { epoch_start: log.end_offset(), appender, isr: assignment.isr, proposed: None, others };
+        let leading = Leading {
+            epoch_start: log.end_offset(),
+            appender,
+            isr: assignment.isr,
+            proposed: None,
+            others,
+            has_unfinished_copy: assignment.has_unfinished_copy,
+        };
         state.role = Role::Leader(Box::new(leading));
         state.raise_leader_epoch(assignment.leader_epoch);
         state.partition_epoch = assignment.partition_epoch;
@@ -290,7 +301,7 @@ impl Partition {
         self.metrics.records_in.inc_by(records);
         self.metrics.bytes_in.inc_by(bytes);
         self.traffic.records_in.inc_by(records);
-        self.traffic.bytes_in.inc_by(bytes);
+        self.count_produced(bytes);
     }
 
     /// Checks that this replica leads in `epoch` and that the ISR is large enough for an append with acks=all.

@@ -14,6 +14,7 @@ mod gauges;
 mod initial_copy;
 mod isr;
 mod leader;
+mod load;
 mod mirror;
 mod nearest;
 mod read;

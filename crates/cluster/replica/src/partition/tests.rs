@@ -133,6 +133,7 @@ fn lead_without(partition: &Partition, epoch: i32, partition_epoch: i32, isr: &[
         isr: nodes(isr),
         others: nodes(&[2, 3]),
         barred: nodes(barred),
+        has_unfinished_copy: false,
     };
     partition.lead(assignment, Duration::ZERO);
 }

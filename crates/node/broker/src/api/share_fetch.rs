@@ -261,12 +261,13 @@ impl Fetch {
         left.records_max = left.records_max.saturating_sub(delivery.records);
         (left.bytes_max, left.at_least_one) = (left.bytes_max.saturating_sub(records.len()), false);
         let metrics = &self.context.shared.metrics;
-        for counter in [&metrics.bytes_out, &metrics.bytes_consumed, &queue.source.traffic.bytes_consumed] {
+        for counter in [&metrics.bytes_out, &metrics.bytes_consumed] {
             counter.inc_by(records.len() as u64);
         }
         if let Some(zone) = self.context.zone("") {
             self.context.count_traffic(chronik_calls::zone::Path::Fetch, zone, records.len());
         }
+        queue.source.count_consumed(records.len() as u64);
         metrics.shares.acquired.inc_by(delivery.records);
         let acquired = delivery.ranges.iter().map(|range| AcquiredRecords {
             first_offset: range.offsets.start,

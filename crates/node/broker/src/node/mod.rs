@@ -275,6 +275,7 @@ impl Node {
             page.append(service.metrics());
         }
         page.append(self.supervisor().metrics());
+        page.append(self.core.cluster.quorum.balance_metrics());
         page.append(self.metrics.page());
         page
     }

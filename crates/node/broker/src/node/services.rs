@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
-use chronik_broker_core::controller::{alter_mirror, stored_state};
+use chronik_broker_core::controller::{alter_mirror, balance, stored_state};
 use chronik_broker_core::{BrokerCore, Service};
 use chronik_mirror_service::Mirrors;
 use chronik_registry_service::Registry;
@@ -56,6 +56,7 @@ impl Services {
         core.cluster.supervisor.calls(&mut handlers);
         stored_state::add_handlers(&core.cluster, &mut handlers);
         alter_mirror::add_handlers(&core.cluster, &mut handlers);
+        balance::add_handlers(&core.cluster, &mut handlers);
         if let Some(registry) = &registry {
             crate::context::registry::add_handler(registry, &mut handlers);
         }

@@ -61,7 +61,7 @@ fn texts(overrides: &OrdMap<Name, Name>) -> BTreeMap<String, String> {
 
 fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {
     let overrides = state.config(&ConfigResource::topic(topic.name.clone()));
-    let settled = topic.partitions.values().find(|partition| !partition.is_reassigning());
+    let settled = topic.partitions.values().find(|it| !it.is_reassigning() || it.automatic_swap().is_some());
     let mut settings = overrides.map(texts).unwrap_or_default();
     if let Some(mirrored) = state.mirrored(&topic.name) {
         mirrored.restore_limit(&mut settings);
@@ -69,7 +69,7 @@ fn describe_topic(state: &ClusterState, topic: &Topic) -> SavedTopic {
     SavedTopic {
         name: topic.name.to_string(),
         partitions: topic.partitions.len() as i32,
-        replication_factor: settled.map(|partition| partition.replicas.len() as i16),
+        replication_factor: settled.map(|it| (it.replicas.len() - it.rare.adding_replicas.len()) as i16),
         is_tiered: overrides.is_some_and(is_tiered),
         settings,
         table_origin: overrides.and_then(|records| TableOrigin::of(records)).map(|origin| origin.0),

@@ -1,6 +1,6 @@
 //! The dynamic keys of the configuration table, and the values that are tried for each.
 
-use chronik_config::{Key, Kind, MirrorConfig, Scope, Support, UpdateMode, Valid, keys};
+use chronik_config::{BalanceConfig, Key, Kind, MirrorConfig, Scope, Support, UpdateMode, Valid, keys};
 
 /// Returns each dynamic key at each level where it can be set. A key that needs a feature which Chronik lacks is left
 /// out, since no value of it is accepted. So are the keys of mirrors, which need a second cluster: the scenario `mirror`
@@ -17,7 +17,7 @@ pub(crate) fn all() -> Vec<(&'static str, &'static Key)> {
         let is_served = |key: &&Key| matches!(key.support, Support::Acts | Support::NoMeaning(_));
         let is_allowed = |key: &&Key| match level {
             "cluster" => key.update == UpdateMode::ClusterWide,
-            _ => key.is_dynamic() && key.valid != Valid::TopicRules,
+            _ => key.is_dynamic() && key.valid != Valid::TopicRules && !BalanceConfig::owns(key.name),
         };
         let unmirrored = keys(scope).filter(|key| !MirrorConfig::owns(key.name));
         all.extend(unmirrored.filter(is_served).filter(is_allowed).map(|key| (level, key)));

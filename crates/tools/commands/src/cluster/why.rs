@@ -49,7 +49,7 @@ fn print(history: &History, printer: &mut Printer) -> Result<()> {
         "partition": history.index.0,
         "now": history.now().map(partition),
         "leadingSince": place.offset.0,
-        "because": since.cause.to_string(),
+        "because": since.explanation(),
         "steps": steps,
     }))?;
     let leads = match history.now() {
@@ -64,7 +64,7 @@ fn print(history: &History, printer: &mut Printer) -> Result<()> {
         time::format(place.timestamp),
         place.epoch
     ))?;
-    printer.line(format!("because: {}", since.cause))?;
+    printer.line(format!("because: {}", since.explanation()))?;
     printer.line("")?;
     printer.rows(&steps)
 }
@@ -80,7 +80,7 @@ fn steps(steps: &[Step]) -> View<'_, Step> {
         .column("Epoch", Cell::Id, |step| Some(step.after.as_ref()?.leader_epoch.0))
         .column("Replicas", Cell::Text, |step| Some(joined(step.after.as_ref()?.replicas.iter(), ",")))
         .column("ISR", Cell::Text, |step| Some(joined(step.after.as_ref()?.isr.iter(), ",")))
-        .field("cause", "Why", Cell::Text, |step| step.cause.to_string())
+        .field("cause", "Why", Cell::Text, |step| step.explanation())
         .json("batch", |step| step.place.batch.0)
         .json("controllerEpoch", |step| step.place.epoch.0)
         .json("changesLeader", Step::changes_leader)

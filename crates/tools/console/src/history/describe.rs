@@ -101,7 +101,8 @@ fn change(data: &Value) -> String {
     let replicas = ids("replicas").map(|ids| format!("replicas: {ids}"));
     let isr =
         ids("isr").map(|ids| if ids.is_empty() { "ISR: empty".to_owned() } else { format!("ISR: {ids}") });
-    [leader, replicas, isr].into_iter().flatten().collect::<Vec<_>>().join("; ")
+    let reason = data["balancerReason"].as_str().map(|reason| format!("automatically: {reason}"));
+    [leader, replicas, isr, reason].into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
@@ -126,9 +127,10 @@ mod tests {
             topic_id,
             leader: NodeId(2),
             isr: Some(vec![NodeId(2), NodeId(1)]),
+            balancer_reason: Some("broker 1 sends 9 MiB/s".into()),
             ..PartitionChangeRecord::default()
         };
-        let how = "leader: 2; ISR: 2, 1".to_owned();
+        let how = "leader: 2; ISR: 2, 1; automatically: broker 1 sends 9 MiB/s".to_owned();
         assert_eq!(
             event_of(Change::new(partition)),
             Event::Partition(super::PartitionChange { topic: "orders".into(), index: 3, how })

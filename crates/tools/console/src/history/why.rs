@@ -41,7 +41,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let body = html! {
         div.title { h1 { "History of " (topic_link(name)) "-" (index) } }
         section.card {
-            p { strong { (leads) } " since " time { (time::format(since.place.timestamp)) } ", because: " (since.cause) "." }
+            p { strong { (leads) } " since " time { (time::format(since.place.timestamp)) } ", because: " (since.explanation()) "." }
         }
         ol.timeline { @for step in history.steps.iter().rev() { (shown(step)) } }
         (command(visit, &format!("cluster why {}", quoted(&format!("{name}-{index}")))))
@@ -60,7 +60,7 @@ fn shown(step: &Step) -> Markup {
     html! { li {
         time { (time::format(step.place.timestamp)) }
         div {
-            p { @if step.changes_leader() { strong { (step.cause) } } @else { (step.cause) } }
+            p { @if step.changes_leader() { strong { (step.explanation()) } } @else { (step.explanation()) } }
             p { @match &step.after { Some(after) => { (now(after)) } None => { "deleted" } } }
         }
     } }

@@ -155,5 +155,12 @@ fn check(
     if proposal.isr.iter().any(is_unavailable) {
         return Err(ErrorCode::IneligibleReplica);
     }
+    // An automatic move would complete now. If that has become harmful, the controller is about to cancel it.
+    if let Some(swap) = partition.automatic_swap().filter(|swap| nodes.contains(&swap.to))
+        && partition.unfinished_copy().is_some()
+        && [&partition.replicas, &nodes].iter().any(|nodes| swap.loses_rack(context.state, nodes))
+    {
+        return Err(ErrorCode::IneligibleReplica);
+    }
     if proposal.isr.iter().all(is_eligible) { Ok(()) } else { Err(ErrorCode::IneligibleReplica) }
 }

@@ -103,6 +103,8 @@ pub(super) fn reassign(
 ) -> Option<Change> {
     let present = &partition.replicas;
     let mut removing: Vec<NodeId> = present.iter().copied().filter(|node| !wanted.contains(node)).collect();
+    // The copy of an automatic move is dropped at once, or cancelling this reassignment would keep it.
+    removing.retain(|node| Some(*node) != partition.unfinished_copy());
     let is_added = |node: &NodeId| !present.contains(node) || partition.rare.adding_replicas.contains(node);
     let mut adding: Vec<NodeId> = wanted.iter().copied().filter(is_added).collect();
     removing.sort_unstable();

@@ -11,6 +11,7 @@ mod alter_scram_credentials;
 mod alter_token;
 mod assign_replicas_to_dirs;
 mod assignment;
+mod balance;
 mod balance_leaders;
 mod compacted_tiering;
 mod create_acls;
@@ -64,6 +65,7 @@ pub use alter_partition_reassignments::{AlterPartitionReassignments, Reassignmen
 pub use alter_scram_credentials::{AlterScramCredentials, ScramResults};
 pub use alter_token::AlterToken;
 pub use assign_replicas_to_dirs::{AssignReplicasToDirs, DirectoryResults, TopicReplicas, TopicResults};
+pub use balance::{Balance, BalanceAction, BalanceRules, BalanceStep, Objection, Swap};
 pub use balance_leaders::{BalanceLeaders, Elected};
 pub use create_acls::CreateAcls;
 pub use create_meta_topic::{CreateMetaTopic, CreatedMetaTopic};
@@ -374,6 +376,8 @@ commands! {
     AssignReplicasToDirs in assign_replicas_to_dirs -> Result<DirectoryResults, CommandError>;
     /// Run the leader elections that a client requested.
     ElectLeaders in elect_leaders -> ElectionResults;
+    /// Take steps of automatic balancing.
+    Balance in balance -> ();
     /// Periodic: move leadership back to preferred replicas.
     BalanceLeaders in balance_leaders -> Elected;
     /// Periodic: run unclean elections for leaderless partitions that allow them.

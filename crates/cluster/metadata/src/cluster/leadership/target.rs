@@ -27,6 +27,8 @@ pub(crate) struct Target<'a> {
     /// New or changed log directory assignments.
     directories: Vec<(NodeId, Uuid)>,
     preferred_first: bool,
+    /// Whether the replicas are recorded even if they stay, which makes an automatic reassignment an operator's.
+    restates_replicas: bool,
 }
 
 impl<'a> Target<'a> {
@@ -43,6 +45,7 @@ impl<'a> Target<'a> {
             unclean_shutdown: None,
             directories: Vec::new(),
             preferred_first: false,
+            restates_replicas: false,
         }
     }
 
@@ -78,6 +81,7 @@ impl<'a> Target<'a> {
         removing: Vec<NodeId>,
     ) -> Self {
         (self.replicas, self.adding, self.removing) = (replicas.into(), adding.into(), removing.into());
+        self.restates_replicas = self.partition.rare.balancer_reason.is_some();
         self
     }
 
@@ -212,7 +216,10 @@ impl<'a> Target<'a> {
         {
             return (last, true);
         }
-        let survivor = self.replicas.iter().copied().find(|node| rules.unclean && acceptable(*node));
+        // A copy that nobody has asked for must not turn an outage into a loss.
+        let mut survivors =
+            self.replicas.iter().copied().filter(|node| Some(*node) != self.partition.unfinished_copy());
+        let survivor = survivors.find(|node| rules.unclean && acceptable(*node));
         survivor.map_or((NodeId::NONE, false), |node| (node, true))
     }
 
@@ -260,7 +267,7 @@ impl<'a> Target<'a> {
     }
 
     fn record_assignment(&self, rules: &Rules, record: &mut PartitionChangeRecord) {
-        if self.replicas != self.partition.replicas {
+        if self.replicas != self.partition.replicas || self.restates_replicas {
             record.replicas = Some(self.replicas.to_vec());
         }
         let named = |node: NodeId| self.directories.iter().rfind(|(named, _)| *named == node);
@@ -332,6 +339,7 @@ mod tests {
                 adding_replicas: nodes(words[7]).into(),
                 elr: nodes(words[8]).into(),
                 last_known_elr: nodes(words[9]).into(),
+                balancer_reason: None,
             }
             .into(),
             leader: NodeId(words[10].parse().unwrap()),

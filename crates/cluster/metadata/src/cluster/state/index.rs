@@ -175,6 +175,17 @@ impl ClusterState {
         })
     }
 
+    /// The brokers that have replicas, whether they are registered or not.
+    pub fn replica_holders(&self) -> impl Iterator<Item = NodeId> {
+        self.index.by_broker.keys().copied()
+    }
+
+    /// Returns a partition, if it exists.
+    pub fn find(&self, (topic, index): PartitionKey) -> Option<Located<'_>> {
+        let topic = self.topic(topic)?;
+        Some((topic, index, topic.partition(index)?))
+    }
+
     /// Whether the broker leads any partition.
     pub fn leads(&self, broker: NodeId) -> bool {
         self.load_of(broker).led > 0

@@ -7,7 +7,9 @@ use uuid::Uuid;
 
 use super::Nodes;
 use super::features::MetadataVersion;
-use crate::records::{Change, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, PartitionChangeRecord, PartitionRecord};
+use crate::records::{
+    Change, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, Name, PartitionChangeRecord, PartitionRecord,
+};
 
 /// The replica was made before directories were recorded (`DirectoryId.MIGRATING`).
 pub const MIGRATING_DIRECTORY: Uuid = Uuid::from_u128(0);
@@ -54,6 +56,8 @@ pub struct RareLists {
     pub elr: Nodes,
     /// Kafka's last known ELR. While the partition is leaderless, it holds the last leader.
     pub last_known_elr: Nodes,
+    /// Why automatic balancing has begun the reassignment in progress. An operator's has none.
+    pub balancer_reason: Option<Name>,
 }
 
 impl Emptiable for RareLists {
@@ -62,6 +66,7 @@ impl Emptiable for RareLists {
         adding_replicas: Nodes::new(),
         elr: Nodes::new(),
         last_known_elr: Nodes::new(),
+        balancer_reason: None,
     };
 
     fn is_empty(&self) -> bool {
@@ -124,6 +129,12 @@ impl Partition {
         !self.rare.adding_replicas.is_empty() || !self.rare.removing_replicas.is_empty()
     }
 
+    /// Returns the replica that automatic balancing is adding, unless it has all committed records.
+    pub fn unfinished_copy(&self) -> Option<NodeId> {
+        let added = self.rare.balancer_reason.as_ref().and(self.rare.adding_replicas.first());
+        added.copied().filter(|id| !self.isr.contains(id) && !self.rare.elr.contains(id))
+    }
+
     /// The log directory of a node's replica.
     pub fn directory(&self, node: NodeId) -> Option<Uuid> {
         let at = self.replicas.iter().position(|&replica| replica == node)?;
@@ -140,6 +151,7 @@ impl Partition {
                 adding_replicas: Nodes::from_slice(&record.adding_replicas),
                 elr: Nodes::from_slice(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
                 last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
+                balancer_reason: record.balancer_reason.clone(),
             }),
             leader: record.leader,
             recovering: record.leader_recovery_state == 1,
@@ -169,6 +181,7 @@ impl Partition {
             leader_recovery_state: i8::from(self.recovering),
             eligible_leader_replicas: some(&self.rare.elr),
             last_known_elr: some(&self.rare.last_known_elr),
+            balancer_reason: self.rare.balancer_reason.clone(),
             ..Default::default()
         };
         Change::versioned(record, version.partition_record())
@@ -199,6 +212,10 @@ impl Partition {
         }
         if let Some(last_known) = &change.last_known_elr {
             self.rare.last_known_elr = Nodes::from_slice(last_known);
+        }
+        if change.replicas.is_some() || change.adding_replicas.is_some() || change.removing_replicas.is_some()
+        {
+            self.rare.balancer_reason = change.balancer_reason.clone().filter(|_| self.is_reassigning());
         }
         self.rare.shrink();
         if change.leader != NO_LEADER_CHANGE {

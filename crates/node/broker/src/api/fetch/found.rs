@@ -75,7 +75,7 @@ impl Found {
         if let Ok(loaded) = &loaded
             && self.for_consumer
         {
-            self.partition.traffic.bytes_consumed.inc_by(loaded.records.len() as u64);
+            self.partition.count_consumed(loaded.records.len() as u64);
         }
         Read { at: self.at, throttled: self.throttled, loaded }
     }
@@ -113,7 +113,7 @@ impl Found {
 impl Downloaded {
     pub(super) fn read(mut self, unread: &Unread) -> Read {
         let bytes = self.batches.send();
-        self.partition.traffic.bytes_consumed.inc_by(bytes.len() as u64);
+        self.partition.count_consumed(bytes.len() as u64);
         let loaded = Loaded {
             count: Header::parse(&bytes).map_or(0, |first| estimate_count(first, bytes.len())),
             records: Records::Bytes(unread.hold(bytes)),

@@ -1,0 +1,192 @@
+//! The steps of automatic balancing (docs/design/balancing.md). Each is checked against the current state, whatever the
+//! plan has assumed, and is skipped if it could do harm.
+//!
+//! A reassignment swaps one replica for another, so it completes in the record with which the new replica joins the ISR.
+//! Neither that record nor a cancellation before it can make the ISR smaller.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_config::stored::RecalledTopics;
+use chronik_config::{BalanceConfig, BalanceMode, TopicConfig};
+use chronik_types::{NodeId, planted};
+
+use super::alter_partition_reassignments::reassign;
+use super::{Change, Context, Decision};
+use crate::cluster::configuration::{layers_of, overrides};
+use crate::cluster::leadership::{Rules, Target, TopicRules, may_lead};
+use crate::cluster::{ClusterOptions, ClusterState, ConfigResource, Partition, PartitionKey, Topic};
+use crate::records::{Name, Record};
+
+/// Takes at most one step for each partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Balance(pub BTreeMap<PartitionKey, BalanceStep>);
+
+/// A change of one partition, and the reason that its record gets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BalanceStep {
+    pub action: BalanceAction,
+    pub reason: Name,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BalanceAction {
+    /// Makes an in-sync replica the preferred leader, and elects it.
+    Lead(NodeId),
+    Swap(Swap),
+    /// Takes back a swap that is under way.
+    Cancel,
+}
+
+/// The move of one replica to another broker, which takes its place in the list of replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Swap {
+    pub from: NodeId,
+    pub to: NodeId,
+}
+
+/// Why a step must not begin, or go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Objection {
+    #[error("chronik.balance is not auto")]
+    SwitchedOff,
+    #[error("chronik.balance.exclude names the topic")]
+    Excluded,
+    #[error("the topic is being recalled from the object store")]
+    Recalled,
+    /// The minimum is capped at the number of replicas, in which the new one counts.
+    #[error("min.insync.replicas exceeds the replication factor, so producers would wait for the copy")]
+    RaisesMinIsr,
+    #[error("broker {0} takes no replicas")]
+    Closed(NodeId),
+    #[error("the replicas, or those in sync, would be in fewer racks")]
+    FewerRacks,
+}
+
+impl Partition {
+    /// Returns the reassignment in progress, if automatic balancing has begun it.
+    pub fn automatic_swap(&self) -> Option<Swap> {
+        match (&self.rare.balancer_reason, &self.rare.removing_replicas[..], &self.rare.adding_replicas[..]) {
+            (Some(_), &[from], &[to]) => Some(Swap { from, to }),
+            _ => None,
+        }
+    }
+}
+
+impl Swap {
+    /// Whether `nodes` are in fewer racks after the swap than before it.
+    pub(super) fn loses_rack(self, state: &ClusterState, nodes: &[NodeId]) -> bool {
+        let racks_without = |left_out: NodeId| {
+            let others = nodes.iter().chain([&self.to]).filter(|id| **id != left_out);
+            others.filter_map(|id| state.broker(*id)?.rack.as_ref()).collect::<BTreeSet<_>>().len()
+        };
+        racks_without(self.from) < racks_without(self.to)
+    }
+}
+
+/// What automatic balancing may do to the partitions of one state.
+pub struct BalanceRules<'a> {
+    pub config: BalanceConfig,
+    pub state: &'a ClusterState,
+    options: &'a ClusterOptions,
+    recalled: RecalledTopics,
+}
+
+impl<'a> BalanceRules<'a> {
+    pub fn new(state: &'a ClusterState, options: &'a ClusterOptions) -> Self {
+        let recalled = state.stored(&ConfigResource::all_brokers()).unwrap_or_default();
+        BalanceRules { config: BalanceConfig::resolve(&layers_of(state, options)), state, options, recalled }
+    }
+
+    /// Checks that a topic may be touched at all.
+    ///
+    /// # Errors
+    /// The reason why not.
+    pub fn check_topic(&self, topic: &Topic) -> Result<(), Objection> {
+        if self.config.mode != BalanceMode::Auto {
+            Err(Objection::SwitchedOff)
+        } else if self.config.excludes(&topic.name) && !planted!(MoveExcludedTopics) {
+            Err(Objection::Excluded)
+        } else if self.recalled.0.contains(&topic.id) {
+            Err(Objection::Recalled)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the lowest replication factor with which a partition of the topic may move.
+    pub fn factor_min(&self, topic: &Topic) -> usize {
+        let overrides = overrides(self.state, &ConfigResource::topic(topic.name.clone()));
+        TopicConfig::resolve(overrides, &layers_of(self.state, self.options)).min_insync_replicas as usize
+    }
+
+    /// Checks what must hold from before a swap until its end.
+    ///
+    /// # Errors
+    /// The first rule that it breaks.
+    pub fn check_swap(&self, topic: &Topic, partition: &Partition, swap: Swap) -> Result<(), Objection> {
+        self.check_topic(topic)?;
+        if partition.replicas.iter().filter(|id| **id != swap.to).count() < self.factor_min(topic) {
+            Err(Objection::RaisesMinIsr)
+        } else if self.state.broker(swap.to).is_none_or(|broker| broker.is_cordoned()) {
+            Err(Objection::Closed(swap.to))
+        } else if [&partition.replicas, &partition.isr].iter().any(|nodes| swap.loses_rack(self.state, nodes))
+        {
+            Err(Objection::FewerRacks)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+pub(super) fn decide(context: &Context<'_>, command: Balance) -> Decision<Change, ()> {
+    let rules = BalanceRules::new(context.state, context.options);
+    let topic_rules = TopicRules::open(context);
+    let changes = command.0.into_iter().filter_map(|(key, step)| {
+        let mut change = change(context, &rules, &topic_rules, key, step.action)?;
+        if let Record::PartitionChange(record) = &mut change.record {
+            record.balancer_reason = Some(step.reason);
+        }
+        Some(change)
+    });
+    Decision { changes: changes.collect(), reply: () }
+}
+
+fn change(
+    context: &Context<'_>,
+    rules: &BalanceRules<'_>,
+    topic_rules: &TopicRules<'_>,
+    (topic, index): PartitionKey,
+    action: BalanceAction,
+) -> Option<Change> {
+    let topic = context.state.topic(topic)?;
+    let partition = topic.partition(index)?;
+    let present = partition.replicas.iter().copied();
+    let is_settled = partition.has_leader() && !partition.recovering && !partition.is_reassigning();
+    let acceptable = |node| may_lead(context, partition, node);
+    let target = match action {
+        BalanceAction::Lead(leader) => {
+            rules.check_topic(topic).ok()?;
+            if !(is_settled && partition.isr.contains(&leader) && acceptable(leader)) {
+                return None;
+            }
+            let replicas = [leader].into_iter().chain(present.filter(|id| *id != leader)).collect();
+            Target::of(partition).replicas(replicas, Vec::new(), Vec::new()).preferred_first()
+        }
+        BalanceAction::Swap(swap @ Swap { from, to }) => {
+            rules.check_swap(topic, partition, swap).ok()?;
+            let fits = partition.replicas.contains(&from) && !partition.replicas.contains(&to);
+            if !(is_settled && fits && context.state.broker(to)?.is_active()) {
+                return None;
+            }
+            let wanted = present.map(|id| if id == from { to } else { id }).collect();
+            return reassign(context, topic_rules, topic, index, partition, &wanted);
+        }
+        BalanceAction::Cancel => {
+            let Swap { from, to } = partition.automatic_swap()?;
+            partition.unfinished_copy()?;
+            let former = present.filter(|id| *id != from).map(|id| if id == to { from } else { id });
+            Target::of(partition).replicas(former.collect(), Vec::new(), Vec::new())
+        }
+    };
+    target.change(topic.id, index, &Rules { unclean: false, ..topic_rules.of(topic) }, &acceptable)
+}

@@ -1,0 +1,354 @@
+//! The brokers' load, and automatic balancing (docs/design/balancing.md).
+//!
+//! A [`Balancer`] is a part of the active controller, and is dropped with it. Its round runs under the quorum's lock, on
+//! the state that its steps are decided on, and visits only the brokers and a bounded number of moves. Reports are added
+//! and plans are made on other threads.
+
+mod history;
+mod moves;
+mod outages;
+mod plan;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_calls::balance::{Load, Report, Status};
+use chronik_config::{BalanceConfig, BalanceMode};
+use chronik_metadata::cluster::{Balance, BalanceRules, ClusterMachine, ClusterState};
+use chronik_metadata::records::Change;
+use chronik_runtime::metrics::{Page, write_all};
+use chronik_runtime::owner::Owner;
+use chronik_runtime::{blocking, heavy};
+use chronik_types::{ErrorCode, NodeId};
+use parking_lot::Mutex;
+
+use crate::control::ActiveController;
+use crate::{Quorum, State};
+use history::History;
+pub(crate) use moves::BalanceMetrics;
+use moves::Moves;
+use outages::{Obstacle, Outages};
+use plan::{Plan, Request};
+
+/// The report intervals between two plans, and between a move and the next plan. By then every broker has reported its
+/// disks anew, and a change of load that was visible on only some brokers is visible on all.
+const PAUSE_INTERVALS: u32 = 3;
+/// What is left of a plan after so many windows is planned again.
+const PLAN_WINDOWS_MAX: u32 = 12;
+
+/// What may be done at present.
+#[derive(Default, PartialEq)]
+struct Situation {
+    /// The brokers whose replicas are made again, even if there is an obstacle to all other moves.
+    given_up: BTreeSet<NodeId>,
+    obstacle: Option<Obstacle>,
+}
+
+/// The active controller's state of balancing.
+pub(crate) struct Balancer {
+    config: BalanceConfig,
+    /// Never locked under the quorum's lock.
+    history: Arc<Mutex<History>>,
+    measured_since: Duration,
+    outages: Outages,
+    situation: Situation,
+    moves: Moves,
+    /// Where the plan that is being made will be put.
+    planning: Option<Arc<Mutex<Option<Plan>>>>,
+    planned_at: Duration,
+    next_plan_at: Duration,
+    /// Whether the metadata or the load has changed since the last plan. An idle cluster is not planned again.
+    has_news: bool,
+    /// Whether the last plan had moves. A balance is improved only if two plans in a row ask for that.
+    was_unbalanced: bool,
+    blocked: Option<String>,
+}
+
+impl Balancer {
+    pub(crate) fn new(machine: &ClusterMachine, now: Duration) -> Balancer {
+        let config = rules(machine).config;
+        let mut outages = Outages::default();
+        outages.observe(machine.state(), now);
+        Balancer {
+            history: Arc::new(Mutex::new(History::new(now, config.report_interval()))),
+            measured_since: now,
+            config,
+            outages,
+            situation: Situation::default(),
+            moves: Moves::inherit(machine.state(), now),
+            planning: None,
+            planned_at: now,
+            next_plan_at: now,
+            has_news: true,
+            was_unbalanced: false,
+            blocked: None,
+        }
+    }
+
+    /// Notes the changes that have led to `state`.
+    pub(crate) fn observe(&mut self, state: &ClusterState, changes: &[Change], now: Duration) {
+        self.has_news = true;
+        if changes.iter().any(|change| change.partition().is_none()) {
+            self.outages.observe(state, now);
+        }
+    }
+
+    fn reconfigure(&mut self, machine: &mut ClusterMachine, now: Duration) {
+        let config = rules(machine).config;
+        if config == self.config {
+            return;
+        }
+        if config.window != self.config.window || [config.mode, self.config.mode].contains(&BalanceMode::Off)
+        {
+            self.history = Arc::new(Mutex::new(History::new(now, config.report_interval())));
+            self.measured_since = now;
+            machine.set_load(Arc::default());
+        }
+        self.config = config;
+        self.next_plan_at = self.next_plan_at.min(now + self.pause());
+        self.drop_plan();
+    }
+
+    fn pause(&self) -> Duration {
+        self.config.report_interval() * PAUSE_INTERVALS
+    }
+
+    fn drop_plan(&mut self) {
+        self.moves.planned.clear();
+        self.planning = None;
+        self.has_news = true;
+        self.was_unbalanced = false;
+        self.blocked = None;
+    }
+
+    fn assess(&self, machine: &ClusterMachine, now: Duration) -> Situation {
+        let state = machine.state();
+        let load = machine.load();
+        let wait = |obstacle| Situation { given_up: BTreeSet::new(), obstacle: Some(obstacle) };
+        if self.config.mode != BalanceMode::Auto {
+            return Situation::default();
+        }
+        let given_up = match self.outages.given_up(state, &self.config, now) {
+            Ok(given_up) => given_up,
+            Err(obstacle) => return wait(obstacle),
+        };
+        // Healing needs no rates, but it does need the free space.
+        if now < self.measured_since + self.pause()
+            && state.brokers().any(|broker| broker.is_active() && !load.brokers.contains_key(&broker.id))
+        {
+            return wait(Obstacle::Measuring);
+        }
+        let obstacle = if self.outages.has_start_within(self.config.window, now) {
+            Some(Obstacle::Restart)
+        } else if state.reassigning().any(|(_, _, partition)| partition.automatic_swap().is_none()) {
+            Some(Obstacle::Reassignments)
+        } else {
+            (Duration::from_millis(load.measured_ms) < self.config.window).then_some(Obstacle::Measuring)
+        };
+        Situation { given_up, obstacle }
+    }
+
+    /// Returns the steps to take now.
+    fn round(&mut self, machine: &ClusterMachine, metrics: &BalanceMetrics, now: Duration) -> Balance {
+        let situation = self.assess(machine, now);
+        if situation != self.situation {
+            if let Some(because) =
+                situation.obstacle.as_ref().filter(|_| situation.obstacle != self.situation.obstacle)
+            {
+                tracing::info!(%because, "automatic balancing waits");
+            }
+            for broker in situation.given_up.difference(&self.situation.given_up) {
+                tracing::warn!(%broker, "a broker stays down, so its replicas are made again on other brokers");
+                self.next_plan_at = now;
+            }
+            self.situation = situation;
+            self.drop_plan();
+        }
+        self.has_news |= self.moves.backoffs.expire(now);
+        if let Some(plan) = self.planning.as_ref().and_then(|slot| slot.lock().take()) {
+            self.adopt(plan, now);
+        }
+        if !self.moves.planned.is_empty() {
+            self.next_plan_at = now + self.pause();
+            if now > self.planned_at + self.config.window * PLAN_WINDOWS_MAX {
+                self.drop_plan();
+            }
+        }
+        let rules = rules(machine);
+        let mut steps = self.moves.review(&rules, metrics, now);
+        steps.0.extend(self.moves.advance(&rules, machine.load(), now).0);
+        steps
+    }
+
+    fn adopt(&mut self, plan: Plan, now: Duration) {
+        self.planning = None;
+        self.planned_at = now;
+        self.next_plan_at = now + self.pause();
+        if let Some(because) = plan.blocked.as_ref().filter(|_| self.blocked.is_none()) {
+            tracing::warn!(%because, "automatic balancing cannot make a repair");
+        }
+        self.blocked = plan.blocked;
+        let is_confirmed = std::mem::replace(&mut self.was_unbalanced, !plan.moves.is_empty());
+        self.has_news |= self.was_unbalanced;
+        if is_confirmed || !plan.is_optional {
+            self.was_unbalanced = false;
+            self.moves.planned = plan.moves.into();
+        }
+    }
+
+    /// Returns what to plan for, if a plan is due. Only healing is planned while copies are under way.
+    fn request(&mut self, elects_preferred: bool, now: Duration) -> Option<Request> {
+        let only_heals = self.situation.obstacle.is_some() || self.moves.count() > 0;
+        let is_due = self.config.mode == BalanceMode::Auto
+            && !(only_heals && self.situation.given_up.is_empty())
+            && self.planning.is_none()
+            && now >= self.next_plan_at;
+        (is_due && std::mem::take(&mut self.has_news)).then(|| Request {
+            given_up: self.situation.given_up.clone(),
+            only_heals,
+            elects_preferred,
+            backoffs: self.moves.backoffs.clone(),
+        })
+    }
+}
+
+fn rules(machine: &ClusterMachine) -> BalanceRules<'_> {
+    BalanceRules::new(machine.state(), machine.options())
+}
+
+impl Quorum {
+    /// Runs a round of automatic balancing, unless a command would have to wait.
+    pub(crate) fn balance(&self, state: &mut State) {
+        let now = self.env.elapsed();
+        let is_held_up = state.is_waiting_for_disk();
+        let Some(ActiveController { balancer, leader, backlog, .. }) = &mut state.controlling else { return };
+        balancer.reconfigure(leader.machine_mut(), now);
+        if is_held_up || !backlog.is_empty() {
+            return;
+        }
+        let steps = balancer.round(leader.machine(), &self.balance_metrics, now);
+        if let Some(request) = balancer.request(state.controller_options.balance_interval.is_some(), now) {
+            let slot = Arc::clone(balancer.planning.insert(Arc::default()));
+            let history = Arc::clone(&balancer.history);
+            let machine = leader.machine().clone();
+            let env = Arc::clone(&self.env);
+            self.tasks.spawn(async move {
+                let clock = Arc::clone(&env);
+                let owner = Owner::node("balancer");
+                let plan = heavy::run(&env, &owner, Duration::MAX, move |_| {
+                    let load = history.lock().load(machine.state(), clock.elapsed());
+                    request.plan(&rules(&machine), &load)
+                });
+                let plan = plan.await;
+                *slot.lock() = Some(plan);
+            });
+        }
+        if !steps.0.is_empty() {
+            drop(self.ask_locked(state, steps.clone()));
+            if let Some(ActiveController { balancer, leader, .. }) = &mut state.controlling {
+                balancer.moves.conclude(&rules(leader.machine()), steps, &self.balance_metrics, now);
+            }
+        }
+    }
+
+    /// Calls `work` under the quorum's lock, if this node is the active controller.
+    fn with_balancer<T>(
+        &self,
+        work: impl FnOnce(&mut Balancer, &mut ClusterMachine) -> T,
+    ) -> Result<T, ErrorCode> {
+        let mut state = self.state.lock();
+        let ActiveController { balancer, leader, .. } =
+            state.controlling.as_mut().ok_or(ErrorCode::NotController)?;
+        balancer.reconfigure(leader.machine_mut(), self.env.elapsed());
+        Ok(work(balancer, leader.machine_mut()))
+    }
+
+    /// Takes a broker's report. Returns `false` if the broker must list all of its replicas again.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER`; `STALE_BROKER_EPOCH` unless the broker is registered with the report's epoch.
+    pub async fn report_load(&self, report: Report) -> Result<bool, ErrorCode> {
+        let now = self.env.elapsed();
+        let history = self.with_balancer(|balancer, machine| {
+            let broker = machine.state().broker(report.broker);
+            broker.filter(|it| it.epoch.0 == report.broker_epoch).ok_or(ErrorCode::StaleBrokerEpoch)?;
+            for replica in &report.replicas {
+                balancer.moves.note_size(
+                    report.broker,
+                    (replica.topic_id, replica.partition),
+                    replica.size_bytes,
+                    now,
+                );
+            }
+            Ok::<_, ErrorCode>(
+                (balancer.config.mode != BalanceMode::Off).then(|| Arc::clone(&balancer.history)),
+            )
+        });
+        let Some(history) = history?? else { return Ok(true) };
+        let image = self.image();
+        let added_to = Arc::clone(&history);
+        let added = blocking::run(&*self.env, move || {
+            let mut history = added_to.lock();
+            (history.add(&image.state, &report, now), history.traffic_if_due(now))
+        });
+        let (has_all, load) = added.await;
+        if let Some(load) = load {
+            self.with_balancer(|balancer, machine| {
+                if Arc::ptr_eq(&balancer.history, &history) {
+                    balancer.has_news |=
+                        !load.partitions.is_empty() || free_percents(&load).ne(free_percents(machine.load()));
+                    machine.set_load(Arc::new(load));
+                }
+            })?;
+        }
+        Ok(has_all)
+    }
+
+    /// Returns the sustained load, when it is `owner`'s turn for that work.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER`.
+    pub async fn describe_load(&self, owner: &Owner) -> Result<Load, ErrorCode> {
+        let history = self.with_balancer(|balancer, _| Arc::clone(&balancer.history))?;
+        let image = self.image();
+        let env = Arc::clone(&self.env);
+        Ok(heavy::run(&self.env, owner, Duration::MAX, move |_| {
+            history.lock().load(&image.state, env.elapsed())
+        })
+        .await)
+    }
+
+    /// Describes the automatic mode.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER`.
+    pub fn describe_balancer(&self) -> Result<Status, ErrorCode> {
+        self.with_balancer(|balancer, machine| {
+            let Situation { given_up, obstacle } = balancer.assess(machine, self.env.elapsed());
+            Status {
+                mode: balancer.config.mode.name().to_owned(),
+                excluded_topics: balancer.config.excluded_topics.clone(),
+                rate_min: balancer.config.rate_min,
+                given_up: given_up.into_iter().collect(),
+                waits_because: obstacle.map(|it| it.to_string()).or_else(|| balancer.blocked.clone()),
+                moves: balancer.moves.describe(&self.image().state),
+            }
+        })
+    }
+
+    /// Returns the metrics of automatic balancing.
+    pub fn balance_metrics(&self) -> Page {
+        let gauges = self.with_balancer(|it, _| (it.moves.count(), it.situation.obstacle.is_some()));
+        let (moves, is_waiting) = gauges.unwrap_or_default();
+        self.balance_metrics.moves.set(moves as i64);
+        self.balance_metrics.is_waiting.set(i64::from(is_waiting));
+        let mut page = Page::default();
+        write_all(&mut page, BalanceMetrics::METRICS, &self.balance_metrics);
+        page
+    }
+}
+
+fn free_percents(load: &Load) -> impl Iterator<Item = (NodeId, u64)> {
+    load.brokers.iter().map(|(id, disks)| (*id, disks.free_bytes / (disks.total_bytes / 100).max(1)))
+}

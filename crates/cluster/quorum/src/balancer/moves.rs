@@ -1,0 +1,278 @@
+//! Carries out a plan, a few steps at a time, and watches the copies that are under way.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use chronik_calls::balance::{Load, Move};
+use chronik_metadata::cluster::{
+    Balance, BalanceAction, BalanceRules, BalanceStep, ClusterState, Nodes, Partition, PartitionKey, Swap,
+    Topic,
+};
+use chronik_runtime::metrics::{Counter, Gauge};
+use chronik_types::{Name, NodeId};
+
+/// A broker sends or receives one copy at a time, or small ones of this size together.
+const COPIES_BYTES_MAX: u64 = 64 << 20;
+/// The least that a copy counts for.
+const COPY_BYTES_MIN: u64 = COPIES_BYTES_MAX / 8;
+/// The most planned moves that one round looks at, and the most steps that it takes.
+const LOOKAHEAD: usize = 1000;
+const STEPS_MAX: usize = 100;
+/// A copy is stuck if it has not grown for a window, or for this long if that is more.
+const STUCK_MIN: Duration = Duration::from_secs(10);
+/// For so many windows after a move has failed, plans do without its partition, or without its target.
+const BACKOFF_WINDOWS: u32 = 3;
+
+chronik_runtime::metrics! {
+    /// What automatic balancing has done while this node was the active controller.
+    #[derive(Default)]
+    pub(crate) struct BalanceMetrics {
+        leaderships: Counter = "chronik_balance_leaderships_moved_total", "Leaderships that were moved automatically";
+        replicas: Counter = "chronik_balance_replicas_moved_total", "Replicas that were moved or made again automatically";
+        cancelled: Counter = "chronik_balance_moves_cancelled_total", "Automatic moves that did not complete";
+        pub(super) moves: Gauge = "chronik_balance_moves", "Automatic moves that are planned or under way";
+        pub(super) is_waiting: Gauge = "chronik_balance_waiting", "1 while automatic balancing may begin no move";
+    }
+}
+
+/// What a plan wants for one partition.
+pub(super) struct Planned {
+    pub(super) key: PartitionKey,
+    /// The replicas that the partition should have now. If it has others, somebody else has moved it.
+    pub(super) from: Nodes,
+    pub(super) to: Nodes,
+    /// The size of one replica.
+    pub(super) bytes: u64,
+    pub(super) reason: Name,
+}
+
+impl Planned {
+    /// Returns the next step. The leadership moves first if it can, so that it moves only once.
+    fn next(&self, rules: &BalanceRules<'_>, topic: &Topic, partition: &Partition) -> Option<BalanceAction> {
+        let leader = *self.to.first()?;
+        if partition.isr.contains(&leader) && (partition.leader != leader || partition.replicas[0] != leader)
+        {
+            return Some(BalanceAction::Lead(leader));
+        }
+        let leaving = self.from.iter().filter(|id| !self.to.contains(id));
+        let coming = || self.to.iter().filter(|id| !self.from.contains(id));
+        let swaps = leaving.flat_map(|&from| coming().map(move |&to| Swap { from, to }));
+        swaps.min_by_key(|swap| rules.check_swap(topic, partition, *swap).is_err()).map(BalanceAction::Swap)
+    }
+}
+
+/// A replica that is being copied.
+struct Copying {
+    swap: Swap,
+    bytes: u64,
+    /// The largest size that the new replica has reported, and when.
+    copied: u64,
+    grown_at: Duration,
+}
+
+/// The bytes that each broker is copying, as a leader or as a target.
+#[derive(Default)]
+struct InFlight(BTreeMap<NodeId, u64>);
+
+impl InFlight {
+    fn add(&mut self, brokers: [NodeId; 2], bytes: u64) {
+        for id in brokers {
+            *self.0.entry(id).or_default() += bytes.clamp(COPY_BYTES_MIN, COPIES_BYTES_MAX);
+        }
+    }
+
+    fn admits(&self, brokers: [NodeId; 2], bytes: u64) -> bool {
+        let room = COPIES_BYTES_MAX.saturating_sub(bytes.max(COPY_BYTES_MIN));
+        brokers.iter().filter_map(|id| self.0.get(id)).all(|sum| *sum <= room)
+    }
+}
+
+/// The partitions that plans leave alone, and the brokers to which they give nothing, each until some time.
+#[derive(Clone, Default)]
+pub(super) struct Backoffs {
+    pub(super) partitions: BTreeMap<PartitionKey, Duration>,
+    pub(super) targets: BTreeMap<NodeId, Duration>,
+}
+
+impl Backoffs {
+    /// Forgets those that have ended. Returns whether there were any.
+    pub(super) fn expire(&mut self, now: Duration) -> bool {
+        let partitions = self.partitions.extract_if(.., |_, until| *until <= now).count();
+        partitions + self.targets.extract_if(.., |_, until| *until <= now).count() > 0
+    }
+}
+
+/// The automatic moves.
+#[derive(Default)]
+pub(super) struct Moves {
+    /// What is left of the plan. A move stays here until its last step has ended.
+    pub(super) planned: VecDeque<Planned>,
+    copying: BTreeMap<PartitionKey, Copying>,
+    pub(super) backoffs: Backoffs,
+}
+
+impl Moves {
+    /// Takes over the copies that former controllers have begun. Their sizes are unknown, so they count as large.
+    pub(super) fn inherit(state: &ClusterState, now: Duration) -> Moves {
+        let copying = state.reassigning().filter_map(|(topic, index, partition)| {
+            let swap = partition.automatic_swap()?;
+            Some(((topic.id, index), Copying { swap, bytes: COPIES_BYTES_MAX, copied: 0, grown_at: now }))
+        });
+        Moves { copying: copying.collect(), ..Moves::default() }
+    }
+
+    /// Returns the number of moves that are planned or under way.
+    pub(super) fn count(&self) -> usize {
+        self.planned.len().max(self.copying.len())
+    }
+
+    pub(super) fn describe(&self, state: &ClusterState) -> Vec<Move> {
+        let moves = self.copying.keys().filter_map(|key| {
+            let (topic, index, partition) = state.find(*key)?;
+            let Swap { from, to } = partition.automatic_swap()?;
+            let reason = partition.rare.balancer_reason.as_deref()?.to_owned();
+            Some(Move { topic: topic.name.to_string(), partition: index, from, to, reason })
+        });
+        moves.collect()
+    }
+
+    /// Notes the size that a broker reports of a replica.
+    pub(super) fn note_size(&mut self, broker: NodeId, key: PartitionKey, bytes: u64, now: Duration) {
+        if let Some(copy) = self.copying.get_mut(&key).filter(|it| it.swap.to == broker && bytes > it.copied)
+        {
+            copy.copied = bytes;
+            copy.grown_at = now;
+        }
+    }
+
+    /// Forgets the copies that have ended, and returns the steps that cancel those which must not go on.
+    pub(super) fn review(
+        &mut self,
+        rules: &BalanceRules<'_>,
+        metrics: &BalanceMetrics,
+        now: Duration,
+    ) -> Balance {
+        let patience = rules.config.window.max(STUCK_MIN);
+        let until = now + patience * BACKOFF_WINDOWS;
+        let mut steps = BTreeMap::new();
+        self.copying.retain(|key, &mut Copying { swap, grown_at, .. }| {
+            let Some((topic, index, partition)) = rules.state.find(*key) else { return false };
+            if partition.automatic_swap() != Some(swap) {
+                if partition.replicas.contains(&swap.to) && !partition.replicas.contains(&swap.from) {
+                    tracing::info!(topic = %topic.name, %index, from = %swap.from, to = %swap.to, "a replica has moved");
+                    metrics.replicas.inc();
+                } else {
+                    // An operator has cancelled or replaced it.
+                    metrics.cancelled.inc();
+                    self.backoffs.partitions.insert(*key, until);
+                }
+                return false;
+            }
+            let reason = match rules.check_swap(topic, partition, swap) {
+                Err(objection) => objection.to_string(),
+                Ok(()) if now < grown_at + patience => return true,
+                Ok(()) => {
+                    // Try another target first. If the copy fails there too, the partition may be at fault.
+                    self.backoffs.partitions.extend((!self.backoffs.targets.is_empty()).then_some((*key, until + patience)));
+                    self.backoffs.targets.insert(swap.to, until);
+                    self.planned.clear();
+                    format!("the copy on broker {} has not grown for {} s", swap.to, patience.as_secs())
+                }
+            };
+            steps.insert(*key, BalanceStep { action: BalanceAction::Cancel, reason: reason.into() });
+            true
+        });
+        Balance(steps)
+    }
+
+    /// Returns the next steps of the plan. Each interrupts its partition's clients briefly, so a round takes at most one
+    /// for each hundred partitions, unless replicas are missing.
+    pub(super) fn advance(&mut self, rules: &BalanceRules<'_>, load: &Load, now: Duration) -> Balance {
+        let mut all = InFlight::default();
+        // A missing replica does not wait for moves that only improve the balance.
+        let mut urgent = InFlight::default();
+        for (key, Copying { swap, bytes, .. }) in &self.copying {
+            let Some((_, _, partition)) = rules.state.find(*key) else { continue };
+            all.add([partition.leader, swap.to], *bytes);
+            if !partition.isr.contains(&swap.from) {
+                urgent.add([partition.leader, swap.to], *bytes);
+            }
+        }
+        let pace = (rules.state.partition_count() / 100).clamp(1, STEPS_MAX);
+        let mut steps = BTreeMap::new();
+        let mut first: Vec<_> = self.planned.drain(..self.planned.len().min(LOOKAHEAD)).collect();
+        first.retain(|planned| {
+            let Some((topic, _, partition)) = rules.state.find(planned.key) else { return false };
+            let is_urgent =
+                planned.from.iter().any(|id| !planned.to.contains(id) && !partition.isr.contains(id));
+            if self.copying.contains_key(&planned.key)
+                || steps.len() >= if is_urgent { STEPS_MAX } else { pace }
+            {
+                return true;
+            }
+            if partition.replicas != planned.from {
+                return false;
+            }
+            let Some(action) = planned.next(rules, topic, partition) else { return false };
+            if let BalanceAction::Swap(Swap { to, .. }) = action {
+                let brokers = [partition.leader, to];
+                if !if is_urgent { &urgent } else { &all }.admits(brokers, planned.bytes) {
+                    return true;
+                }
+                if load.brokers.get(&to).is_some_and(|disks| disks.room_bytes <= planned.bytes) {
+                    self.backoffs.targets.insert(to, now + rules.config.window * BACKOFF_WINDOWS);
+                    return false;
+                }
+                all.add(brokers, planned.bytes);
+                urgent.add(brokers, planned.bytes);
+            }
+            steps.insert(planned.key, BalanceStep { action, reason: planned.reason.clone() });
+            true
+        });
+        for planned in first.into_iter().rev() {
+            self.planned.push_front(planned);
+        }
+        Balance(steps)
+    }
+
+    /// Notes what the controller has made of the steps. `rules` has the state after them.
+    pub(super) fn conclude(
+        &mut self,
+        rules: &BalanceRules<'_>,
+        steps: Balance,
+        metrics: &BalanceMetrics,
+        now: Duration,
+    ) {
+        for (key, BalanceStep { action, reason }) in steps.0 {
+            let Some((topic, index, partition)) = rules.state.find(key) else { continue };
+            let topic = &topic.name;
+            let at = self.planned.iter().take(LOOKAHEAD).position(|planned| planned.key == key);
+            match (action, at) {
+                (BalanceAction::Lead(to), Some(at))
+                    if partition.leader == to && partition.replicas[0] == to =>
+                {
+                    tracing::info!(%topic, %index, %to, %reason, "moving a leadership");
+                    metrics.leaderships.inc();
+                    self.planned[at].from = partition.replicas.clone();
+                }
+                (BalanceAction::Swap(swap), Some(at)) if partition.automatic_swap() == Some(swap) => {
+                    tracing::info!(%topic, %index, from = %swap.from, to = %swap.to, %reason, "moving a replica");
+                    let planned = &mut self.planned[at];
+                    planned.from = partition.replicas.iter().copied().filter(|id| *id != swap.from).collect();
+                    self.copying
+                        .insert(key, Copying { swap, bytes: planned.bytes, copied: 0, grown_at: now });
+                }
+                (BalanceAction::Cancel, _) if !partition.is_reassigning() => {
+                    tracing::warn!(%topic, %index, %reason, "the move of a replica was cancelled");
+                    metrics.cancelled.inc();
+                    self.copying.remove(&key);
+                }
+                (_, Some(at)) => {
+                    self.planned.remove(at);
+                    self.backoffs.partitions.insert(key, now + rules.config.window * BACKOFF_WINDOWS);
+                }
+                (_, None) => {}
+            }
+        }
+    }
+}
