@@ -54,6 +54,7 @@ const VARIED: &[&str] = &[
     "metadata.log.max.record.bytes.between.snapshots=5000",
     "auto.create.topics.enable=false",
     "chronik.schedule.buffer.bytes=1000",
+    "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector chronik.client.racks=127.0.0.1=a",
 ];
 
 /// The roles of a node.

@@ -37,6 +37,8 @@ pub struct Session {
     pub client_id: &'static str,
     /// The size of all responses so far.
     pub received_bytes: u64,
+    /// How long it waits for a response.
+    pub timeout: Duration,
     correlation: i32,
 }
 
@@ -57,6 +59,7 @@ impl Session {
             link: link.await?,
             client_id: "sim",
             received_bytes: 0,
+            timeout: TIMEOUT,
             correlation: 0,
         })
     }
@@ -76,7 +79,7 @@ impl Session {
 
     /// Waits for the next response.
     pub async fn receive<R: RequestMessage>(&mut self, version: i16) -> Result<R::Response, Lost> {
-        let mut timeout = self.world.sleep(CLIENTS, TIMEOUT);
+        let mut timeout = self.world.sleep(CLIENTS, self.timeout);
         let frame = poll_fn(|cx| match self.link.poll_receive(cx) {
             Poll::Ready(frame) => Poll::Ready(frame.map_err(|_| Lost)),
             Poll::Pending => timeout.as_mut().poll(cx).map(|()| Err(Lost)),

@@ -38,7 +38,7 @@ const QUICK_SEEDS_MAX: u64 = 30;
 type Exercised = fn(&Tally) -> bool;
 
 /// The scenarios by name, each with the least number of seeds that `--quick` runs, and the events that it waits for.
-const SCENARIOS: [(&str, Scenario, u64, Exercised); 22] = [
+const SCENARIOS: [(&str, Scenario, u64, Exercised); 23] = [
     ("single-node", scenarios::single_node::run, 10, |sum| sum.crashes > 0 && sum.records > 100),
     ("cluster", scenarios::cluster::run, 14, |sum| with_failovers(sum, &[sum.topics, sum.records])),
     ("groups", scenarios::groups::run, 8, |sum| {
@@ -54,6 +54,7 @@ const SCENARIOS: [(&str, Scenario, u64, Exercised); 22] = [
     ("disk-moves", scenarios::disk_moves::run, 2, |sum| ![sum.moves, sum.crashes, sum.records].contains(&0)),
     ("lost-writes", scenarios::lost_writes::run, 1, |_| true),
     ("flush-settings", scenarios::flush_settings::run, 1, |_| true),
+    ("zones", scenarios::zones::run, 2, |_| true),
     ("absence", scenarios::absence::run, 1, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),
     ("restore", scenarios::tiered::restore::run, 1, |sum| sum.records > 100),

@@ -9,7 +9,7 @@ use chronik_types::{ErrorCode, TopicId};
 use crate::coverage::Verdict;
 use crate::excuses::{Excuse, Excuses};
 use crate::ledger::{Ending, Failure, Feature, Ledger, Sent};
-use crate::load::read::{EARLIEST, Found, LATEST, LATEST_TIERED, Replica};
+use crate::load::read::{EARLIEST, Fetched, Found, LATEST, LATEST_TIERED, NOWHERE, Replica};
 use crate::load::wire::{Route, Wire};
 use crate::operator::{BOUND, Operator};
 
@@ -139,7 +139,7 @@ async fn read_log(wire: &mut Wire, at: Replica<'_>, end: i64) -> Result<Log, Fai
     let mut next = log.start;
     let mut polls = 0;
     while next < end {
-        let (records, after) = wire.fetch(at, next).await?;
+        let Fetched { records, next: after, .. } = wire.fetch(at, next, NOWHERE).await?;
         log.records.extend(records);
         if std::mem::replace(&mut next, after) == after {
             polls += 1;

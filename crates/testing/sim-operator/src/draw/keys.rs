@@ -56,6 +56,7 @@ pub(super) fn extremes(key: &Key) -> Vec<String> {
         (Kind::Boolean, _) => texts(&["true", "false"]),
         (_, Valid::OneOf(all) | Valid::OneOfAnyCase(all)) => texts(all),
         (_, Valid::ListOf(all) | Valid::ListOfOrEmpty(all)) => texts(&[all, &[&all.join(","), ""]].concat()),
+        (_, Valid::ClientRacks) => texts(&["127.0.0.1=a", "0.0.0.0/0=b,::/0=b", "127.0.0.0/8=x", ""]),
         (_, Valid::GzipLevel) => texts(&["-1", "1", "9"]),
         (_, Valid::ThrottledReplicas) => texts(&["*", "0:1,0:2,0:3", ""]),
         (_, Valid::ShareOffsetReset) => {
@@ -83,6 +84,7 @@ pub(super) fn usual(key: &Key) -> &'static str {
         ("listeners", ..) => "$LISTENERS",
         ("listener.security.protocol.map", ..) => "$PROTOCOLS",
         ("sasl.enabled.mechanisms", ..) => "PLAIN",
+        ("replica.selector.class", ..) => "org.apache.kafka.common.replica.RackAwareReplicaSelector",
         ("streams.assignor.name", ..) => "sticky",
         (_, Some(default), _) => default,
         (_, None, Kind::Int | Kind::Long) => "3600000",

@@ -13,7 +13,7 @@ use chronik_wire::messages::{
     ConsumerGroupHeartbeatRequest, OffsetCommitRequest, OffsetFetchRequest, StreamsGroupHeartbeatRequest,
 };
 
-use super::read::{EARLIEST, Replica};
+use super::read::{EARLIEST, Fetched, Replica};
 use super::schedule::note_arrivals;
 use super::wire::{GROUP, Route, check, only};
 use super::{Client, classic};
@@ -43,6 +43,8 @@ pub(super) struct Consumer {
     member_id: Name,
     topic_id: TopicId,
     positions: BTreeMap<i32, i64>,
+    /// The replica to which it was referred in each partition. It stays there until a fetch fails.
+    referrals: BTreeMap<i32, Address>,
     commits: u64,
     /// The number of the last commit that was acknowledged.
     acknowledged: Option<u64>,
@@ -58,6 +60,7 @@ impl Consumer {
             member_id: Name::default(),
             topic_id: TopicId::ZERO,
             positions: BTreeMap::new(),
+            referrals: BTreeMap::new(),
             commits: 0,
             acknowledged: None,
             unanswered: BTreeSet::new(),
@@ -150,12 +153,17 @@ impl Consumer {
             Some(position) => *position,
             None => client.wire.offset(at, EARLIEST, true).await?,
         };
-        let fetched = client.wire.fetch(at, from).await;
+        // The others have the rack that `chronik.client.racks` gives them, if any.
+        let rack = if matches!(self.protocol, Protocol::Classic | Protocol::Consumer) { "b" } else { "" };
+        let referred = self.referrals.remove(&at.partition);
+        let replica = Replica { address: referred.as_ref().unwrap_or(at.address), ..at };
+        let fetched = client.wire.fetch(replica, from, rack).await;
         if matches!(fetched, Err(Failure::Refused(_, ErrorCode::OffsetOutOfRange))) {
             self.positions.remove(&at.partition);
             return Ok(());
         }
-        let (records, next) = fetched?;
+        let Fetched { records, next, referral } = fetched?;
+        self.referrals.extend(referral.or(referred).map(|address| (at.partition, address)));
         self.positions.insert(at.partition, next);
         let ledger = &mut client.ledger.lock();
         note_arrivals(ledger, at.route.id, at.partition, &records, client.wire.env.now());

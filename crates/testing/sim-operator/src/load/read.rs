@@ -19,6 +19,17 @@ pub const EARLIEST_LOCAL: i64 = -4;
 pub const LATEST_TIERED: i64 = -5;
 /// The replica id with which a follower answers ListOffsets too.
 const DEBUGGING: NodeId = NodeId(-2);
+/// A rack without brokers. No leader refers a reader that names it to a follower.
+pub const NOWHERE: &str = "nowhere";
+
+/// The answer to a fetch.
+pub struct Fetched {
+    pub records: Vec<Found>,
+    /// The offset of the next fetch.
+    pub next: i64,
+    /// The replica to ask next, if the broker has named one.
+    pub referral: Option<Address>,
+}
 
 /// A record that was read.
 #[derive(PartialEq, Eq)]
@@ -67,12 +78,12 @@ impl Wire {
         check("ListOffsets", answer.error_code).map(|()| answer.offset.0)
     }
 
-    /// Fetches the committed records from `from` on. Returns them, and the offset of the next fetch. Records from a
+    /// Fetches the committed records from `from` on, for a reader in `rack`, which may be empty. Records from a
     /// schedule are never left out, since its promise also holds for `read_uncommitted`.
     ///
     /// # Errors
     /// The request fails.
-    pub async fn fetch(&mut self, at: Replica<'_>, from: i64) -> Result<(Vec<Found>, i64), Failure> {
+    pub async fn fetch(&mut self, at: Replica<'_>, from: i64, rack: &str) -> Result<Fetched, Failure> {
         let partitions = vec![FetchPartition {
             partition: PartitionIndex(at.partition),
             fetch_offset: Offset(from),
@@ -80,7 +91,7 @@ impl Wire {
             ..Default::default()
         }];
         let topics = vec![FetchTopic { topic_id: at.route.id, partitions, ..Default::default() }];
-        let request = FetchRequest { isolation_level: 1, topics, ..Default::default() };
+        let request = FetchRequest { isolation_level: 1, topics, rack_id: rack.into(), ..Default::default() };
         let answer = only(only(self.call(at.address, 13, request).await?.responses)?.partitions)?;
         check("Fetch", answer.error_code)?;
         let aborted = answer.aborted_transactions.iter().flatten();
@@ -104,7 +115,11 @@ impl Wire {
                 found.extend(records.filter(|record| !is_aborted || record.scheduled().is_some()));
             }
         }
-        Ok((found, next))
+        Ok(Fetched {
+            records: found,
+            next,
+            referral: at.route.brokers.get(&answer.preferred_read_replica).cloned(),
+        })
     }
 }
 

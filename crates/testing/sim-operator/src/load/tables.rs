@@ -182,7 +182,8 @@ impl Reader {
         });
         let topics =
             vec![FetchTopic { topic_id: route.id, partitions: partitions.collect(), ..Default::default() }];
-        let response = self.wire.call(leader, 13, FetchRequest { topics, ..Default::default() }).await?;
+        let request = FetchRequest { topics, rack_id: super::read::NOWHERE.into(), ..Default::default() };
+        let response = self.wire.call(leader, 13, request).await?;
         let seen = &mut self.ledger.lock().tables;
         let mut is_complete = true;
         for answer in only(response.responses)?.partitions {

@@ -29,6 +29,7 @@ pub struct Route {
     pub id: TopicId,
     /// The in-sync replicas of each partition, the leader first.
     pub partitions: Vec<Vec<Address>>,
+    pub brokers: BTreeMap<NodeId, Address>,
 }
 
 impl Route {
@@ -176,7 +177,9 @@ impl Wire {
             let followers = partition.isr_nodes.iter().filter(|id| **id != partition.leader_id);
             partitions.push(std::iter::once(leader).chain(followers.filter_map(address)).collect());
         }
-        Ok(self.route.insert(Route { name: topic.into(), id: found.topic_id, partitions }).clone())
+        let brokers =
+            response.brokers.iter().filter_map(|one| Some((one.node_id, address(&one.node_id)?))).collect();
+        Ok(self.route.insert(Route { name: topic.into(), id: found.topic_id, partitions, brokers }).clone())
     }
 
     /// Returns the coordinator of the client's group or transactional id.

@@ -45,7 +45,7 @@ fn draw(world: &World, brokers: &[NodeId]) -> Vec<NodeId> {
 }
 
 /// Reassigns a partition to `replicas`; `None` cancels the reassignment in progress.
-async fn reassign(
+pub(crate) async fn reassign(
     session: &mut Session,
     partition: i32,
     replicas: Option<Vec<NodeId>>,

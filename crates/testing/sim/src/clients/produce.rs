@@ -27,7 +27,7 @@ use crate::world::EPOCH_MS;
 /// The workload's topic.
 pub const TOPIC: &str = "orders";
 const IN_FLIGHT_MAX: usize = 5;
-pub(super) const PRODUCE: i16 = 11;
+pub(crate) const PRODUCE: i16 = 11;
 const METADATA: i16 = 9;
 
 /// Records that have keys and various timestamps.
@@ -271,7 +271,7 @@ fn request(clients: &Clients, partition: Partition, producer: i64, first: u64, c
 }
 
 /// A request with acks=all for one batch.
-pub(super) fn request_for(partition: Partition, batch: Bytes) -> ProduceRequest {
+pub(crate) fn request_for(partition: Partition, batch: Bytes) -> ProduceRequest {
     let data = PartitionProduceData { index: PartitionIndex(partition), records: Some(batch) };
     let topic = TopicProduceData { name: topic(), partition_data: vec![data], ..Default::default() };
     ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data: vec![topic] }

@@ -25,6 +25,7 @@ pub mod tiered;
 pub mod topic_client;
 pub mod transactions;
 mod workload;
+pub mod zones;
 
 use crate::cluster::Tally;
 use crate::journal;

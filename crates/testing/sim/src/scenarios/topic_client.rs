@@ -19,6 +19,7 @@ use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
 
 use super::cluster::{SETTLE_MAX, is_fully_replicated};
+use super::zones::{RACK_AWARE, SELECTOR};
 use crate::clients::Clients;
 use crate::clients::keyed::Model;
 use crate::clients::produce::TOPIC;
@@ -53,7 +54,12 @@ struct Observed {
 /// # Errors
 /// An invariant is violated, or the readers do not catch up after the faults have ended.
 pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut cluster = Cluster::new(world, Plan::draw_redundant(world))?;
+    let mut plan = Plan::draw_redundant(world);
+    if world.chance(50) {
+        plan.common.insert("broker.rack".into(), "a,b,c".into());
+        plan.common.insert(SELECTOR.into(), RACK_AWARE.into());
+    }
+    let mut cluster = Cluster::new(world, plan)?;
     let oracle = Oracle::default();
     let result = exercise(&mut cluster, &oracle);
     let mut observed = oracle.lock();
