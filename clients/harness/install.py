@@ -478,6 +478,10 @@ def franz_go_tests():
     return _go("franz-go-tests", "test", "-c", "github.com/twmb/franz-go/pkg/kgo") / "kgo.test"
 
 
+def sarama():
+    return _go("sarama", "build", ".", module="sarama") / "sarama"
+
+
 def kfake():
     return _go("kfake", "build", ".", module="kfake") / "kfake"
 

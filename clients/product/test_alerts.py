@@ -19,7 +19,7 @@ ALERTS = re.findall(r"alert: (\w+)", RULES.read_text())
 def broker(servers):
     return servers.broker({"chronik.http.listener": f"127.0.0.1:{proc.free_ports(1)[0]}",
                            "chronik.tier.url": f"file://{servers.directory}",
-                           "log.retention.check.interval.ms": 100}).start()
+                           "log.retention.check.interval.ms": 100, "broker.rack": "a"}).start()
 
 
 def metrics(broker):

@@ -399,7 +399,7 @@ def test_create_and_delete_a_topic_and_see_it_in_the_history(page):
 
 
 def test_other_pages_load_without_problems(page):
-    for path in ("/users", "/rules", "/quotas", "/broker", "/topic/set?name=orders&key=retention.ms"):
+    for path in ("/users", "/rules", "/quotas", "/broker", "/zones", "/topic/set?name=orders&key=retention.ms"):
         page.goto(path)
 
 
