@@ -78,6 +78,10 @@ racks:
   enabled: false
   # That label.
   label: topology.kubernetes.io/zone
+  # Let consumers read from a replica in their own rack, by setting `replica.selector.class`.
+  localReads: true
+  # The racks of clients without `client.rack`, such as `10.0.0.0/20=zone-a`.
+  networks: []
 
 rebalance:
   # Move replicas to new brokers. Brokers that are to leave are always drained.

@@ -60,6 +60,12 @@ spec:
             - --config=/etc/chronik/config/node-$(CHRONIK_NODE).properties
             {{- if and $isBroker $v.racks.enabled }}
             - --set=broker.rack=${machine:$(MACHINE):{{ $v.racks.label }}}
+            {{- if and $v.racks.localReads (not (hasKey $v.config "replica.selector.class")) }}
+            - --set=replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector
+            {{- end }}
+            {{- with $v.racks.networks }}
+            - {{ print "--set=chronik.client.racks=" (join "," .) | quote }}
+            {{- end }}
             {{- end }}
           env:
             - name: CHRONIK_NODE
