@@ -45,6 +45,7 @@ def sections():
              "compat/kafka_python"),
             ("franz-go", pinned("programs/franz-go/go.mod", "franz-go v"),
              "producing, groups; its own tests before a release", "compat/franz_go"),
+            ("sarama", pinned("programs/sarama/go.mod", "sarama v"), "reading from followers", "compat/zones*"),
             ("KafkaJS", pinned("programs/kafkajs/package.json", '"kafkajs": "'), "producing, groups, logins",
              "compat/kafkajs"),
             ("kcat", "1.7.1", "metadata, producing, consuming, Kerberos", "compat/kcat"),

@@ -54,6 +54,7 @@ const VARIED: &[&str] = &[
     "metadata.log.max.record.bytes.between.snapshots=5000",
     "auto.create.topics.enable=false",
     "chronik.schedule.buffer.bytes=1000",
+    "broker.rack=a,b,c",
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector chronik.client.racks=127.0.0.1=a",
 ];
 
@@ -99,6 +100,15 @@ impl Layout {
     pub fn brokers(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|(_, roles)| roles.is_broker).map(|(id, _)| *id).collect()
     }
+}
+
+/// Returns a node's copy of the lines that all files have. The nodes take the racks in `broker.rack=a,b,c` in turn.
+pub fn file_of(node: NodeId, common: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut file = common.clone();
+    if let Some(racks) = file.get_mut("broker.rack") {
+        *racks = racks.split(',').cycle().nth(node.0 as usize - 1).unwrap_or_default().into();
+    }
+    file
 }
 
 impl FromStr for Layout {

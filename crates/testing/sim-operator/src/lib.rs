@@ -28,7 +28,7 @@ mod standby;
 mod terminal;
 
 pub use coverage::Coverage;
-pub use layout::{Layout, Roles};
+pub use layout::{Layout, Roles, file_of};
 pub use ledger::{Failure, SERIAL};
 pub use load::read::{self, Found};
 pub use load::wire::{self, Wire};

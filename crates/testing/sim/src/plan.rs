@@ -140,7 +140,7 @@ impl Plan {
 
     /// A node's configuration.
     pub fn configuration(&self, node: &NodePlan) -> BTreeMap<String, String> {
-        let mut file = self.common.clone();
+        let mut file = chronik_sim_operator::file_of(node.id, &self.common);
         let name = host(node.id);
         let mut roles = Vec::new();
         let mut listeners = Vec::new();

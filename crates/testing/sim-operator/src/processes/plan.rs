@@ -195,7 +195,10 @@ impl Plan {
             ("chronik.registry.listener", self.ports[&node].registry.to_string()),
             ("chronik.tier.url", self.store.clone()),
         ];
-        self.layout.file.clone().into_iter().chain(own.map(|(key, value)| (key.to_owned(), value))).collect()
+        chronik_sim_operator::file_of(node, &self.layout.file)
+            .into_iter()
+            .chain(own.map(|(key, value)| (key.to_owned(), value)))
+            .collect()
     }
 
     /// Runs a command of the binary, and returns what it prints.
