@@ -46,7 +46,7 @@ def test_future_timestamp_that_blocks_retention_is_reported(broker):
 
 
 def test_lag_has_an_age_and_partitions_without_a_commit_are_marked(broker):
-    command(broker, "topic", "create", "orders", "--partitions", "3")
+    command(broker, "topic", "create", "orders", "--partitions", "3", "-c", "retention.ms=-1")
     produce(broker, "orders", [0, 1], count=4, age=3600)
     writer = confluent_kafka.Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "old"})
     writer.init_transactions()

@@ -180,7 +180,8 @@ def test_data_is_converted_as_by_the_proxy(node):
         ("PROTOBUF", 'syntax = "proto3"; message M { string a = 1; bool b = 2; }', {"a": 7, "b": "true"}, b"7\x10\x01"),
         ("JSONSCHEMA", '{"properties": {"count": {"default": 1}}}', {}, b'{"count":1}'),
     ]:
-        topic = client.create_topic(node.bootstrap, "converted")
+        # The record's timestamp is older than the default retention.
+        topic = client.create_topic(node.bootstrap, "converted", config={"retention.ms": -1})
         record = {"timestamp": 1_790_000_000.25, "value": {"type": kind, "schema": schema, "data": data}}
         answer = registry.ask("POST", f"/v3/clusters/{cluster}/topics/{topic}/records", record)
         assert answer["timestamp"] == "2026-09-21T14:13:20.25Z"
