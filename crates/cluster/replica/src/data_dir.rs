@@ -149,7 +149,7 @@ impl DataDir {
     }
 
     /// Whether the device is too short of bytes to take both the journal and the logs.
-    pub(crate) fn writes_once(&self) -> bool {
+    pub fn writes_once(&self) -> bool {
         self.journal_device.is_none() && self.device.as_deref().is_some_and(Device::writes_once)
     }
 

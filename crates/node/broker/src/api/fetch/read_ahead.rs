@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_broker_core::replicas::Replicas;
+use chronik_log::disk::scheduler::Work;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::Wait;
 use chronik_types::ErrorCode;
@@ -13,7 +14,8 @@ use crate::client::Client;
 /// Starts reading what the client will ask for next, if it reads from the disk. A client has one such job at a time;
 /// returns the wait for its end.
 pub(super) fn read_ahead(found: &[Found], replicas: &Replicas, client: &Client) -> Option<Arc<Wait>> {
-    let reads: Vec<_> = found.iter().filter_map(|one| Some((one.slice.read_ahead()?, one.work()))).collect();
+    let read = |one: &Found| Some((one.slice.read_ahead()?, one.work(), one.partition.dir().device.clone()));
+    let reads: Vec<_> = found.iter().filter_map(read).collect();
     if reads.is_empty() {
         return None;
     }
@@ -25,8 +27,11 @@ pub(super) fn read_ahead(found: &[Found], replicas: &Replicas, client: &Client) 
     drop(last);
     let wait = Arc::clone(&ended);
     let run = move || {
-        for (ahead, work) in reads {
-            work.run(|| ahead.run());
+        for (ahead, work, device) in reads {
+            work.run(|| match device {
+                Some(device) if work == Work::Read => device.pace(|| ahead.run()),
+                _ => ahead.run(),
+            });
         }
         ended.complete(ErrorCode::None);
     };

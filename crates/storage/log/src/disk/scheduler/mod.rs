@@ -9,6 +9,7 @@
 //! - A thread has one request at a time, and takes no lock of a log while it has it.
 
 mod meter;
+mod pacing;
 mod turns;
 mod window;
 
@@ -21,6 +22,7 @@ use parking_lot::{Condvar, Mutex};
 
 use meter::Meter;
 pub use meter::{Amount, Limit, Usage};
+use pacing::Pacing;
 use turns::Turns;
 use window::Window;
 
@@ -117,6 +119,7 @@ pub struct Device {
 struct State {
     window: Window,
     meter: Meter,
+    pacing: Pacing,
     /// Each with the condition that its thread waits on.
     waiting: Turns<Arc<Condvar>>,
     /// The [cost](Amount::cost) of the requests in flight.
@@ -251,6 +254,17 @@ impl Device {
         }
     }
 
+    /// Runs `read`, which reads a few MB ahead of a consumer. It pauses first if such reads have stalled syncs.
+    pub fn pace(&self, read: impl FnOnce()) {
+        let pause = self.state.lock().pacing.pause(self.created.elapsed());
+        std::thread::sleep(pause);
+        let began = self.created.elapsed();
+        read();
+        if self.is_quick() {
+            self.state.lock().pacing.note_read(began..self.created.elapsed());
+        }
+    }
+
     /// Returns the length of the first slice of `len` bytes at `at`. A full one ends with a page.
     pub(super) fn slice_len(&self, at: u64, len: u64) -> u64 {
         let most = if Work::current().is_background() { self.state.lock().slice() } else { SLICE_MAX };
@@ -354,7 +368,11 @@ impl Drop for Request<'_> {
         if !self.work.is_background() {
             state.foreground -= cost;
             if self.is_sync {
-                state.meter.observe_sync(self.amount.bytes, now.saturating_sub(self.began));
+                let latency = now.saturating_sub(self.began);
+                state.meter.observe_sync(self.amount.bytes, latency);
+                if self.amount.operations == 1 && latency > window::target(state.meter.base_latency(), true) {
+                    state.pacing.note_stall(self.began..now);
+                }
             }
             self.device.is_quick.store(state.meter.base_latency() < QUICK_LATENCY, Ordering::Relaxed);
             return;
