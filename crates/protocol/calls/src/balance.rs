@@ -1,4 +1,4 @@
-//! The load that brokers measure, and what the active controller makes of it (docs/design/balancing.md).
+//! The load that brokers measure, and what the active controller makes of it (docs/design/balancer.md).
 
 use std::collections::BTreeMap;
 

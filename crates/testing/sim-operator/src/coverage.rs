@@ -66,6 +66,16 @@ pub(crate) enum Verdict {
     Excused(Excuse),
 }
 
+/// The moves of automatic balancing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Balanced {
+    pub leaderships: u64,
+    /// The replicas that have left a running broker, and those that have left one that is down.
+    pub replicas: u64,
+    pub healed: u64,
+    pub cancelled: u64,
+}
+
 /// The sum of some runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
@@ -87,6 +97,7 @@ pub struct Coverage {
     pub(crate) cutovers: u64,
     pub(crate) failovers: u64,
     pub(crate) failbacks: u64,
+    pub(crate) balanced: Balanced,
     /// The accepted changes, by level and key.
     pub(crate) keys: BTreeSet<(&'static str, &'static str)>,
     pub(crate) apis: BTreeSet<i16>,
@@ -109,6 +120,10 @@ impl Coverage {
         self.cutovers += other.cutovers;
         self.failovers += other.failovers;
         self.failbacks += other.failbacks;
+        self.balanced.leaderships += other.balanced.leaderships;
+        self.balanced.replicas += other.balanced.replicas;
+        self.balanced.healed += other.balanced.healed;
+        self.balanced.cancelled += other.balanced.cancelled;
         for (verdict, count) in &other.verdicts {
             *self.verdicts.entry(*verdict).or_default() += count;
         }
@@ -135,8 +150,15 @@ impl Coverage {
             wanted_apis().filter(|api| !self.apis.contains(&api.key())).map(|api| format!("the API {api:?}"));
         let pairs = pairs(&Feature::ALL).filter(|pair| !self.pairs.contains(pair));
         let pairs = pairs.map(|(one, other)| format!("{one:?} with {other:?}"));
-        let events =
-            [("a cut-over", self.cutovers), ("a failover", self.failovers), ("a failback", self.failbacks)];
+        let events = [
+            ("a cut-over", self.cutovers),
+            ("a failover", self.failovers),
+            ("a failback", self.failbacks),
+            ("an automatic move of a leadership", self.balanced.leaderships),
+            ("an automatic move of a replica", self.balanced.replicas),
+            ("the healing of a replica", self.balanced.healed),
+            ("the cancellation of an automatic move", self.balanced.cancelled),
+        ];
         let events = events.into_iter().filter(|(_, count)| *count == 0).map(|(event, _)| event.to_owned());
         let is_lax = self.strict_percent() < STRICT_PERCENT_MIN;
         let strict = is_lax.then(|| format!("{STRICT_PERCENT_MIN}% of the records judged without an excuse"));
@@ -179,6 +201,9 @@ impl fmt::Display for Coverage {
             f,
             ", {copied} copied records compared, {cutovers} cut-overs, {failovers} failovers, {failbacks} failbacks"
         )?;
+        let Balanced { leaderships, replicas, healed, cancelled } = self.balanced;
+        write!(f, ", {leaderships} leaderships and {replicas} replicas balanced")?;
+        write!(f, ", {healed} replicas healed, {cancelled} automatic moves cancelled")?;
         let verdicts = self.verdicts.iter().map(|(verdict, count)| match verdict {
             Verdict::Found => format!("{count} found"),
             Verdict::Removed => format!("{count} removed as asked"),

@@ -58,6 +58,10 @@ const VARIED: &[&str] = &[
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector chronik.client.racks=127.0.0.1=a",
 ];
 
+/// What half of the clusters with several brokers have.
+const AUTO: &str = "chronik.balance=auto chronik.balance.window.ms=4000 chronik.balance.heal.delay.ms=3000 \
+                    chronik.balance.min.bytes.per.second=100";
+
 /// The roles of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
@@ -93,6 +97,7 @@ impl Layout {
         }));
         words.extend(is_dynamic.then_some("dynamic"));
         words.extend(VARIED.iter().filter(|_| dice.chance(50)));
+        words.extend((count > 1 && dice.chance(50)).then_some(AUTO));
         words.join(" ")
     }
 

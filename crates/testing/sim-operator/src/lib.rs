@@ -27,7 +27,7 @@ mod site;
 mod standby;
 mod terminal;
 
-pub use coverage::Coverage;
+pub use coverage::{Balanced, Coverage};
 pub use layout::{Layout, Roles, file_of};
 pub use ledger::{Failure, SERIAL};
 pub use load::read::{self, Found};

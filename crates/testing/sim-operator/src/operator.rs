@@ -179,6 +179,7 @@ fn carry_out(
     operator.coverage.records = ledger.records.iter().filter(|record| record.offset.is_some()).count() as u64;
     operator.coverage.scheduled = ledger.scheduled.iter().filter(|it| !it.arrivals.is_empty()).count() as u64;
     operator.coverage.by_libraries = ledger.by_libraries.clone();
+    operator.coverage.balanced = operator.site.balanced();
     report.coverage = operator.coverage.clone();
     Ok(())
 }

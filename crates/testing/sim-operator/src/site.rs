@@ -93,6 +93,11 @@ pub trait Site {
         None
     }
 
+    /// Counts the automatic moves that the site has judged.
+    fn balanced(&self) -> crate::Balanced {
+        crate::Balanced::default()
+    }
+
     /// Whether further clusters can be built beside this one.
     fn has_room(&self) -> bool {
         false

@@ -204,6 +204,7 @@ impl Cluster {
         let node = self.nodes.get_mut(&id).filter(|node| node.life.is_none() && !self.held.contains(&id));
         let Some(node) = node else { return Ok(()) };
         journal::note(&format!("{} starts", node.name()));
+        self.invariants.balancing.files.insert(node.file.clone());
         node.start()?;
         if let Some(life) = node.life {
             journal::name(life, node.name());

@@ -38,7 +38,7 @@ const QUICK_SEEDS_MAX: u64 = 30;
 type Exercised = fn(&Tally) -> bool;
 
 /// The scenarios by name, each with the least number of seeds that `--quick` runs, and the events that it waits for.
-const SCENARIOS: [(&str, Scenario, u64, Exercised); 23] = [
+const SCENARIOS: [(&str, Scenario, u64, Exercised); 24] = [
     ("single-node", scenarios::single_node::run, 10, |sum| sum.crashes > 0 && sum.records > 100),
     ("cluster", scenarios::cluster::run, 14, |sum| with_failovers(sum, &[sum.topics, sum.records])),
     ("groups", scenarios::groups::run, 8, |sum| {
@@ -56,6 +56,7 @@ const SCENARIOS: [(&str, Scenario, u64, Exercised); 23] = [
     ("flush-settings", scenarios::flush_settings::run, 1, |_| true),
     ("zones", scenarios::zones::run, 2, |_| true),
     ("absence", scenarios::absence::run, 1, |_| true),
+    ("balance", scenarios::balance::run, 6, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),
     ("restore", scenarios::tiered::restore::run, 1, |sum| sum.records > 100),
     ("topic-client", scenarios::topic_client::run, 1, |sum| sum.crashes > 1 && sum.records > 100),

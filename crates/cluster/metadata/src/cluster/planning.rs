@@ -9,21 +9,20 @@ use super::{Broker, ClusterState, ConfigResource, META_TOPIC, Partition};
 use crate::records::Name;
 
 impl ClusterState {
-    /// Returns the cluster as the planner sees it. No broker is given up, and no topic is excluded. `__meta` is left
-    /// out, since [`super::MaintainInternalTopics`] moves it.
+    /// Returns the cluster as the planner sees it. No broker is given up, and only `__meta` is excluded,
+    /// since [`super::MaintainInternalTopics`] moves it.
     pub fn planner_input(&self, load: &Load) -> planner::Cluster {
-        let topics =
-            self.topics_from("").filter(|topic| &*topic.name != META_TOPIC).map(|topic| planner::Topic {
-                id: topic.id,
-                name: topic.name.clone(),
-                is_excluded: false,
-                leader_rack: self.leader_rack(&topic.name).map(Name::from),
-                partitions: topic
-                    .partitions
-                    .iter()
-                    .map(|(index, partition)| planned(*index, partition))
-                    .collect(),
-            });
+        let topics = self.topics_from("").map(|topic| planner::Topic {
+            id: topic.id,
+            name: topic.name.clone(),
+            is_excluded: &*topic.name == META_TOPIC,
+            leader_rack: self.leader_rack(&topic.name).map(Name::from),
+            partitions: topic
+                .partitions
+                .iter()
+                .map(|(index, partition)| planned(*index, partition))
+                .collect(),
+        });
         let brokers = self.planned_brokers();
         let mut cluster = planner::Cluster { brokers, topics: topics.collect(), rate_min: RATE_MIN };
         add_load(&mut cluster, load);

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "tests and their support modules")]
 #![allow(clippy::needless_raw_string_hashes, reason = "expect-test writes them")]
 
+mod balance;
 mod cluster;
 mod compacted_tiering;
 mod decisions;

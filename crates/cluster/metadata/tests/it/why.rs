@@ -2,13 +2,14 @@
 
 use std::fmt::Write;
 
+use crate::balance::{proposal, setting, step, swap};
 use crate::support::*;
 use chronik_config::AlterOp;
 use chronik_metadata::cluster::*;
 use chronik_metadata::leader::Batch;
 use chronik_metadata::records::Change;
-use chronik_metadata::why::{History, Place, Why};
-use chronik_types::{BrokerEpoch, Millis, NodeId, Offset, PartitionIndex};
+use chronik_metadata::why::{History, Place, Step, Why};
+use chronik_types::{Millis, NodeId, Offset, PartitionIndex};
 use expect_test::expect;
 use uuid::Uuid;
 
@@ -51,17 +52,7 @@ impl Recorder {
     }
 
     fn propose(&mut self, isr: &[i32]) {
-        let now = self.cluster.partition("t", 0);
-        let proposal = ProposedIsr {
-            topic: self.cluster.state().topic_id("t").unwrap(),
-            partition: PartitionIndex(0),
-            leader_epoch: now.leader_epoch,
-            partition_epoch: now.partition_epoch,
-            isr: isr.iter().map(|node| (NodeId(*node), BrokerEpoch(-1))).collect(),
-            recovering: false,
-        };
-        let broker_epoch = self.cluster.epoch(now.leader.0);
-        self.ask(AlterPartition { broker: now.leader, broker_epoch, partitions: vec![proposal] }).unwrap();
+        self.ask(proposal(&self.cluster, isr)).unwrap();
     }
 
     fn fence(&mut self, id: i32) {
@@ -221,4 +212,29 @@ fn a_history_is_built_from_kafkas_log() {
         leader 1 since 71
     "#]]
     .assert_eq(&render(&why.finish().unwrap()));
+}
+
+#[test]
+fn automatic_moves_have_their_reasons() {
+    let mut recorder = recorder();
+    recorder.ask(setting("chronik.balance", "auto"));
+    for (action, reason) in [
+        (BalanceAction::Lead(NodeId(2)), "1 is hot"),
+        (swap(1, 4), "1 is full"),
+        (BalanceAction::Cancel, "it is stuck"),
+        (swap(3, 4), "3 is full"),
+    ] {
+        recorder.ask(step(&recorder.cluster, action, reason));
+    }
+    recorder.propose(&[1, 2, 3, 4]);
+    let explained: Vec<String> = recorder.why(0).steps.iter().map(Step::explanation).collect();
+    let expected = [
+        "created",
+        "leadership moved automatically: 1 is hot",
+        "reassignment started automatically: 1 is full",
+        "reassignment cancelled automatically: it is stuck",
+        "reassignment started automatically: 3 is full",
+        "reassignment completed automatically: 3 is full",
+    ];
+    assert_eq!(explained, expected);
 }

@@ -174,3 +174,68 @@ impl History {
         load
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_calls::balance::ReplicaReport;
+    use chronik_metadata::records::{Change, PartitionRecord, TopicRecord};
+    use chronik_types::{PartitionIndex, TopicId};
+    use uuid::Uuid;
+
+    use super::*;
+
+    const KEY: PartitionKey = (TopicId(Uuid::from_u128(1000)), PartitionIndex(0));
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Adds a broker's report for one second. The brokers report at different times.
+    fn report(history: &mut History, broker: u8, sequence: u32, bytes_in: u64) -> bool {
+        let (topic_id, partition) = KEY;
+        let mut state = ClusterState::default();
+        state.apply(&Change::new(TopicRecord { name: "t".into(), topic_id, ..Default::default() }));
+        state.apply(&Change::new(PartitionRecord {
+            topic_id,
+            partition_id: partition,
+            ..Default::default()
+        }));
+        let report = Report {
+            broker: NodeId(broker.into()),
+            sequence: sequence.into(),
+            elapsed_ms: 1000,
+            replicas: vec![ReplicaReport { topic_id, partition, size_bytes: 0, bytes_in, bytes_out: 0 }],
+            ..Report::default()
+        };
+        history.add(&state, &report, SECOND * (sequence + 1) + SECOND * broker.into() / 3)
+    }
+
+    #[test]
+    fn a_rate_survives_a_change_of_leader_and_ignores_a_burst() {
+        let mut history = History::new(Duration::ZERO, SECOND);
+        for second in 0..50 {
+            let bytes = if (35..38).contains(&second) { 1_000_000 } else { 600 };
+            for broker in [1, 2] {
+                let leads = (second < 20) == (broker == 1);
+                report(&mut history, broker, second, if leads { bytes } else { 0 });
+            }
+            let load = history.traffic(SECOND * (second + 2));
+            assert!(
+                second < 10 || (load.partitions[&KEY].bytes_in, load.measured_ms) == (600, 10_000),
+                "{load:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_silent_broker_is_unknown_and_an_idle_partition_is_forgotten() {
+        let mut history = History::new(Duration::ZERO, SECOND);
+        report(&mut history, 1, 0, 600);
+        assert_eq!(history.traffic(SECOND * 2).brokers.len(), 1);
+        assert_eq!(history.traffic(SECOND * 13), Load::default());
+    }
+
+    #[test]
+    fn after_a_missed_report_a_broker_must_list_everything() {
+        let mut history = History::new(Duration::ZERO, SECOND);
+        let answers = [7, 0, 1, 3, 4, 0].map(|sequence| report(&mut history, 1, sequence, 0));
+        assert_eq!(answers, [false, true, true, false, false, true]);
+    }
+}

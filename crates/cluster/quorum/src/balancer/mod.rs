@@ -1,4 +1,4 @@
-//! The brokers' load, and automatic balancing (docs/design/balancing.md).
+//! The brokers' load, and automatic balancing (docs/design/balancer.md).
 //!
 //! A [`Balancer`] is a part of the active controller, and is dropped with it. Its round runs under the quorum's lock, on
 //! the state that its steps are decided on, and visits only the brokers and a bounded number of moves. Reports are added

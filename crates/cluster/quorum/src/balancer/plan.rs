@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_calls::balance::Load;
-use chronik_metadata::cluster::{BalanceRules, META_TOPIC, Nodes};
+use chronik_metadata::cluster::{BalanceRules, Nodes};
 use chronik_metadata::planner::{self, Goal, State};
 use chronik_types::NodeId;
 
@@ -54,20 +54,26 @@ impl Request {
         let unregistered = self.given_up.iter().filter(|id| state.broker(**id).is_none());
         cluster.brokers.extend(unregistered.map(|id| planner::Broker::new(*id, None, State::GivenUp)));
         for broker in &mut cluster.brokers {
+            // Of a broker that does not report, neither the free space nor the progress of a copy is known.
+            let may_take = broker.is_measured && !self.backoffs.targets.contains_key(&broker.id);
             if self.given_up.contains(&broker.id) {
                 broker.state = State::GivenUp;
-            } else if broker.state == State::Open && self.backoffs.targets.contains_key(&broker.id) {
+            } else if broker.state == State::Open && !may_take {
                 broker.state = State::Cordoned;
             }
         }
-        // The change feed is not balanced, but it is healed.
-        let feed = state.topic_named(META_TOPIC).filter(|feed| {
-            feed.partitions.values().any(|it| it.replicas.iter().any(|id| self.given_up.contains(id)))
-        });
-        cluster.topics.extend(feed.map(|feed| state.planner_topic(feed, load)));
         for planned in &mut cluster.topics {
             let Some(topic) = state.topic_named(&planned.name) else { continue };
-            planned.is_excluded = rules.check_topic(topic).is_err();
+            // The change feed is not balanced, but it is healed.
+            let needs_healing = || {
+                topic
+                    .partitions
+                    .values()
+                    .flat_map(|it| it.replicas.iter())
+                    .any(|id| self.given_up.contains(id))
+            };
+            planned.is_excluded =
+                planned.is_excluded && !needs_healing() || rules.check_topic(topic).is_err();
             let factor_min = rules.factor_min(topic);
             for partition in &mut planned.partitions {
                 partition.is_moving |= partition.replicas.len() < factor_min

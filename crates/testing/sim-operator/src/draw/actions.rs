@@ -103,6 +103,14 @@ const ACTIONS: &[(usize, &str)] = &[
     (2, "node {node} restart {file-line}"),
     (2, "node {replica} {stop|kill}"),
     (1, "node {node} {stop|kill}"),
+    (2, "node {replica} kill; wait 7000"),
+    (1, "chronik config set chronik.balance.exclude={topic}; wait 3000"),
+    (
+        1,
+        "chronik topic alter {topic} --set leader.replication.throttled.replicas=*; \
+         chronik config set leader.replication.throttled.rate=100; node {replica} kill; wait 7000; \
+         chronik config set chronik.balance={off|advise|auto}",
+    ),
     (2, "node {stopped} start"),
     (
         2,

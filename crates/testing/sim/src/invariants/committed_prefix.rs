@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_metadata::records::{Change, Record};
 use chronik_quorum::MetadataBatch;
 use chronik_records::batch::{BatchIter, Records};
-use chronik_types::{LeaderEpoch, NodeId, Offset};
+use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
 use super::violation::Violation;
 
@@ -73,12 +73,17 @@ impl Committed {
     pub fn changes(&self) -> impl Iterator<Item = CommittedChange> + '_ {
         self.batches.values().flat_map(|(at, batch)| {
             let in_batch = batch.base_offset;
-            changes_of(batch).into_iter().map(move |record| CommittedChange { at: *at, in_batch, record })
+            changes_of(batch).into_iter().map(move |(_, Change { record, .. })| CommittedChange {
+                at: *at,
+                in_batch,
+                record,
+            })
         })
     }
 }
 
-fn changes_of(batch: &MetadataBatch) -> Vec<Record> {
+/// Returns the changes of a batch, each with its timestamp.
+pub(super) fn changes_of(batch: &MetadataBatch) -> Vec<(Millis, Change)> {
     let mut found = Vec::new();
     for batch in BatchIter::new(&batch.bytes) {
         let batch = batch.expect("the node read it");
@@ -89,7 +94,7 @@ fn changes_of(batch: &MetadataBatch) -> Vec<Record> {
             let record = record.expect("the node read it");
             let value = bytes::Bytes::copy_from_slice(record.value.unwrap_or_default());
             let change = Change::decode(&value).expect("the node applied it");
-            found.push(change.record);
+            found.push((batch.header().max_timestamp(), change));
         }
     }
     found

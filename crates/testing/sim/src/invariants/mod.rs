@@ -5,6 +5,7 @@
 //! records) are remembered here across node restarts.
 
 pub mod all_or_nothing;
+mod balancing_does_no_harm;
 pub mod commits_stay;
 mod committed_prefix;
 pub mod copied_once;
@@ -38,6 +39,8 @@ use chronik_quorum::MetadataBatch;
 use chronik_raft::Inspection as Quorum;
 use chronik_types::{NodeId, Offset};
 
+pub use balancing_does_no_harm::Balancing;
+use balancing_does_no_harm::Moment;
 pub use committed_prefix::{Committed, CommittedChange};
 pub use violation::Violation;
 
@@ -57,6 +60,8 @@ pub struct Invariants {
     pub tiered: Option<tiered::History>,
     /// Whether replicas may differ, since the scenario elects uncleanly and switches compaction off.
     pub ignores_replicas: bool,
+    /// What automatic balancing has done.
+    pub balancing: Balancing,
     leaders: one_leader_per_epoch::Leaders,
     votes: votes_are_kept::Votes,
     batches: log_matching::Batches,
@@ -163,6 +168,11 @@ impl Invariants {
         let mark = quorum.high_watermark.unwrap_or(Offset::ZERO);
         let mut compared = None;
         for batch in batches.iter().filter(|batch| batch.end_offset <= mark) {
+            if batch.base_offset == self.committed.end() {
+                for (decided, change) in committed_prefix::changes_of(batch) {
+                    self.balancing.check(&change, Moment { committed: now, decided })?;
+                }
+            }
             self.committed.check(id, now, batch)?;
             compared = Some(batch.end_offset);
         }

@@ -4,6 +4,7 @@
 //! must settle in a bounded time, and is checked.
 
 pub mod absence;
+pub mod balance;
 pub mod cluster;
 pub mod damage;
 pub mod disk_moves;

@@ -1,4 +1,4 @@
-//! The steps of automatic balancing (docs/design/balancing.md). Each is checked against the current state, whatever the
+//! The steps of automatic balancing (docs/design/balancer.md). Each is checked against the current state, whatever the
 //! plan has assumed, and is skipped if it could do harm.
 //!
 //! A reassignment swaps one replica for another, so it completes in the record with which the new replica joins the ISR.

@@ -13,7 +13,7 @@ use chronik_config::{Finding, Layers};
 use chronik_config_loader::validate::validate;
 use chronik_log::disk::Disk;
 use chronik_runtime::store::Store;
-use chronik_sim_operator::{LOG_DIRS, Layout, PASSWORD, Site, User};
+use chronik_sim_operator::{Balanced, LOG_DIRS, Layout, PASSWORD, Site, User};
 use chronik_types::NodeId;
 use futures_util::FutureExt;
 use uuid::Uuid;
@@ -306,6 +306,10 @@ impl Site for SimSite {
             names.extend(paths(node).iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())));
         }
         names
+    }
+
+    fn balanced(&self) -> Balanced {
+        self.tools.cluster().invariants.balancing.counts
     }
 
     fn has_room(&self) -> bool {
