@@ -3,6 +3,7 @@
 A volume lives in memory, and takes as much of it as has ever been written. All this needs root.
 """
 
+import collections
 import ctypes
 import dataclasses
 import enum
@@ -12,6 +13,7 @@ import pathlib
 import shutil
 import signal
 import time
+import urllib.request
 
 from harness import install, proc
 
@@ -129,6 +131,15 @@ class LocalDisk:
         """Returns one node's share of the disk's operations, and of the bytes that were written to it."""
         reads, _, _, _, writes, _, sectors_written, *_ = map(int, self._statistics.read_text().split())
         return (reads + writes) / self._sharers, sectors_written * 512 / self._sharers
+
+
+def metrics(node):
+    """Returns each metric's sum over its labels."""
+    sums = collections.Counter()
+    for line in urllib.request.urlopen(f"{node.console}/metrics", timeout=60).read().decode().splitlines():
+        if line.startswith("chronik_"):
+            sums[line.split()[0].partition("{")[0]] += float(line.split()[-1])
+    return dict(sums)
 
 
 def cluster_on_devices(servers, count, spec, properties):

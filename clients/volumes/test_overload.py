@@ -4,19 +4,17 @@ Four producers write as fast as they can. Two more write at a fixed rate, to a c
 Retention keeps the volumes from filling up. They take at most 12 GiB of memory.
 """
 
-import collections
 import dataclasses
 import itertools
 import os
 import statistics
 import time
-import urllib.request
 
 import pytest
 
 from harness import client, proc
 from tiered import tiering
-from volumes.devices import Spec, cluster_on_devices
+from volumes.devices import Spec, cluster_on_devices, metrics
 from volumes.traffic import RECORDS_PER_MB, Traffic
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
@@ -37,15 +35,6 @@ TOPICS = {
     "tiered": {"segment.bytes": MIB, "remote.storage.enable": "true", "local.retention.bytes": MIB,
                "retention.bytes": 64 * MIB},
 }
-
-
-def metrics(node):
-    """Returns each metric's sum over its labels."""
-    sums = collections.Counter()
-    for line in urllib.request.urlopen(f"{node.console}/metrics", timeout=60).read().decode().splitlines():
-        if line.startswith("chronik_"):
-            sums[line.split()[0].partition("{")[0]] += float(line.split()[-1])
-    return dict(sums)
 
 
 @dataclasses.dataclass
