@@ -7,8 +7,8 @@ from harness import client, load, proc, tools
 pytestmark = [pytest.mark.long, pytest.mark.chronik_only]
 
 KINDS = {1: "chronik", 2: "chronik", 3: "chronik", 4: "kafka"}
-SETTINGS = {"chronik.balance": "auto", "chronik.balance.window.ms": 20_000, "chronik.balance.min.bytes.per.second": 1000,
-            "replica.fetch.max.bytes": 10_000, "metadata.log.max.record.bytes.between.snapshots": 1}
+SETTINGS = {"chronik.balance": "auto", "chronik.balance.window.ms": 20_000, "replica.fetch.max.bytes": 10_000,
+            "chronik.balance.min.bytes.per.second": 1000, "metadata.log.max.record.bytes.between.snapshots": 1}
 
 
 def test_kafka_gets_no_load_and_finishes_an_automatic_move(servers):
@@ -17,6 +17,9 @@ def test_kafka_gets_no_load_and_finishes_an_automatic_move(servers):
 
     def throttle(rate):
         tools.chronik("config", "set", f"leader.replication.throttled.rate={rate}", "--broker", 2, "-b", source)
+
+    def expect_reason_in_snapshot():
+        assert b"broker 2 writes" in max(cluster.nodes[1].data.glob("__cluster_metadata-0/*.checkpoint")).read_bytes()
 
     cluster = servers.cluster(SETTINGS, kinds=KINDS, controllers=(1,), brokers=(2, 3, 4)).start()
     source = cluster.nodes[2].bootstrap
@@ -27,6 +30,8 @@ def test_kafka_gets_no_load_and_finishes_an_automatic_move(servers):
     proc.wait_until("a replica moves to the idle Chronik broker", lambda: replicas() == [[2], [3, 2]], every=0.5)
     proc.wait_until("Kafka's broker has read that record", lambda: any(
         3 in state.replicas for state in client.partitions_of(cluster.nodes[4].bootstrap, topic).values()))
+    # Kafka's controller will start from a snapshot that has the move with its reason.
+    proc.eventually(expect_reason_in_snapshot, retry_on=(AssertionError, FileNotFoundError))
 
     cluster.nodes[1].stop()
     controller = servers.successor(cluster.nodes[1], "kafka").start()

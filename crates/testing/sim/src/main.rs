@@ -56,7 +56,7 @@ const SCENARIOS: [(&str, Scenario, u64, Exercised); 24] = [
     ("flush-settings", scenarios::flush_settings::run, 1, |_| true),
     ("zones", scenarios::zones::run, 2, |_| true),
     ("absence", scenarios::absence::run, 1, |_| true),
-    ("balance", scenarios::balance::run, 6, |_| true),
+    ("balance", scenarios::balance::run, 8, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),
     ("restore", scenarios::tiered::restore::run, 1, |sum| sum.records > 100),
     ("topic-client", scenarios::topic_client::run, 1, |sum| sum.crashes > 1 && sum.records > 100),

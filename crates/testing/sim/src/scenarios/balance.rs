@@ -1,7 +1,7 @@
 //! What `chronik.balance=auto` must do, and when it must do nothing. The seed chooses one of the [`STORIES`].
 //!
-//! The brokers 1 to 6 are in the racks a, b, c, a, b, c, and have equal counts: the even partitions are on the first
-//! three, and the odd ones on the others. Broker 7, in rack a, has never run. The nodes 8 to 10 are the controllers.
+//! The brokers 1 to 6 have equal counts: the even partitions are on the first three, and the odd ones on the others.
+//! Broker 7 has never run. The nodes 8 to 10 are the controllers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,13 +35,18 @@ const THINK_TIME: Duration = Duration::from_millis(60);
 
 type Story = fn(&mut Run) -> Result<()>;
 
-const STORIES: [Story; 6] = [
-    a_burst_moves_nothing_and_a_steady_load_comes_to_rest,
-    one_lost_broker_is_healed_and_a_larger_outage_is_not,
-    a_rolling_restart_is_waited_for,
-    a_move_outlives_its_controller_and_is_cancelled_cleanly,
-    a_filling_disk_is_relieved,
-    a_new_broker_fills_unless_the_topic_is_excluded,
+const RACKS: Option<&str> = Some("a,b,c");
+
+/// Each story, and the racks that its brokers take in turn.
+const STORIES: [(Option<&str>, Story); 8] = [
+    (RACKS, a_burst_moves_nothing_and_a_steady_load_comes_to_rest),
+    (RACKS, one_lost_broker_is_healed_and_a_larger_outage_is_not),
+    (RACKS, a_rolling_restart_is_waited_for),
+    (RACKS, a_move_outlives_its_controller_and_is_cancelled_cleanly),
+    (RACKS, a_filling_disk_is_relieved),
+    (RACKS, a_new_broker_fills_unless_the_topic_is_excluded),
+    (None, a_broker_is_healed_without_racks),
+    (Some("a,b,c,d,e,f"), the_only_broker_of_a_rack_is_not_healed),
 ];
 
 /// Runs the scenario.
@@ -49,8 +54,9 @@ const STORIES: [Story; 6] = [
 /// # Errors
 /// An invariant is violated, or the cluster does not do what the story expects.
 pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut run = Run::start(world)?;
-    STORIES[world.seed() as usize % STORIES.len()](&mut run)?;
+    let (racks, story) = STORIES[world.seed() as usize % STORIES.len()];
+    let mut run = Run::start(world, racks)?;
+    story(&mut run)?;
     run.stop_load()?;
     let reader = run.clients();
     for partition in HOT {
@@ -82,14 +88,24 @@ fn one_lost_broker_is_healed_and_a_larger_outage_is_not(run: &mut Run) -> Result
     run.kill(1);
     for (other, because) in [(4, "rack a"), (5, "2 of 6 brokers")] {
         run.kill(other);
-        run.expect_rest(HEAL_DELAY * 2)?;
-        let waits = run.status()?.waits_because;
-        ensure!(waits.as_ref().is_some_and(|it| it.contains(because)), "it waits because {waits:?}");
+        run.expect_no_healing(because)?;
         run.tools.cluster().start(NodeId(other))?;
     }
     run.expect("broker 4 has the replicas of broker 1", |state| {
         state.load_of(NodeId(1)).replicas == 0 && partitions(state).all(|it| it.isr.contains(&NodeId(4)))
     })
+}
+
+fn a_broker_is_healed_without_racks(run: &mut Run) -> Result<()> {
+    run.write_some()?;
+    run.kill(1);
+    run.expect_rest(HEAL_DELAY)?;
+    run.expect("broker 1 has no replicas", |state| state.load_of(NodeId(1)).replicas == 0)
+}
+
+fn the_only_broker_of_a_rack_is_not_healed(run: &mut Run) -> Result<()> {
+    run.kill(1);
+    run.expect_no_healing("rack a")
 }
 
 fn a_rolling_restart_is_waited_for(run: &mut Run) -> Result<()> {
@@ -175,7 +191,7 @@ struct Run {
 }
 
 impl Run {
-    fn start(world: &World) -> Result<Run> {
+    fn start(world: &World, racks: Option<&str>) -> Result<Run> {
         let node = |id| NodePlan {
             id: NodeId(id),
             is_broker: id <= 7,
@@ -185,7 +201,6 @@ impl Run {
         };
         let mut plan = Plan { nodes: (1..=10).map(node).collect(), ..Plan::separate_controller() };
         let settings = [
-            ("broker.rack", "a,b,c"),
             ("chronik.balance", "auto"),
             ("chronik.balance.window.ms", &WINDOW.as_millis().to_string()),
             ("chronik.balance.heal.delay.ms", &HEAL_DELAY.as_millis().to_string()),
@@ -193,6 +208,7 @@ impl Run {
             ("replica.fetch.max.bytes", "1000"),
         ];
         plan.common.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        plan.common.extend(racks.map(|racks| ("broker.rack".to_owned(), racks.to_owned())));
         let mut cluster = Cluster::new(world, plan)?;
         let spare = cluster.nodes.remove_entry(&NodeId(7));
         cluster.start_all()?;
@@ -265,6 +281,13 @@ impl Run {
         self.tools
             .cluster()
             .expect_within(WINDOW * 6, what, |cluster| is_so(&cluster.invariants.balancing.state))
+    }
+
+    fn expect_no_healing(&mut self, because: &str) -> Result<()> {
+        self.expect_rest(HEAL_DELAY * 2)?;
+        let waits = self.status()?.waits_because;
+        ensure!(waits.as_ref().is_some_and(|it| it.contains(because)), "it waits because {waits:?}");
+        Ok(())
     }
 
     /// Lets `time` pass, in which nothing may move.
