@@ -117,7 +117,10 @@ impl Facts {
             Err(Error::Refused { code, .. }) if code.is_retriable() => QuorumStatus::Unavailable,
             Err(error) => return Err(error),
         };
-        let topics = client.retry(Client::all_topics)?;
+        let mut topics = client.retry(Client::all_topics)?;
+        if matches!(quorum, QuorumStatus::Quorum(_)) {
+            client.note_arriving(&mut topics);
+        }
         Ok(Facts {
             cluster,
             brokers,

@@ -4,6 +4,7 @@
 //! All of them reach the outside through the [`platform`].
 
 pub mod authorizer;
+pub mod balance;
 mod committed;
 pub mod credentials;
 pub mod facts;

@@ -84,6 +84,7 @@ const PAGES: &[(&str, Page)] = &[
     (openid::BEGIN_PATH, login::begin_at_provider),
     (openid::CALLBACK_PATH, login::return_from_provider),
     ("/broker", cluster::broker::show),
+    ("/balance", cluster::balance::show),
     ("/zones", cluster::zones::show),
     ("/rates", rates::show),
     ("/topics", topics::list::list),

@@ -11,7 +11,7 @@ use super::visit::{Answer, Visit};
 
 /// The navigation sections: the link target, the label, and the path prefixes that belong to the section.
 const SECTIONS: &[(&str, &str, &[&str])] = &[
-    ("/", "Cluster", &["/", "/broker", "/zones"]),
+    ("/", "Cluster", &["/", "/broker", "/balance", "/zones"]),
     ("/topics", "Topics", &["/topic", "/record"]),
     ("/groups", "Groups", &["/group"]),
     ("/schedules", "Schedules", &["/schedule"]),

@@ -49,7 +49,11 @@ impl Trouble {
 
 impl Partition {
     pub fn is_under_replicated(&self) -> bool {
-        self.isr.len() < self.replicas.len()
+        self.isr.len() < self.replication_factor()
+    }
+
+    pub fn replication_factor(&self) -> usize {
+        self.replicas.len() - usize::from(self.arriving.is_some())
     }
 
     /// Whether it takes writes with `acks=all`, given its `min.insync.replicas`.
@@ -311,6 +315,7 @@ mod tests {
             replicas: vec![1, 2],
             isr: isr.to_vec(),
             offline: Vec::new(),
+            arriving: None,
         }
     }
 

@@ -3,6 +3,7 @@
 //! What is not served or not safe is [`Severity::Wrong`], and all three report it. `doctor` also shows the warnings and
 //! what is fine. A check asks for more than the [`Facts`] only if its feature is in use, or they give it a reason.
 
+mod balance;
 mod cluster;
 mod dead_letters;
 mod deferred;
@@ -16,6 +17,7 @@ mod transactions;
 mod way_back;
 mod zones;
 
+pub use balance::balance;
 pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
 pub use deferred::deferred;
 pub use finding::{Finding, Severity};

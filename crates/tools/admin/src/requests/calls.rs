@@ -1,9 +1,14 @@
 //! Chronik's own calls (docs/design/calls.md).
 
-use chronik_calls::{Call, Refusal, mirror};
+use std::time::Duration;
+
+use chronik_calls::{Call, DescribeBalancer, Refusal, mirror};
 use chronik_types::{ErrorCode, NodeId};
 
 use super::{Client, Error, Topic};
+
+/// How long a request for what is only an addition may wait for the controller.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Client {
     /// Sends a call about `subject` to one broker, or with `None` to any.
@@ -43,6 +48,25 @@ impl Client {
             Err(Error::Kafka { .. } | Error::Refused { code: Refusal::NO_SERVICE, .. }) => Ok(None),
             Err(error) if error.is_denied() => Ok(None),
             answer => answer.map(Some),
+        }
+    }
+
+    /// Fills in [`super::Partition::arriving`]. It asks the controller only if a replica is out of sync.
+    pub fn note_arriving(&self, topics: &mut [Topic]) {
+        if !topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.isr.len() < one.replicas.len()) {
+            return;
+        }
+        let status = self.impatient(SHORT_TIMEOUT).ask(None, "the moves", &DescribeBalancer {});
+        for one in status.into_iter().flat_map(|status| status.moves) {
+            let mut partitions = topics
+                .iter_mut()
+                .filter(|topic| topic.name == one.topic)
+                .flat_map(|topic| &mut topic.partitions);
+            if let Some(partition) = partitions.find(|partition| partition.index == one.partition.0)
+                && [one.from, one.to].iter().all(|id| partition.replicas.contains(&id.0))
+            {
+                partition.arriving = Some(one.to.0);
+            }
         }
     }
 

@@ -38,6 +38,8 @@ pub struct Partition {
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
     pub offline: Vec<i32>,
+    /// The one of `replicas` that the controller is adding in place of another, if `note_arriving` has asked.
+    pub arriving: Option<i32>,
 }
 
 impl Topic {
@@ -200,5 +202,6 @@ fn partition(partition: &MetadataResponsePartition) -> Partition {
         replicas: ids(&partition.replica_nodes),
         isr: ids(&partition.isr_nodes),
         offline: ids(&partition.offline_replicas),
+        arriving: None,
     }
 }

@@ -5,6 +5,7 @@
 //! sees only its [`Grid`], and so is compiled once.
 
 pub mod access;
+pub mod balance;
 pub mod cluster;
 pub mod groups;
 pub mod mirrors;

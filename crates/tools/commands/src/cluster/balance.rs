@@ -1,17 +1,16 @@
 //! `chronik cluster drain`, `rebalance` and `move`: show a reassignment plan and, with `--execute`, run it.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail};
+use chronik_admin::balance::{Survey, layout};
 use chronik_admin::text::{counted, joined};
 use chronik_admin::{Client, note};
+use chronik_metadata::planner::{self, Blocked, Broker, Cluster, Goal, Obstacle, State};
+use chronik_types::NodeId;
 
 use super::{cordon, disks};
 use crate::Printer;
 use crate::moves::execute::Execution;
-use crate::moves::observe::{Observed, observe, open_brokers};
-use crate::moves::plan::{self, Brokers, Move};
-use crate::moves::{Plan, run};
+use crate::moves::{Move, Plan, ids, names, refused, run};
 use crate::options::partition_name::PartitionName;
 
 #[derive(clap::Args)]
@@ -55,22 +54,20 @@ pub fn drain(arguments: &Drain, printer: &mut Printer) -> Result<()> {
 /// Moves everything off a broker, and to none of those that are `leaving` too.
 pub fn drain_node(node: i32, leaving: &[i32], execution: &Execution, printer: &mut Printer) -> Result<()> {
     let mut client = execution.connect.client();
-    let observed = observe(&mut client)?;
-    check_known(&observed, node)?;
-    let mut open = open_brokers(&mut client, &observed);
-    open.rack_of.retain(|id, _| *id == node || !leaving.contains(id));
-    let plan = plan_drain(node, &observed, &open)?;
+    let mut cluster = Survey::ask(&mut client)?.cluster;
+    find_broker(&cluster, node)?;
+    let plan = plan_drain(&mut cluster, NodeId(node), leaving)?;
     let mut is_cordoned = false;
     // Kafka's controller does not reorder a replica list that has a cordoned broker, so the leaderships go first.
     let cordon = |client: &mut Client| is_cordoned = cordon::cordon(client, node, None);
-    run(execution, &mut client, printer, &observed, &plan, cordon)?;
+    run(execution, &mut client, printer, &cluster, &plan, cordon)?;
     if !execution.execute {
         return Ok(());
     }
     // Topics created meanwhile may have replicas on the node.
-    let again = observe(&mut client)?;
-    let left: Vec<_> =
-        again.partitions.iter().filter(|partition| partition.replicas.contains(&node)).collect();
+    let again = layout(&mut client)?;
+    let all = again.topics.iter().flat_map(|topic| &topic.partitions);
+    let left: Vec<_> = all.filter(|partition| partition.replicas.contains(&NodeId(node))).collect();
     if !left.is_empty() {
         let leaderless = left.iter().filter(|partition| partition.leader.is_none()).count();
         bail!(
@@ -90,58 +87,107 @@ pub fn drain_node(node: i32, leaving: &[i32], execution: &Execution, printer: &m
     Ok(())
 }
 
-fn check_known(observed: &Observed, node: i32) -> Result<()> {
-    if !observed.known.contains(&node) {
-        bail!("there is no broker {node}; the brokers are {}", joined(&observed.known, ", "));
-    }
-    Ok(())
+fn find_broker(cluster: &Cluster, node: i32) -> Result<&Broker> {
+    let Some(found) = cluster.brokers.iter().find(|broker| broker.id.0 == node) else {
+        let known = joined(cluster.brokers.iter().map(|broker| broker.id), ", ");
+        bail!("there is no broker {node}; the brokers are {known}");
+    };
+    Ok(found)
 }
 
 pub fn move_one(arguments: &MoveOne, printer: &mut Printer) -> Result<()> {
     let MoveOne { partition, to, execution } = arguments;
     let mut client = execution.connect.client();
-    let observed = observe(&mut client)?;
-    let name = partition.clone();
-    let Some(placed) = observed.partitions.iter().find(|placed| placed.name == name) else {
+    let survey = Survey::ask(&mut client)?;
+    let cluster = &survey.cluster;
+    let topic = cluster.topics.iter().find(|topic| *topic.name == *partition.topic);
+    let Some(placed) =
+        topic.and_then(|topic| topic.partitions.iter().find(|one| one.index.0 == partition.index))
+    else {
         bail!("there is no partition {partition}; see `chronik topic describe {}`", partition.topic);
     };
     for (at, id) in to.iter().enumerate() {
-        check_known(&observed, *id)?;
+        let broker = find_broker(cluster, *id)?;
         if to[..at].contains(id) {
             bail!("--to names broker {id} twice");
         }
-        if !placed.replicas.contains(id) && !observed.brokers.is_live(*id) {
+        if !placed.replicas.contains(&broker.id) && broker.state == State::Down {
             bail!("broker {id} is down, so nothing can be copied to it");
         }
     }
     if to.len() != placed.replicas.len() {
         note!("note: the replication factor changes from {} to {}", placed.replicas.len(), to.len());
     }
-    let one = Move { name: name.clone(), from: placed.replicas.clone(), to: to.clone() };
-    let moves = Vec::from_iter((one.from != one.to).then_some(one));
-    let plan = Plan::of_some(&observed, [name].into(), moves, execution)?;
-    let is_done = run(execution, &mut client, printer, &observed, &plan, |_| ())?;
+    let mut plan = Plan::new(cluster, planner::Plan::default()).limited_to(
+        [partition.clone()].into(),
+        &survey,
+        execution,
+    )?;
+    let one = Move {
+        name: partition.clone(),
+        from: ids(&placed.replicas),
+        to: to.clone(),
+        bytes: None,
+        reason: None,
+    };
+    if one.from != one.to {
+        match placed.leader {
+            Some(_) => plan
+                .moves
+                .push(Move { bytes: placed.bytes.map(|bytes| bytes * one.added().count() as u64), ..one }),
+            None => plan.left_out.push(one.name),
+        }
+    }
+    let is_done = run(execution, &mut client, printer, cluster, &plan, |_| ())?;
     if execution.execute && !is_done {
         bail!("{partition} is not yet on the brokers that were asked for, or not led by the first");
     }
     Ok(())
 }
 
-fn plan_drain(node: i32, observed: &Observed, brokers: &Brokers) -> Result<Plan> {
-    let partitions = &observed.partitions;
-    let is_cordoned = |id: &i32| observed.brokers.is_live(*id) && !brokers.is_live(*id);
-    let mut hand_over = plan::hand_over(node, brokers, partitions);
-    hand_over.retain(|one| !one.to.iter().any(is_cordoned));
-    let mut after = partitions.clone();
-    let targets: BTreeMap<&PartitionName, &Vec<i32>> =
-        hand_over.iter().map(|one| (&one.name, &one.to)).collect();
-    for partition in &mut after {
-        if let Some(target) = targets.get(&partition.name) {
-            partition.replicas.clone_from(target);
+/// Plans a drain. The leaderships are steps of their own, so that they do not wait for the copies.
+fn plan_drain(cluster: &mut Cluster, node: NodeId, leaving: &[i32]) -> Result<Plan> {
+    let cordoned: Vec<NodeId> = in_state(cluster, State::Cordoned).collect();
+    for broker in &mut cluster.brokers {
+        if broker.id == node {
+            broker.state = State::Draining;
+        } else if leaving.contains(&broker.id.0) {
+            broker.state = State::Cordoned;
         }
     }
-    let moves = plan::drain(node, brokers, &after).map_err(|reason| anyhow::anyhow!(reason))?;
-    Ok(Plan::new(observed, hand_over, moves))
+    let planned = planner::plan(cluster, Goal::Evacuate);
+    let refused = refused(&planned);
+    if let Some(first @ Blocked { topic, index, replicas, obstacle }) = refused.first() {
+        let count = counted(refused.len(), "partition");
+        if *obstacle != Obstacle::NoBroker {
+            bail!(
+                "node {node} cannot be drained of {count}. {first}. Add a broker, or disk space, in the node's rack first"
+            );
+        }
+        bail!(
+            "node {node} cannot be drained: {count}, such as {topic}-{index} with {} replicas, would have fewer; other \
+             live brokers: {}. Start or uncordon another broker first",
+            replicas.len(),
+            in_state(cluster, State::Open).count(),
+        );
+    }
+    let led = names(cluster, |_, partition| {
+        (partition.leader == Some(node) || partition.replicas.first() == Some(&node))
+            && !partition.is_moving
+            && !partition.replicas.iter().any(|id| cordoned.contains(id))
+    });
+    let mut plan = Plan::new(cluster, planned);
+    for one in plan.moves.iter_mut().filter(|one| led.contains(&one.name) && one.from.contains(&one.to[0])) {
+        let kept = one.to.iter().copied().filter(|id| one.from.contains(id));
+        let reordered: Vec<i32> = kept.chain([node.0]).collect();
+        plan.hand_over.push(Move { to: reordered.clone(), bytes: Some(0), ..one.clone() });
+        one.from = reordered;
+    }
+    Ok(plan)
+}
+
+fn in_state(cluster: &Cluster, state: State) -> impl Iterator<Item = NodeId> {
+    cluster.brokers.iter().filter(move |broker| broker.state == state).map(|broker| broker.id)
 }
 
 pub fn rebalance(arguments: &Rebalance, printer: &mut Printer) -> Result<()> {
@@ -151,22 +197,21 @@ pub fn rebalance(arguments: &Rebalance, printer: &mut Printer) -> Result<()> {
     spread(&arguments.execution, printer)
 }
 
-/// Spreads replicas and leaderships evenly over the live brokers that are not cordoned.
+/// Balances the live brokers that are not cordoned.
 pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let mut client = execution.connect.client();
-    let observed = observe(&mut client)?;
-    let open = open_brokers(&mut client, &observed);
-    for id in observed.brokers.rack_of.keys().filter(|id| !open.is_live(**id)) {
+    let survey = Survey::ask(&mut client)?;
+    let cluster = &survey.cluster;
+    printer.line(survey.basis())?;
+    for id in in_state(cluster, State::Cordoned) {
         note!(
             "left out: node {id}, which is cordoned; `chronik cluster uncordon {id}` lets it take replicas"
         );
     }
-    let planned = plan::rebalance(&open, &observed.partitions);
-    let (moves, hand_over) = planned.into_iter().partition(|one| one.added().next().is_some());
-    let plan = Plan::new(&observed, hand_over, moves);
-    let is_done = run(execution, &mut client, printer, &observed, &plan, |_| ())?;
+    let plan = Plan::new(cluster, planner::plan(cluster, Goal::Balance));
+    let is_done = run(execution, &mut client, printer, cluster, &plan, |_| ())?;
     if is_done {
-        printer.line("replicas and leaderships are spread evenly")?;
+        printer.line("replicas and leaderships are spread evenly, as far as load and racks allow")?;
     }
     Ok(())
 }

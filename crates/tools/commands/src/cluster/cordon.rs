@@ -5,12 +5,12 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use chronik_admin::facts::brokers;
 use chronik_admin::{Client, LogDir, Owner, Source, note, platform};
 use chronik_types::NodeId;
 
 use crate::Printer;
 use crate::moves::execute::POLL_INTERVAL;
-use crate::moves::observe::{Registered, brokers};
 use crate::options::connect::Connect;
 
 const KEY: &str = "cordoned.log.dirs";
@@ -33,10 +33,10 @@ pub fn uncordon(arguments: &Uncordon, printer: &mut Printer) -> Result<()> {
 
 /// Lets all of a broker's directories take replicas again, or only `dir`.
 pub fn lift(client: &mut Client, node: i32, dir: Option<&str>, printer: &mut Printer) -> Result<()> {
-    let Registered { known, live } = client.retry(brokers)?;
-    if !known.contains(&node) {
+    let is_live = client.retry(brokers)?.all.get(&NodeId(node)).map(|broker| !broker.fenced);
+    let Some(is_live) = is_live else {
         bail!("there is no broker {node}");
-    }
+    };
     let mut kept = Vec::new();
     if let Some(path) = dir {
         let dirs = dirs_of(client, node)?;
@@ -44,11 +44,11 @@ pub fn lift(client: &mut Client, node: i32, dir: Option<&str>, printer: &mut Pri
         kept = paths(&dirs, |at, dir| dir.is_cordoned && at != lifted);
     }
     set(client, node, (!kept.is_empty()).then(|| kept.join(",")))?;
-    if kept.is_empty() && live.is_live(node) && is_cordoned_by_file(client, node)? {
+    if kept.is_empty() && is_live && is_cordoned_by_file(client, node)? {
         set(client, node, Some(String::new()))?;
     }
     let deadline = client.deadline();
-    while live.is_live(node) && paths(&dirs_of(client, node)?, |_, dir| dir.is_cordoned).len() > kept.len() {
+    while is_live && paths(&dirs_of(client, node)?, |_, dir| dir.is_cordoned).len() > kept.len() {
         if platform::elapsed() >= deadline {
             bail!("broker {node} has not applied the change yet: see its log");
         }

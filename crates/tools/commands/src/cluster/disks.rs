@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, anyhow, bail};
+use chronik_admin::balance::live_brokers;
 use chronik_admin::text::{counted, named, size};
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Client, LogDir, Owner, Replica, Space, Wanted, note, platform};
@@ -15,9 +16,8 @@ use serde_json::json;
 
 use super::cordon;
 use crate::Printer;
+use crate::moves::disks::{self, Disk, DiskMove};
 use crate::moves::execute::{Execution, POLL_INTERVAL};
-use crate::moves::observe::brokers;
-use crate::moves::plan::disks::{self, Disk, DiskMove};
 use crate::options::partition_name::PartitionName;
 use crate::terminal::interrupt;
 
@@ -121,7 +121,7 @@ fn name(replica: &Replica) -> PartitionName {
 /// Cordons a log directory, and moves its replicas to the broker's others.
 pub fn drain(node: i32, path: &str, execution: &Execution, printer: &mut Printer) -> Result<()> {
     let client = &mut execution.connect.client();
-    if !client.retry(brokers)?.live.is_live(node) {
+    if !client.retry(live_brokers)?.contains(&node) {
         bail!("there is no live broker {node}");
     }
     let (plan, from) = plan_drain(client, node, path)?;
@@ -171,7 +171,7 @@ fn plan_drain(client: &mut Client, node: i32, path: &str) -> Result<(Plan, usize
 pub fn rebalance(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let client = &mut execution.connect.client();
     let mut plans = Vec::new();
-    for node in client.retry(brokers)?.live.rack_of.into_keys() {
+    for node in client.retry(live_brokers)? {
         let mut plan = Plan::observe(client, node)?;
         plan.waiting = disks::even(&plan.disks(None)).into();
         plans.push(plan);

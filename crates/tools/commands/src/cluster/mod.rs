@@ -27,7 +27,7 @@ crate::subcommands! {
     Drain(balance::Drain) => balance::drain,
     /// Let a drained node or disk take new replicas again
     Uncordon(cordon::Uncordon) => cordon::uncordon,
-    /// Spread replicas and leaderships evenly over the nodes, or over each node's disks, with as few moves as possible
+    /// Even out load, replicas and leaderships over the nodes, or bytes over each node's disks, with little copying
     Rebalance(balance::Rebalance) => balance::rebalance,
     /// Make the listed nodes the whole cluster: drain, remove and unregister the others, and rebalance
     Resize(resize::Arguments) => resize::run,

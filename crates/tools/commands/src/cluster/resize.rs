@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use chronik_admin::balance::{is_cordoned, live_brokers};
 use chronik_admin::text::time;
-use chronik_admin::{Client, note, platform, quorum};
+use chronik_admin::{Client, Wanted, note, platform, quorum};
 use chronik_types::NodeId;
 
 use super::{balance, cordon, unregister, voters};
 use crate::Printer;
 use crate::moves::execute::{Execution, POLL_INTERVAL};
-use crate::moves::observe::{brokers, is_cordoned};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -45,7 +45,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let known = client.retry(brokers)?.known;
     let leaving: Vec<i32> = known.into_iter().filter(|id| !keep.contains(id)).collect();
     for id in keep {
-        if is_cordoned(&mut client, *id) && is_due(execution, &format!("uncordon broker {id}")) {
+        let dirs = client.log_dirs_with(NodeId(*id), &Wanted::new()).unwrap_or_default();
+        if is_cordoned(&dirs) && is_due(execution, &format!("uncordon broker {id}")) {
             cordon::lift(&mut client, *id, None, printer)?;
         }
     }
@@ -96,8 +97,8 @@ fn remove_voters(client: &mut Client, keep: &[i32], execution: &Execution) -> Re
 fn wait_for(client: &mut Client, ids: &[i32], is_live: bool, limit: Option<Duration>) -> Result<Vec<i32>> {
     let deadline = platform::elapsed() + limit.unwrap_or_default();
     loop {
-        let live = client.retry(brokers)?.live;
-        let others: Vec<i32> = ids.iter().copied().filter(|id| live.is_live(*id) != is_live).collect();
+        let live = client.retry(live_brokers)?;
+        let others: Vec<i32> = ids.iter().copied().filter(|id| live.contains(id) != is_live).collect();
         if others.is_empty() || platform::elapsed() >= deadline {
             return Ok(others);
         }

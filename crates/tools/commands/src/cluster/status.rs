@@ -149,6 +149,7 @@ mod tests {
             replicas: vec![1, 2, 3],
             isr: vec![1, 2],
             offline: vec![3],
+            arriving: None,
         };
         let topic = Topic {
             name: "customer-orders".into(),

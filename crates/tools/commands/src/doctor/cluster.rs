@@ -1,5 +1,6 @@
 //! Checks a running cluster for current and imminent problems.
 
+use chronik_admin::balance::Advice;
 use chronik_admin::facts::Facts;
 use chronik_admin::health::{self, Finding};
 use chronik_admin::quorum::{Quorum, describe};
@@ -66,6 +67,9 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
         findings.push(Finding::fine("replication", format!("all replicas of {topics} are in sync")));
     }
     findings.extend(health::disks(&facts, FREE_PERCENT));
+    if facts.brokers.len() > 1 && facts.quorum().is_some() {
+        findings.extend(Advice::ask(&mut client, &facts).iter().flat_map(health::balance));
+    }
     findings.extend(Traffic::ask(&mut client, &facts).iter().flat_map(health::zones));
     let has_catalog = facts.topics.iter().any(|topic| topic.name == REMOTE_LOG_METADATA_TOPIC);
     let writers = authorizer::writers_of_cluster(&mut client, has_catalog);

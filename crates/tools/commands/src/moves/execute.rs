@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use chronik_admin::balance::Reassignments;
 use chronik_admin::text::{byte_count, counted};
 use chronik_admin::{Client, Error, note, platform};
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
@@ -17,8 +18,7 @@ use chronik_wire::messages::alter_partition_reassignments_request::{
 use chronik_wire::messages::elect_leaders_request::TopicPartitions;
 use chronik_wire::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest};
 
-use super::observe::{Registered, brokers, in_progress};
-use super::plan::Move;
+use super::Move;
 use crate::options::connect::Connect;
 use crate::options::partition_name::PartitionName;
 
@@ -36,7 +36,7 @@ pub struct Execution {
     /// Execute the plan instead of only showing it. Safe to interrupt: run the same command again to resume
     #[arg(long)]
     pub execute: bool,
-    /// Throttle for the moves, per second and broker, such as 50MB [default: no limit]
+    /// Throttle per second and broker, such as 50MB, for Kafka brokers or a slow network [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = byte_count)]
     pub throttle: Option<u64>,
     /// Maximum number of partitions to move at a time
@@ -90,10 +90,13 @@ pub fn run_moves(
             open.extend(next.iter().map(|one| one.name.clone()));
             rest = later;
         }
-        let (still, Registered { live, .. }) =
-            client.retry(|client| Ok((in_progress(client)?, brokers(client)?)))?;
-        open.retain(|name| still.contains_key(name));
-        stuck = open.iter().filter(|name| still[*name].is_stuck(&live)).count();
+        let still = client.retry(Reassignments::ask)?;
+        open.retain(|name| still.of(&name.topic, name.index).is_some());
+        stuck = open
+            .iter()
+            .filter_map(|name| still.of(&name.topic, name.index))
+            .filter(|one| one.is_stuck)
+            .count();
         let goes_on = open.is_empty() || stuck < open.len() || !rest.is_empty();
         if goes_on {
             stuck_deadline = None;

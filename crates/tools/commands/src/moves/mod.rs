@@ -1,16 +1,18 @@
-//! Reassignments, for the commands that move replicas: observe the cluster, plan, show the plan, and carry it out.
+//! Reassignments, for the commands that move replicas: show the planner's moves, and carry them out.
 
+pub mod disks;
 pub mod execute;
-pub mod observe;
-pub mod plan;
 mod throttle;
 
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
-use chronik_admin::text::counted;
-use chronik_admin::view::{Cell, View};
+use chronik_admin::balance::{Survey, layout};
+use chronik_admin::text::{counted, size};
+use chronik_admin::view::{self, Cell, View};
 use chronik_admin::{Client, note};
+use chronik_metadata::planner::{self, Blocked, Cluster, Outcome, Partition, Reason};
+use chronik_types::{NodeId, PartitionIndex};
 use serde_json::json;
 
 use crate::Printer;
@@ -18,49 +20,103 @@ use crate::options::partition_name::PartitionName;
 use crate::output::print::headings;
 use crate::terminal::interrupt;
 use execute::Execution;
-use observe::{Observed, observe};
-use plan::{Move, Placed};
+
+/// A change to one partition's replica list.
+#[derive(Clone)]
+pub struct Move {
+    pub name: PartitionName,
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+    /// The bytes to copy, if they are known.
+    pub bytes: Option<u64>,
+    /// `None` if the operator has named the move.
+    pub reason: Option<Reason>,
+}
 
 /// A plan's steps: leader changes that copy no data, moves that copy data, and reassignments already in progress.
 pub struct Plan {
-    hand_over: Vec<Move>,
-    moves: Vec<Move>,
+    pub hand_over: Vec<Move>,
+    pub moves: Vec<Move>,
     in_progress: BTreeSet<PartitionName>,
-    /// Moves that are skipped because the partition has no leader to copy from.
-    pub left_out: Vec<Move>,
+    /// The partitions that are skipped because they have no leader to copy from.
+    pub left_out: Vec<PartitionName>,
+    brokers: Vec<Outcome>,
     /// Set if the plan is for some partitions. The leaders of others are then left as they are.
     only: Option<BTreeSet<PartitionName>>,
 }
 
+impl Move {
+    /// Returns the brokers that gain a replica and so must copy the data.
+    pub fn added(&self) -> impl Iterator<Item = i32> {
+        self.to.iter().copied().filter(|to| !self.from.contains(to))
+    }
+}
+
+pub fn ids(nodes: &[NodeId]) -> Vec<i32> {
+    nodes.iter().map(|id| id.0).collect()
+}
+
+fn name_of(topic: &str, index: PartitionIndex) -> PartitionName {
+    PartitionName { topic: topic.to_owned(), index: index.0 }
+}
+
+/// Returns the names of the partitions that are `wanted`, which is given each with its topic.
+pub fn names(cluster: &Cluster, wanted: impl Fn(&str, &Partition) -> bool) -> BTreeSet<PartitionName> {
+    let all = cluster.topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, one)));
+    all.filter(|(topic, one)| wanted(topic, one)).map(|(topic, one)| name_of(topic, one.index)).collect()
+}
+
+/// Returns the partitions for which a whole plan is refused. Those without a leader are only left out.
+pub fn refused(planned: &planner::Plan) -> Vec<&Blocked> {
+    planned.blocked.iter().filter(|one| one.obstacle != planner::Obstacle::NoLeader).collect()
+}
+
 impl Plan {
-    pub fn new(observed: &Observed, hand_over: Vec<Move>, moves: Vec<Move>) -> Plan {
-        let names = |is_so: fn(&Placed) -> bool| {
-            let found = observed.partitions.iter().filter(|partition| is_so(partition));
-            found.map(|partition| partition.name.clone()).collect::<BTreeSet<PartitionName>>()
-        };
-        let leaderless = names(|partition| partition.leader.is_none());
-        let (left_out, moves) = moves.into_iter().partition(|one| leaderless.contains(&one.name));
-        Plan { hand_over, moves, in_progress: names(|partition| partition.is_moving), left_out, only: None }
+    /// Takes the moves of a plan that is not [`refused`].
+    pub fn new(cluster: &Cluster, planned: planner::Plan) -> Plan {
+        let moves = planned.moves.into_iter().map(|one| Move {
+            name: name_of(&one.topic, one.index),
+            from: ids(&one.from),
+            to: ids(&one.to),
+            bytes: one.bytes,
+            reason: Some(one.reason),
+        });
+        let (hand_over, moves) =
+            moves.partition(|one| one.from.len() == one.to.len() && one.added().next().is_none());
+        Plan {
+            hand_over,
+            moves,
+            in_progress: names(cluster, |_, partition| partition.is_moving),
+            left_out: planned.blocked.iter().map(|one| name_of(&one.topic, one.index)).collect(),
+            brokers: planned.brokers,
+            only: None,
+        }
     }
 
-    /// Returns a plan that leaves all partitions but those in `only` alone.
+    /// Leaves all partitions but those in `only` alone.
     ///
     /// # Errors
     /// The plan has a throttle, and so would lift that of other moves.
-    pub fn of_some(
-        observed: &Observed,
+    pub fn limited_to(
+        mut self,
         only: BTreeSet<PartitionName>,
-        moves: Vec<Move>,
+        survey: &Survey,
         execution: &Execution,
     ) -> Result<Plan> {
-        let mut plan = Plan::new(observed, Vec::new(), moves);
-        if execution.throttle.is_some() && !plan.in_progress.is_subset(&only) {
+        // The controller's own moves have no throttle.
+        let automatic = survey.status.iter().flat_map(|status| &status.moves);
+        for name in
+            automatic.map(|one| name_of(&one.topic, one.partition)).filter(|name| !only.contains(name))
+        {
+            self.in_progress.remove(&name);
+        }
+        if execution.throttle.is_some() && !self.in_progress.is_subset(&only) {
             bail!(
                 "other partitions are being moved, and the end of this move would lift their throttle: wait for them"
             );
         }
-        plan.in_progress.retain(|name| only.contains(name));
-        Ok(Plan { only: Some(only), ..plan })
+        self.in_progress.retain(|name| only.contains(name));
+        Ok(Plan { only: Some(only), ..self })
     }
 }
 
@@ -69,13 +125,13 @@ pub fn run(
     execution: &Execution,
     client: &mut Client,
     printer: &mut Printer,
-    observed: &Observed,
+    cluster: &Cluster,
     plan: &Plan,
     before_copying: impl FnOnce(&mut Client),
 ) -> Result<bool> {
     show(plan, execution.execute, printer)?;
     printer.flush()?;
-    if execution.execute { carry_out(execution, client, observed, plan, before_copying) } else { Ok(false) }
+    if execution.execute { carry_out(execution, client, cluster, plan, before_copying) } else { Ok(false) }
 }
 
 /// Executes the plan. Returns whether it was completed: false if a leaderless partition was left out, or if a preferred
@@ -83,7 +139,7 @@ pub fn run(
 pub fn carry_out(
     execution: &Execution,
     client: &mut Client,
-    observed: &Observed,
+    cluster: &Cluster,
     plan: &Plan,
     before_copying: impl FnOnce(&mut Client),
 ) -> Result<bool> {
@@ -91,16 +147,16 @@ pub fn carry_out(
     execute::hand_over(client, &plan.hand_over)?;
     before_copying(client);
     match execution.throttle {
-        Some(rate) => throttle::limit(client, observed, &plan.moves, rate)?,
+        Some(rate) => throttle::limit(client, cluster, &plan.moves, rate)?,
         None if plan.only.is_some() => {}
         // Remove any throttle that an interrupted run left behind.
-        None => throttle::lift(client, observed)?,
+        None => throttle::lift(client, cluster)?,
     }
     let at_once = usize::from(execution.at_once);
     let carried_out = execute::run_moves(client, &plan.moves, &plan.in_progress, at_once, &interrupted);
     // Fetch the state again, since topics may have been created or deleted meanwhile.
     let after = carried_out.and_then(|()| {
-        let after = observe(client)?;
+        let after = layout(client)?;
         if execution.throttle.is_some() {
             throttle::lift(client, &after)?;
         }
@@ -111,14 +167,15 @@ pub fn carry_out(
     }
     // Elect preferred leaders for all partitions that need it, not only the moved ones: an earlier run may have been
     // interrupted before this step.
-    let partitions = after?.partitions;
+    let excluded = cluster.topics.iter().filter(|topic| topic.is_excluded);
+    let excluded: BTreeSet<&str> = excluded.map(|topic| &*topic.name).collect();
     let moved: BTreeSet<&PartitionName> = plan.moves.iter().map(|one| &one.name).collect();
-    let to_elect = partitions.iter().filter(|partition| {
-        partition.leader != partition.replicas.first().copied() || moved.contains(&partition.name)
+    let to_elect = names(&after?, |topic, partition| {
+        let name = name_of(topic, partition.index);
+        let is_concerned = plan.only.as_ref().map_or(!excluded.contains(topic), |only| only.contains(&name));
+        moved.contains(&name) || is_concerned && partition.leader != partition.replicas.first().copied()
     });
-    let to_elect =
-        to_elect.filter(|partition| plan.only.as_ref().is_none_or(|only| only.contains(&partition.name)));
-    let unable = execute::elect(client, to_elect.map(|partition| &partition.name))?;
+    let unable = execute::elect(client, to_elect.iter())?;
     if let Some(name) = unable.first() {
         note!(
             "left out: {}, such as {name}, not led by the preferred leader, which is down or not in sync; run this \
@@ -140,6 +197,10 @@ fn leftovers_message(throttle: Option<u64>) -> String {
 
 fn show(plan: &Plan, executes: bool, printer: &mut Printer) -> Result<()> {
     let added: usize = plan.moves.iter().map(|one| one.added().count()).sum();
+    let bytes: Option<u64> = plan.moves.iter().map(|one| one.bytes).sum();
+    let brokers = view::balance::brokers(&plan.brokers);
+    let left_out =
+        View::of(&plan.left_out).json("topic", |name| &name.topic).json("partition", |name| name.index);
     let hand_over = view_of(&plan.hand_over, "hand over");
     let moves = view_of(&plan.moves, "move");
     printer.document(&json!({
@@ -148,18 +209,26 @@ fn show(plan: &Plan, executes: bool, printer: &mut Printer) -> Result<()> {
         "moves": moves,
         "replicasToCopy": added,
         "underWay": plan.in_progress.len(),
-        "withoutLeader": view_of(&plan.left_out, ""),
+        "withoutLeader": left_out,
+        "bytesToCopy": bytes,
+        "brokers": brokers,
     }))?;
     if hand_over.len + moves.len > 0 {
         printer.table(&headings(&moves), [hand_over.lines(), moves.lines()].concat())?;
+        printer.line("")?;
+    }
+    if brokers.len > 0 {
+        printer.rows(&brokers)?;
+        printer.line("")?;
     }
     printer.line(format!(
-        "{} to hand over, {} to move (new replicas: {added}), {} already in progress",
+        "{} to hand over, {} to move (new replicas: {added}), {} already in progress{}",
         counted(plan.hand_over.len(), "leadership"),
         counted(plan.moves.len(), "partition"),
         plan.in_progress.len(),
+        bytes.filter(|_| added > 0).map(|bytes| format!("; {} to copy", size(bytes))).unwrap_or_default(),
     ))?;
-    if let Some(Move { name, .. }) = plan.left_out.first() {
+    if let Some(name) = plan.left_out.first() {
         printer.line(format!(
             "left out: {}, such as {name}, without a leader to copy from",
             counted(plan.left_out.len(), "partition")
@@ -179,4 +248,6 @@ fn view_of<'a>(moves: &'a [Move], step: &'a str) -> View<'a, Move> {
         .field("from", "Replicas", Cell::Nodes, |one| &one.from)
         .field("to", "Target", Cell::Nodes, |one| &one.to)
         .column("Step", Cell::Text, move |_| step)
+        .field("bytes", "Copies", Cell::Bytes, |one| one.bytes)
+        .field("reason", "Reason", Cell::Text, |one| one.reason.as_ref().map(Reason::to_string))
 }

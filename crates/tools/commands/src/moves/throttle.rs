@@ -5,36 +5,37 @@
 //! the new ones. Both are removed when the plan is done. An interrupted run leaves them in place for its reassignments
 //! in progress; the next run sets its own throttle or removes the old one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use chronik_admin::{Changes, Client, Error, Owner, Setting, Source};
-use chronik_types::NodeId;
+use chronik_metadata::planner::Cluster;
 use chronik_types::codec::STRING_BYTES_MAX;
 
-use super::observe::Observed;
-use super::plan::{Move, Placed};
+use super::Move;
 
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
 /// Throttles `moves` and the reassignments in progress to `rate` bytes per second per broker.
-pub fn limit(client: &mut Client, observed: &Observed, moves: &[Move], rate: u64) -> Result<(), Error> {
+pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) -> Result<(), Error> {
     let mut topics: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
     for one in moves {
         let [from, to] = topics.entry(&one.name.topic).or_default();
         from.extend(one.from.iter().map(|id| format!("{}:{id}", one.name.index)));
         to.extend(one.added().map(|id| format!("{}:{id}", one.name.index)));
     }
-    for Placed { name, replicas, .. } in observed.partitions.iter().filter(|partition| partition.is_moving) {
-        let [_, to] = topics.entry(&name.topic).or_default();
-        to.extend(replicas.iter().map(|id| format!("{}:{id}", name.index)));
+    for topic in &cluster.topics {
+        for partition in topic.partitions.iter().filter(|partition| partition.is_moving) {
+            let [_, to] = topics.entry(&topic.name).or_default();
+            to.extend(partition.replicas.iter().map(|id| format!("{}:{id}", partition.index)));
+        }
     }
     if topics.is_empty() {
         return Ok(());
     }
     let rates = changes(RATES, || Some(rate.to_string()));
-    let at_brokers = observed.known.iter().map(|id| (Owner::Broker(NodeId(*id)), rates.clone()));
+    let at_brokers = cluster.brokers.iter().map(|broker| (Owner::Broker(broker.id), rates.clone()));
     let at_topics = topics.iter().map(|(name, lists)| {
         let mut lists = values(lists).into_iter();
         (Owner::Topic((*name).to_owned()), changes(REPLICAS, || lists.next()))
@@ -63,9 +64,9 @@ fn values([from, to]: &[Vec<String>; 2]) -> [String; 2] {
 /// Removes reassignment throttles, including those set by other tools. A topic whose throttled replicas are only given
 /// as `*` keeps that setting, since it is meant to be permanent. The brokers' rates are removed only if some topic
 /// lists throttled replicas.
-pub fn lift(client: &mut Client, observed: &Observed) -> Result<(), Error> {
-    let topics: BTreeSet<&str> = observed.partitions.iter().map(|partition| &*partition.name.topic).collect();
-    let topics: Vec<Owner> = topics.into_iter().map(|topic| Owner::Topic(topic.to_owned())).collect();
+pub fn lift(client: &mut Client, cluster: &Cluster) -> Result<(), Error> {
+    let topics: Vec<Owner> =
+        cluster.topics.iter().map(|topic| Owner::Topic(topic.name.to_string())).collect();
     let found = client.settings_of(&topics, Some(&REPLICAS))?;
     let is_listed = |setting: &Setting| {
         setting.source == Source::Topic && !matches!(setting.value.as_deref(), None | Some("" | "*"))
@@ -75,7 +76,7 @@ pub fn lift(client: &mut Client, observed: &Observed) -> Result<(), Error> {
     if changed.is_empty() {
         return Ok(());
     }
-    let at_brokers = observed.known.iter().map(|id| (Owner::Broker(NodeId(*id)), changes(RATES, || None)));
+    let at_brokers = cluster.brokers.iter().map(|broker| (Owner::Broker(broker.id), changes(RATES, || None)));
     changed.extend(at_brokers);
     client.alter_settings(&changed)
 }

@@ -1,14 +1,15 @@
 //! `chronik topic alter`: changes a topic's configs and replication factor, and adds partitions.
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
+use chronik_admin::balance::Survey;
 use chronik_admin::text::{byte_count, counted, setting};
 use chronik_admin::{Changes, Client, Error, Owner};
+use chronik_metadata::planner::{self, Obstacle};
 use serde_json::json;
 
 use crate::Printer;
 use crate::moves::execute::{AT_ONCE, Execution};
-use crate::moves::observe::{observe, open_brokers};
-use crate::moves::{Plan, carry_out, plan};
+use crate::moves::{Plan, carry_out, names, refused};
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
 use crate::options::settings;
@@ -84,11 +85,24 @@ fn replicate(
     changes: &Changes,
     execution: &Execution,
 ) -> Result<()> {
-    let observed = observe(client)?;
-    let open = open_brokers(client, &observed);
-    let moves = plan::replicate(name, factor, &observed.brokers, &open, &observed.partitions);
-    let moves = moves.map_err(|reason| anyhow!(reason))?;
-    if moves.iter().any(|one| one.to.len() < one.from.len()) {
+    let survey = Survey::ask(client)?;
+    let planned = planner::replicate(&survey.cluster, name, factor);
+    if let Some(first) = refused(&planned).first() {
+        let partition = format!("{name}-{}", first.index);
+        let reached =
+            planned.moves.iter().find(|one| one.index == first.index).map_or(&first.replicas, |one| &one.to);
+        match first.obstacle {
+            Obstacle::NoBroker => bail!(
+                "{partition} can have only {} replicas, not {factor}: start or uncordon more brokers",
+                reached.len()
+            ),
+            Obstacle::OutOfSync => {
+                bail!("{partition} has fewer than {factor} replicas in sync: see `chronik cluster status`")
+            }
+            _ => bail!("{first}; add a broker or disk space"),
+        }
+    }
+    if planned.moves.iter().any(|one| one.to.len() < one.from.len()) {
         let least = client.setting_after(Owner::Topic(name.to_owned()), MIN_IN_SYNC, changes)?;
         if let Some(least) = least.and_then(|text| text.parse::<usize>().ok()).filter(|least| *least > factor)
         {
@@ -97,14 +111,13 @@ fn replicate(
             );
         }
     }
-    let own = observed.partitions.iter().map(|one| &one.name).filter(|one| one.topic == name);
-    let plan = Plan::of_some(&observed, own.cloned().collect(), moves, execution)?;
-    carry_out(execution, client, &observed, &plan, |_| ())?;
+    let own = names(&survey.cluster, |topic, _| topic == name);
+    let plan = Plan::new(&survey.cluster, planned).limited_to(own, &survey, execution)?;
+    carry_out(execution, client, &survey.cluster, &plan, |_| ())?;
     if let Some(first) = plan.left_out.first() {
         bail!(
-            "left out: {}, such as {}, without a leader to copy from; run this again when there is one",
+            "left out: {}, such as {first}, without a leader to copy from; run this again when there is one",
             counted(plan.left_out.len(), "partition"),
-            first.name
         );
     }
     Ok(())

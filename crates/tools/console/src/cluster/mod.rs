@@ -1,5 +1,6 @@
 //! `/`: the cluster's nodes, their disks, the quorum, and any problems.
 
+pub(crate) mod balance;
 pub(crate) mod broker;
 pub(crate) mod zones;
 
@@ -45,6 +46,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         @for trouble in &problems { (render_problem(trouble)) }
         dl.facts {
             div { dt { "Brokers" } dd { (count(cluster.brokers.len() as i64)) } }
+            @if cluster.brokers.len() > 1 { div { dt { "Load" } dd { a href="/balance" { "Balance" } } } }
             @if racks > 0 { div { dt { "Zones" } dd { a href="/zones" title="Traffic between zones" { (count(racks as i64)) } } } }
             div { dt { "Topics" } dd { a href="/topics" { (count(topics.len() as i64)) } } }
             div { dt { "Partitions" } dd { (count(partitions(&topics) as i64)) } }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::PartitionName;
+use crate::options::partition_name::PartitionName;
 
 /// Two directories are even if less than this fraction (1/n) of the fuller one's bytes would have to move.
 const TOLERANCE_DIVISOR: u64 = 20;

@@ -1,0 +1,149 @@
+//! Gathers the planner's input for commands and the console, which plan by themselves (docs/design/balancing.md).
+//!
+//! Kafka's own requests give the layout, the cordons, the disks and the sizes. A Chronik controller adds the load and
+//! its settings. Without one, the load is unknown.
+
+mod layout;
+
+use std::collections::BTreeSet;
+
+pub use chronik_calls::balance::Status;
+use chronik_calls::{Call, DescribeBalancer, DescribeLoad};
+use chronik_config::{BalanceMode, matches_pattern};
+use chronik_metadata::cluster::{META_TOPIC, add_load};
+use chronik_metadata::planner::{self, Cluster, Disk, Goal, Plan, State};
+use chronik_types::{Millis, Name};
+pub use layout::{Reassignment, Reassignments, is_cordoned, layout, live_brokers};
+
+use crate::facts::Facts;
+use crate::text::{joined, time};
+use crate::{Client, Error, LogDir, Wanted, sizes};
+
+/// All that a plan is made from.
+pub struct Survey {
+    pub cluster: Cluster,
+    /// `None` if the controller, or the broker that was asked, runs Kafka.
+    pub status: Option<Status>,
+    measured_ms: u64,
+}
+
+/// What the automatic mode would do now.
+pub struct Advice {
+    pub survey: Survey,
+    /// Without moves if balancing is off.
+    pub plan: Plan,
+}
+
+impl Survey {
+    /// Asks the cluster. The sizes come from the leaders, since the controller's are older.
+    ///
+    /// # Errors
+    /// The cluster does not answer, or the user may not describe it.
+    pub fn ask(client: &mut Client) -> Result<Survey, Error> {
+        let (mut cluster, topics) = layout::with_topics(client)?;
+        for broker in cluster.brokers.iter_mut().filter(|broker| broker.state == State::Open) {
+            let dirs = client.log_dirs_with(broker.id, &Wanted::new()).unwrap_or_default();
+            add_dirs(broker, &dirs);
+        }
+        let mut survey = client.retry(|client| Survey::of(client, cluster.clone()))?;
+        let sizes = sizes::of_partitions(client, &topics);
+        for topic in &mut survey.cluster.topics {
+            let Some(sizes) = sizes.get(&*topic.name) else { continue };
+            for partition in &mut topic.partitions {
+                partition.bytes = sizes.get(&partition.index.0).copied().or(partition.bytes);
+            }
+        }
+        Ok(survey)
+    }
+
+    fn of(client: &mut Client, mut cluster: Cluster) -> Result<Survey, Error> {
+        let Some(status) = ask_controller(client, &DescribeBalancer {})? else {
+            return Ok(Survey { cluster, status: None, measured_ms: 0 });
+        };
+        let load = ask_controller(client, &DescribeLoad {})?.unwrap_or_default();
+        add_load(&mut cluster, &load);
+        cluster.rate_min = status.rate_min;
+        for topic in &mut cluster.topics {
+            topic.is_excluded =
+                status.excluded_topics.iter().any(|pattern| matches_pattern(pattern, &topic.name));
+            topic.leader_rack = status.leader_racks.get(&topic.id).map(|rack| Name::from(rack.as_str()));
+        }
+        Ok(Survey { cluster, status: Some(status), measured_ms: load.measured_ms })
+    }
+
+    pub fn is_in(&self, mode: BalanceMode) -> bool {
+        self.status.as_ref().is_some_and(|status| status.mode == mode.name())
+    }
+
+    /// Says what is known of the load.
+    pub fn basis(&self) -> String {
+        let live = self
+            .cluster
+            .brokers
+            .iter()
+            .filter(|broker| matches!(broker.state, State::Open | State::Cordoned));
+        let unknown = joined(live.filter(|broker| !broker.is_measured).map(|broker| broker.id), ", ");
+        if self.cluster.brokers.iter().any(|broker| broker.is_measured) {
+            let measured =
+                format!("load measured over {}", time::age(Millis(0), Millis(self.measured_ms as i64)));
+            return if unknown.is_empty() {
+                measured
+            } else {
+                format!("{measured}, but unknown of broker {unknown}")
+            };
+        }
+        let why = match self.status {
+            None => "Kafka does not report it",
+            Some(_) if self.is_in(BalanceMode::Off) => "chronik.balance is off",
+            Some(_) => "no broker has reported it to this controller yet",
+        };
+        format!("the load is unknown ({why}), so counts stand in for it")
+    }
+}
+
+impl Advice {
+    /// Plans as the controller does.
+    ///
+    /// # Errors
+    /// The controller does not answer, or the user may not describe the cluster.
+    pub fn ask(client: &mut Client, facts: &Facts) -> Result<Advice, Error> {
+        let mut cluster = layout::cluster(&facts.brokers, &facts.topics, &Reassignments::ask(client)?);
+        cluster.topics.retain(|topic| &*topic.name != META_TOPIC);
+        for broker in &mut cluster.brokers {
+            if let Some(Ok(dirs)) = facts.dirs.get(&broker.id) {
+                add_dirs(broker, dirs);
+            }
+        }
+        let mut survey = Survey::of(client, cluster)?;
+        for broker in &mut survey.cluster.brokers {
+            if survey.status.as_ref().is_some_and(|status| status.given_up.contains(&broker.id)) {
+                broker.state = State::GivenUp;
+            }
+        }
+        let goal = if survey.is_in(BalanceMode::Off) { Goal::Evacuate } else { Goal::Maintain };
+        Ok(Advice { plan: planner::plan(&survey.cluster, goal), survey })
+    }
+}
+
+/// Returns `None` if the call meets Kafka on its way.
+fn ask_controller<C: Call>(client: &mut Client, call: &C) -> Result<Option<C::Answer>, Error> {
+    match client.ask_if_served(None, "the balance", call) {
+        Err(error @ Error::Refused { .. }) if !error.is_retriable() => Ok(None),
+        answer => answer,
+    }
+}
+
+fn add_dirs(broker: &mut planner::Broker, dirs: &[LogDir]) {
+    if is_cordoned(dirs) {
+        broker.state = State::Cordoned;
+    }
+    let usable = dirs.iter().filter(|dir| !dir.is_offline && (!dir.is_cordoned || is_cordoned(dirs)));
+    // Directories with the same figures may share a volume.
+    let volumes: BTreeSet<(u64, u64)> =
+        usable.filter_map(|dir| dir.space).map(|space| (space.free, space.total)).collect();
+    broker.disk = volumes.first().map(|(least, _)| Disk {
+        total_bytes: volumes.iter().map(|(_, total)| *total).fold(0, u64::saturating_add),
+        free_bytes: volumes.iter().map(|(free, _)| *free).fold(0, u64::saturating_add),
+        room_bytes: *least,
+    });
+}

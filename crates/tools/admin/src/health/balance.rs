@@ -1,0 +1,79 @@
+//! Says whether the cluster is balanced, what a plan would gain, and what the automatic mode does.
+//!
+//! An uneven cluster is not ill, so advice is a remark. A filling disk and a replica that stays lost are warnings.
+
+use chronik_config::BalanceMode;
+use chronik_metadata::planner::{Move, Plan, Reason};
+
+use super::{Finding, Severity};
+use crate::balance::Advice;
+use crate::text::{counted, joined, size};
+use crate::view::balance::FIGURES;
+
+const ABOUT: &str = "balance";
+
+/// Returns nothing if balancing is off.
+pub fn balance(advice: &Advice) -> Vec<Finding> {
+    let Advice { survey, plan } = advice;
+    if survey.is_in(BalanceMode::Off) {
+        return Vec::new();
+    }
+    let mut findings = vec![verdict(advice)];
+    if let Some(status) = survey.status.as_ref().filter(|_| survey.is_in(BalanceMode::Auto)) {
+        if let Some(one) = status.moves.first() {
+            let text = format!("the controller is moving {}", counted(status.moves.len(), "replica"));
+            let example = format!("{}-{} because {}", one.topic, one.partition, one.reason);
+            findings.push(Finding::fine(ABOUT, text).because(example));
+        }
+        findings.extend(
+            status
+                .waits_because
+                .iter()
+                .map(|why| Finding::fine(ABOUT, "chronik.balance=auto waits").because(why)),
+        );
+    }
+    if let Some(first) = plan.blocked.first() {
+        let text =
+            format!("the lost replicas of {} cannot be made again", counted(plan.blocked.len(), "partition"));
+        let remedy = "start the missing broker, or add one in its rack";
+        findings.push(Finding::warning(ABOUT, text, remedy).because(first.to_string()));
+    }
+    findings
+}
+
+fn verdict(Advice { survey, plan }: &Advice) -> Finding {
+    let repair = plan.moves.iter().find(|one| one.reason.is_repair());
+    let Some(first) = repair.or(plan.moves.first()) else {
+        return Finding::fine(ABOUT, "no move is worth making").because(survey.basis());
+    };
+    let gains: Vec<String> = FIGURES.iter().filter_map(|figure| figure.gain(&plan.brokers)).collect();
+    let mut finding = if repair.is_some() || gains.is_empty() {
+        let example = format!("{}-{} because {}", first.topic, first.index, first.reason);
+        Finding::fine(ABOUT, format!("{} should move", cost(plan))).because(example)
+    } else {
+        Finding::fine(ABOUT, format!("moving {} would lower, per broker, {}", cost(plan), gains.join(", ")))
+    };
+    if plan.moves.iter().any(|one| matches!(one.reason, Reason::FillingDisk { .. })) {
+        finding.severity = Severity::Warning;
+    }
+    finding.remedy.push_str("see the moves with `chronik cluster rebalance`");
+    if survey.is_in(BalanceMode::Advise) {
+        finding
+            .remedy
+            .push_str(", or leave them to the controller with `chronik config set chronik.balance=auto`");
+    }
+    finding
+}
+
+/// Says what a plan moves: `3 leaderships and 2 replicas (1.5 GiB)`.
+fn cost(plan: &Plan) -> String {
+    let leaderships = plan.moves.iter().filter(|one| !one.copies()).count();
+    let replicas = plan.moves.iter().flat_map(Move::added).count();
+    let parts =
+        [(leaderships, "leadership"), (replicas, "replica")].into_iter().filter(|(count, _)| *count > 0);
+    let moved = joined(parts.map(|(count, what)| counted(count, what)), " and ");
+    match plan.moves.iter().map(|one| one.bytes).sum::<Option<u64>>() {
+        Some(bytes @ 1..) => format!("{moved} ({})", size(bytes)),
+        _ => moved,
+    }
+}
