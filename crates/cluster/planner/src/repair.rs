@@ -58,7 +58,8 @@ fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Resul
     let is_lost = old.is_some_and(|old| old.broker.state == State::GivenUp);
     let is_in_old_rack = |node: usize| old.is_some_and(|old| old.rack == model.nodes[node].rack);
     let mates = |node: usize| model.rack_mates(item, node, replaced.unwrap_or(node));
-    let needs_own_rack = replaced.is_some_and(|old| mates(old) == 0)
+    let needs_own_rack = replaced
+        .is_some_and(|old| model.nodes[old].broker.rack.is_some() && mates(old) == 0)
         && (is_lost || model.open.iter().any(|node| is_in_old_rack(*node)));
     let free = model.open.iter().copied().filter(|node| !partition.nodes.contains(node));
     free.clone().next().ok_or(Obstacle::NoBroker)?;

@@ -74,6 +74,8 @@ crate::field::messages! {
         pub excluded_topics: Vec<String>,
         /// `chronik.balance.min.bytes.per.second`.
         pub rate_min: u64,
+        /// `chronik.leader.rack`, of the topics that have it.
+        pub leader_racks: BTreeMap<TopicId, String>,
         /// The brokers whose replicas the automatic mode makes again, even while it waits with other moves.
         pub given_up: Vec<NodeId>,
         /// Why the automatic mode begins no move now, as a clause such as "broker 3 is down".

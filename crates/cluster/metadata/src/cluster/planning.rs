@@ -3,9 +3,9 @@
 use chronik_calls::balance::Load;
 use chronik_config::leader_rack_in;
 use chronik_planner::{self as planner, Disk, RATE_MIN, State, Traffic};
-use chronik_types::PartitionIndex;
+use chronik_types::{PartitionIndex, TopicId};
 
-use super::{Broker, ClusterState, ConfigResource, META_TOPIC, Partition};
+use super::{Broker, ClusterState, ConfigResource, META_TOPIC, Partition, ResourceKind};
 use crate::records::Name;
 
 impl ClusterState {
@@ -36,6 +36,14 @@ impl ClusterState {
             (false, _) => State::Down,
         };
         self.brokers().map(|broker| broker.planned(state(broker))).collect()
+    }
+
+    /// Returns the topics that prefer a rack for their leaders.
+    pub fn leader_racks(&self) -> impl Iterator<Item = (TopicId, &str)> {
+        let racks = self
+            .configs_of(ResourceKind::Topic)
+            .filter_map(|(name, keys)| Some((name, leader_rack_in(keys)?)));
+        racks.filter_map(|(name, rack)| Some((self.topic_id(name)?, rack)))
     }
 
     /// Returns the rack that a topic prefers for its leaders.

@@ -324,11 +324,14 @@ impl Quorum {
     /// # Errors
     /// `NOT_CONTROLLER`.
     pub fn describe_balancer(&self) -> Result<Status, ErrorCode> {
+        let leader_racks =
+            self.image().state.leader_racks().map(|(id, rack)| (id, rack.to_owned())).collect();
         self.with_balancer(|balancer, machine| {
             let Situation { given_up, obstacle } = balancer.assess(machine, self.env.elapsed());
             Status {
                 mode: balancer.config.mode.name().to_owned(),
                 excluded_topics: balancer.config.excluded_topics.clone(),
+                leader_racks,
                 rate_min: balancer.config.rate_min,
                 given_up: given_up.into_iter().collect(),
                 waits_because: obstacle.map(|it| it.to_string()).or_else(|| balancer.blocked.clone()),

@@ -108,7 +108,6 @@ impl Advice {
     /// The controller does not answer, or the user may not describe the cluster.
     pub fn ask(client: &mut Client, facts: &Facts) -> Result<Advice, Error> {
         let mut cluster = layout::cluster(&facts.brokers, &facts.topics, &Reassignments::ask(client)?);
-        cluster.topics.retain(|topic| &*topic.name != META_TOPIC);
         for broker in &mut cluster.brokers {
             if let Some(Ok(dirs)) = facts.dirs.get(&broker.id) {
                 add_dirs(broker, dirs);
@@ -119,6 +118,10 @@ impl Advice {
             if survey.status.as_ref().is_some_and(|status| status.given_up.contains(&broker.id)) {
                 broker.state = State::GivenUp;
             }
+        }
+        // The controller does not balance the change feed.
+        for topic in &mut survey.cluster.topics {
+            topic.is_excluded |= &*topic.name == META_TOPIC;
         }
         let goal = if survey.is_in(BalanceMode::Off) { Goal::Evacuate } else { Goal::Maintain };
         Ok(Advice { plan: planner::plan(&survey.cluster, goal), survey })

@@ -37,6 +37,7 @@ pub fn partitions<'a>(
 impl Topic {
     /// Returns the number of replicas of the first partition.
     pub fn replication_factor(&self) -> usize {
-        self.partitions.first().map_or(0, |partition| partition.replicas.len())
+        // A partition that is being moved has more replicas for a while.
+        self.partitions.iter().map(crate::Partition::replication_factor).min().unwrap_or(0)
     }
 }

@@ -63,8 +63,7 @@ fn alter(planner: &mut Planner<'_>, wanted: &file::Topic, topic: &Topic) -> Resu
         }
         _ => {}
     }
-    // A partition that is being moved has more replicas for a while.
-    let factor = topic.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
+    let factor = topic.replication_factor();
     if let Some(other) = wanted.replication_factor.filter(|wanted| usize::try_from(*wanted) != Ok(factor)) {
         note!(
             "warning: topic {name} keeps its replication factor {factor}; `chronik topic alter {name} \

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use chronik_admin::balance::{is_cordoned, live_brokers};
 use chronik_admin::text::time;
-use chronik_admin::{Client, Wanted, note, platform, quorum};
+use chronik_admin::{Client, Wanted, facts, note, platform, quorum};
 use chronik_types::NodeId;
 
 use super::{balance, cordon, unregister, voters};
@@ -42,7 +42,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if let Some(id) = wait_for(&mut client, keep, true, *wait)?.first() {
         bail!("broker {id} is not running: start it, or leave it out of --keep");
     }
-    let known = client.retry(brokers)?.known;
+    let known: Vec<i32> = client.retry(facts::brokers)?.all.keys().map(|id| id.0).collect();
     let leaving: Vec<i32> = known.into_iter().filter(|id| !keep.contains(id)).collect();
     for id in keep {
         let dirs = client.log_dirs_with(NodeId(*id), &Wanted::new()).unwrap_or_default();
