@@ -15,38 +15,50 @@ const MAINTAIN_PERCENT: u64 = 12;
 const MAINTAIN_COUNT: u64 = 2;
 /// A partition up to this size has carried no load worth remembering.
 const EMPTY_BYTES: u64 = 1 << 20;
-/// Load is respected from this fraction (1/n) of the rate at which it is balanced, so that the two do not alternate.
-const RESPECTED_DIVISOR: u64 = 4;
 
 pub(crate) fn balance(model: &mut Model<'_>, goal: Goal) {
     let nodes = model.open.clone();
+    let steps = model.steps.len();
     for role in [Role::Replica, Role::Leader] {
         let measure = role.count();
         let before = model.levels(measure, &nodes);
         let is_cautious = goal != Goal::Balance;
-        if is_cautious && !may_gain(&before, MAINTAIN_PERCENT, MAINTAIN_COUNT) {
+        // Copies take leaderships along, which are then evened out in any case.
+        let needs_gain = is_cautious && model.steps.len() == steps;
+        if needs_gain && !may_gain(&before, MAINTAIN_PERCENT, MAINTAIN_COUNT) {
             continue;
         }
         let share = average(&before);
         let accepts = |model: &Model<'_>, step| {
             respects_load(model, step, share) && (!is_cautious || respects_sizes(model, step))
         };
+        let is_all_measured = nodes.iter().all(|node| model.nodes[*node].broker.is_measured);
+        let releases =
+            |model: &Model<'_>, item, from| !is_all_measured || !carries_load(model, item, role, from);
         let shift = Shift {
             measure,
             role,
             nodes: &nodes,
             topic: None,
             cause: Cause::Uneven(measure),
+            releases: &releases,
             accepts: &accepts,
         };
         model.attempt(|model| {
             let uneven = unevenness(model, role);
             even(model, shift, is_cautious);
             unevenness(model, role) < uneven
-                && (!is_cautious
+                && (!needs_gain
                     || gains(&before, &model.levels(measure, &nodes), MAINTAIN_PERCENT, MAINTAIN_COUNT))
         });
     }
+}
+
+/// Whether a role of a partition is part of a load that is balanced.
+fn carries_load(model: &Model<'_>, item: usize, role: Role, node: usize) -> bool {
+    let weights = model.items[item].weight(role, node);
+    let carries = |measure| model.matters(measure) && weights.of(measure) > model.idle.of(measure);
+    carries(Measure::Written) || carries(Measure::Sent)
 }
 
 /// Whether a step leaves the load alone. A broker that is not measured is brought to `share`, whatever that moves.
@@ -55,12 +67,18 @@ fn respects_load(model: &Model<'_>, Step { role, item, from, to }: Step, share: 
     let respects = |measure: Measure| {
         let weight = weights.of(measure);
         weight <= model.idle.of(measure)
-            || model.peak.of(measure) < model.cluster.rate_min / RESPECTED_DIVISOR
+            || !model.is_respected(model.peak.of(measure))
             || !model.matters(measure) && model.level(measure, to) + weight <= model.level(measure, from)
     };
-    respects(Measure::Written) && respects(Measure::Sent)
-        || !model.nodes[from].broker.is_measured && model.level(role.count(), from) > share + 1
-        || !model.nodes[to].broker.is_measured && model.level(role.count(), to) < share
+    let has_load = model.is_respected(model.peak.written.max(model.peak.sent));
+    let count = |node: usize| {
+        (has_load && !model.nodes[node].broker.is_measured).then(|| model.level(role.count(), node))
+    };
+    let leaves_share =
+        count(from).is_some_and(|count| count <= share) || count(to).is_some_and(|count| count > share);
+    let nears_share =
+        count(from).is_some_and(|count| count > share + 1) || count(to).is_some_and(|count| count < share);
+    !leaves_share && (nears_share || respects(Measure::Written) && respects(Measure::Sent))
 }
 
 /// Whether a step makes the stored bytes no less even. Sizes remember the load: a quiet night must not undo the day.
@@ -74,12 +92,14 @@ fn respects_sizes(model: &Model<'_>, Step { role, item, from, to }: Step) -> boo
 
 /// Returns the sums of the squares of the brokers' counts: in all, and of each topic.
 fn unevenness(model: &Model<'_>, role: Role) -> (u64, u64) {
-    let holders =
-        model.items.iter().flat_map(|item| item.holders(role).iter().map(|node| (item.topic, *node)));
-    (
-        model.nodes.iter().map(|node| node.sums.of(role.count()).pow(2)).sum(),
-        holders.map(|(topic, node)| model.topic_count(topic, role, node)).sum(),
-    )
+    let mut counts = vec![0_u64; model.nodes.len()];
+    let mut of_topics = 0;
+    for topic in &model.topics {
+        let holders = || model.items[topic.items.clone()].iter().flat_map(|item| item.holders(role));
+        holders().for_each(|node| counts[*node] += 1);
+        of_topics += holders().map(|node| std::mem::take(&mut counts[*node]).pow(2)).sum::<u64>();
+    }
+    (model.nodes.iter().map(|node| node.sums.of(role.count()).pow(2)).sum(), of_topics)
 }
 
 /// Evens out each topic, and then the sums. If `is_cautious`, a topic's step must also help the sums.
@@ -89,7 +109,11 @@ fn even(model: &mut Model<'_>, shift: Shift<'_>, is_cautious: bool) {
             && (shift.accepts)(model, step)
     };
     for topic in 0..model.topics.len() {
-        if model.topics[topic].items.len() > 1 {
+        // Load decides where a busy topic lies, and its idle partitions need not make up for that.
+        let mut items = model.topics[topic].items.clone();
+        let is_released =
+            |item: usize| model.items[item].leader.is_none_or(|node| (shift.releases)(model, item, node));
+        if items.len() > 1 && items.all(is_released) {
             passes(
                 model,
                 Shift { topic: Some(topic), cause: Cause::UnevenTopic, accepts: &helps_sums, ..shift },
@@ -141,7 +165,10 @@ fn pass_on(model: &mut Model<'_>, shift: Shift<'_>) {
     }
     let mut handovers: Handovers = vec![BTreeMap::new(); model.nodes.len()];
     let list = |handovers: &mut Handovers, model: &Model<'_>, item: usize| {
-        let Some(leader) = model.items[item].leader else { return };
+        let Some(leader) = model.items[item].leader.filter(|node| (shift.releases)(model, item, *node))
+        else {
+            return;
+        };
         for follower in model.items[item].nodes.iter().filter(|node| **node != leader) {
             handovers[leader].entry(*follower).or_default().push(item);
         }

@@ -25,6 +25,8 @@ pub use reason::{Figures, Measure, Reason};
 
 /// How often the stages are repeated at most, since one can open a way for another.
 const ROUNDS_MAX: usize = 4;
+/// With more partitions, each stage has so much choice that a second round is not worth its time.
+const REPEATED_PARTITIONS_MAX: usize = 10_000;
 
 /// How far a plan goes. Each goal includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +49,8 @@ pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
         repair::spread_over_racks(&mut model);
         repair::relieve_disks(&mut model);
         repair::prefer_racks(&mut model);
-        for _ in 0..ROUNDS_MAX {
+        let rounds = if model.items.len() <= REPEATED_PARTITIONS_MAX { ROUNDS_MAX } else { 1 };
+        for _ in 0..rounds {
             let steps = model.steps.len();
             load::balance(&mut model, goal);
             counts::balance(&mut model, goal);

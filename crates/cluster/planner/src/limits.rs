@@ -1,14 +1,17 @@
 //! The limits that no gain in balance outweighs: racks, cordons, disk space, busy devices, and what must stay.
 
-use crate::State;
 use crate::model::{Model, Node, Role, Step};
+use crate::{Disk, Measure, State};
 
 /// No replica is copied to a disk that would then be fuller, not even to replace a lost one.
 pub(crate) const DISK_FULL_PERCENT: u64 = 90;
 /// A disk that is fuller is relieved.
-pub(crate) const DISK_FILLING_PERCENT: u64 = 80;
+const DISK_FILLING_PERCENT: u64 = 80;
 /// Relief ends here, and balancing fills no disk further. The distance to the mark above keeps replicas from returning.
 pub(crate) const DISK_TARGET_PERCENT: u64 = 75;
+/// The marks do not apply while a broker's replicas are less than this fraction (1/n) of the free space. Other files
+/// fill such a disk, as on a laptop, and moves make no difference to it.
+const LITTLE_DIVISOR: u64 = 10;
 /// A device that is this busy takes no writes from one that is less busy.
 pub(crate) const BUSY_PERCENT: u8 = 50;
 
@@ -17,17 +20,22 @@ impl Node {
     pub(crate) fn has_room(&self, bytes: u64, percent: u64) -> bool {
         self.broker.disk.is_none_or(|disk| {
             let used = disk.used_bytes().saturating_add(self.arriving_bytes + bytes);
-            bytes <= disk.room_bytes
-                && (used <= disk.total_bytes / 100 * percent || self.is_small_on_disk(bytes))
+            let holds_little =
+                self.sums.bytes + self.leaving_bytes + bytes < disk.free_bytes / LITTLE_DIVISOR;
+            bytes <= disk.room_bytes && (used <= disk.total_bytes / 100 * percent || holds_little)
         })
     }
 
-    /// Whether its replicas and `more` bytes are at most a tenth of the free space. If the disk is full all the same,
-    /// other files fill it, and moves make no difference.
-    pub(crate) fn is_small_on_disk(&self, more: u64) -> bool {
-        self.broker
-            .disk
-            .is_some_and(|disk| self.sums.bytes + self.leaving_bytes + more < disk.free_bytes / 10)
+    /// Returns the bytes that must still leave until its disk is only `percent` full.
+    pub(crate) fn excess(&self, percent: u64) -> u64 {
+        let allowed = |disk: Disk| self.leaving_bytes + disk.total_bytes / 100 * percent;
+        self.broker.disk.map_or(0, |disk| disk.used_bytes().saturating_sub(allowed(disk)))
+    }
+
+    /// Whether its disk is to be relieved. It must hold well over what [`Node::has_room`] would give it again.
+    pub(crate) fn is_filling(&self) -> bool {
+        self.excess(DISK_FILLING_PERCENT) > 0
+            && self.broker.disk.is_some_and(|disk| self.sums.bytes > disk.free_bytes / LITTLE_DIVISOR * 2)
     }
 
     pub(crate) fn busy_percent(&self) -> u8 {
@@ -40,6 +48,19 @@ impl Model<'_> {
     pub(crate) fn rack_mates(&self, item: usize, node: usize, except: usize) -> usize {
         let is_mate = |other: &&usize| **other != except && self.nodes[**other].rack == self.nodes[node].rack;
         self.items[item].nodes.iter().filter(is_mate).count()
+    }
+
+    /// Whether a replica that moves has no more neighbours in its new rack than in its old one.
+    pub(crate) fn keeps_spread(&self, item: usize, from: usize, to: usize) -> bool {
+        self.nodes[from].rack == self.nodes[to].rack
+            || self.rack_mates(item, to, from) <= self.rack_mates(item, from, from)
+    }
+
+    /// Whether a partition is in fewer named racks if its replica on `from` moves to `to`.
+    pub(crate) fn loses_rack(&self, item: usize, from: usize, to: usize) -> bool {
+        let adds_rack =
+            |node: usize| self.nodes[node].broker.rack.is_some() && self.rack_mates(item, node, from) == 0;
+        !adds_rack(to) && adds_rack(from)
     }
 
     /// Whether a node is in the rack that the partition's topic prefers for its leaders.
@@ -69,11 +90,10 @@ impl Model<'_> {
             Role::Replica => {
                 let is_busier = taker.busy_percent() >= BUSY_PERCENT.max(self.nodes[from].busy_percent());
                 !partition.nodes.contains(&to)
-                    && self.rack_mates(item, to, from) <= self.rack_mates(item, from, from)
+                    && self.keeps_spread(item, from, to)
+                    && !self.loses_rack(item, from, to)
                     && taker.has_room(partition.bytes, DISK_TARGET_PERCENT)
-                    && !(is_busier
-                        && self.matters(crate::Measure::Written)
-                        && partition.written > self.idle.written)
+                    && !(is_busier && self.matters(Measure::Written) && partition.written > self.idle.written)
             }
         };
         fits && taker.broker.state == State::Open

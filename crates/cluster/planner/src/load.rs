@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 
 use crate::model::{Cause, Model, Role, Step};
-use crate::shift::{ANY_LEVEL, Shift, average, gains, may_gain};
+use crate::shift::{ANY_LEVEL, Offer, Shift, average, gains, may_gain};
 use crate::{Goal, Measure};
 
 /// The gains for which [`Goal::Maintain`] and [`Goal::Balance`] move anything.
@@ -15,10 +15,12 @@ const MAINTAIN_PERCENT: u64 = 10;
 const BALANCE_PERCENT: u64 = 4;
 /// The distances from the average within which the first passes stay.
 const BAND_PERCENTS: [u64; 2] = [1, 10];
-const PASSES_MAX: usize = 12;
-/// How many of a broker's heaviest partitions are tried in exchanges, and how many pairs in one stage.
-const EXCHANGE_OFFERS_MAX: usize = 32;
-const EXCHANGE_PAIRS_MAX: usize = 200_000;
+/// The work after which a stage ends with what it has: in partitions that it has visited, and pairs that it has tried.
+const WORK_MAX: usize = 400_000;
+/// Exchanges try the partitions that have at least this fraction (1/n) of their broker's load.
+const HEAVY_DIVISOR: u64 = 64;
+/// How many steps uphill a stage tries.
+const DETOURS_MAX: usize = 16;
 /// A device that is this busy sheds writes, to those that are at most half as busy.
 const SATURATED_PERCENT: u8 = 80;
 
@@ -32,6 +34,7 @@ pub(crate) fn balance(model: &mut Model<'_>, goal: Goal) {
         nodes: &nodes,
         topic: None,
         cause: Cause::Uneven(measure),
+        releases: &|_, _, _| true,
         accepts: &|_, _| true,
     };
     let writes = shift(Measure::Written, Role::Replica);
@@ -40,15 +43,10 @@ pub(crate) fn balance(model: &mut Model<'_>, goal: Goal) {
     relieve_devices(model, writes);
     // Copies take leaderships along. What they leave must not be just short of a gain, or noise would add the rest.
     let leaders_percent = if model.steps.len() > steps { BALANCE_PERCENT } else { percent };
-    let mut is_gain = false;
     model.attempt(|model| {
-        is_gain = even(model, shift(Measure::Sent, Role::Leader), leaders_percent);
-        model.attempt(|model| {
-            let has_copied = copy_senders(model, shift(Measure::Sent, Role::Replica), writes, percent);
-            is_gain |= has_copied;
-            has_copied
-        });
-        is_gain
+        let is_gain = even(model, shift(Measure::Sent, Role::Leader), leaders_percent);
+        model.attempt(|model| copy_senders(model, shift(Measure::Sent, Role::Replica), writes, percent))
+            || is_gain
     });
 }
 
@@ -65,11 +63,16 @@ fn copy_senders(model: &mut Model<'_>, sends: Shift<'_>, writes: Shift<'_>, perc
         model.level(Measure::Sent, step.to) + sends.weight(model, step.item, step.from)
             <= reached[step.to] + slack
     };
-    even(model, Shift { accepts: &accepts, ..writes }, 0);
-    even(model, Shift { role: Role::Leader, ..sends }, 0);
+    // Writes that were too few to matter may have been gathered on one broker.
+    let minds_writes =
+        writes.nodes.iter().any(|node| model.is_respected(model.level(Measure::Written, *node)));
+    if minds_writes {
+        search(model, Shift { accepts: &accepts, ..writes });
+    }
+    search(model, Shift { role: Role::Leader, ..sends });
     let sent_now = model.levels(Measure::Sent, sends.nodes);
     let written_now = model.levels(Measure::Written, sends.nodes);
-    let upsets_writes = model.matters(Measure::Written) && gains(&written_now, &written, BALANCE_PERCENT, 1);
+    let upsets_writes = minds_writes && gains(&written_now, &written, BALANCE_PERCENT, 1);
     sent_now.iter().rev().lt(sent.iter().rev()) && gains(&sent, &sent_now, percent, 1) && !upsets_writes
 }
 
@@ -83,13 +86,12 @@ fn relieve_devices(model: &mut Model<'_>, writes: Shift<'_>) {
     let slack = average * MAINTAIN_PERCENT / 200;
     let mut takers = writes.nodes.to_vec();
     takers.retain(|node| model.nodes[*node].busy_percent() <= SATURATED_PERCENT / 2);
-    let mut offers = writes.offers(model, |node| is_saturated(model, node));
+    let mut offers = writes.offers(model, |node, _, _| is_saturated(model, node));
     for &from in writes.nodes {
-        writes.sort(model, from, &mut offers[from]);
+        offers[from].sort_unstable();
         model.attempt(|model| {
             let before = model.level(Measure::Written, from);
-            for &item in offers[from].iter().rev() {
-                let weight = model.items[item].written;
+            for &Offer { item, weight, .. } in offers[from].iter().rev() {
                 if model.level(Measure::Written, from) + 3 * slack < average + weight {
                     continue;
                 }
@@ -111,32 +113,78 @@ fn even(model: &mut Model<'_>, shift: Shift<'_>, percent: u64) -> bool {
     if !model.matters(shift.measure) || !may_gain(&before, percent, 1) {
         return false;
     }
-    let average = average(&before);
-    for width in BAND_PERCENTS.map(|percent| average * percent / 100) {
-        shift.pass(model, average - width..=average + width);
-    }
-    let mut pairs = EXCHANGE_PAIRS_MAX;
-    for _ in 0..PASSES_MAX {
-        if !shift.pass(model, ANY_LEVEL) && !exchange(model, shift, &mut pairs) {
-            break;
-        }
-    }
+    search(model, shift);
     gains(&before, &model.levels(shift.measure, shift.nodes), percent, 1)
 }
 
+fn search(model: &mut Model<'_>, shift: Shift<'_>) {
+    let average = average(&model.levels(shift.measure, shift.nodes));
+    for width in BAND_PERCENTS.map(|percent| average * percent / 100) {
+        shift.pass(model, average - width..=average + width);
+    }
+    let mut work = WORK_MAX.max(2 * model.items.len());
+    descend(model, shift, &mut work);
+    let mut detours = DETOURS_MAX;
+    while detour(model, shift, &mut detours, &mut work) {}
+}
+
+/// Takes single steps, and exchanges where there is none, until neither helps.
+fn descend(model: &mut Model<'_>, shift: Shift<'_>, work: &mut usize) {
+    while *work > 0 {
+        *work = work.saturating_sub(model.items.len());
+        if !shift.pass(model, ANY_LEVEL) && !exchange(model, shift, work) {
+            break;
+        }
+    }
+}
+
+/// Leaves a dead end: the busiest broker gives a partition away although that overloads the taker, and the others make
+/// room for it. Returns whether one of `tries` has led to a better balance.
+fn detour(model: &mut Model<'_>, shift: Shift<'_>, tries: &mut usize, work: &mut usize) -> bool {
+    let before = model.levels(shift.measure, shift.nodes);
+    let mut order = shift.nodes.to_vec();
+    order.sort_by_key(|node| model.level(shift.measure, *node));
+    let (Some(&from), Some(&peak)) = (order.last(), before.last()) else { return false };
+    let ceiling = shift.ceiling(peak);
+    if shift.ceiling(ceiling) < average(&before) || *work == 0 {
+        return false;
+    }
+    let mut offers =
+        shift.offers(model, |node, _, weight| node == from && (peak - ceiling..=ceiling).contains(&weight));
+    offers[from].sort_unstable();
+    let steps_to = |to: &usize| {
+        let steps =
+            offers[from].iter().rev().filter_map(|offer| shift.first_step(model, offer.item, from, &[*to]));
+        steps.collect::<Vec<_>>()
+    };
+    let steps: Vec<Step> = order.iter().flat_map(steps_to).take(*tries).collect();
+    steps.into_iter().any(|step| {
+        *tries -= 1;
+        model.attempt(|model| {
+            model.take(step, shift.cause);
+            let accepts =
+                |model: &Model<'_>, other: Step| other.item != step.item && (shift.accepts)(model, other);
+            descend(model, Shift { accepts: &accepts, ..shift }, work);
+            let after = model.levels(shift.measure, shift.nodes);
+            let above = |levels: &[u64]| levels.iter().filter(|level| **level > ceiling).count();
+            after.last() <= before.last() && above(&after) < above(&before)
+        })
+    })
+}
+
 /// Relieves brokers whose partitions are too heavy for any taker: the taker passes another one on, or gives it back.
-/// Tries about `pairs` pairs of partitions, and returns whether there was a step.
-fn exchange(model: &mut Model<'_>, shift: Shift<'_>, pairs: &mut usize) -> bool {
-    let mut offers = shift.offers(model, |_| true);
-    for &node in shift.nodes {
-        offers[node].sort_by_cached_key(|item| Reverse(shift.weight(model, *item, node)));
-        offers[node].truncate(EXCHANGE_OFFERS_MAX);
+/// Returns whether there was a step.
+fn exchange(model: &mut Model<'_>, shift: Shift<'_>, work: &mut usize) -> bool {
+    let mut offers =
+        shift.offers(model, |node, _, weight| weight * HEAVY_DIVISOR >= model.level(shift.measure, node));
+    for offers in &mut offers {
+        offers.sort_by_key(|offer| Reverse(offer.weight));
     }
     let mut order = shift.nodes.to_vec();
     order.sort_by_key(|node| model.level(shift.measure, *node));
     let steps = model.steps.len();
     for from in order.clone().into_iter().rev() {
-        for step in best_exchange(model, shift, from, &order, &offers, pairs).into_iter().flatten() {
+        for step in best_exchange(model, shift, from, &order, &offers, work).into_iter().flatten() {
             model.take(step, shift.cause);
         }
         order.sort_by_key(|node| model.level(shift.measure, *node));
@@ -150,23 +198,26 @@ fn best_exchange(
     shift: Shift<'_>,
     from: usize,
     order: &[usize],
-    offers: &[Vec<usize>],
-    pairs: &mut usize,
+    offers: &[Vec<Offer>],
+    work: &mut usize,
 ) -> Option<[Step; 2]> {
     let level = |node: usize| model.level(shift.measure, node);
     let ceiling = shift.ceiling(level(from));
+    if ceiling <= level(order[0]) {
+        return None;
+    }
     let mut best = None;
     let mut best_merit = 0.0;
-    for &item in &offers[from] {
-        let weight = shift.weight(model, item, from);
+    for &Offer { item, weight, .. } in &offers[from] {
         let left = level(from).saturating_sub(weight);
-        if left > ceiling || *pairs == 0 {
+        if left > ceiling || *work == 0 {
             break;
         }
         for first in order.iter().filter_map(|to| shift.first_step(model, item, from, &[*to])) {
-            for &other in offers[first.to].iter().filter(|other| **other != item) {
-                *pairs = pairs.saturating_sub(1);
-                let passed = shift.weight(model, other, first.to);
+            for &Offer { item: other, weight: passed, .. } in
+                offers[first.to].iter().filter(|other| other.item != item)
+            {
+                *work = work.saturating_sub(1);
                 let middle = if passed >= weight { 0 } else { level(first.to) + weight - passed };
                 if middle > ceiling {
                     break;
@@ -178,7 +229,7 @@ fn best_exchange(
                     let last = passed + if second.to == from { left } else { level(second.to) };
                     let highest = left.max(middle).max(last);
                     let cost = shift.cost(model, item, from) + shift.cost(model, other, first.to);
-                    let merit = level(from).saturating_sub(highest) as f64 / cost;
+                    let merit = level(from).saturating_sub(highest) as f32 / cost;
                     if highest <= ceiling && merit > best_merit {
                         best = Some([first, second]);
                         best_merit = merit;

@@ -17,6 +17,8 @@ const COUNTED_PARTITIONS_MAX: usize = 8;
 const FIGURE_MAX: u64 = 1 << 44;
 /// A partition is idle if it has less than this fraction (1/n) of the average partition's load.
 const IDLE_DIVISOR: u64 = 50;
+/// Load is respected from this fraction (1/n) of the rate at which it is balanced, so that stages do not alternate.
+const RESPECTED_DIVISOR: u64 = 4;
 
 pub(crate) type Nodes = SmallVec<[usize; 4]>;
 
@@ -33,6 +35,7 @@ pub(crate) struct Model<'a> {
     pub(crate) peak: Sums,
     /// The load up to which a partition is idle.
     pub(crate) idle: Sums,
+    pub(crate) average_bytes: u64,
 }
 
 /// A broker.
@@ -85,6 +88,9 @@ pub(crate) struct Item<'a> {
     pub(crate) is_free: bool,
     /// Whether all of its replicas are in sync.
     pub(crate) is_whole: bool,
+    pub(crate) is_measured: bool,
+    /// How many of `nodes`, from the first on, had their replica before the plan.
+    kept: usize,
 }
 
 /// What a step moves. A leader's replica takes the leadership along.
@@ -155,6 +161,11 @@ impl Item<'_> {
         }
     }
 
+    /// Whether the plan copies the partition to one of its nodes.
+    pub(crate) fn is_new_on(&self, node: usize) -> bool {
+        self.nodes[self.kept..].contains(&node)
+    }
+
     /// Returns what `node` sheds if it gives up this role.
     pub(crate) fn weight(&self, role: Role, node: usize) -> Sums {
         let replicas = u64::from(role == Role::Replica);
@@ -175,6 +186,7 @@ impl<'a> Model<'a> {
         let partitions = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
         let nodes = nodes_of(cluster);
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.broker.id).collect();
+        let usual = averages(partitions(), [0; 4]);
         let mut model = Model {
             cluster,
             open: (0..nodes.len()).filter(|node| nodes[*node].broker.state == State::Open).collect(),
@@ -184,8 +196,8 @@ impl<'a> Model<'a> {
             steps: Vec::new(),
             peak: Sums::default(),
             idle: Sums::default(),
+            average_bytes: usual[0],
         };
-        let usual = averages(partitions(), [0; 4]);
         for topic in &cluster.topics {
             let preferred = topic
                 .leader_rack
@@ -233,6 +245,8 @@ impl<'a> Model<'a> {
             served,
             led: (read + written * followers).saturating_sub(served),
             is_free: preferred.is_some() && !source.is_moving && !self.cluster.topics[topic].is_excluded,
+            is_measured: source.traffic.is_some(),
+            kept: source.replicas.len(),
             is_whole: source.replicas.iter().all(|id| source.isr.contains(id)),
         });
         let item = self.items.len() - 1;
@@ -265,6 +279,11 @@ impl<'a> Model<'a> {
         self.peak.of(measure) >= self.cluster.rate_min.max(1)
     }
 
+    /// Whether a broker's load is high enough that other stages must not make it less even.
+    pub(crate) fn is_respected(&self, rate: u64) -> bool {
+        rate > self.cluster.rate_min / RESPECTED_DIVISOR
+    }
+
     /// Returns for how many partitions of a topic a node has this role.
     pub(crate) fn topic_count(&self, topic: usize, role: Role, node: usize) -> u64 {
         let TopicItems { items, counts, .. } = &self.topics[topic];
@@ -277,24 +296,21 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Whether a node had a replica of this partition before the plan.
-    pub(crate) fn had(&self, item: usize, node: usize) -> bool {
-        self.items[item].source.replicas.contains(&self.nodes[node].broker.id)
-    }
-
     pub(crate) fn take(&mut self, step: Step, cause: Cause) {
         self.apply(step);
         self.steps.push((step, cause));
     }
 
     /// Runs `stage`, and takes its steps back unless it returns true.
-    pub(crate) fn attempt(&mut self, stage: impl FnOnce(&mut Self) -> bool) {
+    pub(crate) fn attempt(&mut self, stage: impl FnOnce(&mut Self) -> bool) -> bool {
         let kept = self.steps.len();
-        if !stage(self) {
+        let succeeds = stage(self);
+        if !succeeds {
             for (step, _) in self.steps.split_off(kept).into_iter().rev() {
                 self.apply(Step { from: step.to, to: step.from, ..step });
             }
         }
+        succeeds
     }
 
     fn apply(&mut self, Step { role, item, from, to }: Step) {
@@ -312,24 +328,29 @@ impl<'a> Model<'a> {
     }
 
     pub(crate) fn add_replica(&mut self, item: usize, node: usize) {
-        assert!(!self.items[item].nodes.contains(&node), "a broker has at most one replica of a partition");
-        self.items[item].nodes.push(node);
-        self.account(item, Role::Replica, node, u64::wrapping_add);
-        if self.had(item, node) {
-            self.nodes[node].leaving_bytes -= self.items[item].bytes;
+        let Item { source, nodes, kept, bytes, .. } = &mut self.items[item];
+        assert!(!nodes.contains(&node), "a broker has at most one replica of a partition");
+        if source.replicas.contains(&self.nodes[node].broker.id) {
+            nodes.insert(*kept, node);
+            *kept += 1;
+            self.nodes[node].leaving_bytes -= *bytes;
         } else {
-            self.nodes[node].arriving_bytes += self.items[item].bytes;
+            nodes.push(node);
+            self.nodes[node].arriving_bytes += *bytes;
         }
+        self.account(item, Role::Replica, node, u64::wrapping_add);
     }
 
     pub(crate) fn remove_replica(&mut self, item: usize, node: usize) {
         self.account(item, Role::Replica, node, u64::wrapping_sub);
-        self.items[item].nodes.retain(|other| *other != node);
-        if self.had(item, node) {
-            self.nodes[node].leaving_bytes += self.items[item].bytes;
+        let item = &mut self.items[item];
+        if item.is_new_on(node) {
+            self.nodes[node].arriving_bytes -= item.bytes;
         } else {
-            self.nodes[node].arriving_bytes -= self.items[item].bytes;
+            item.kept -= 1;
+            self.nodes[node].leaving_bytes += item.bytes;
         }
+        item.nodes.retain(|other| *other != node);
     }
 
     /// Adds the weight of a role to a node's sums, or subtracts it.

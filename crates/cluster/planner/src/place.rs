@@ -125,13 +125,8 @@ struct Rack {
     replicas: usize,
     /// Number of replicas of the current partition.
     of_partition: usize,
-}
-
-impl Rack {
     /// Replicas per broker, in thousandths.
-    fn load(&self) -> usize {
-        self.replicas * 1000 / self.brokers
-    }
+    load: usize,
 }
 
 #[derive(Clone)]
@@ -176,17 +171,14 @@ impl Shares {
         for rack in &mut self.racks {
             rack.of_partition = 0;
         }
+        // If every rack gets as many replicas anyway, the largest would always seem the emptiest, and lead the most.
+        let has_choice = !count.is_multiple_of(self.racks.iter().filter(|rack| rack.brokers > 0).count());
         let open = self.brokers.iter().enumerate().filter(|(_, share)| !share.is_down);
-        let leader = open.min_by_key(|(_, share)| {
-            (
-                share.is_full,
-                !share.is_preferred,
-                share.led,
-                self.racks[share.rack].load(),
-                share.replicas,
-                share.is_busy,
-            )
-        });
+        let rank = |share: &Share| {
+            let rack_load = if has_choice { self.racks[share.rack].load } else { 0 };
+            (share.is_full, !share.is_preferred, share.led, rack_load, share.replicas, share.is_busy)
+        };
+        let leader = open.min_by(|(_, a), (_, b)| rank(a).cmp(&rank(b)));
         let (leader, _) = leader.expect("the caller found an open broker");
         self.brokers[leader].led += 1;
         let mut replicas = Replicas::new();
@@ -199,12 +191,12 @@ impl Shares {
         while replicas.len() < count {
             let free = self.brokers.iter().enumerate().filter(|(_, share)| !replicas.contains(&share.id));
             // On a tie, use the broker with the most leaderships as a follower, so that the others remain free to lead.
-            let follower = free.min_by_key(|(_, share)| {
+            let rank = |share: &Share| {
                 let rack = &self.racks[share.rack];
                 let counts = (share.replicas, Reverse(share.led));
-                (rack.of_partition, share.is_full, rack.load(), share.is_down, counts, share.is_busy)
-            });
-            let Some((follower, _)) = follower else { return };
+                (rack.of_partition, share.is_full, rack.load, share.is_down, counts, share.is_busy)
+            };
+            let Some((follower, _)) = free.min_by(|(_, a), (_, b)| rank(a).cmp(&rank(b))) else { return };
             self.add(follower, replicas);
         }
     }
@@ -225,8 +217,10 @@ impl Shares {
     fn add(&mut self, at: usize, replicas: &mut Replicas) {
         let share = &mut self.brokers[at];
         share.replicas += 1;
-        self.racks[share.rack].replicas += 1;
-        self.racks[share.rack].of_partition += 1;
+        let rack = &mut self.racks[share.rack];
+        rack.replicas += 1;
+        rack.of_partition += 1;
+        rack.load = rack.replicas * 1000 / rack.brokers;
         replicas.push(share.id);
     }
 }

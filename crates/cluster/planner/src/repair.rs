@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use crate::limits::{BUSY_PERCENT, DISK_FILLING_PERCENT, DISK_FULL_PERCENT, DISK_TARGET_PERCENT};
-use crate::model::{Cause, Model, Node, Role, Step};
+use crate::limits::{BUSY_PERCENT, DISK_FULL_PERCENT, DISK_TARGET_PERCENT};
+use crate::model::{Cause, Model, Role, Step};
 use crate::{Measure, Obstacle, State};
 
 /// A replica with less than this fraction (1/n) of the average size on a filling disk is not worth moving.
@@ -58,12 +58,11 @@ fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Resul
     let is_lost = old.is_some_and(|old| old.broker.state == State::GivenUp);
     let is_in_old_rack = |node: usize| old.is_some_and(|old| old.rack == model.nodes[node].rack);
     let mates = |node: usize| model.rack_mates(item, node, replaced.unwrap_or(node));
-    let needs_own_rack = replaced
-        .is_some_and(|old| model.nodes[old].broker.rack.is_some() && mates(old) == 0)
-        && (is_lost || model.open.iter().any(|node| is_in_old_rack(*node)));
+    let keeps_racks = is_lost || model.open.iter().any(|node| is_in_old_rack(*node));
     let free = model.open.iter().copied().filter(|node| !partition.nodes.contains(node));
     free.clone().next().ok_or(Obstacle::NoBroker)?;
-    let apart = free.filter(|node| !needs_own_rack || mates(*node) == 0);
+    let apart =
+        free.filter(|node| !keeps_racks || replaced.is_none_or(|old| !model.loses_rack(item, old, *node)));
     apart.clone().next().ok_or(Obstacle::NoRack)?;
     let roomy = apart.filter(|node| model.nodes[*node].has_room(partition.bytes, DISK_FULL_PERCENT));
     let best = roomy.min_by_key(|node| {
@@ -125,14 +124,8 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
 
 /// Moves replicas off the disks that are filling, cordoned ones included.
 pub(crate) fn relieve_disks(model: &mut Model<'_>) {
-    let excess = |node: &Node, percent: u64| {
-        node.broker.disk.map_or(0, |disk| {
-            disk.used_bytes().saturating_sub(node.leaving_bytes + disk.total_bytes / 100 * percent)
-        })
-    };
-    let is_filling = |node: &Node| excess(node, DISK_FILLING_PERCENT) > 0 && !node.is_small_on_disk(0);
     let mut filling: Vec<usize> =
-        (0..model.nodes.len()).filter(|node| is_filling(&model.nodes[*node])).collect();
+        (0..model.nodes.len()).filter(|node| model.nodes[*node].is_filling()).collect();
     filling.sort_by_key(|node| Reverse(model.nodes[*node].broker.disk.map(crate::Disk::used_percent)));
     for from in filling {
         let sums = model.nodes[from].sums;
@@ -141,14 +134,14 @@ pub(crate) fn relieve_disks(model: &mut Model<'_>) {
             model.items.iter().zip(0..).filter(|(item, _)| item.nodes.contains(&from) && item.bytes > small);
         let mut held: Vec<(u64, usize)> = held.map(|(item, at)| (item.bytes, at)).collect();
         held.sort_unstable();
-        while let needed @ 1.. = excess(&model.nodes[from], DISK_TARGET_PERCENT)
+        while let needed @ 1.. = model.nodes[from].excess(DISK_TARGET_PERCENT)
             && !held.is_empty()
         {
             // The largest that is not needlessly large, or else the smallest.
             let (_, item) =
                 held.remove(held.partition_point(|(bytes, _)| *bytes <= needed).saturating_sub(1));
             let has_space = |to: usize| {
-                model.nodes[to].broker.disk.is_some() && excess(&model.nodes[to], DISK_TARGET_PERCENT) == 0
+                model.nodes[to].broker.disk.is_some() && model.nodes[to].excess(DISK_TARGET_PERCENT) == 0
             };
             if let Some(step) = best_step(model, item, Role::Replica, from, has_space) {
                 model.take(step, Cause::Disk);

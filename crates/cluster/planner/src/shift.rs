@@ -2,6 +2,7 @@
 //!
 //! A step leaves the taker below where the giver was, so the search ends. A pass looks at each replica once.
 
+use std::collections::BinaryHeap;
 use std::ops::{Range, RangeInclusive};
 
 use crate::Measure;
@@ -22,8 +23,18 @@ pub(crate) struct Shift<'a> {
     /// Set if only the partitions of one topic count.
     pub(crate) topic: Option<usize>,
     pub(crate) cause: Cause,
+    /// A condition for a partition and its giver, whoever the taker is.
+    pub(crate) releases: &'a dyn Fn(&Model<'_>, usize, usize) -> bool,
     /// A condition for steps, besides the limits.
     pub(crate) accepts: &'a dyn Fn(&Model<'_>, Step) -> bool,
+}
+
+/// A replica or a leadership that a node could give. The greatest shifts the most for each byte that is copied.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Offer {
+    rank: u64,
+    pub(crate) item: usize,
+    pub(crate) weight: u64,
 }
 
 impl Shift<'_> {
@@ -40,38 +51,40 @@ impl Shift<'_> {
         model.items[item].weight(self.role, node).of(self.measure)
     }
 
-    /// Returns what a step costs: the bytes that it adds to those that the plan copies, and a little for itself.
-    pub(crate) fn cost(&self, model: &Model<'_>, item: usize, from: usize) -> f64 {
-        const STEP_BYTES: u64 = 1 << 20;
-        let copies = self.role == Role::Replica && model.had(item, from);
-        (STEP_BYTES + if copies { STEP_BYTES + model.items[item].bytes } else { 0 }) as f64
+    /// Returns what a step costs: the bytes that it adds to the plan's. A fixed part favours few steps over many.
+    pub(crate) fn cost(&self, model: &Model<'_>, item: usize, from: usize) -> f32 {
+        let fixed = 1 + model.average_bytes / 8;
+        let copies = self.role == Role::Replica && !model.items[item].is_new_on(from);
+        (fixed + if copies { fixed + model.items[item].bytes } else { 0 }) as f32
     }
 
     fn items(&self, model: &Model<'_>) -> Range<usize> {
         self.topic.map_or(0..model.items.len(), |topic| model.topics[topic].items.clone())
     }
 
-    /// Returns for each node that `gives` the partitions that it could give. Load that is unknown or idle is not offered.
-    pub(crate) fn offers(&self, model: &Model<'_>, gives: impl Fn(usize) -> bool) -> Vec<Vec<usize>> {
+    /// Returns for each node what it could give, as far as `is_wanted` says so of the node, the partition and its weight.
+    /// Load that is unknown or idle is not offered.
+    pub(crate) fn offers(
+        &self,
+        model: &Model<'_>,
+        is_wanted: impl Fn(usize, usize, u64) -> bool,
+    ) -> Vec<Vec<Offer>> {
         let mut offers = vec![Vec::new(); model.nodes.len()];
-        for item in self.items(model).filter(|item| model.may_move(*item, self.role)) {
-            for &node in model.items[item].holders(self.role).iter().filter(|node| gives(**node)) {
-                if self.is_count()
-                    || self.weight(model, item, node) > model.idle.of(self.measure)
-                        && model.items[item].source.traffic.is_some()
-                {
-                    offers[node].push(item);
+        let idle = model.idle.of(self.measure);
+        let is_known = |item: usize| self.is_count() || model.items[item].is_measured;
+        for item in self.items(model).filter(|item| model.may_move(*item, self.role) && is_known(*item)) {
+            for &node in model.items[item].holders(self.role) {
+                let weight = self.weight(model, item, node);
+                if weight > idle && is_wanted(node, item, weight) {
+                    // Positive floats are ordered like their bits. Each node breaks ties in an order of its own, or all
+                    // replicas of the same partitions would move, and new brokers would share none with the old ones.
+                    let merit = (weight as f32 / self.cost(model, item, node)).to_bits();
+                    let lot = (item as u32).wrapping_mul(2 * node as u32 + 1).wrapping_mul(0x9e37_79b9);
+                    offers[node].push(Offer { rank: u64::from(merit) << 32 | u64::from(lot), item, weight });
                 }
             }
         }
         offers
-    }
-
-    /// Sorts a node's offers, so that the last shifts the most for each byte that is copied.
-    pub(crate) fn sort(&self, model: &Model<'_>, node: usize, offers: &mut [usize]) {
-        let merit = |item: usize| self.weight(model, item, node) as f64 / self.cost(model, item, node);
-        // Positive floats are ordered like their bits.
-        offers.sort_by_cached_key(|item| (merit(*item) as f32).to_bits());
     }
 
     /// Returns the level of each node.
@@ -112,47 +125,81 @@ impl Shift<'_> {
     /// a broker from giving what it would have to get back. Returns whether there was a step.
     pub(crate) fn pass(&self, model: &mut Model<'_>, band: RangeInclusive<u64>) -> bool {
         let mut levels = self.levels(model);
-        let lowest = self.nodes.iter().map(|node| levels[*node]).min().unwrap_or(0);
         let ceiling =
             |level: u64| if level > *band.start() { self.ceiling(level).min(*band.end()) } else { 0 };
-        if self.nodes.iter().all(|node| ceiling(levels[*node]) <= lowest) {
+        let mut offers: Vec<BinaryHeap<Offer>> =
+            self.promising_offers(model, &levels, ceiling).into_iter().map(BinaryHeap::from).collect();
+        if offers.iter().all(BinaryHeap::is_empty) {
             return false;
-        }
-        let mut offers = self.offers(model, |node| ceiling(levels[node]) > lowest);
-        for &node in self.nodes {
-            self.sort(model, node, &mut offers[node]);
         }
         let rank = |model: &Model<'_>, levels: &[u64], node: usize| {
             (levels[node], model.level(self.measure, node), node)
         };
         let mut order = self.nodes.to_vec();
-        order.sort_unstable_by_key(|node| rank(model, &levels, *node));
+        order.sort_by_cached_key(|node| rank(model, &levels, *node));
         let steps = model.steps.len();
         while let Some(&from) = order.iter().rev().find(|node| !offers[**node].is_empty()) {
             let ceiling = ceiling(levels[from]);
-            if ceiling <= levels[order[0]] {
-                break;
-            }
-            while let Some(item) = offers[from].pop() {
-                let weight = self.weight(model, item, from);
-                let takers = &order[..order.partition_point(|to| levels[*to] + weight <= ceiling)];
-                if !takers.is_empty()
-                    && levels[from] >= band.start() + weight
-                    && let Some(step) = self.first_step(model, item, from, takers)
-                {
-                    model.take(step, self.cause);
-                    levels[from] -= weight;
-                    levels[step.to] += weight;
-                    order.retain(|node| *node != from && *node != step.to);
-                    for node in [from, step.to] {
-                        let own = rank(model, &levels, node);
-                        order.insert(order.partition_point(|other| rank(model, &levels, *other) < own), node);
-                    }
-                    break;
-                }
+            let most =
+                ceiling.saturating_sub(levels[order[0]]).min(levels[from].saturating_sub(*band.start()));
+            let step_of = |offer: Offer| {
+                let able = order.partition_point(|to| levels[*to] + offer.weight <= ceiling);
+                self.first_step(model, offer.item, from, &order[..able]).map(|step| (step, offer.weight))
+            };
+            let found = std::iter::from_fn(|| offers[from].pop())
+                .take_while(|_| most > 0)
+                .filter(|offer| offer.weight <= most)
+                .find_map(step_of);
+            let Some((step, weight)) = found else {
+                offers[from].clear();
+                continue;
+            };
+            model.take(step, self.cause);
+            levels[from] -= weight;
+            levels[step.to] += weight;
+            order.retain(|node| *node != from && *node != step.to);
+            for node in [from, step.to] {
+                let own = rank(model, &levels, node);
+                order.insert(order.partition_point(|other| rank(model, &levels, *other) < own), node);
             }
         }
         model.steps.len() > steps
+    }
+
+    /// Returns the offers that fit below their giver's ceiling: on a follower, or in a rack that may take them.
+    fn promising_offers(
+        &self,
+        model: &Model<'_>,
+        levels: &[u64],
+        ceiling: impl Fn(u64) -> u64,
+    ) -> Vec<Vec<Offer>> {
+        let lowest = self.nodes.iter().map(|node| levels[*node]).min().unwrap_or(0);
+        if self.nodes.iter().all(|node| ceiling(levels[*node]) <= lowest) {
+            return Vec::new();
+        }
+        let mut ceilings = vec![0; levels.len()];
+        let mut emptiest_of_racks = Nodes::new();
+        for &node in self.nodes {
+            ceilings[node] = ceiling(levels[node]);
+            match emptiest_of_racks
+                .iter_mut()
+                .find(|other| model.nodes[**other].rack == model.nodes[node].rack)
+            {
+                Some(other) if levels[node] < levels[*other] => *other = node,
+                Some(_) => {}
+                None => emptiest_of_racks.push(node),
+            }
+        }
+        self.offers(model, |from, item, weight| {
+            let fits = |to: &usize| levels[*to] + weight <= ceilings[from];
+            let may_take = |to: &usize| fits(to) && model.keeps_spread(item, from, *to);
+            lowest + weight <= ceilings[from]
+                && (self.releases)(model, item, from)
+                && match self.role {
+                    Role::Leader => model.items[item].nodes.iter().any(fits),
+                    Role::Replica => emptiest_of_racks.iter().any(may_take),
+                }
+        })
     }
 }
 

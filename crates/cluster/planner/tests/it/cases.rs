@@ -199,7 +199,7 @@ fn leaders_go_to_their_topics_rack_and_stay_there() {
 
 #[test]
 fn each_topic_is_evened_out() {
-    assert_eq!(shown(&plan(&cluster("..", "1 1, 2 2"), Goal::Balance)), "a1:2 b1:1");
+    assert_eq!(shown(&plan(&cluster("..", "1 1, 2 2"), Goal::Balance)), "a1:2 b0:1");
 }
 
 #[test]

@@ -56,6 +56,15 @@ fn a_replica_list_grows_into_other_racks() {
     assert_eq!(extend(&[NodeId(2)], 3, &brokers(".."), 7)[..], [2, 1].map(NodeId));
 }
 
+#[test]
+fn a_larger_rack_does_not_lead_all_small_topics() {
+    let brokers = brokers("aaaabbbccc");
+    let random = &mut Random(1);
+    let leaders: Vec<NodeId> =
+        (0..500).flat_map(|_| placed(&brokers, 2, 3, random)).map(|replicas| replicas[0]).collect();
+    assert!(counts(&brokers, leaders.into_iter()).iter().all(|count| (70..130).contains(count)));
+}
+
 proptest! {
     #[test]
     fn replicas_are_distinct_spread_over_racks_and_led_by_open_brokers(

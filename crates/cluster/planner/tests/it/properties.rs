@@ -106,15 +106,17 @@ proptest! {
     fn plans_keep_the_limits_and_come_to_rest(racks in r"[a-c]{1,8}|\.{1,8}|[ab.]{1,8}", is_thorough: bool, seed: u64) {
         let mut cluster = troubled(&racks, &mut Random(seed));
         // A plan may free the space for the next one, and one that evacuates does nothing else.
+        let mut last = Vec::new();
         let comes_to_rest = (0..12).any(|_| {
             let plan = plan(&cluster, if is_thorough { Goal::Balance } else { Goal::Maintain });
             assert_limits(&cluster, &plan);
             carry_out(&mut cluster, &plan.moves);
             let counted = chronik_planner::plan(&cluster, Goal::Evacuate).brokers;
             assert!(plan.brokers.iter().zip(counted).all(|(one, now)| one.after.sent == now.before.sent));
-            plan.moves.is_empty()
+            last = plan.moves;
+            last.is_empty()
         });
-        prop_assert!(comes_to_rest);
+        prop_assert!(comes_to_rest, "{:?}", last);
     }
 
     #[test]
@@ -132,21 +134,29 @@ proptest! {
     }
 
     #[test]
-    fn one_plan_evens_out_the_counts(racks in r"[a-c]{1,8}|\.{1,8}", topics in 1..4_usize, seed: u64) {
-        let mut cluster = scattered(&racks, topics, &mut Random(seed));
+    fn counts_are_evened_out_with_the_fewest_copies(racks in r"\.{1,8}", topics in 1..4_usize, seed: u64) {
+        let cluster = scattered(&racks, topics, &mut Random(seed));
         let first = plan(&cluster, Goal::Balance);
         assert_limits(&cluster, &first);
+        let before = || first.brokers.iter().map(|broker| broker.before.replicas);
+        let low = before().sum::<u64>() / racks.len() as u64;
+        prop_assert!(first.brokers.iter().all(|broker| (low..=low + 1).contains(&broker.after.replicas)));
+        let surplus: u64 = before().map(|count| count.saturating_sub(low + 1)).sum();
+        let needed = surplus.max(before().map(|count| low.saturating_sub(count)).sum());
+        let copies = first.moves.iter().flat_map(Move::added).count() as u64;
+        prop_assert!(topics > 1 || copies == needed, "{} copies where {} do", copies, needed);
+    }
+}
+
+#[test]
+fn the_plan_of_a_balanced_cluster_is_empty() {
+    for (seed, racks) in (0..100).zip(["aabbc", "abacccbc", "....", "abcabc"].iter().cycle()) {
+        let random = &mut Random(seed);
+        let mut cluster =
+            if seed % 5 == 0 { skewed(racks, 40, 2, random) } else { scattered(racks, 3, random) };
+        let first = plan(&cluster, Goal::Balance);
         carry_out(&mut cluster, &first.moves);
-        prop_assert_eq!(plan(&cluster, Goal::Balance).moves, []);
-        if racks.starts_with('.') {
-            let before = || first.brokers.iter().map(|broker| broker.before.replicas);
-            let low = before().sum::<u64>() / racks.len() as u64;
-            prop_assert!(first.brokers.iter().all(|broker| (low..=low + 1).contains(&broker.after.replicas)));
-            let surplus: u64 = before().map(|count| count.saturating_sub(low + 1)).sum();
-            let needed = surplus.max(before().map(|count| low.saturating_sub(count)).sum());
-            let copies = first.moves.iter().flat_map(Move::added).count() as u64;
-            prop_assert!(topics > 1 || copies == needed, "{} copies where {} do", copies, needed);
-        }
+        assert_eq!(plan(&cluster, Goal::Balance).moves, [], "seed {seed}");
     }
 }
 

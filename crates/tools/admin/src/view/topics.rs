@@ -35,9 +35,8 @@ pub fn partitions<'a>(
 }
 
 impl Topic {
-    /// Returns the number of replicas of the first partition.
+    /// Returns the fewest replicas of any partition, since one that is being moved has more for a while.
     pub fn replication_factor(&self) -> usize {
-        // A partition that is being moved has more replicas for a while.
         self.partitions.iter().map(crate::Partition::replication_factor).min().unwrap_or(0)
     }
 }
