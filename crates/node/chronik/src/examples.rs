@@ -50,7 +50,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("cluster remove-voter", "chronik cluster remove-voter 4"),
     ("cluster drain", "chronik cluster drain 4 --execute"),
     ("cluster uncordon", "chronik cluster uncordon 4"),
-    ("cluster rebalance", "chronik cluster rebalance --execute --throttle 50MB"),
+    ("cluster rebalance", "chronik cluster rebalance --execute"),
     ("cluster move", "chronik cluster move orders-0 --to 2,3,4 --execute"),
     ("cluster unregister", "chronik cluster unregister 4"),
     ("cluster features", "chronik cluster features --upgrade"),

@@ -255,3 +255,37 @@ fn a_restarted_broker_is_in_sync_and_leads_again_long_before_the_periodic_check(
     wait_until("it is in sync", || two.page("/readyz/in-sync").ends_with("in sync\n"));
     wait_until("it leads again", || leader() == 2);
 }
+
+#[test]
+fn leaders_follow_their_topics_rack_unless_the_topic_is_excluded() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(1)[0];
+    let member = |id, rack| {
+        member_with(
+            dir.path(),
+            id,
+            port,
+            &[rack, "broker.session.timeout.ms=60000", "chronik.change.feed.enable=false"],
+        )
+    };
+    let one = member(1, "broker.rack=a");
+    let _two = member(2, "broker.rack=b");
+    let run = |line: &str| one.run(&line.split(' ').collect::<Vec<_>>(), "");
+    let doctor = || String::from_utf8(one.try_run(&["doctor"], "").stdout).unwrap();
+    let is_led_by = |id: i32| {
+        let described: Value = serde_json::from_str(&run("topic describe orders -o json")).unwrap();
+        described[0]["partitions"].as_array().unwrap().iter().filter(|one| one["leader"] == id).count() == 4
+    };
+    run("topic create orders -p 2 -r 2 --config chronik.leader.rack=b");
+    run("topic alter orders -p 4");
+    wait_until("the leaders in rack b", || is_led_by(2));
+    wait_until("no advice", || doctor().contains("no move is worth making"));
+
+    run("topic alter orders --set chronik.leader.rack=a");
+    wait_until("the advice", || doctor().contains("ok       balance       4 leaderships should move"));
+    run("config set chronik.balance.exclude=ord*");
+    assert!(run("cluster rebalance").contains("0 leaderships to hand over"));
+    run("config set --unset chronik.balance.exclude");
+    assert!(run("cluster rebalance --execute").contains("the topic prefers rack a for its leaders"));
+    wait_until("the leaders in rack a", || is_led_by(1));
+}

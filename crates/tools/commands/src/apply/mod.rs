@@ -91,7 +91,8 @@ fn plan<'a>(arguments: &'a Arguments, declared: &'a Declared) -> Result<Planner<
     let Arguments { connect, pruning, location, .. } = arguments;
     let mut planner =
         Planner { client: connect.client(), registry: None, connect, declared, pruning, steps: Vec::new() };
-    let existing = planner.client.retry(Client::all_topics)?;
+    let mut existing = planner.client.retry(Client::all_topics)?;
+    planner.client.note_arriving(&mut existing);
     mirrors::plan(&mut planner, &existing)?;
     topics::plan(&mut planner, &existing)?;
     if !declared.schemas.is_empty() || pruning.has(Kind::Schemas) {
