@@ -176,7 +176,7 @@ impl Balancer {
             }
         }
         let rules = rules(machine);
-        let mut steps = self.moves.review(&rules, metrics, now);
+        let mut steps = self.moves.review(&rules, machine.load(), metrics, now);
         steps.0.extend(self.moves.advance(&rules, machine.load(), now).0);
         steps
     }

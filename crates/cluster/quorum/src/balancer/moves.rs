@@ -70,6 +70,14 @@ struct Copying {
     grown_at: Duration,
 }
 
+/// Whether a broker can still take `bytes`: they leave a tenth of its disk free, or hardly matter.
+fn has_room(load: &Load, broker: NodeId, bytes: u64) -> bool {
+    load.brokers.get(&broker).is_none_or(|disks| {
+        let spare = disks.free_bytes.saturating_sub(disks.total_bytes / 10);
+        bytes < disks.room_bytes && bytes <= spare.max(disks.free_bytes / 10)
+    })
+}
+
 /// The bytes that each broker is copying, as a leader or as a target.
 #[derive(Default)]
 struct InFlight(BTreeMap<NodeId, u64>);
@@ -149,13 +157,14 @@ impl Moves {
     pub(super) fn review(
         &mut self,
         rules: &BalanceRules<'_>,
+        load: &Load,
         metrics: &BalanceMetrics,
         now: Duration,
     ) -> Balance {
         let patience = rules.config.window.max(STUCK_MIN);
         let until = now + patience * BACKOFF_WINDOWS;
         let mut steps = BTreeMap::new();
-        self.copying.retain(|key, &mut Copying { swap, grown_at, .. }| {
+        self.copying.retain(|key, &mut Copying { swap, bytes, copied, grown_at }| {
             let Some((topic, index, partition)) = rules.state.find(*key) else { return false };
             if partition.automatic_swap() != Some(swap) {
                 if partition.replicas.contains(&swap.to) && !partition.replicas.contains(&swap.from) {
@@ -170,6 +179,10 @@ impl Moves {
             }
             let reason = match rules.check_swap(topic, partition, swap) {
                 Err(objection) => objection.to_string(),
+                Ok(()) if !has_room(load, swap.to, bytes.saturating_sub(copied)) => {
+                    self.backoffs.targets.insert(swap.to, until);
+                    format!("the disk of broker {} has no room for the rest of the copy", swap.to)
+                }
                 Ok(()) if now < grown_at + patience => return true,
                 Ok(()) => {
                     // Try another target first. If the copy fails there too, the partition may be at fault.
@@ -215,11 +228,14 @@ impl Moves {
             }
             let Some(action) = planned.next(rules, topic, partition) else { return false };
             if let BalanceAction::Swap(Swap { to, .. }) = action {
+                if !is_urgent && partition.isr.len() < partition.replicas.len() {
+                    return false;
+                }
                 let brokers = [partition.leader, to];
                 if !if is_urgent { &urgent } else { &all }.admits(brokers, planned.bytes) {
                     return true;
                 }
-                if load.brokers.get(&to).is_some_and(|disks| disks.room_bytes <= planned.bytes) {
+                if !has_room(load, to, planned.bytes) {
                     self.backoffs.targets.insert(to, now + rules.config.window * BACKOFF_WINDOWS);
                     return false;
                 }
