@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_sim_operator::read::{EARLIEST, LATEST, Replica};
+use chronik_sim_operator::read::{EARLIEST, Fetched, LATEST, NOWHERE, Replica};
 use chronik_sim_operator::wire::{GROUP, check, only};
 use chronik_sim_operator::{Failure, Found, Wire};
 use chronik_types::{ErrorCode, Offset, PartitionIndex};
@@ -38,12 +38,12 @@ impl Consumer {
             Replica { route: &route, partition: partition as i32, address: &route.partitions[partition][0] };
         let partition_index = PartitionIndex(at.partition);
         let position = positions.entry(partition_index).or_default();
-        let next = match wire.fetch(at, position.0).await {
+        let next = match wire.fetch(at, position.0, NOWHERE).await {
             Err(Failure::Refused(_, ErrorCode::OffsetOutOfRange)) => {
                 *position = Offset(wire.offset(at, EARLIEST, true).await?);
                 return Ok(());
             }
-            fetched => Offset(fetched?.1),
+            fetched => Offset(fetched?.next),
         };
         if std::mem::replace(position, next) == next {
             return Ok(());
@@ -116,7 +116,7 @@ pub async fn read_all(wire: &mut Wire) -> Result<Vec<(Offset, Vec<Found>)>, Fail
         let mut records = Vec::new();
         let mut from = start;
         while from < end {
-            let (found, next) = wire.fetch(at, from).await?;
+            let Fetched { records: found, next, .. } = wire.fetch(at, from, NOWHERE).await?;
             if std::mem::replace(&mut from, next) == next {
                 return Err(Failure::Lost(format!(
                     "a transaction stays open at offset {from} of partition {partition}"
