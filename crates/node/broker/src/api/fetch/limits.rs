@@ -6,18 +6,17 @@ use chronik_calls::zone::Zone;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::fetch_sessions::{PartitionKey, SessionTopic};
 use chronik_replica::partition::ReaderKind;
-use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, Name};
 use chronik_wire::TopicKey;
 
-use super::selector::Selector;
 use crate::context::RequestContext;
 
 pub(super) struct Limits {
     pub(super) who: ReaderKind,
     pub(super) requester: RequestContext,
-    /// `None` for a follower.
-    pub(super) selector: Option<Selector>,
+    /// The rack that the request names; it may be empty.
+    pub(super) rack: Name,
     /// Where the requester is; `None` if this broker has no rack.
     pub(super) zone: Option<Zone>,
     pub(super) min_bytes: usize,

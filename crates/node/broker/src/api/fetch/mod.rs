@@ -45,7 +45,6 @@ use crate::context::RequestContext;
 use crate::reply::{Reply, Started, parked};
 use limits::Limits;
 use pass::{Pass, response};
-use selector::Selector;
 
 /// The first version that lets consumers fetch from followers (KIP-392).
 const SINCE_FOLLOWERS: i16 = 11;
@@ -77,7 +76,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
     let mut limits = Limits {
         who: who(replicas, context.header.version, &request),
         requester: context.clone(),
-        selector: Selector::of(context, &request),
+        rack: request.rack_id.clone(),
         zone: if request.replica_id.0 < 0 {
             context.zone(&request.rack_id)
         } else {
@@ -94,6 +93,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         // Only consumers are limited by memory and client quotas. Followers are few, and must not fall behind because
         // of other clients.
         limits.max_bytes = limits.max_bytes.min(client.unread.room()).min(context.bytes_left());
+        client.referrals.lock().begin_fetch();
     }
     limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
     let context = match open_session(context, request, &limits.who) {

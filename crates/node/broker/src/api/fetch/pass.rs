@@ -81,6 +81,8 @@ struct Scan<'a> {
     image: &'a MetadataImage,
     context: &'a FetchContext,
     limits: &'a Limits,
+    /// `None` for a follower's fetch.
+    selector: Option<Selector>,
 }
 
 /// Where the records are that a fetch wants of a partition.
@@ -116,7 +118,8 @@ impl Pass {
             pass.quota = replication::leader_quota_exceeded(replicas);
         }
         let image = replicas.cluster.image();
-        let scan = Scan { replicas, image: &image, context, limits };
+        let selector = (!limits.is_follower()).then(|| Selector::new(&limits.requester, &limits.rack));
+        let scan = Scan { replicas, image: &image, context, limits, selector };
         let mut left = session.begin_pass(pass.quota == Some(true)) + EXAMINED_MAX;
         // The response to a full fetch lists every partition.
         while !(context.incremental && pass.is_cut_short)
@@ -190,7 +193,7 @@ impl Pass {
             let reader =
                 Reader { who: &scan.limits.who, max_bytes, at_least_one: self.bytes == 0, held_back };
             let read = scan.read(partition, &wanted, reader);
-            if let Some(selector) = &scan.limits.selector
+            if let Some(selector) = &scan.selector
                 && let Some(ToLeader { state, is_urgent }) =
                     selector.leader(&scan.limits.requester, partition, read.as_ref())?
             {
@@ -518,7 +521,7 @@ impl Scan<'_> {
         } else if readable.is_remote && self.limits.is_follower() {
             // Kafka's followers take their log start offset from this answer.
             answer.error = ErrorCode::OffsetMovedToTieredStorage;
-        } else if let Some(nearest) = self.limits.selector.as_ref().and_then(nearest) {
+        } else if let Some(nearest) = self.selector.as_ref().and_then(nearest) {
             answer.preferred_read_replica = nearest;
         } else {
             answer.aborted_transactions = self.limits.reads_committed().then(Vec::new);

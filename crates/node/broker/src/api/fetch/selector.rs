@@ -13,20 +13,19 @@ use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::{FollowerState, Partition, Readable};
 use chronik_types::{ErrorCode, Name, NodeId, Offset};
 use chronik_wire::client::SOFTWARE_NAME;
-use chronik_wire::fetch::FetchRequest;
 
 use crate::context::RequestContext;
 
 /// The first version whose clients follow a referral although they have named no rack.
 const SINCE_UNASKED_REFERRALS: i16 = 12;
 
-/// What decides where a consumer's fetch is served.
+/// What decides where a consumer is served, during one pass of its fetch.
 pub(super) struct Selector {
     /// The consumer's rack, if the selector is rack-aware and this broker is in another.
     other_rack: Option<Name>,
     /// Whether the settings that placed the consumer in this broker's rack have changed since.
     is_displaced: bool,
-    follows_referrals: bool,
+    names_rack: bool,
 }
 
 /// A follower's answer to a consumer that it does not serve.
@@ -37,31 +36,25 @@ pub(super) struct ToLeader {
 }
 
 impl Selector {
-    /// Returns `None` for a follower's fetch.
-    pub(super) fn of(context: &RequestContext, request: &FetchRequest) -> Option<Selector> {
-        if request.replica_id.0 >= 0 {
-            return None;
-        }
+    /// Applies the present settings to a consumer that has `named` a rack, or an empty one.
+    pub(super) fn new(context: &RequestContext, named: &Name) -> Selector {
         let client = &context.client;
         let config = context.cluster().config.load();
-        let named = Some(&request.rack_id).filter(|rack| !rack.is_empty());
-        // Chronik's own readers name a rack unless they need the leader, as a mirror does.
-        let is_own = || client.software.lock().as_ref().is_some_and(|(name, _)| &**name == SOFTWARE_NAME);
-        let follows_referrals =
-            named.is_some() || context.header.version >= SINCE_UNASKED_REFERRALS && !is_own();
-        let chooses = config.replication.rack_aware && follows_referrals;
-        let rack = if chooses { named.or_else(|| config.client_racks.of(client.peer.address)) } else { None };
+        let names_rack = !named.is_empty();
+        let rack = match (config.replication.rack_aware, names_rack) {
+            (false, _) => None,
+            (true, true) => Some(named),
+            (true, false) => config.client_racks.of(client.peer.address).filter(|_| follows_unasked(context)),
+        };
         let is_near = rack.is_some() && rack == context.cluster().options.rack.as_ref();
         if is_near {
             client.was_near.store(true, Ordering::Relaxed);
-        } else if rack.is_some() {
-            client.referrals.lock().begin_fetch();
         }
-        Some(Selector {
+        Selector {
             other_rack: rack.filter(|_| !is_near).cloned(),
             is_displaced: !is_near && client.was_near.load(Ordering::Relaxed),
-            follows_referrals,
-        })
+            names_rack,
+        }
     }
 
     /// On a leader, returns the follower that the consumer should read from at `offset`.
@@ -123,11 +116,18 @@ impl Selector {
         if is_in_sync && !(lacks_position || is_unwanted || is_stalled) {
             return Ok(None);
         }
-        if leader.is_none() || !self.follows_referrals {
+        if leader.is_none() || !(self.names_rack || follows_unasked(context)) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(Some(ToLeader { state, is_urgent: is_chronik || !is_in_sync }))
     }
+}
+
+/// Whether a consumer follows a referral although it has named no rack. Chronik's own readers name none if they need
+/// the leader, as a mirror does.
+fn follows_unasked(context: &RequestContext) -> bool {
+    context.header.version >= SINCE_UNASKED_REFERRALS
+        && context.client.software.lock().as_ref().is_none_or(|(name, _)| &**name != SOFTWARE_NAME)
 }
 
 fn registered<'a>(image: &'a MetadataImage, partition: &Partition) -> Option<&'a Registered> {
