@@ -41,3 +41,19 @@ def test_kafka_gets_no_load_and_finishes_an_automatic_move(servers):
     writer.stop()
     load.verify(source, topic, [writer])
     assert not controller.errors()
+
+
+def test_commands_plan_by_counts_under_a_kafka_controller(servers):
+    def expect_replicas(*brokers):
+        proc.wait_until(f"the replicas are on {brokers}", lambda: [[id_] for id_ in brokers] == sorted(
+            state.replicas for state in client.partitions_of(own, topic).values()))
+
+    cluster = servers.cluster({}, kinds={1: "kafka", 2: "chronik"}, controllers=(1,), brokers=(1, 2)).start()
+    kafka, own = (cluster.nodes[id_].bootstrap for id_ in (1, 2))
+    topic = client.create_topic(own, "uneven", assignment=[[2]] * 4)
+    for bootstrap in (kafka, own):
+        assert "Kafka does not report it" in tools.chronik("cluster", "rebalance", "--execute", "-b", bootstrap)
+        expect_replicas(1, 1, 2, 2)
+        tools.chronik("cluster", "drain", 1, "--execute", "-b", bootstrap)
+        expect_replicas(2, 2, 2, 2)
+        tools.chronik("cluster", "uncordon", 1, "-b", bootstrap)

@@ -15,7 +15,7 @@ import pytest
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from harness import client, debezium, install, proc, registry
+from harness import client, debezium, install, load, proc, registry
 from harness.brokers import REPLICATED
 from harness.options import options, sized
 from harness.tools import chronik
@@ -433,10 +433,43 @@ def test_one_node_shows_the_cluster_and_the_failure_of_another(servers, browser)
     page.locator("text=under-replicated").first.wait_for()
     screenshot(page, "trouble")
     for path in ("/topics", "/topic?name=orders", "/records?topic=orders", "/groups", "/group?id=billing",
-                 "/broker?id=2", "/broker?id=3", "/transactions", "/schemas"):
+                 "/broker?id=2", "/broker?id=3", "/balance", "/transactions", "/schemas"):
         assert page.goto(path).status == 200, path
     reload_until(page, "/history", "main", "broker 3 was fenced")
     screenshot(page, "history")
+
+
+@pytest.mark.long
+def test_console_doctor_and_rebalance_show_a_skewed_load(servers, browser):
+    def advice():
+        return [line for line in chronik("doctor", "-b", bootstrap).splitlines() if "balance" in line]
+
+    settings = {"chronik.balance.window.ms": 10_000, "chronik.balance.min.bytes.per.second": 10_000,
+                "chronik.change.feed.enable": "false"}
+    cluster = servers.cluster(settings, controllers=(1,), brokers=(1, 2, 3, 4))
+    for id_, node in cluster.nodes.items():
+        node.properties["broker.rack"] = "ba"[id_ % 2]
+    page = new_page(browser, cluster.nodes[1].with_console())
+    servers.defer(page.close)
+    bootstrap = cluster.start().bootstrap
+    lists = [[1, 2], [1, 2], [2, 1], [2, 1], [3, 4], [3, 4], [4, 3], [4, 3]]
+    admin = client.admin_client(bootstrap)
+    client.results(admin.create_topics([NewTopic("orders", 8, replica_assignment=lists)]))
+    keys = load.partitions("orders", 8)
+    writer = load.Writer(servers, bootstrap, keys + keys[:4] * 4, rate=96, size=20_000)
+    reload_until(page, "/balance", ".title", "load measured over 10")
+    reload_until(page, "/balance", "main", "the most written from")
+    now, planned = (bar.bounding_box()["width"] for bar in page.locator("svg.bars").first.locator("rect").all())
+    assert 0.5 < planned / now < 0.7
+    screenshot(page, "balance")
+    print(*advice(), chronik("cluster", "rebalance", "-b", bootstrap), sep="\n")
+    assert re.match("ok .* the most written from", advice()[0])
+    assert "broker 1 writes" in chronik("cluster", "rebalance", "--execute", "-b", bootstrap)
+    proc.wait_until("nothing is left to gain", lambda: "no move is worth making" in advice()[0])
+    chronik("config", "set", "chronik.balance=auto", "-b", bootstrap)
+    writer.stop()
+    cluster.nodes[4].stop()
+    reload_until(page, "/balance", "main", "auto waits: broker 4 is down")
 
 
 def test_log_in_and_out(servers, browser):
