@@ -170,6 +170,8 @@ impl History {
             load.brokers.insert(*id, Disks { busy_percent, ..broker.disks });
             measured = Some(measured.unwrap_or(SLOTS as f64 - 1.0).min(now - covered.start));
         }
+        // Until a slot is complete there are no rates.
+        let measured = measured.filter(|_| !slots.is_empty());
         load.measured_ms = (measured.unwrap_or(0.0) * self.interval.as_secs_f64() * 1e3).round() as u64;
         load
     }

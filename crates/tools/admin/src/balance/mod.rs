@@ -62,6 +62,10 @@ impl Survey {
         };
         let load = ask_controller(client, &DescribeLoad {})?.unwrap_or_default();
         add_load(&mut cluster, &load);
+        // A new controller knows the disks before it knows any rate.
+        for broker in &mut cluster.brokers {
+            broker.is_measured &= load.measured_ms > 0;
+        }
         cluster.rate_min = status.rate_min;
         for topic in &mut cluster.topics {
             topic.is_excluded =
@@ -95,7 +99,7 @@ impl Survey {
         let why = match self.status {
             None => "Kafka does not report it",
             Some(_) if self.is_in(BalanceMode::Off) => "chronik.balance is off",
-            Some(_) => "no broker has reported it to this controller yet",
+            Some(_) => "the controller has only just begun to measure it",
         };
         format!("the load is unknown ({why}), so counts stand in for it")
     }
