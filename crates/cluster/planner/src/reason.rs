@@ -129,7 +129,14 @@ impl fmt::Display for Reason {
             }
             Reason::Uneven { measure: measure @ (Measure::Written | Measure::Sent), amount, from, to } => {
                 measure.compare(f, from, to, "")?;
-                write!(f, "; this shifts {}", measure.text(*amount))
+                // The giver of a step in an exchange need not be the busier one.
+                let is_return = from.after >= from.before || to.after <= to.before;
+                write!(
+                    f,
+                    "; this shifts {}{}",
+                    measure.text(*amount),
+                    if is_return { " to make up for other moves" } else { "" }
+                )
             }
             Reason::Uneven { measure, from, to, .. } => measure.compare(f, from, to, "the"),
             Reason::UnevenTopic { measure, from, to } => measure.compare(f, from, to, "the topic's"),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chronik_admin::health::Finding;
+use chronik_admin::health::{Finding, Severity};
 use chronik_admin::text::{plural, size};
 use chronik_types::NodeId;
 use maud::{Markup, html};
@@ -79,7 +79,10 @@ pub(crate) fn status(findings: &[Finding]) -> Markup {
 /// Renders findings with their remedies.
 pub(crate) fn explained(findings: &[Finding]) -> Markup {
     html! { @for one in findings {
-        p { (status(std::slice::from_ref(one))) " " (one) br; span.quiet { (one.remedy) } }
+        p {
+            @if one.severity != Severity::Fine { (status(std::slice::from_ref(one))) " " }
+            (one) br; span.quiet { (one.remedy) }
+        }
     } }
 }
 

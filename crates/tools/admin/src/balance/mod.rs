@@ -3,6 +3,7 @@
 //! Kafka's own requests give the layout, the cordons, the disks and the sizes. A Chronik controller adds the load and
 //! its settings. Without one, the load is unknown.
 
+mod figures;
 mod layout;
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use chronik_config::{BalanceMode, matches_pattern};
 use chronik_metadata::cluster::{META_TOPIC, add_load};
 use chronik_metadata::planner::{self, Cluster, Disk, Goal, Plan, State};
 use chronik_types::{Millis, Name};
+pub use figures::{FIGURES, Figure};
 pub use layout::{Reassignment, Reassignments, is_cordoned, layout, live_brokers};
 
 use crate::facts::Facts;

@@ -6,9 +6,8 @@ use chronik_config::BalanceMode;
 use chronik_metadata::planner::{Move, Plan, Reason};
 
 use super::{Finding, Severity};
-use crate::balance::Advice;
+use crate::balance::{Advice, FIGURES};
 use crate::text::{counted, joined, size};
-use crate::view::balance::FIGURES;
 
 const ABOUT: &str = "balance";
 
@@ -51,7 +50,10 @@ fn verdict(Advice { survey, plan }: &Advice) -> Finding {
         let example = format!("{}-{} because {}", first.topic, first.index, first.reason);
         Finding::fine(ABOUT, format!("{} should move", cost(plan))).because(example)
     } else {
-        Finding::fine(ABOUT, format!("moving {} would lower, per broker, {}", cost(plan), gains.join(", ")))
+        Finding::fine(
+            ABOUT,
+            format!("moving {} would relieve the busiest brokers: {}", cost(plan), gains.join(", ")),
+        )
     };
     if plan.moves.iter().any(|one| matches!(one.reason, Reason::FillingDisk { .. })) {
         finding.severity = Severity::Warning;

@@ -1,17 +1,22 @@
 //! `chronik cluster drain`, `rebalance` and `move`: show a reassignment plan and, with `--execute`, run it.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail};
 use chronik_admin::balance::{Survey, layout};
 use chronik_admin::text::{counted, joined};
-use chronik_admin::{Client, note};
-use chronik_metadata::planner::{self, Blocked, Broker, Cluster, Goal, Obstacle, State};
+use chronik_admin::{Client, note, platform};
+use chronik_metadata::planner::{self, Blocked, Broker, Cluster, Goal, Obstacle, Partition, State};
 use chronik_types::NodeId;
 
 use super::{cordon, disks};
 use crate::Printer;
-use crate::moves::execute::Execution;
+use crate::moves::execute::{Execution, POLL_INTERVAL};
 use crate::moves::{Move, Plan, ids, names, refused, run};
 use crate::options::partition_name::PartitionName;
+
+/// How long a broker may still list a replica whose move the controller has ended.
+const METADATA_LAG: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
 pub struct Drain {
@@ -65,7 +70,13 @@ pub fn drain_node(node: i32, leaving: &[i32], execution: &Execution, printer: &m
         return Ok(());
     }
     // Topics created meanwhile may have replicas on the node.
-    let again = layout(&mut client)?;
+    let mut again = layout(&mut client)?;
+    let deadline = platform::elapsed() + METADATA_LAG;
+    let could_move = |_: &str, one: &Partition| one.leader.is_some() && one.replicas.contains(&NodeId(node));
+    while !names(&again, could_move).is_empty() && platform::elapsed() < deadline {
+        platform::sleep(POLL_INTERVAL);
+        again = layout(&mut client)?;
+    }
     let all = again.topics.iter().flat_map(|topic| &topic.partitions);
     let left: Vec<_> = all.filter(|partition| partition.replicas.contains(&NodeId(node))).collect();
     if !left.is_empty() {
@@ -211,7 +222,7 @@ pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let plan = Plan::new(cluster, planner::plan(cluster, Goal::Balance));
     let is_done = run(execution, &mut client, printer, cluster, &plan, |_| ())?;
     if is_done {
-        printer.line("replicas and leaderships are spread evenly, as far as load and racks allow")?;
+        printer.line("replicas and leaderships are spread evenly, as far as load, racks and disks allow")?;
     }
     Ok(())
 }

@@ -1,10 +1,9 @@
 //! `/balance`: the load of each broker before and after the plan, the plan's moves, and those under way.
 
 use anyhow::Result;
-use chronik_admin::balance::{Advice, Status};
+use chronik_admin::balance::{Advice, FIGURES, Figure, Status};
 use chronik_admin::facts::Facts;
 use chronik_admin::health;
-use chronik_admin::view::balance::{FIGURES, Figure};
 use chronik_admin::view::{Cell, View};
 use chronik_metadata::planner::{Outcome, Plan, Replicas};
 use maud::{Markup, html};
@@ -34,9 +33,9 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         }
         @if !findings.is_empty() { section.card { (explained(&findings)) } }
         @if let Some(status) = survey.status.as_ref().filter(|status| !status.moves.is_empty()) {
-            section { h2 { "Moves under way" } (under_way(visit, status)) }
+            section.moves { h2 { "Moves under way" } (under_way(visit, status)) }
         }
-        @if !plan.moves.is_empty() { section { h2 { "The plan" } (moves(visit, plan)) } }
+        @if !plan.moves.is_empty() { section.moves { h2 { "The plan" } (moves(visit, plan)) } }
     };
     let body = html! { (live(visit, &content)) (command(visit, "cluster rebalance")) };
     Ok(Answer::Page(page::frame(visit, "Balance", &body)))
