@@ -154,8 +154,9 @@ def test_who_is_referred_and_what_is_reported(servers):
 def test_kafka_takes_back_a_node_with_both_settings(servers):
     former = servers.broker({"broker.rack": "b"}).start()
     chronik("config", "set", *SETTINGS, "-b", former.bootstrap)
+    assert_contains(chronik("doctor", "-b", former.bootstrap, expect=None), "way back", "replica.selector.class")
     former.stop()
     kafka = servers.successor(former, "kafka").start()
-    print([line[:300] for line in kafka.output().splitlines() if "selector.class" in line or "client.racks" in line])
-    print(chronik("config", "set", "log.retention.ms=86400000", "-b", kafka.bootstrap))
-    print(chronik("config", "get", "-b", kafka.bootstrap, expect=None)[:1500])
+    assert "will be ignored: [replica.selector.class]" in kafka.output()
+    chronik("config", "set", "log.retention.ms=86400000", "-b", kafka.bootstrap)
+    chronik("config", "set", "--unset", "replica.selector.class", "-b", kafka.bootstrap)

@@ -15,12 +15,16 @@ const GROUP_PREFIX: &str = "chronik.share.";
 pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let schedules = Schedule::among(client, &facts.topics, &answering(facts));
     let schedules = schedules.iter().map(|one| format!("{} ({})", one.name(), one.undelivered())).collect();
-    let remarks: [(&str, Vec<String>); 3] = [
+    let remarks: [(&str, Vec<String>); 4] = [
         ("before going back to Kafka, which writes no tables, switch off", tables(client, facts)),
         ("before going back to Kafka, drain and delete the schedules", schedules),
         (
             "Kafka would retry at once, and in no order, in the groups with chronik.share settings",
             groups(client),
+        ),
+        (
+            "for reads in their zone Kafka needs client.rack, and the selector in its files; it would ignore",
+            zone_settings(client, facts),
         ),
     ];
     let remarks = remarks.into_iter().filter(|(_, names)| !names.is_empty());
@@ -31,6 +35,16 @@ fn tables(client: &mut Client, facts: &Facts) -> Vec<String> {
     let all =
         if has_tables(facts) { Table::among(client, &facts.topics, &answering(facts)) } else { Vec::new() };
     all.into_iter().filter(|one| one.status.state == State::Active).map(|one| one.status.name).collect()
+}
+
+fn zone_settings(client: &mut Client, facts: &Facts) -> Vec<String> {
+    if facts.brokers.values().all(|broker| broker.rack.is_none()) {
+        return Vec::new();
+    }
+    let names = client.settings(&Owner::AllBrokers).unwrap_or_default().into_iter().map(|one| one.name);
+    names
+        .filter(|name| ["replica.selector.class", chronik_config::ClientRacks::KEY].contains(&name.as_str()))
+        .collect()
 }
 
 fn groups(client: &mut Client) -> Vec<String> {
