@@ -122,7 +122,11 @@ class Proxy:
         with contextlib.suppress(OSError):
             while True:
                 near = listener.accept()[0]
-                far, asked = socket.create_connection(("127.0.0.1", self.target)), threading.Event()
+                try:
+                    far, asked = socket.create_connection(("127.0.0.1", self.target)), threading.Event()
+                except OSError:
+                    near.close()
+                    continue
                 for pump in (self._requests, self._responses):
                     threading.Thread(target=pump, args=[near, far, asked], daemon=True).start()
 
