@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use chronik_admin::facts::Facts;
-use chronik_admin::health::{self, Severity};
+use chronik_admin::health;
 use chronik_admin::text::joined;
 use chronik_admin::view::{Cell, View};
 use chronik_admin::zones::{Path, Traffic, Zone, gib};
@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 use super::SHORT_TIMEOUT;
 use crate::page;
-use crate::parts::{State, badge, command, live};
+use crate::parts::{command, explained, live};
 use crate::table::Table;
 use crate::visit::{Answer, Visit};
 
@@ -52,13 +52,7 @@ fn render(visit: &Visit, traffic: &Traffic) -> Markup {
     html! {
         p.quiet { "Records in a month, at the rate of the last hour or so." }
         (paths.page("-other-zone").render())
-        section.card {
-            h2 { "What to do" }
-            @for finding in health::zones(traffic) { p {
-                @if finding.severity == Severity::Warning { (badge(State::Warning, "avoidable")) " " }
-                (finding) br; span.quiet { (finding.remedy) }
-            } }
-        }
-        @if !clients.is_empty() { h2 { "Busiest clients outside their broker's zone" } (busiest.render()) }
+        section.card { h2 { "What to do" } (explained(&health::zones(traffic))) }
+        @if !clients.is_empty() { section { h2 { "Busiest clients outside their broker's zone" } (busiest.render()) } }
     }
 }
