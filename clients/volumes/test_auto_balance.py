@@ -128,8 +128,8 @@ def test_a_sixth_broker_fills(story):
 
 def test_the_replicas_of_a_killed_broker_are_made_again_in_its_rack(story):
     def is_healed():
-        return all(6 in state.isrs and sorted(map(RACKS.get, state.isrs)) == ["a", "b", "c"] and len(state.replicas) == 3
-                   for state in story.partitions().values())
+        return all(6 in state.isrs and sorted(map(RACKS.get, state.isrs)) == ["a", "b", "c"]
+                   and len(state.replicas) == 3 for state in story.partitions().values())
 
     _, index = next(key for key, state in story.partitions().items() if 3 in state.replicas)
     story.nodes.pop(3).kill()

@@ -58,7 +58,7 @@ const VARIED: &[&str] = &[
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector chronik.client.racks=127.0.0.1=a",
 ];
 
-/// What half of the clusters with several brokers have.
+/// What some of the small clusters have, and most of the large ones.
 const AUTO: &str = "chronik.balance=auto chronik.balance.window.ms=4000 chronik.balance.heal.delay.ms=3000 \
                     chronik.balance.min.bytes.per.second=100";
 
@@ -97,7 +97,7 @@ impl Layout {
         }));
         words.extend(is_dynamic.then_some("dynamic"));
         words.extend(VARIED.iter().filter(|_| dice.chance(50)));
-        words.extend((count > 1 && dice.chance(50)).then_some(AUTO));
+        words.extend((count > 1 && dice.chance(if count > 3 { 80 } else { 40 })).then_some(AUTO));
         words.join(" ")
     }
 

@@ -32,12 +32,19 @@ impl Request {
         let plan = planner::plan(&self.input(rules, load), goal);
         let moves = plan.moves.iter().filter_map(|one| {
             let key = (rules.state.topic_id(&one.topic)?, one.index);
+            // The reason is about one pair of brokers, so a move of several steps also names its goal.
+            let is_one_step = one.added().count() + usize::from(one.from[1..].contains(&one.to[0])) <= 1;
+            let reason = if is_one_step {
+                one.reason.to_string()
+            } else {
+                format!("{}; the goal is {:?}", one.reason, one.to)
+            };
             Some(Planned {
                 key,
                 from: rules.state.find(key)?.2.replicas.clone(),
                 to: Nodes::from_slice(&one.to),
                 bytes: load.partitions.get(&key).map_or(0, |load| load.size_bytes),
-                reason: one.reason.to_string().into(),
+                reason: reason.into(),
             })
         });
         Plan {

@@ -103,14 +103,6 @@ const ACTIONS: &[(usize, &str)] = &[
     (2, "node {node} restart {file-line}"),
     (2, "node {replica} {stop|kill}"),
     (1, "node {node} {stop|kill}"),
-    (2, "node {replica} kill; wait 7000"),
-    (1, "chronik config set chronik.balance.exclude={topic}; wait 3000"),
-    (
-        1,
-        "chronik topic alter {topic} --set leader.replication.throttled.replicas=*; \
-         chronik config set leader.replication.throttled.rate=100; node {replica} kill; wait 7000; \
-         chronik config set chronik.balance={off|advise|auto}",
-    ),
     (2, "node {stopped} start"),
     (
         2,
@@ -119,6 +111,16 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "node {broker} replace-disk"),
     (1, "node {broker-only} replace"),
     (8, "fault {fault} {node}"),
+];
+
+/// Further actions for a cluster that balances itself. They last long enough for it to act.
+pub(super) const BALANCING: &[&str] = &[
+    "node {replica} kill; wait 6000; node {replica} start",
+    "node {replica} stop; wait 5000",
+    "chronik config set chronik.balance.exclude={topic}; wait 3000",
+    "chronik topic alter {topic} --set leader.replication.throttled.replicas=*; \
+     chronik config set leader.replication.throttled.rate=100; node {replica} kill; wait 6000; \
+     {chronik config set chronik.balance=off|node 1 restart|chronik cluster rebalance --execute|wait 1}",
 ];
 
 /// The commands that are never drawn, with the reason.

@@ -285,7 +285,12 @@ impl Draw {
     }
 
     fn draw_action(&mut self, operator: &Operator) {
-        let action = self.dice.pick(&self.actions);
+        let balances = operator.layout.file.contains_key("chronik.balance") && self.focus == Focus::All;
+        let action = if balances && self.dice.chance(12) {
+            self.dice.pick(actions::BALANCING).to_owned()
+        } else {
+            self.dice.pick(&self.actions)
+        };
         let user = if self.dice.chance(15) { "as alice " } else { "" };
         if let Some(steps) = self.fill(operator, &action, &mut Values::new()) {
             for step in steps.split("; ") {
