@@ -42,6 +42,7 @@ const OTHERS: &[&str] = &[
     "chronik.change.feed.enable",
     "chronik.journal.bytes",
     "chronik.journal.dir",
+    "chronik.leader.rack",
     "chronik.log.dirs.lost",
     "chronik.failure.timeout.ms",
     "chronik.disk.slow.ms",
