@@ -1,6 +1,7 @@
 """Security between the nodes of a cluster, under a load of which no record may be refused or lost."""
 
 import concurrent.futures
+import json
 import shutil
 
 import pytest
@@ -83,6 +84,15 @@ def check_transaction(cluster):
     assert len(list(client.read_committed(cluster.bootstrap, topic))) == 3
 
 
+def check_load_reports(cluster):
+    def are_all_measured():
+        plan = chronik("cluster", "rebalance", "-o", "json", "-b", cluster.bootstrap)
+        return all(broker["writtenBytesPerSecond"]["before"] for broker in json.loads(plan)["brokers"])
+
+    chronik("config", "set", "chronik.balance.window.ms=20000", "-b", cluster.bootstrap)
+    proc.wait_until("the controller knows every broker's load", are_all_measured, every=1)
+
+
 def check_new_users(cluster, count):
     """Creates users concurrently through all nodes. Each logs in at every node as soon as it is confirmed."""
     def create_and_log_in(at):
@@ -125,6 +135,8 @@ def test_rolling_change_to_sasl_ssl_then_new_users_and_certificates(servers, vot
     roll(cluster, use_secure_listeners)
     roll(cluster, remove_plain_controller_listener)
     check_transaction(cluster)
+    if options.long and options.kind == "chronik":
+        check_load_reports(cluster)
     check_new_users(cluster, sized(20, 200))
     for turn in range(sized(3, 100)):
         renew_certificates(cluster, ("keytool.p12", "openssl.p12")[turn % 2])
