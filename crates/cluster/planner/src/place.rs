@@ -122,6 +122,8 @@ struct Share {
 #[derive(Clone, Default)]
 struct Rack {
     brokers: usize,
+    /// Those of them that are up, and whose disks are not full.
+    roomy: usize,
     replicas: usize,
     /// Number of replicas of the current partition.
     of_partition: usize,
@@ -141,19 +143,24 @@ impl Shares {
             broker.disk.is_some_and(|disk| u64::from(disk.used_percent()) >= DISK_FULL_PERCENT)
         };
         // If every disk that is known is full, an unknown one is no better.
+        let open = || brokers.iter().filter(|broker| takes(broker) && broker.state != State::Down);
         let has_choice =
-            brokers.iter().any(|broker| takes(broker) && broker.disk.is_some() && !is_full(broker));
+            open().any(is_full) && open().any(|broker| broker.disk.is_some() && !is_full(broker));
         let racks = number_racks(brokers);
         let rack_count = racks.iter().max().map_or(0, |last| last + 1);
         let mut shares =
             Shares { brokers: Vec::with_capacity(brokers.len()), racks: vec![Rack::default(); rack_count] };
         for (broker, rack) in brokers.iter().zip(racks).filter(|(broker, _)| takes(broker)) {
+            let is_down = broker.state == State::Down;
+            // A broker that is down is no alternative to a full one.
+            let is_full = has_choice && (is_down || is_full(broker));
             shares.racks[rack].brokers += 1;
+            shares.racks[rack].roomy += usize::from(!is_down && !is_full);
             shares.brokers.push(Share {
                 id: broker.id,
                 rack,
-                is_down: broker.state == State::Down,
-                is_full: has_choice && is_full(broker),
+                is_down,
+                is_full,
                 is_busy: broker.busy_percent >= Some(BUSY_PERCENT),
                 is_preferred: leader_rack.is_some() && broker.rack.as_deref() == leader_rack,
                 replicas: 0,
@@ -171,12 +178,23 @@ impl Shares {
         for rack in &mut self.racks {
             rack.of_partition = 0;
         }
+        let racks = self.racks.iter().filter(|rack| rack.brokers > 0).count();
+        let roomy: usize = self.racks.iter().map(|rack| rack.roomy).sum();
         // If every rack gets as many replicas anyway, the largest would always seem the emptiest, and lead the most.
-        let has_choice = !count.is_multiple_of(self.racks.iter().filter(|rack| rack.brokers > 0).count());
+        let has_choice = !count.is_multiple_of(racks);
         let open = self.brokers.iter().enumerate().filter(|(_, share)| !share.is_down);
         let rank = |share: &Share| {
             let rack_load = if has_choice { self.racks[share.rack].load } else { 0 };
-            (share.is_full, !share.is_preferred, share.led, rack_load, share.replicas, share.is_busy)
+            // Leading takes no more space than following.
+            let is_needed = count > roomy || count >= racks && self.racks[share.rack].roomy == 0;
+            (
+                share.is_full && !is_needed,
+                !share.is_preferred,
+                share.led,
+                rack_load,
+                share.replicas,
+                share.is_busy,
+            )
         };
         let leader = open.min_by(|(_, a), (_, b)| rank(a).cmp(&rank(b)));
         let (leader, _) = leader.expect("the caller found an open broker");

@@ -50,7 +50,8 @@ pub(crate) fn evacuate(model: &mut Model<'_>) -> Vec<(usize, Obstacle)> {
 
 /// Chooses the broker for a new replica, which may replace another.
 ///
-/// A partition loses a rack only if an operator drains the last open broker of that rack.
+/// A partition loses a rack only if an operator drains the last open broker of that rack. A replica that is in sync
+/// also waits for a broker of its rack that is down, which may only be restarting.
 fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Result<usize, Obstacle> {
     let partition = &model.items[item];
     partition.leader.ok_or(Obstacle::NoLeader)?;
@@ -58,7 +59,10 @@ fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Resul
     let is_lost = old.is_some_and(|old| old.broker.state == State::GivenUp);
     let is_in_old_rack = |node: usize| old.is_some_and(|old| old.rack == model.nodes[node].rack);
     let mates = |node: usize| model.rack_mates(item, node, replaced.unwrap_or(node));
-    let keeps_racks = is_lost || model.open.iter().any(|node| is_in_old_rack(*node));
+    let awaits_mate = replaced.is_some_and(|old| model.is_in_sync(item, old))
+        && (0..model.nodes.len())
+            .any(|node| is_in_old_rack(node) && model.nodes[node].broker.state == State::Down);
+    let keeps_racks = is_lost || awaits_mate || model.open.iter().any(|node| is_in_old_rack(*node));
     let free = model.open.iter().copied().filter(|node| !partition.nodes.contains(node));
     free.clone().next().ok_or(Obstacle::NoBroker)?;
     let apart =

@@ -172,6 +172,8 @@ fn healing_gives_up_no_rack_and_fills_no_disk() {
     assert_eq!(maintained(&cluster), "a0:NoRack");
     cluster.brokers[0].state = State::Draining;
     assert_eq!(maintained(&cluster), "a0:34", "an operator may drain the last broker of a rack");
+    cluster.topics = loaded("aabb", "13", &[20]).topics;
+    assert_eq!(maintained(&cluster), "a0:NoRack", "but a replica in sync waits for broker 2");
 }
 
 #[test]

@@ -41,6 +41,18 @@ fn a_full_disk_gets_only_what_the_racks_need() {
 }
 
 #[test]
+fn a_full_disk_that_is_needed_leads_too_and_comes_before_a_broker_that_is_down() {
+    let mut brokers = brokers("....");
+    for (broker, free) in brokers.iter_mut().zip([50, 5, 5, 50]) {
+        broker.disk = Some(Disk { total_bytes: 100 * GIB, free_bytes: free * GIB, room_bytes: free * GIB });
+    }
+    brokers[3].state = State::Down;
+    let placed = placed(&brokers, 12, 3, &mut Random(1));
+    assert_eq!(counts(&brokers, placed.iter().flatten().copied()), [12, 12, 12, 0]);
+    assert_eq!(counts(&brokers, placed.iter().map(|replicas| replicas[0])), [4, 4, 4, 0]);
+}
+
+#[test]
 fn leaders_go_to_the_preferred_rack_if_it_exists() {
     let brokers = brokers("aabbcc");
     for (rack, expected) in [("b", [0, 0, 6, 6, 0, 0]), ("x", [2; 6])] {
