@@ -35,12 +35,13 @@ impl Referrals {
         self.fetch = self.fetch.wrapping_add(1);
     }
 
-    /// Decides whether to refer the consumer of a partition to a follower, and remembers that.
-    pub(crate) fn refer(&mut self, key: Key, from: Offset, has_records: bool, now: Duration) -> bool {
+    /// Decides whether to refer the consumer of a partition to a follower, and remembers that. `delay_max` is the most
+    /// that an earlier referral can have delayed its records.
+    pub(crate) fn refer(&mut self, key: Key, from: Offset, delay_max: Duration, now: Duration) -> bool {
         match self.partitions.get(&key).copied() {
             Some(Last::Served { until }) if now < until => return false,
             Some(Last::Referred { fetch, offset, at }) if fetch != self.fetch && offset == from => {
-                let away = if has_records { now.saturating_sub(at) } else { Duration::ZERO };
+                let away = now.saturating_sub(at).min(delay_max);
                 let until = now + (away * SERVED_PER_TIME_AWAY).clamp(SERVED_MIN, SERVED_MAX);
                 self.partitions.insert(key, Last::Served { until });
                 return false;
@@ -72,7 +73,7 @@ mod tests {
 
     fn refer(referrals: &mut Referrals, index: i32, offset: i64, second: u64) -> bool {
         let key = (TopicId::METADATA, PartitionIndex(index));
-        referrals.refer(key, Offset(offset), true, Duration::from_secs(second))
+        referrals.refer(key, Offset(offset), Duration::MAX, Duration::from_secs(second))
     }
 
     #[test]

@@ -47,6 +47,8 @@ impl Outcomes {
         if needs_aborted {
             let bytes = i32::try_from(fetched.records.len()).unwrap_or(i32::MAX);
             let committed = fetch_one(client, topic, position, Isolation::ReadCommitted, bytes)?;
+            // A follower may have answered, which knows of fewer markers.
+            outcomes.last_stable = outcomes.last_stable.min(committed.next.0);
             outcomes.aborted =
                 committed.aborted.iter().map(|(first, producer)| (producer.0, first.0)).collect();
         }

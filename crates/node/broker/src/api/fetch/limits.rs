@@ -15,8 +15,8 @@ use crate::context::RequestContext;
 pub(super) struct Limits {
     pub(super) who: ReaderKind,
     pub(super) requester: RequestContext,
-    /// The rack that the request names; it may be empty.
-    pub(super) rack: Name,
+    /// The rack that the request names; it may be empty. `None` if the requester needs this very replica.
+    pub(super) rack: Option<Name>,
     /// Where the requester is; `None` if this broker has no rack.
     pub(super) zone: Option<Zone>,
     pub(super) min_bytes: usize,

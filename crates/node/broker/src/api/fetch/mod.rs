@@ -76,7 +76,8 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
     let mut limits = Limits {
         who: who(replicas, context.header.version, &request),
         requester: context.clone(),
-        rack: request.rack_id.clone(),
+        // Followers, and tools that compare replicas (id -2), are never referred.
+        rack: (request.replica_id.0 == -1).then(|| request.rack_id.clone()),
         zone: if request.replica_id.0 < 0 {
             context.zone(&request.rack_id)
         } else {

@@ -118,7 +118,7 @@ impl Pass {
             pass.quota = replication::leader_quota_exceeded(replicas);
         }
         let image = replicas.cluster.image();
-        let selector = (!limits.is_follower()).then(|| Selector::new(&limits.requester, &limits.rack));
+        let selector = limits.rack.as_ref().map(|rack| Selector::new(&limits.requester, rack));
         let scan = Scan { replicas, image: &image, context, limits, selector };
         let mut left = session.begin_pass(pass.quota == Some(true)) + EXAMINED_MAX;
         // The response to a full fetch lists every partition.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use chronik_broker_core::replicas::replication::stalls;
 use chronik_metadata::cluster::{Broker, Partition as Registered};
@@ -18,6 +19,8 @@ use crate::context::RequestContext;
 
 /// The first version whose clients follow a referral although they have named no rack.
 const SINCE_UNASKED_REFERRALS: i16 = 12;
+/// Chronik's own readers give a follower up within this time. One that returns later merely reads an offset again.
+const OWN_READER_DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// What decides where a consumer is served, during one pass of its fetch.
 pub(super) struct Selector {
@@ -77,7 +80,12 @@ impl Selector {
         let nearest = partition.nearest(offset, |id| image.state.broker(id).is_some_and(is_near))?;
         let key = (partition.topic_id, partition.name.partition);
         let now = context.cluster().env.elapsed();
-        context.client.referrals.lock().refer(key, offset, readable.read_again, now).then_some(nearest)
+        let delay_max = match (readable.read_again, is_own_reader(context)) {
+            (false, _) => Duration::ZERO,
+            (true, true) => OWN_READER_DELAY_MAX,
+            (true, false) => Duration::MAX,
+        };
+        context.client.referrals.lock().refer(key, offset, delay_max, now).then_some(nearest)
     }
 
     /// On a follower, decides whether the consumer must go to the leader instead of getting what was `read`.
@@ -126,8 +134,11 @@ impl Selector {
 /// Whether a consumer follows a referral although it has named no rack. Chronik's own readers name none if they need
 /// the leader, as a mirror does.
 fn follows_unasked(context: &RequestContext) -> bool {
-    context.header.version >= SINCE_UNASKED_REFERRALS
-        && context.client.software.lock().as_ref().is_none_or(|(name, _)| &**name != SOFTWARE_NAME)
+    context.header.version >= SINCE_UNASKED_REFERRALS && !is_own_reader(context)
+}
+
+fn is_own_reader(context: &RequestContext) -> bool {
+    context.client.software.lock().as_ref().is_some_and(|(name, _)| &**name == SOFTWARE_NAME)
 }
 
 fn registered<'a>(image: &'a MetadataImage, partition: &Partition) -> Option<&'a Registered> {
