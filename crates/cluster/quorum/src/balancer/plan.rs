@@ -22,7 +22,7 @@ pub(super) struct Plan {
     pub(super) moves: Vec<Planned>,
     /// Whether a move is made only for the sake of balance.
     pub(super) is_optional: bool,
-    /// Describes the first of the repairs that are not possible.
+    /// Describes the first of the repairs that are not possible. It names no topic, which a reader may not know of.
     pub(super) blocked: Option<String>,
 }
 
@@ -50,7 +50,7 @@ impl Request {
         Plan {
             moves: moves.collect(),
             is_optional: plan.moves.iter().any(|one| !one.reason.is_repair()),
-            blocked: plan.blocked.first().map(ToString::to_string),
+            blocked: plan.blocked.first().map(|first| format!("a partition cannot move: {}", first.obstacle)),
         }
     }
 
