@@ -33,7 +33,7 @@ pub(super) struct Destination {
     index: PartitionIndex,
     leader: NodeId,
     /// Whether a mirror passes the topic's records to its source, which it does only for Produce.
-    is_forwarded: bool,
+    pub(super) is_forwarded: bool,
     pub(super) is_compacted: bool,
     pub(super) batch_bytes_max: usize,
 }

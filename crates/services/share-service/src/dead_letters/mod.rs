@@ -64,6 +64,9 @@ struct Writer<'a, F> {
     finished: F,
     /// Whether each letter gets a batch of its own, because the topic has refused a batch of several.
     one_by_one: bool,
+    /// Whether a mirror's source has refused the last round's marked letters. It takes the mark only from a login with
+    /// a broker's rights.
+    is_mark_refused: bool,
 }
 
 impl DeadLetters {
@@ -93,7 +96,17 @@ impl DeadLetters {
         let replicas = &*self.replicas;
         let left = ranges.iter().copied().collect();
         let registry = self.registry.as_ref();
-        let mut writer = Writer { replicas, registry, key, source, epoch, left, finished, one_by_one: false };
+        let mut writer = Writer {
+            replicas,
+            registry,
+            key,
+            source,
+            epoch,
+            left,
+            finished,
+            one_by_one: false,
+            is_mark_refused: false,
+        };
         let cluster = &replicas.cluster;
         let metrics = &*replicas.metrics.share_state;
         let mut blocked = None;
@@ -155,6 +168,7 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
         let piece =
             source::read(replicas, self.source, self.epoch, offsets, &self.key.group, group.read_committed)
                 .await?;
+        let is_marked = !(std::mem::take(&mut self.is_mark_refused) && destination.is_forwarded);
         let form = Form {
             group: self.key.group.clone(),
             source: self.source.name.clone(),
@@ -162,6 +176,7 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
             needs_key: destination.is_compacted,
             batch_bytes_max: destination.batch_bytes_max,
             one_by_one: self.one_by_one,
+            is_marked,
             now: env.now(),
         };
         let owner = Owner::service("dead letters", &self.key.group);
@@ -172,6 +187,13 @@ impl<F: FnMut(Offset, Offset) + Send> Writer<'_, F> {
             replicas.cluster.budget.keep(owner.party, batches.iter().map(|batch| batch.bytes.len()).sum());
         for batch in batches {
             let mut appended = destination.append(replicas, self.registry, batch.bytes).await;
+            if is_marked
+                && destination.is_forwarded
+                && appended == Err(Obstacle::Refused(ErrorCode::PolicyViolation))
+            {
+                self.is_mark_refused = true;
+                return Ok(());
+            }
             if appended.as_ref().is_err_and(Obstacle::concerns_content) {
                 if batch.count > 1 {
                     self.one_by_one = true;

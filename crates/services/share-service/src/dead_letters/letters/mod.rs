@@ -42,7 +42,16 @@ pub(super) struct Form {
     pub(super) batch_bytes_max: usize,
     /// Whether each letter gets a batch of its own.
     pub(super) one_by_one: bool,
+    /// Whether the batches have the mark by which a redrive tells letters from what clients have written.
+    pub(super) is_marked: bool,
     pub(super) now: Millis,
+}
+
+impl Form {
+    fn new_batch(&self, codec: Codec) -> BatchBuilder {
+        let epoch = if self.is_marked { ProducerEpoch::DEAD_LETTERS } else { ProducerEpoch::NONE };
+        BatchBuilder::new(Compression::of(codec)).producer(ProducerId::NONE, epoch, -1)
+    }
 }
 
 /// The result of a round.
@@ -109,7 +118,7 @@ pub(super) fn working_bytes(piece: &Piece) -> usize {
 
 /// Makes the letters of those offsets in `ranges` that `piece` covers. `piece` begins at the first of them.
 pub(super) fn make(form: &Form, piece: &Piece, ranges: &[DeadRange]) -> Letters {
-    let open = new_batch(Codec::None);
+    let open = form.new_batch(Codec::None);
     let mut maker = Maker {
         form,
         ranges,
@@ -227,7 +236,7 @@ impl Maker<'_> {
         let bytes = self.open.size_uncompressed();
         if bytes > form.batch_bytes_max {
             assert_eq!(self.open.len(), 1, "a letter that may not fit begins a batch");
-            self.open = new_batch(Codec::None);
+            self.open = form.new_batch(Codec::None);
             let can_shrink = content.is_copy() && !chronik_types::planted!(RetryOversizedDeadLetter);
             if !can_shrink {
                 return Err(Stop(offset, Some(Obstacle::TooLarge { bytes })));
@@ -253,7 +262,7 @@ impl Maker<'_> {
 
     fn close_batch(&mut self) {
         if !self.open.is_empty() {
-            let full = std::mem::replace(&mut self.open, new_batch(Codec::None));
+            let full = std::mem::replace(&mut self.open, self.form.new_batch(Codec::None));
             let fallback = self.fallback.take().filter(|_| full.len() == 1);
             self.bytes += full.size_uncompressed();
             self.batches.push(LetterBatch {
@@ -264,11 +273,6 @@ impl Maker<'_> {
             });
         }
     }
-}
-
-/// Begins a batch with the mark by which a redrive tells letters from what clients have written.
-fn new_batch(codec: Codec) -> BatchBuilder {
-    BatchBuilder::new(Compression::of(codec)).producer(ProducerId::NONE, ProducerEpoch::DEAD_LETTERS, -1)
 }
 
 /// Compresses a batch if that saves most of it. A few compressed bytes would otherwise fill the disk with letters.
@@ -321,7 +325,7 @@ impl Letter<'_> {
 
     /// Returns a batch with only this letter.
     fn alone(&self, content: Content<'_>, codec: Codec) -> Bytes {
-        let mut batch = new_batch(codec);
+        let mut batch = self.form.new_batch(codec);
         self.with_record(content, |record| batch.push(record));
         batch.build()
     }

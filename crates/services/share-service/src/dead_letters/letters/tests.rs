@@ -16,6 +16,7 @@ fn form() -> Form {
         needs_key: false,
         batch_bytes_max: 1000,
         one_by_one: false,
+        is_marked: true,
         now: Millis(5),
     }
 }
