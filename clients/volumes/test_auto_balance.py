@@ -2,7 +2,7 @@
 
 Five brokers are in the racks a, b, c, a and b. Each leads four partitions, and the two of a rack have equally many
 replicas. The load is judged by the brokers' byte counters and the producer's counts, and not by the planner's figures.
-The tests are the steps of one story. The volumes take about 8 GiB of memory.
+The tests are the steps of one story. The volumes take about 12 GiB of memory.
 """
 
 import collections
@@ -22,9 +22,9 @@ RACKS = dict(enumerate("abcabc", 1))
 # Each partition's replicas, and its share of the records.
 LAYOUT = ([([1, 2, 3], 6)] * 4 + [([2, 3, 1], 3)] * 4 + [([3, 1, 2], 1), ([3, 4, 5], 1)] * 2
           + [([4, 5, 3], 1), ([5, 3, 4], 1)] * 4)
-# What each partition has at the start, so that a copy keeps its volumes busy for seconds.
-HISTORY_MB = 20
-SPEC = Spec(mb_per_second=20, gib=4)
+# What each partition has at the start, so that some volume is copying for much of the time of the moves.
+HISTORY_MB = 60
+SPEC = Spec(gib=4)
 SETTINGS = {"chronik.balance.window.ms": WINDOW_SECONDS * 1000, "chronik.balance.heal.delay.ms": 15_000,
             "chronik.balance.min.bytes.per.second": 100_000}
 TOLERANCE = 1.15
@@ -41,7 +41,7 @@ class Story:
         self.topic = client.create_topic(self.bootstrap, "skewed", assignment=[replicas for replicas, _ in LAYOUT])
         client.wait_in_sync(cluster)
         keys = load.partitions(self.topic, len(LAYOUT))
-        self.history = load.Writer(servers, self.bootstrap, keys, 1, rate=80, size=100_000)
+        self.history = load.Writer(servers, self.bootstrap, keys, 1, rate=300, size=100_000)
         proc.wait_until("the history is written", lambda: self.history.acked >= HISTORY_MB * 10 * len(keys))
         self.history.stop()
         # The time of each acknowledgement, and its latency.
