@@ -21,8 +21,11 @@ use crate::requests::{Answer, Request, Work};
 use crate::status::Handle;
 use crate::{Entry, Failure, Tables, committer_id, config_of};
 
-/// How long a call waits for the committer.
-const CALL_WAIT: Duration = Duration::from_secs(10);
+/// How long a call waits for long work before it has the client ask again. Even a client with a short timeout must get
+/// that answer, or it takes the broker for hung.
+const WORK_WAIT: Duration = Duration::from_secs(1);
+/// How long a call waits for the committer to decide on a drop.
+const DROP_WAIT: Duration = Duration::from_secs(10);
 /// How long a listing waits for the ends of the topics, before it uses those that it knows.
 const LAG_WAIT: Duration = Duration::from_millis(500);
 
@@ -74,7 +77,7 @@ impl Handle {
         self.state.lock().requests.add(&request, env.elapsed());
         self.woken.notify();
         let answer = until(|| self.changed.next(), || self.state.lock().requests.answer(&request));
-        unless(answer, env.sleep(CALL_WAIT)).await.transpose().map_err(|failure| refusal(&failure))
+        unless(answer, env.sleep(WORK_WAIT)).await.transpose().map_err(|failure| refusal(&failure))
     }
 }
 
@@ -127,7 +130,7 @@ impl Tables {
         handle.woken.notify();
         let is_decided = || self.find(id).is_none_or(|entry| entry.is_dropping).then_some(());
         let decided =
-            unless(until(|| self.catalog.advanced.next(), is_decided), self.env().sleep(CALL_WAIT)).await;
+            unless(until(|| self.catalog.advanced.next(), is_decided), self.env().sleep(DROP_WAIT)).await;
         Ok(decided.ok_or(ErrorCode::RequestTimedOut)?)
     }
 }

@@ -42,8 +42,15 @@ use crate::{load, requests};
 /// After this time the operator interrupts a command.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The commands that he waits for.
-const LONG: [&str; 6] =
-    ["tier restore", "tier rebuild", "mirror start", "mirror recover", "mirror verify", "mirror cutover"];
+const LONG: [&str; 7] = [
+    "table verify",
+    "tier restore",
+    "tier rebuild",
+    "mirror start",
+    "mirror recover",
+    "mirror verify",
+    "mirror cutover",
+];
 /// How long the operator waits for other replicas to take over from a node whose disk he replaces.
 const TAKEOVER: Duration = Duration::from_secs(8);
 /// The faults that leave every node its memory and its disks.
