@@ -133,6 +133,30 @@ fn the_faults_that_the_operator_has_found_stay_mended() {
 }
 
 #[test]
+fn a_mirror_forwards_dead_letters_without_the_rights_of_a_broker() {
+    const SCRIPT: &str = "
+        cluster voter+broker
+        chronik topic create dlq.all --config errors.deadletterqueue.group.enable=true
+        site west voter+broker
+        at west chronik topic create dlq.all --config errors.deadletterqueue.group.enable=true
+        mirror west blind
+        wait 2000
+        at west chronik mirror forward east
+        at west chronik topic create jobs
+        at west chronik group alter workers --set share.auto.offset.reset=earliest \
+            --set errors.deadletterqueue.topic.name=dlq.all
+        at west load producer jobs
+        at west load queue jobs workers
+        wait 4000
+        chronik consume dlq.all --from beginning -n 1";
+    quiet_halts();
+    journal::collect_log_lines();
+    assert_eq!(scenarios::operator::replay(SCRIPT, 0, false).violation, None);
+    let history = journal::take_lines().join("\n");
+    assert!(history.contains("> chronik consume") && !history.contains("  error: "), "{history}");
+}
+
+#[test]
 #[cfg(debug_assertions)]
 fn table_verify_finds_wrong_values_and_wrong_keys() {
     use chronik_types::planted::{self, PlantedFault};
