@@ -77,10 +77,9 @@ impl Operator {
         })
     }
 
-    pub(super) fn check_schedules(&mut self) -> Result<()> {
-        for (schedule, target) in self.schedules() {
-            let is_in_force =
-                self.is_schedule(&schedule, &target) || self.excuse_unscheduled(&schedule, &target)?;
+    /// Lets records be set aside whose target has had a setting in this round by which it may refuse them.
+    pub(crate) fn excuse_refusals(&mut self) {
+        for (_, target) in self.schedules() {
             let may_refuse = LIMITS.iter().any(|keys| self.settings.may(&target, *keys, is_tight))
                 || VALIDATION.iter().any(|key| {
                     self.settings.may(&target, [key; 2], |value| !matches!(value, "off" | "false"))
@@ -88,6 +87,14 @@ impl Operator {
             if may_refuse {
                 self.excuses.give(Excuse::Refuse, &target, "its limits, or its validation");
             }
+        }
+    }
+
+    pub(super) fn check_schedules(&mut self) -> Result<()> {
+        self.excuse_refusals();
+        for (schedule, target) in self.schedules() {
+            let is_in_force =
+                self.is_schedule(&schedule, &target) || self.excuse_unscheduled(&schedule, &target)?;
             let since_ms = self.wire.env.now().0;
             self.within(BOUND, |operator| {
                 if operator.wire.env.now().0 > since_ms + GRACE.as_millis() as i64 {

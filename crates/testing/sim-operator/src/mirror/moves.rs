@@ -34,6 +34,7 @@ impl Operator {
     pub(crate) fn move_to(&mut self, name: &str, apart: Option<Duration>) -> Result<()> {
         self.check(false)?;
         self.settings_excuse();
+        self.excuse_refusals();
         let round = self.excuses.round;
         let finished = self.with_standby(name, |home, standby| {
             let mirror = standby.mirror.take().with_context(|| format!("{name} has no mirror"))?;
