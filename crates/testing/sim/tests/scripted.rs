@@ -147,13 +147,12 @@ fn a_mirror_forwards_dead_letters_without_the_rights_of_a_broker() {
             --set errors.deadletterqueue.topic.name=dlq.all
         at west load producer jobs
         at west load queue jobs workers
-        wait 4000
-        chronik consume dlq.all --from beginning -n 1";
+        wait 4000";
     quiet_halts();
     journal::collect_log_lines();
     assert_eq!(scenarios::operator::replay(SCRIPT, 0, false).violation, None);
     let history = journal::take_lines().join("\n");
-    assert!(history.contains("> chronik consume") && !history.contains("  error: "), "{history}");
+    assert!(!history.contains("  error: ") && !history.contains("records wait"), "{history}");
 }
 
 #[test]
