@@ -106,6 +106,12 @@ fn plan(mirror: &Mirror, one: &Assigned, divergence: Result<Divergence, Error>) 
     if cleaned_to > Some(to) {
         return anew(format!("{differs}, and is compacted beyond that"));
     }
+    // Nothing records how far the bucket is compacted. At most to the local start, unless a recall has moved that.
+    let settings = one.partition.settings();
+    let may_be_recalled = settings.topic.remote_storage && settings.topic.remote_copy_disabled;
+    if settings.topic.cleanup_compact && start < to && (to < local_start || may_be_recalled) {
+        return anew(format!("{differs}, and may be compacted beyond that in the bucket"));
+    }
     if to.max(start) < local_start {
         let reason = format!("{differs}, and its records up to offset {local_start} are only in the bucket");
         return Err(CopyError::failure(Remedy::Recall, reason));
