@@ -83,6 +83,8 @@ impl Consumer {
     }
 
     pub(super) async fn leave(&mut self, client: &mut Client) -> Result<(), Failure> {
+        // It may start again in another cluster.
+        self.referrals.clear();
         if std::mem::replace(&mut self.member_epoch, JOINS) > JOINS {
             let coordinator = client.wire.coordinator(GROUP, client.job.group.as_str().into()).await?;
             self.heartbeat(client, &coordinator, LEAVES).await?;
