@@ -4,13 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
+use chronik_calls::DescribeMirrors;
 use chronik_calls::mirror::{Impact, SourceGroup, UNLISTED, Verdict};
+use chronik_client::offsets::EARLIEST;
 use chronik_config::{GrantKind, Scope, describe_group};
 use chronik_metadata::cluster::{ConfigResource, ResourceKind};
 use chronik_types::{ErrorCode, Name, NodeId, TopicPartition};
 use chronik_wire::api::ApiKey;
 
-use super::logs::Copied;
+use super::logs::{Copied, look_up};
 use super::topics::is_same;
 use super::{PROBE, Verifier};
 use crate::error::Error;
@@ -53,6 +55,7 @@ impl Verifier<'_> {
                 }
             }
         }
+        self.discount_expired_starts().await?;
         let coordinators = source.metadata(Some(&[CoordinatorTopic::GROUPS.name.into()])).await?.topics;
         if coordinators.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_id == NodeId::NONE) {
             return Err(Error::Source(ErrorCode::CoordinatorNotAvailable.into()));
@@ -64,6 +67,31 @@ impl Verifier<'_> {
         {
             let text = "the mirror's login may not describe all groups, so the source may have more";
             self.found.add(Verdict::NotChecked, UNLISTED, "", text);
+        }
+        Ok(())
+    }
+
+    /// Takes a moved queue's start offsets as zero where they are the start of the source's log. Retention advances
+    /// those, so they do not show that the queue is still used there.
+    async fn discount_expired_starts(&mut self) -> Result<(), Error> {
+        let mirror = self.mirror;
+        if !self.found.groups.iter().any(|group| group.is_share) {
+            return Ok(());
+        }
+        let query = DescribeMirrors { mirror: Some(mirror.name.to_string()), topics: None };
+        let active: Vec<_> =
+            self.view.image.state.brokers().filter(|it| it.is_active()).map(|it| it.id).collect();
+        let mut moved = BTreeSet::new();
+        for broker in active {
+            let groups = mirror.ask(broker, &query).await?.into_iter().flat_map(|status| status.groups);
+            moved.extend(groups.filter(|one| one.has_moved).map(|one| one.group));
+        }
+        for group in self.found.groups.iter_mut().filter(|one| one.is_share && moved.contains(&one.name)) {
+            let partitions: Vec<_> =
+                group.offsets.keys().map(|(topic, index)| TopicPartition::new(&**topic, *index)).collect();
+            let mut starts = look_up(&mirror.source.client, &partitions, EARLIEST).await.into_iter();
+            let mut is_expired = |offset| matches!(starts.next(), Some(Ok(start)) if offset <= start.0);
+            group.offsets.values_mut().filter(|offset| is_expired(**offset)).for_each(|offset| *offset = 0);
         }
         Ok(())
     }
