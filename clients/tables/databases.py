@@ -177,7 +177,8 @@ class MariaDb(Database):
     def __init__(self, servers, rng):
         self.port, sql = start_mariadb(servers)
         self.server_ids = itertools.count(100)
-        super().__init__(rng, sql)
+        # Debezium sends only nulls for a column that is added under the alias FLOAT4.
+        super().__init__(rng, lambda text: sql(text.replace(" float4", " float")))
 
     def connector(self, name, bootstrap):
         return {"connector.class": "io.debezium.connector.mariadb.MariaDbConnector", "database.user": "root",
