@@ -158,13 +158,13 @@ def test_a_bad_header_is_refused_with_the_reason(broker):
         assert_contains(refusal, reason)
 
 
-def test_what_the_target_can_never_take_goes_aside_and_stops_nothing(broker, rng):
+def test_what_the_target_can_never_take_is_rejected_and_stops_nothing(broker, rng):
     later, target = topics(broker.bootstrap, target_config={"cleanup.policy": "compact", "max.message.bytes": 5000})
     good = [after("0s", "good", key=str(at)) for at in range(20)]
     bad = [after("0s", "keyless"), after("0s", rng.randbytes(6000), key="large")]
     client.produce(broker.bootstrap, later, [*good[:10], *bad, after("0s", "z" * 9000, key="packs"), *good[10:]])
     assert values(delivered(broker.bootstrap, target, 21)) == ["good"] * 20 + ["z" * 9000]
-    proc.eventually(lambda: assert_contains(schedule_command(broker.bootstrap, "describe", later, "--aside"),
+    proc.eventually(lambda: assert_contains(schedule_command(broker.bootstrap, "describe", later, "--rejected"),
                                             "keyless", "large"))
 
 

@@ -378,7 +378,7 @@ def test_cancel_and_deliver_records_that_wait(broker, page):
     reload_until(page, "/schedule?name=mails.later", ".facts", "Pending\n0")
 
     assert run("consume mails --share senders --release -n 1") == "urgent\n"
-    reload_until(page, "/group?id=senders", "main", "1 key stuck")
+    reload_until(page, "/group?id=senders", "main", "1 key failing")
     page.click("tr:has-text('bob') >> text=Cancel…")
     page.click("button:has-text('Cancel the record')")
     reload_until(page, "/group?id=senders", ".facts", "Lag\n0")

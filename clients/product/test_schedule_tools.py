@@ -221,7 +221,7 @@ def test_paused_record_and_its_key_are_shown_retried_and_cancelled(run, as_alice
 
     def fail_once():
         assert run("consume parcels --share packers --release -n 1") == "first\n"
-        proc.wait_until("the key is stuck",
+        proc.wait_until("the key is failing",
                         lambda: [(one["paused"], one["blocked"]) for one in waiting()["partitions"]] == [(1, 1)])
 
     run("produce parcels --key-separator :", stdin="door:first\ndoor:second\n")
@@ -231,8 +231,8 @@ def test_paused_record_and_its_key_are_shown_retried_and_cancelled(run, as_alice
     fail_once()
     [key] = waiting()["keys"]
     assert (key["key"], key["offset"], key["blocked"], key["state"]) == ("door", 0, 1, "paused")
-    assert_contains(run("group lag packers"), "1 record paused, 1 record blocked by key, 1 key stuck")
-    assert_contains(run("doctor", expect=None), "packers: 1 key stuck", "chronik.share settings: packers")
+    assert_contains(run("group lag packers"), "1 record paused, 1 record blocked by key, 1 key failing")
+    assert_contains(run("doctor", expect=None), "packers: 1 key failing", "chronik.share settings: packers")
 
     run("acl add alice describe group:packers")
     run("acl add alice describe topic:parcels")

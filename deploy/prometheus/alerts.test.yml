@@ -91,14 +91,14 @@ tests:
             exp_annotations:
               summary: "3 dead letters of group workers cannot be written to dlq.jobs: its queue will stop"
               todo: "chronik doctor"
-  - name: one schedule is late for a moment, another for long, and two leaders have set records aside
+  - name: one schedule is late for a moment, another for long, and two leaders have rejected records
     interval: 1m
     input_series:
       - { series: 'chronik_schedule_lateness_seconds{instance="a",topic="burst"}', values: "0 90 0x10" }
       - { series: 'chronik_schedule_lateness_seconds{instance="a",topic="later"}', values: "0+60x10" }
       - { series: 'chronik_schedule_lateness_seconds{instance="b",topic="later"}', values: "0x10" }
-      - { series: 'chronik_schedule_aside_records{instance="a",topic="later"}', values: "1x10" }
-      - { series: 'chronik_schedule_aside_records{instance="b",topic="later"}', values: "2x10" }
+      - { series: 'chronik_schedule_rejected_records{instance="a",topic="later"}', values: "1x10" }
+      - { series: 'chronik_schedule_rejected_records{instance="b",topic="later"}', values: "2x10" }
     alert_rule_test:
       - { eval_time: 3m, alertname: ChronikScheduleLate }
       - eval_time: 5m
@@ -109,12 +109,12 @@ tests:
               summary: "Records of the schedule later are 5m 0s late"
               todo: "chronik schedule describe later"
       - eval_time: 5m
-        alertname: ChronikScheduleSetAside
+        alertname: ChronikScheduleRejected
         exp_alerts:
           - exp_labels: { severity: ticket, topic: later }
             exp_annotations:
-              summary: "3 records of the schedule later are set aside: its target refuses them"
-              todo: "chronik schedule describe later --aside"
+              summary: "3 records of the schedule later were rejected by its target"
+              todo: "chronik schedule describe later --rejected"
   - name: a table with old bad records changes its committer, another gets new ones, and a third has a long interval
     interval: 1m
     input_series:

@@ -80,7 +80,7 @@ settings! { GroupReader, Group;
         pub dead_letter_copies: bool = own.is(key!(Group, "errors.deadletterqueue.copy.record.enable"), "true"),
         pub backoff: Option<RetryBackoff> = RetryBackoff::read(own),
         pub is_ordered_by_key: bool = own.is(key!(Group, "chronik.share.order"), "key"),
-        pub deferred_records_max: u32 = own.number(key!(Group, "chronik.share.partition.max.deferred.records")) as u32,
+        pub lookahead_records_max: u32 = own.number(key!(Group, "chronik.share.partition.max.lookahead.records")) as u32,
     }
 }
 
@@ -225,7 +225,7 @@ mod tests {
             dead_letter_copies: false,
             backoff: None,
             is_ordered_by_key: false,
-            deferred_records_max: 10_000,
+            lookahead_records_max: 10_000,
         };
         assert_eq!(of_group(&[]), expected);
         assert_eq!(of_group(&[(DEAD_LETTER_TOPIC, " "), ("share.delivery.count.limit", "many")]), expected);

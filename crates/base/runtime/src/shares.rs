@@ -18,10 +18,10 @@ crate::metrics! {
         pub paused: u64 = "chronik_share_records_paused", "Waiting records whose pause has not ended";
         pub blocked: u64 = "chronik_share_records_blocked", "Waiting records behind an unfinished one of their key";
         pub blocked_keys: u64 = "chronik_share_keys_blocked", "Keys that have such records";
-        pub stuck_keys: u64 = "chronik_share_keys_stuck",
+        pub failing_keys: u64 = "chronik_share_keys_failing",
             "Keys whose first unfinished record has failed at least once";
-        pub deferred_max: u64 = "chronik_share_records_deferred_max",
-            "How many paused and blocked records hold up no others; 0 if the group has neither pauses nor order";
+        pub lookahead_max: u64 = "chronik_share_records_lookahead_max",
+            "How many paused and blocked records the broker looks past; 0 if the group has neither pauses nor order";
         pub in_flight: u64 = "chronik_share_records_in_flight", "Records that members hold";
         pub redelivered: u64 = "chronik_share_records_redelivered",
             "Unfinished records that were released or timed out at least once";

@@ -35,7 +35,7 @@ pub(super) fn latest_snapshot(
         match reader.finish() {
             Ok(content) => return Ok((Some((id, content)), lost)),
             Err(damage) => {
-                tracing::error!(%damage, "a snapshot of the metadata is damaged: it is set aside");
+                tracing::error!(%damage, "a snapshot of the metadata is damaged: it is renamed");
                 store.set_aside(id)?;
                 lost = lost.max(id.offset);
             }
@@ -215,7 +215,7 @@ fn advise(damage: LogError, store: &Store) -> LogError {
     let reason = format!(
         "{damage}. Nothing was changed, and no other controller has a copy: restore the file from a backup. To go on with the \
          metadata up to offset {offset} only, make an empty file {} and start again: topics that were created later are then \
-         set aside, with their records, in directories that end in -stray",
+         kept, with their records, in directories that end in -stray",
         store.path(TRUNCATE_MARKER).display()
     );
     LogError::Corrupt { path, reason }

@@ -117,7 +117,7 @@ crate::field::messages! {
         AcceptGaps = 2,
         /// The reason names it.
         Other = 3,
-        /// `chronik tier recall`, so that the records that differ can be set aside, and then `chronik mirror recover`.
+        /// `chronik tier recall`, so that the records that differ can be saved, and then `chronik mirror recover`.
         Recall = 4,
     }
 

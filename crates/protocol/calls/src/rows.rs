@@ -43,15 +43,15 @@ crate::call::calls! {
 
     /// Counts the paused and blocked records of one share group or of all. It leaves out the share partitions that
     /// have no order, no backoff and no paused record.
-    CountDeferredRecords { group: Option<String> } -> Vec<share::Status>,
+    CountWaitingRecords { group: Option<String> } -> Vec<share::Status>,
         versions 0.., by EachBroker, needs [Describe on Group(group), Describe on Topic];
 
     /// Lists the paused records and the blocked keys of a share partition. Seeing the keys needs Read on the topic.
-    ListDeferredRecords { group: String, topic: String, partition: i32, limit: usize } -> share::Waiting,
+    ListWaitingRecords { group: String, topic: String, partition: i32, limit: usize } -> share::Waiting,
         versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)];
 
     /// Delivers or cancels the records at `offsets`, or else all paused ones. Returns how many it has changed.
-    AlterDeferredRecords {
+    AlterWaitingRecords {
         group: String,
         topic: String,
         partition: i32,

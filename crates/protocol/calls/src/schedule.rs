@@ -1,10 +1,10 @@
 //! The calls about schedules (docs/design/schedules.md). They change nothing: a command cancels a record, or
 //! delivers it now, by producing a record with the [`crate::headers`] for that.
 //!
-//! The metrics page has a [`Status`] as `chronik_schedule_pending_records`, `chronik_schedule_aside_records` and
+//! The metrics page has a [`Status`] as `chronik_schedule_pending_records`, `chronik_schedule_rejected_records` and
 //! `chronik_schedule_lateness_seconds`, each with the label `topic`.
 
-/// The due time of a record that is set aside, because the target can never take it.
+/// The due time of a record that is rejected, because the target can never take it.
 pub const NEVER: i64 = i64::MAX;
 
 /// The most records in the reply to [`crate::ListScheduledRecords`].
@@ -16,7 +16,7 @@ pub const SHOWN_BYTES_MAX: usize = 256;
 crate::field::messages! {
     /// Which pending records a call is about.
     pub enum Select {
-        /// Those that are due at this time or later. From [`NEVER`], these are the ones that are set aside.
+        /// Those that are due at this time or later. From [`NEVER`], these are the ones that are rejected.
         From(due_ms: i64) = 0,
         /// The one with this `deliver-id`.
         Id(id: String) = 1,
@@ -32,9 +32,9 @@ crate::field::messages! {
         pub target: String,
         /// Whether the leader is still reading its state. The counts then mean nothing.
         pub is_loading: bool,
-        /// The records that are not in the target yet, without those that are set aside.
+        /// The records that are not in the target yet, without those that are rejected.
         pub pending: u64,
-        pub aside: u64,
+        pub rejected: u64,
         /// When the next record is due. It may be the time of one that has been cancelled.
         pub next_due_ms: Option<i64>,
         /// For how long the first pending record has been deliverable; 0 if none is. A leader that is loading gives the
@@ -54,7 +54,7 @@ crate::field::messages! {
         pub key: Option<Vec<u8>>,
         pub value: Option<Vec<u8>>,
         pub value_bytes: usize,
-        /// Why the target refused it, if it is set aside.
+        /// Why the target refused it, if it is rejected.
         pub refusal: Option<String>,
     }
 }

@@ -35,9 +35,9 @@ crate::field::messages! {
         /// The keys that have blocked records.
         pub blocked_keys: u64,
         /// The keys whose first unfinished record has failed at least once.
-        pub stuck_keys: u64,
-        /// `chronik.share.partition.max.deferred.records`. Paused and blocked records beyond it use up the window.
-        pub deferred_max: u64,
+        pub failing_keys: u64,
+        /// `chronik.share.partition.max.lookahead.records`. Paused and blocked records beyond it use up the window.
+        pub lookahead_max: u64,
         /// Whether they have used it up, so that they hold up the records behind them.
         pub is_full: bool,
     }
@@ -47,7 +47,7 @@ crate::field::messages! {
     pub struct Waiting {
         /// In the order in which their pauses end.
         pub paused: Vec<Paused>,
-        /// The keys that are stuck, and then those that only have blocked records; of each, the most blocked first.
+        /// The keys that are failing, and then those that only have blocked records; of each, the most blocked first.
         pub keys: Vec<Key>,
     }
 
@@ -70,7 +70,7 @@ crate::field::messages! {
         /// The records behind it.
         pub blocked: u64,
         /// Whether the record has failed at least once.
-        pub is_stuck: bool,
+        pub is_failing: bool,
     }
 
     /// What the first unfinished record of a key waits for.

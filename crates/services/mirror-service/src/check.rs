@@ -156,7 +156,7 @@ fn clash(
         _ if is_same => Some((
             false,
             "This cluster takes writes to its own copies of",
-            "Start them with --failback, which sets aside the records that only this cluster has.",
+            "Start them with --failback, which saves and truncates the records that only this cluster has.",
         )),
         _ => Some((true, "This cluster has other topics named", "Delete those here, or leave them out.")),
     }

@@ -48,13 +48,13 @@ pub(crate) struct Handle {
 pub(crate) struct Progress {
     pub(crate) is_loading: bool,
     pub(crate) pending: u64,
-    pub(crate) aside: u64,
+    pub(crate) rejected: u64,
     pub(crate) next_due: Option<Millis>,
     /// The last time at which no record was due. One that was produced with a time in the past is late only from here.
     pub(crate) idle_at: Millis,
     /// The elapsed time at which the task began to load, or began its current pass.
     pub(crate) busy_since: Option<Duration>,
-    aside_warning: Warning,
+    rejected_warning: Warning,
     unmatched_warning: Warning,
 }
 
@@ -142,11 +142,11 @@ impl Handle {
         )
     }
 
-    pub(crate) fn note_aside(&self, reason: &str, now: Duration) {
-        if self.progress.lock().aside_warning.admit(now) {
+    pub(crate) fn note_rejected(&self, reason: &str, now: Duration) {
+        if self.progress.lock().rejected_warning.admit(now) {
             tracing::warn!(
                 partition = %self.name, reason,
-                "the target refuses scheduled records, which are set aside; see `chronik schedule describe`"
+                "the target rejects scheduled records, which stay in the schedule; see `chronik schedule describe`"
             );
         }
     }
@@ -177,7 +177,7 @@ impl Handle {
             target: self.connections.lock().target.to_string(),
             is_loading: progress.is_loading,
             pending: progress.pending,
-            aside: progress.aside,
+            rejected: progress.rejected,
             next_due_ms: progress.next_due.map(|due| due.0),
             late_ms: late_ms.max(loading_ms),
             problem: problem.or_else(|| is_stalled.then(|| STALLED.to_owned())),
@@ -194,11 +194,9 @@ pub(crate) fn page(handles: &[Arc<Handle>], cluster: &Cluster) -> Page {
             "Records that wait in the partitions that this broker leads",
             |all| all.iter().map(|(one, _)| one.pending as f64).sum(),
         ),
-        (
-            "chronik_schedule_aside_records",
-            "Records that are set aside because the target refuses them",
-            |all| all.iter().map(|(one, _)| one.aside as f64).sum(),
-        ),
+        ("chronik_schedule_rejected_records", "Records that the target has rejected", |all| {
+            all.iter().map(|(one, _)| one.rejected as f64).sum()
+        }),
         ("chronik_schedule_lateness_seconds", "For how long the first pending record has been due", |all| {
             all.iter().map(|(one, _)| one.late_ms).max().unwrap_or(0) as f64 / 1000.0
         }),

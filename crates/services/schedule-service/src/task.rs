@@ -344,7 +344,7 @@ impl Task<'_> {
         self.handle.delivered.inc_by(delivered);
         self.save_at = Some(Millis(if refusal.is_some() { 0 } else { self.now().0 + SAVE_DELAY_MS }));
         if let Some(reason) = refusal {
-            self.handle.note_aside(&reason, self.cluster.env.elapsed());
+            self.handle.note_rejected(&reason, self.cluster.env.elapsed());
         }
     }
 
@@ -507,7 +507,7 @@ impl Task<'_> {
         let mut progress = self.handle.progress.lock();
         progress.is_loading = false;
         progress.pending = counts.pending + outbox.entries().count() as u64;
-        progress.aside = counts.aside;
+        progress.rejected = counts.rejected;
         progress.next_due = next_due;
         progress.idle_at = self.idle_at;
     }

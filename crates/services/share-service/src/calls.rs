@@ -7,7 +7,7 @@ use chronik_broker_core::calls::Handlers;
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_calls::share::Counts;
 use chronik_calls::{
-    AlterDeferredRecords, CountDeferredRecords, CountShareRecords, ListDeferredRecords, Refusal,
+    AlterWaitingRecords, CountShareRecords, CountWaitingRecords, ListWaitingRecords, Refusal,
 };
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::share::SharePartitionKey;
@@ -18,13 +18,13 @@ use crate::Shares;
 
 pub(crate) fn add_handlers(service: &Arc<Shares>, handlers: &mut Handlers) {
     handlers.add(service, |shares, _, call: CountShareRecords| async move { count_all(&shares, call).await });
-    handlers.add(service, |shares, caller, call: CountDeferredRecords| async move {
+    handlers.add(service, |shares, caller, call: CountWaitingRecords| async move {
         Ok(shares.statuses(|group, topic| {
             caller.lists(ResourceType::Group, call.group.as_deref(), group)
                 && caller.lists(ResourceType::Topic, None, topic)
         }))
     });
-    handlers.add(service, |shares, caller, call: ListDeferredRecords| async move {
+    handlers.add(service, |shares, caller, call: ListWaitingRecords| async move {
         let mut waiting = shares.loaded(&call.group, &call.topic, call.partition).await?.waiting(call.limit);
         if !caller.may(Operation::Read, ResourceType::Topic, &call.topic) {
             for key in &mut waiting.keys {
@@ -33,7 +33,7 @@ pub(crate) fn add_handlers(service: &Arc<Shares>, handlers: &mut Handlers) {
         }
         Ok(waiting)
     });
-    handlers.add(service, |shares, _, call: AlterDeferredRecords| async move {
+    handlers.add(service, |shares, _, call: AlterWaitingRecords| async move {
         shares.loaded(&call.group, &call.topic, call.partition).await?.act(call.action, call.offsets).await
     });
 }

@@ -72,7 +72,7 @@ pub fn rules(cluster: &Cluster, group: &str) -> Rules {
         has_dead_letters: config.dead_letter_topic.is_some(),
         backoff: config.backoff,
         is_ordered_by_key: config.is_ordered_by_key,
-        deferred_max: config.deferred_records_max,
+        lookahead_max: config.lookahead_records_max,
     }
 }
 
@@ -175,8 +175,8 @@ impl Service for Shares {
                 paused: status.paused,
                 blocked: status.blocked,
                 blocked_keys: status.blocked_keys,
-                stuck_keys: status.stuck_keys,
-                deferred_max: status.deferred_max,
+                failing_keys: status.failing_keys,
+                lookahead_max: status.lookahead_max,
                 in_flight: acquired,
                 redelivered,
                 archiving,

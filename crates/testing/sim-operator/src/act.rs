@@ -267,7 +267,7 @@ impl Operator {
                 self.excuses.give(Excuse::Drop, &topic.replace('.', "_"), word);
                 self.settings.ask(Level::Topic(topic.into()), vec![(TableMode::KEY.to_owned(), None)]);
             }
-            ["schedule", "cancel", schedule, "--aside", ..] => {
+            ["schedule", "cancel", schedule, "--rejected", ..] => {
                 self.excuses.give(Excuse::Discard, schedule, word);
             }
             ["group", "deliver", group, ..] => self.excuses.give(Excuse::Hurry, group, word),

@@ -38,7 +38,7 @@ pub(crate) enum Excuse {
     Move,
     /// The group may get again what it was working on.
     Rewind,
-    /// The group's rejected records may lack their dead letters, or the schedule may lack what it has set aside.
+    /// The group's rejected records may lack their dead letters, or the schedule may lack its rejected records.
     Discard,
     /// A record of the group, or with that `deliver-id`, may come before its time.
     Hurry,

@@ -170,13 +170,13 @@ groups:
         annotations:
           summary: "Records of the schedule {{ $labels.topic }} are {{ $value | humanizeDuration }} late"
           todo: "chronik schedule describe {{ $labels.topic }}"
-      - alert: ChronikScheduleSetAside
-        expr: sum by (cluster, namespace, job, topic) (chronik_schedule_aside_records) > 0
+      - alert: ChronikScheduleRejected
+        expr: sum by (cluster, namespace, job, topic) (chronik_schedule_rejected_records) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} records of the schedule {{ $labels.topic }} are set aside: its target refuses them"
-          todo: "chronik schedule describe {{ $labels.topic }} --aside"
+          summary: "{{ $value }} records of the schedule {{ $labels.topic }} were rejected by its target"
+          todo: "chronik schedule describe {{ $labels.topic }} --rejected"
       - alert: ChronikTaskFailing
         # The tasks that are left out have rules of their own.
         expr: chronik_task_problems{task!~"mirror|schedule|tier-store"} > 0

@@ -5,9 +5,9 @@ use super::rows::*;
 keys! { GROUP, Group;
     "chronik.share.order", String = "none", OneOf(&["none", "key"]), Medium, ClusterWide, public, Acts,
         "With key, a share group gets a record only when the one before it with the same key is finished.";
-    "chronik.share.partition.max.deferred.records", Int = "10000", Range(100, 50_000), Low, ClusterWide, public,
+    "chronik.share.partition.max.lookahead.records", Int = "10000", Range(100, 50_000), Low, ClusterWide, public,
         Acts,
-        "Records of a partition that may wait for a retry or for their key without holding up the records behind them.";
+        "How many paused and blocked records of a partition the broker looks past, to deliver later ones.";
     "chronik.share.retry.backoff.jitter", Double = "0.2", RangeF(0.0, 1.0), Low, ClusterWide, public, Acts,
         "Each pause is lengthened at random by up to this fraction.";
     "chronik.share.retry.backoff.max.ms", Int = "3600000", Range(1, 604_800_000), Medium, ClusterWide, public,

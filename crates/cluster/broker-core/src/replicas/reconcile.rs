@@ -467,7 +467,7 @@ impl Reconcile {
             Ok(None) => {}
             Ok(Some(path)) => tracing::warn!(
                 partition = %name, topic_id = %id, path = %path.display(),
-                "the topic of a log is unknown to the cluster: the log is set aside; remove it if nobody needs it"
+                "the topic of a log is unknown to the cluster: it is kept as a stray log; remove it if nobody needs it"
             ),
             Err(error) => {
                 dir.has_unknown_folders.store(true, Ordering::Relaxed);

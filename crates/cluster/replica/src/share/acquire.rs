@@ -187,7 +187,7 @@ impl SharePartition {
     pub(super) fn room(&self) -> i64 {
         let totals = self.runs.totals();
         let unfinished = self.runs.end().0 - self.runs.start().0 - totals.finished;
-        i64::from(self.rules.window) + totals.deferred.min(self.rules.deferred_max.into()) - unfinished
+        i64::from(self.rules.window) + totals.deferred.min(self.rules.lookahead_max.into()) - unfinished
     }
 
     /// Deferred records may all become due at once. This keeps the write that ends their locks within two windows.

@@ -26,18 +26,18 @@ impl SharePartition {
             paused,
             next_retry_ms: self.runs.paused().next().map(|(until, ..)| now.wall_time(until).0),
             blocked: totals.deferred.unsigned_abs() - paused,
-            deferred_max: self.rules.deferred_max.into(),
-            is_full: totals.deferred > self.rules.deferred_max.into() && self.room() <= 0,
+            lookahead_max: self.rules.lookahead_max.into(),
+            is_full: totals.deferred > self.rules.lookahead_max.into() && self.room() <= 0,
             ..Status::default()
         };
         for (_, key) in self.keys(now) {
             status.blocked_keys += u64::from(key.blocked > 0);
-            status.stuck_keys += u64::from(key.is_stuck);
+            status.failing_keys += u64::from(key.is_failing);
         }
         Some(status)
     }
 
-    /// Lists at most `limit` paused records, and as many keys that are stuck or have blocked records.
+    /// Lists at most `limit` paused records, and as many keys that are failing or have blocked records.
     pub fn waiting(&self, limit: usize, now: Clocks) -> Waiting {
         let paused = self.runs.paused().flat_map(|(until, offsets, run)| {
             let until_ms = now.wall_time(until).0;
@@ -47,8 +47,8 @@ impl SharePartition {
                 until_ms,
             })
         });
-        let mut keys: Vec<_> = self.keys(now).filter(|(_, key)| key.is_stuck || key.blocked > 0).collect();
-        keys.sort_unstable_by_key(|(_, key)| (!key.is_stuck, Reverse(key.blocked), key.offset));
+        let mut keys: Vec<_> = self.keys(now).filter(|(_, key)| key.is_failing || key.blocked > 0).collect();
+        keys.sort_unstable_by_key(|(_, key)| (!key.is_failing, Reverse(key.blocked), key.offset));
         let keys = keys.into_iter().take(limit).map(|(name, key)| Key { key: Some(name.to_vec()), ..key });
         Waiting { paused: paused.take(limit).collect(), keys: keys.collect() }
     }
@@ -133,7 +133,7 @@ impl SharePartition {
                 offset: offset.0,
                 delivery_count: head.delivery_count,
                 blocked: behind.filter(|run| run.is_blocked).count() as u64,
-                is_stuck: head.delivery_count > i16::from(matches!(state, KeyState::Acquired { .. })),
+                is_failing: head.delivery_count > i16::from(matches!(state, KeyState::Acquired { .. })),
                 state,
             };
             Some((&*key.name, described))

@@ -58,8 +58,8 @@ pub struct Rules {
     pub backoff: Option<RetryBackoff>,
     /// Whether `chronik.share.order` is `key`.
     pub is_ordered_by_key: bool,
-    /// `chronik.share.partition.max.deferred.records`: how many deferred records do not count against the window.
-    pub deferred_max: u32,
+    /// `chronik.share.partition.max.lookahead.records`: how many deferred records do not count against the window.
+    pub lookahead_max: u32,
 }
 
 impl Rules {

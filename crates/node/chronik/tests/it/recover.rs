@@ -19,7 +19,7 @@ fn recover(data: &std::path::Path, arguments: &[&str]) -> String {
 fn truncated_records_are_listed_printed_restored_and_deleted() {
     let (_dir, data) = data_dir();
     let node = Node::start(&data, &[]);
-    assert_eq!(recover(&data, &[]), "nothing was set aside\n");
+    assert_eq!(recover(&data, &[]), "no truncated records were found\n");
     node.run(&["produce", "orders", "-k", ":"], "a:0\nb:1\nc:2\nd:3\n");
     // Fake a truncation at offset 2, which removes the second half of the only batch.
     let folder = data.join("orders-0");
@@ -60,6 +60,6 @@ fn truncated_records_are_listed_printed_restored_and_deleted() {
     assert_eq!(restored.lines().collect::<Vec<_>>(), original.lines().skip(2).collect::<Vec<_>>());
     assert!(aside.exists(), "it stays until it is deleted");
     recover(&data, &["--delete"]);
-    assert_eq!(recover(&data, &[]), "nothing was set aside\n");
+    assert_eq!(recover(&data, &[]), "no truncated records were found\n");
     assert_eq!(node.stop().0, Some(0));
 }

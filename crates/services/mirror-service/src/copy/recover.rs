@@ -51,9 +51,7 @@ pub(super) async fn truncate(
                 let pending =
                     PendingTruncation { epoch: *epoch, leader: mirror.cluster().node_id(), to, reason };
                 truncations.push((Arc::clone(partition), pending));
-                CopyError::Retriable(
-                    "what differs is being set aside, which needs room on the disk".to_owned(),
-                )
+                CopyError::Retriable("what differs is being saved, which needs room on the disk".to_owned())
             }
             Err(error) => error,
         });
@@ -89,7 +87,7 @@ fn plan(mirror: &Mirror, one: &Assigned, divergence: Result<Divergence, Error>) 
         Ok(Divergence::ByStart(source_start)) => {
             return anew(format!(
                 "the source differs from its first offset on, so the records from offset {start} to {source_start} \
-                 cannot be compared. After `chronik mirror alter {} --follow-deletions`, a recovery sets them aside",
+                 cannot be compared. After `chronik mirror alter {} --follow-deletions`, a recovery truncates them",
                 mirror.name
             ));
         }

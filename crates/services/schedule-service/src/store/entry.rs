@@ -26,7 +26,7 @@ pub(crate) struct Entry<'a>(&'a [u8]);
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Content<'a> {
     pub(crate) id: Option<&'a [u8]>,
-    /// The target's reason for rejecting the record, if it is set aside.
+    /// The target's reason for rejecting the record, if it is rejected.
     pub(crate) refusal: Option<&'a [u8]>,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
@@ -128,7 +128,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Returns the entry's key in a table's hash index. Only tombstones and records with an id are indexed, and not
-    /// those that are set aside, since a newer record may have reused the id.
+    /// those that are rejected, since a newer record may have reused the id.
     pub(crate) fn indexed_name(self) -> Option<NameHash> {
         let mut fields = &self.0[FRAME_LEN..];
         if self.is_tombstone() {

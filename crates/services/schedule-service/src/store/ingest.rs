@@ -25,7 +25,7 @@ pub(super) enum Change {
     /// Adds this range of [`Decoded::entries`].
     Add(Range<usize>),
     /// Adds the records in this range, which the target has refused.
-    SetAside(Range<usize>),
+    Rejected(Range<usize>),
     CancelId(NameHash),
     Cancel(Position),
     DeliverNow(Position, Millis),
@@ -64,10 +64,10 @@ impl Decoded {
             let is_transactional = header.view().is_transactional();
             let appended = Appended { offset, at: header.view().max_timestamp(), is_transactional };
             decoded.bytes += entry.as_bytes().len() as u64;
-            if let Some(aside) = Kind::Checkpoint.values(entry).nth(1) {
+            if let Some(rejected) = Kind::Checkpoint.values(entry).nth(1) {
                 let start = decoded.entries.len();
-                decoded.entries.extend_from_slice(aside);
-                decoded.changes.push((appended, Change::SetAside(start..decoded.entries.len())));
+                decoded.entries.extend_from_slice(rejected);
+                decoded.changes.push((appended, Change::Rejected(start..decoded.entries.len())));
             }
             if Kind::of(header.view()).is_some() {
                 continue;
@@ -183,7 +183,7 @@ impl Store {
                     }
                     self.add(entry);
                 }
-                Change::SetAside(range) => {
+                Change::Rejected(range) => {
                     Entry::all(&decoded.entries[range]).for_each(|entry| self.add(entry));
                 }
                 Change::CancelId(name) => {

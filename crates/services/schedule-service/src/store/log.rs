@@ -70,7 +70,7 @@ pub(crate) enum Fault {
 /// The type of a state batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The delivery progress and the outbox. An optional second record has the entries that are newly set aside.
+    /// The delivery progress and the outbox. An optional second record has the entries that are newly rejected.
     Checkpoint = 0x5c01,
     /// The list of tables.
     Manifest = 0x5c02,

@@ -3,7 +3,7 @@
 //!
 //! Committed records are [ingested](ingest) into a buffer (the memtable), sorted by *position*: due time, then offset.
 //! A full buffer is flushed as a [table] (an SSTable). Due records are [merged](merge) from both into the [outbox]. A
-//! record that the target rejects is *set aside*: it is kept with the due time [`NEVER`]. Compaction *carries* the
+//! record that the target rejects is kept with the due time [`NEVER`]. Compaction *carries* the
 //! oldest table's remaining records back into the buffer. All I/O goes through [`Log`], and the time is an argument.
 //!
 //! - A record is in one place: the buffer, a table or the outbox. A tombstone is newer than its record's table.
@@ -75,16 +75,16 @@ pub(crate) struct Retention {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    /// The records in the buffer and the tables that have a due time, and those that are set aside.
+    /// The records in the buffer and the tables that have a due time, and those that are rejected.
     pub(crate) pending: u64,
-    pub(crate) aside: u64,
+    pub(crate) rejected: u64,
     /// The total bytes produced or delivered. It excludes the store's own writes, so an idle schedule writes nothing.
     traffic: u64,
 }
 
 impl Counts {
     fn of(&mut self, position: Position) -> &mut u64 {
-        if position.due_ms == NEVER { &mut self.aside } else { &mut self.pending }
+        if position.due_ms == NEVER { &mut self.rejected } else { &mut self.pending }
     }
 }
 
@@ -255,7 +255,7 @@ impl Store {
         self.tables.retain(|table| !table.is_exhausted());
         if self.tables.is_empty() && self.buffer.is_empty() {
             // The counts are too high if the log has lost pages.
-            self.counts = Counts { pending: 0, aside: 0, ..self.counts };
+            self.counts = Counts { pending: 0, rejected: 0, ..self.counts };
         }
         merged
     }
@@ -275,7 +275,7 @@ impl Store {
             heads += table.head_bytes;
             filters += table.cached_filter_bytes();
         }
-        let outgoing = self.outbox.entries.len() + self.outbox.aside.len();
+        let outgoing = self.outbox.entries.len() + self.outbox.rejected.len();
         let fits = self.buffer_bytes <= self.limits.buffer + UNCLAIMED_BYTES_MAX
             && outgoing <= UNCLAIMED_BYTES_MAX.max(self.limits.heads / 4);
         fits.then_some(self.buffer_bytes + outgoing + heads + filters + self.unstable.bytes())

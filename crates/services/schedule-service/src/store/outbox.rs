@@ -47,8 +47,8 @@ pub(crate) struct Outbox {
     pub(super) entries: Vec<u8>,
     /// The current round, and how many of the first entries it has.
     round: Option<(Round, u32)>,
-    /// The records that the next checkpoint sets aside.
-    pub(super) aside: Vec<u8>,
+    /// The records that the next checkpoint stores as rejected.
+    pub(super) rejected: Vec<u8>,
     /// Limits the records in the next round, while a refused batch is bisected to find the record at fault.
     count_max: Option<u32>,
 }
@@ -105,7 +105,7 @@ impl Outbox {
     }
 
     /// Ends the round. The records of a partition without an outcome stay. Returns the number of delivered records,
-    /// and a reason if some are set aside.
+    /// and a reason if some are rejected.
     pub(crate) fn settle(&mut self, outcomes: &BTreeMap<PartitionIndex, Outcome>) -> (u64, Option<String>) {
         let Some((round, count)) = self.round.take() else { return (0, None) };
         let entries = std::mem::take(&mut self.entries);
@@ -143,7 +143,7 @@ impl Outbox {
                 let (content, headers) = entry.content();
                 let position = Position { due_ms: NEVER, ..entry.position() };
                 let content = Content { refusal: Some(reason.as_bytes()), ..content };
-                entry::put_record(&mut self.aside, position, content, headers);
+                entry::put_record(&mut self.rejected, position, content, headers);
                 refusal = Some(reason);
             } else {
                 self.entries.extend_from_slice(entry.as_bytes());

@@ -1,7 +1,7 @@
 //! Writes the store into the schedule's log, and loads it from there.
 //!
 //! ```text
-//! checkpoint: version u8 | manifest's offset | ingested | pending | aside | traffic | steps | outbox
+//! checkpoint: version u8 | manifest's offset | ingested | pending | rejected | traffic | steps | outbox
 //! manifest:   flushed | time | traffic | tables
 //! ```
 //!
@@ -37,7 +37,7 @@ impl Checkpoint {
         let ingested = Offset(bytes.try_get_i64()?);
         let counts = Counts {
             pending: bytes.try_get_u64()?,
-            aside: bytes.try_get_u64()?,
+            rejected: bytes.try_get_u64()?,
             traffic: bytes.try_get_u64()?,
         };
         let steps = (0..bytes.try_get_u32()?).map(|_| {
@@ -136,7 +136,7 @@ impl Store {
         value.put_u8(VERSION);
         value.put_i64(self.flushed.manifest.0);
         value.put_i64(self.ingested.0);
-        for count in [self.counts.pending, self.counts.aside, self.counts.traffic] {
+        for count in [self.counts.pending, self.counts.rejected, self.counts.traffic] {
             value.put_u64(count);
         }
         value.put_u32(self.steps.len() as u32);
@@ -146,9 +146,9 @@ impl Store {
             }
         }
         self.outbox.write(&mut value);
-        let aside = std::mem::take(&mut self.outbox.aside);
-        let values = [&value[..], &aside];
-        let count = if aside.is_empty() { 1 } else { 2 };
+        let rejected = std::mem::take(&mut self.outbox.rejected);
+        let values = [&value[..], &rejected];
+        let count = if rejected.is_empty() { 1 } else { 2 };
         self.checkpoint = log.append(vec![Kind::Checkpoint.batch(&values[..count], now)]).await?[0];
         log.commit(self.checkpoint.plus(count as i64)).await
     }

@@ -228,15 +228,15 @@ impl World {
                 Outcome::Delivered
             });
             self.store.outbox.settle(&[(round.keyless, outcome.clone())].into());
-            let aside: Vec<_> =
-                Entry::all(&self.store.outbox.aside).map(|one| (one.position(), number(one))).collect();
-            for (position, number) in &aside {
+            let rejected: Vec<_> =
+                Entry::all(&self.store.outbox.rejected).map(|one| (one.position(), number(one))).collect();
+            for (position, number) in &rejected {
                 assert_eq!(self.outgoing.remove(number), Some(position.offset));
                 self.refused.insert(*number);
                 self.model.insert(*position, (*number, None));
                 self.positions.push(*position);
             }
-            return if aside.is_empty() { Ok(()) } else { self.store.save(&self.log, self.now).await };
+            return if rejected.is_empty() { Ok(()) } else { self.store.save(&self.log, self.now).await };
         }
         self.catch_up().await?;
         if self.store.outbox.is_empty() {
@@ -291,9 +291,9 @@ impl World {
         let outgoing = self.store.outbox.entries().count();
         let listed: Vec<_> = listed[outgoing..].iter().map(|one| (one.due_ms, one.offset)).collect();
         assert_eq!(listed, self.model.keys().map(|one| (one.due_ms, one.offset)).collect::<Vec<_>>());
-        let aside = self.model.keys().filter(|position| position.due_ms == NEVER).count();
-        let Counts { pending, aside: counted, .. } = self.store.counts;
-        assert_eq!((pending, counted), ((self.model.len() - aside) as u64, aside as u64));
+        let rejected = self.model.keys().filter(|position| position.due_ms == NEVER).count();
+        let Counts { pending, rejected: counted, .. } = self.store.counts;
+        assert_eq!((pending, counted), ((self.model.len() - rejected) as u64, rejected as u64));
     }
 }
 

@@ -88,7 +88,7 @@ impl Unstable {
             }
             Change::CancelId(name) => Some(Reference::Id(name)),
             Change::Cancel(position) => Some(Reference::At(position)),
-            Change::SetAside(_) | Change::DeliverNow(..) => None,
+            Change::Rejected(_) | Change::DeliverNow(..) => None,
         };
         self.references.extend(reference.map(|reference| ((reference, is_transactional), offset)));
     }

@@ -2,7 +2,7 @@
 //!
 //! `chronik cluster status` stands for the console's health page, which has the same judge. A rule counts as firing if
 //! it would once its condition has lasted. Only the rules about the nodes' own state count: `doctor` judges neither
-//! Prometheus' scrapes nor how fast consumers are, and only warns of the records that a schedule has set aside.
+//! Prometheus' scrapes nor how fast consumers are, and only warns of the records that a schedule's target rejects.
 
 use crate::excuses::{ALL, Excuse};
 use crate::operator::Operator;
@@ -14,7 +14,7 @@ const AGE_MAX: f64 = 10.0;
 /// What `doctor` finds on the machine where it runs.
 const OF_MACHINE: [&str; 2] = ["limits", "configuration"];
 /// The metrics of what `doctor` only warns of. The load writes a key to any partition, of which upsert tables warn.
-const WARNINGS: [&str; 2] = ["chronik_schedule_aside_records", "chronik_table_warnings"];
+const WARNINGS: [&str; 2] = ["chronik_schedule_rejected_records", "chronik_table_warnings"];
 
 /// What each place says; `None` if it is silent.
 pub(super) struct Alarms([(&'static str, Option<String>); 3]);

@@ -77,7 +77,7 @@ impl Operator {
         })
     }
 
-    /// Lets records be set aside whose target has had a setting in this round by which it may refuse them.
+    /// Lets records be rejected whose target has had a setting in this round by which it may refuse them.
     pub(crate) fn excuse_refusals(&mut self) {
         for (_, target) in self.schedules() {
             let may_refuse = LIMITS.iter().any(|keys| self.settings.may(&target, *keys, is_tight))
@@ -331,7 +331,7 @@ impl Judge<'_> {
             Some(Pending { due_ms: NEVER, refusal, .. }) => {
                 ensure!(
                     self.may_be_refused(record),
-                    "set aside: the target can take it, but says {refusal:?}"
+                    "rejected: the target can take it, but says {refusal:?}"
                 );
             }
             Some(_)

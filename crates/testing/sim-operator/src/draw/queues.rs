@@ -34,7 +34,7 @@ pub(super) const ACTIONS: &[(usize, &str)] = &[
     (2, "chronik schedule deliver {schedule} --id {id}"),
     (
         1,
-        "chronik schedule deliver {schedule} --aside; wait 500; chronik schedule cancel {schedule} --aside --yes",
+        "chronik schedule deliver {schedule} --rejected; wait 500; chronik schedule cancel {schedule} --rejected --yes",
     ),
 ];
 

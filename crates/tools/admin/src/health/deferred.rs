@@ -1,4 +1,4 @@
-//! Share groups with pauses or order by key: stuck keys, and partitions that have no room for more waiting records.
+//! Share groups with pauses or order by key: failing keys, and partitions that have no room for more waiting records.
 
 use chronik_types::NodeId;
 
@@ -8,7 +8,7 @@ use crate::queue::Deferred;
 use crate::text::{counted, named, quoted};
 
 const ABOUT: &str = "queue";
-const LIMIT_KEY: &str = "chronik.share.partition.max.deferred.records";
+const LIMIT_KEY: &str = "chronik.share.partition.max.lookahead.records";
 
 /// Judges the share partitions that `brokers` lead.
 pub(super) fn check(client: &mut Client, brokers: &[NodeId]) -> Vec<Finding> {
@@ -18,11 +18,11 @@ pub(super) fn check(client: &mut Client, brokers: &[NodeId]) -> Vec<Finding> {
 /// Returns what is worth a warning about the records that wait in `group`.
 pub fn deferred(group: &str, deferred: &Deferred) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let stuck = deferred.sum(|one| one.stuck_keys);
-    if stuck > 0 {
+    let failing = deferred.sum(|one| one.failing_keys);
+    if failing > 0 {
         let text = format!(
-            "group {group}: {} stuck behind a record that has failed",
-            counted(stuck as usize, "key")
+            "group {group}: {} failing, so later records with the same key wait",
+            counted(failing as usize, "key")
         );
         let remedy = format!(
             "`chronik group waiting {}` names them; `group deliver` retries a record now, `group cancel` gives it up",
@@ -34,7 +34,7 @@ pub fn deferred(group: &str, deferred: &Deferred) -> Vec<Finding> {
     let full: Vec<String> = full.map(|one| format!("{}-{}", one.topic, one.partition)).collect();
     if !full.is_empty() {
         let text = format!("group {group}: so many records wait that they hold up those behind them");
-        let remedy = format!("mend what makes them fail or wait, or raise the group's {LIMIT_KEY}");
+        let remedy = format!("fix what makes them fail or wait, or raise the group's {LIMIT_KEY}");
         findings.push(Finding::warning(ABOUT, text, remedy).because(named(&full)));
     }
     findings

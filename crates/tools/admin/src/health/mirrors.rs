@@ -174,10 +174,10 @@ fn failure(name: &str, topic: &TopicProgress, keeps_more: bool) -> Option<Findin
     };
     let keep = format!("`chronik mirror stop {name} --topic {}` keeps the copy as it is", topic.name);
     let effect = match failure.remedy {
-        Remedy::Truncate => "sets aside what the source lacks",
+        Remedy::Truncate => "saves and truncates what the source lacks",
         Remedy::AcceptGaps => "goes on without what was missed, and --anew copies the topic again",
         Remedy::Recall => {
-            "sets aside what the source lacks, and `chronik tier recall --cancel` then resumes the uploads"
+            "saves and truncates what the source lacks, and `chronik tier recall --cancel` resumes the uploads"
         }
         Remedy::CopyAnew if keeps_more => {
             "copies the topic again, and deletes the older records that only this cluster has"

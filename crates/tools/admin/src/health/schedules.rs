@@ -1,4 +1,4 @@
-//! Schedules: whether they deliver on time, and what they have set aside.
+//! Schedules: whether they deliver on time, and what their targets reject.
 
 use chronik_types::NodeId;
 
@@ -49,11 +49,11 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
         );
         findings.push(Finding::wrong(ABOUT, text, remedy));
     }
-    if schedule.aside() > 0 {
-        let records = counted(schedule.aside() as usize, "record");
-        let text = format!("{name}: {records} set aside, which {} refuses", schedule.target);
+    if schedule.rejected() > 0 {
+        let records = counted(schedule.rejected() as usize, "record");
+        let text = format!("{name}: {records} rejected by {}", schedule.target);
         let remedy = format!(
-            "`chronik schedule describe {name} --aside` says why; then `schedule deliver` or `cancel` with --aside"
+            "`chronik schedule describe {name} --rejected` says why; then `schedule deliver` or `cancel` with --rejected"
         );
         findings.push(Finding::warning(ABOUT, text, remedy));
     }

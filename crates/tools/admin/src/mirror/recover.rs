@@ -16,7 +16,7 @@ const POLL: Duration = Duration::from_millis(100);
 /// How a failed partition comes to follow the source again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// What the source does not have is set aside.
+    /// What the source does not have is saved and truncated.
     Truncate,
     /// The same, and it goes on although it may have missed tombstones.
     AcceptGaps,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use chronik_calls::share::{self, Key, Paused, Status};
-use chronik_calls::{AlterDeferredRecords, Call, CountDeferredRecords, ListDeferredRecords};
+use chronik_calls::{AlterWaitingRecords, Call, CountWaitingRecords, ListWaitingRecords};
 use chronik_types::NodeId;
 
 use crate::group::{self, Kind};
@@ -72,7 +72,7 @@ impl Deferred {
         self.partitions.iter().map(count).sum()
     }
 
-    /// Says what waits, if anything does: `3 records paused, 5 records blocked by key, 1 key stuck`.
+    /// Says what waits, if anything does: `3 records paused, 5 records blocked by key, 1 key failing`.
     pub fn summary(&self) -> Option<String> {
         let part = |count: u64, noun, state| {
             (count > 0).then(|| format!("{} {state}", counted(count as usize, noun)))
@@ -80,7 +80,7 @@ impl Deferred {
         let parts = [
             part(self.sum(|one| one.paused), "record", "paused"),
             part(self.sum(|one| one.blocked), "record", "blocked by key"),
-            part(self.sum(|one| one.stuck_keys), "key", "stuck"),
+            part(self.sum(|one| one.failing_keys), "key", "failing"),
         ];
         Some(joined(parts.into_iter().flatten(), ", ")).filter(|text| !text.is_empty())
     }
@@ -91,16 +91,16 @@ impl Deferred {
     /// A leader does not answer.
     pub fn waiting(&self, client: &mut Client, limit: usize) -> Result<Waiting<'_>, Error> {
         let mut all = Waiting::default();
-        for of in self.partitions.iter().filter(|one| one.paused + one.blocked + one.stuck_keys > 0) {
+        for of in self.partitions.iter().filter(|one| one.paused + one.blocked + one.failing_keys > 0) {
             let Status { group, topic, partition, .. } = of.clone();
             let found: share::Waiting =
-                ask_leader(client, of, &ListDeferredRecords { group, topic, partition, limit })?;
+                ask_leader(client, of, &ListWaitingRecords { group, topic, partition, limit })?;
             all.paused.extend(found.paused.into_iter().map(|item| InPartition { of, item }));
             all.keys.extend(found.keys.into_iter().map(|item| InPartition { of, item }));
         }
         all.paused.sort_by_key(|one| one.item.until_ms);
         all.paused.truncate(limit);
-        all.keys.sort_by_key(|one| std::cmp::Reverse((one.item.is_stuck, one.item.blocked)));
+        all.keys.sort_by_key(|one| std::cmp::Reverse((one.item.is_failing, one.item.blocked)));
         all.keys.truncate(limit);
         Ok(all)
     }
@@ -120,7 +120,7 @@ impl Deferred {
             let mut left = offsets.map_or(of.paused, |offsets| offsets.len() as u64);
             while left > 0 {
                 let Status { group, topic, partition, .. } = of.clone();
-                let call = AlterDeferredRecords {
+                let call = AlterWaitingRecords {
                     group,
                     topic,
                     partition,
@@ -141,7 +141,7 @@ impl Deferred {
 }
 
 fn ask(client: &mut Client, broker: NodeId, group: Option<&str>) -> Result<Vec<Status>, Error> {
-    let call = CountDeferredRecords { group: group.map(str::to_owned) };
+    let call = CountWaitingRecords { group: group.map(str::to_owned) };
     match client.ask(Some(broker), "the records that wait", &call) {
         Err(Error::Kafka { .. }) => Ok(Vec::new()),
         found => found,

@@ -133,9 +133,9 @@ impl Schedule {
         self.reports.values().map(|one| one.pending).sum()
     }
 
-    /// Returns the records that are set aside in the reported partitions.
-    pub fn aside(&self) -> u64 {
-        self.reports.values().map(|one| one.aside).sum()
+    /// Returns the records that are rejected in the reported partitions.
+    pub fn rejected(&self) -> u64 {
+        self.reports.values().map(|one| one.rejected).sum()
     }
 
     pub fn next_due_ms(&self) -> Option<i64> {
@@ -160,14 +160,14 @@ impl Schedule {
     /// Says how many records are not delivered yet: `3 pending records`.
     pub fn undelivered(&self) -> String {
         let bound = if self.unreported() > 0 { "at least " } else { "" };
-        format!("{bound}{}", counted((self.pending() + self.aside()) as usize, "pending record"))
+        format!("{bound}{}", counted((self.pending() + self.rejected()) as usize, "pending record"))
     }
 
     /// Says what happens to the pending records, if there may be any, when the topics `names` are deleted.
     pub fn deletion_warning(&self, names: &[&str]) -> Option<String> {
         let Schedule { topic: Topic { name, .. }, target, .. } = self;
         let records = self.undelivered();
-        if self.pending() + self.aside() == 0 && self.unreported() == 0 {
+        if self.pending() + self.rejected() == 0 && self.unreported() == 0 {
             None
         } else if names.contains(&self.name()) {
             Some(format!("{name} is a schedule with {records}, which will never reach {target}"))

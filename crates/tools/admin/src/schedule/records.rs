@@ -37,7 +37,7 @@ impl Action {
 }
 
 impl Scheduled {
-    /// Returns when the record is due, unless it is set aside.
+    /// Returns when the record is due, unless it is rejected.
     pub fn due_ms(&self) -> Option<i64> {
         Some(self.record.due_ms).filter(|due_ms| *due_ms != NEVER)
     }

@@ -86,8 +86,8 @@ pub fn deferred(deferred: &Deferred) -> View<'_, share::Status> {
         .column("Next retry", Cell::Text, |one| one.next_retry_ms.map(time::until))
         .field("blocked", "Blocked", Cell::Count, |one| one.blocked)
         .json("blockedKeys", |one| one.blocked_keys)
-        .field("stuckKeys", "Stuck keys", Cell::Count, |one| one.stuck_keys)
-        .json("deferredMax", |one| one.deferred_max)
+        .field("failingKeys", "Failing keys", Cell::Count, |one| one.failing_keys)
+        .json("lookaheadMax", |one| one.lookahead_max)
         .json("full", |one| one.is_full)
 }
 
@@ -110,7 +110,7 @@ pub fn keys<'a>(all: &'a [InPartition<'a, Key>]) -> View<'a, InPartition<'a, Key
         .field("offset", "Offset", Cell::Id, |one| one.item.offset)
         .field("attempts", "Attempts", Cell::Count, |one| one.item.delivery_count)
         .field("blocked", "Blocked", Cell::Count, |one| one.item.blocked)
-        .json("stuck", |one| one.item.is_stuck)
+        .json("failing", |one| one.item.is_failing)
         .json("state", |one| match one.item.state {
             KeyState::Available => "available",
             KeyState::Paused { .. } => "paused",

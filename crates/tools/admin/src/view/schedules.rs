@@ -21,7 +21,7 @@ pub fn schedules(all: &[Schedule]) -> View<'_, Schedule> {
         .field("name", "Schedule", Cell::Topic, Schedule::name)
         .field("target", "Target", Cell::Topic, |one| &one.target)
         .field("pending", "Pending", Cell::Count, move |one| known(one, one.pending()))
-        .field("aside", "Set aside", Cell::Count, move |one| known(one, one.aside()))
+        .field("rejected", "Rejected", Cell::Count, move |one| known(one, one.rejected()))
         .json("nextDueMs", Schedule::next_due_ms)
         .column("Next due", Cell::Text, |one| one.next_due_ms().map(time::until))
         .json("lateMs", Schedule::late_ms)
@@ -38,7 +38,7 @@ pub fn partitions(schedule: &Schedule) -> View<'_, Partition> {
         .field("partition", "Partition", Cell::Id, |one| one.index)
         .field("leader", "Leader", Cell::Broker, |one| one.leader.map(|id| id.0))
         .field("pending", "Pending", Cell::Count, move |one| Some(report(one)?.pending))
-        .field("aside", "Set aside", Cell::Count, move |one| Some(report(one)?.aside))
+        .field("rejected", "Rejected", Cell::Count, move |one| Some(report(one)?.rejected))
         .json("nextDueMs", move |one| report(one)?.next_due_ms)
         .column("Next due", Cell::Text, move |one| report(one)?.next_due_ms.map(time::until))
         .json("lateMs", move |one| Some(report(one)?.late_ms))
@@ -59,9 +59,9 @@ pub fn records(all: &[Scheduled]) -> View<'_, Scheduled> {
         .json("value", move |one| text(&one.record.value))
         .column("Value", Cell::Text, |one| one.record.value.as_deref().map(beginning))
         .json("valueBytes", |one| one.record.value_bytes)
-        .field("refusal", "Set aside because", Cell::Text, |one| &one.record.refusal)
+        .field("refusal", "Rejected because", Cell::Text, |one| &one.record.refusal)
         .shown_if(has_time, &["Due"])
-        .shown_if(all.iter().any(|one| one.due_ms().is_none()), &["Set aside because"])
+        .shown_if(all.iter().any(|one| one.due_ms().is_none()), &["Rejected because"])
 }
 
 fn late(late_ms: Option<i64>) -> Option<String> {

@@ -104,7 +104,7 @@ impl Description {
         });
         if let Some(status) = &self.queue {
             json["partitions"] = json!(view::groups::queue(&group.group, &status.rows, &status.dead));
-            json["deferred"] = json!(view::groups::deferred(&status.deferred));
+            json["pausedOrBlocked"] = json!(view::groups::deferred(&status.deferred));
         }
         if group.kind == Kind::Streams {
             json["statuses"] = json!(self.statuses);

@@ -23,7 +23,7 @@ crate::subcommands! {
     Describe(describe::Arguments) => describe::run,
     /// Show the lag of groups, by partition; for share groups also what is in flight and dead
     Lag(lag::Arguments) => lag::run,
-    /// Show the records of a share group that are paused until their next attempt, and the keys that are stuck
+    /// Show the records of a share group that are paused until their next attempt, and the keys that are failing
     Waiting(waiting::Arguments) => waiting::run,
     /// End the pause of a share group's records, so that workers get them now
     Deliver(waiting::Selection) => waiting::deliver,

@@ -23,7 +23,7 @@ pub struct Arguments {
     /// Where the copy begins: earliest, latest, or a time such as 2026-03-01T12:00 (UTC) or -1h
     #[arg(long, default_value = "earliest", allow_hyphen_values = true, value_parser = beginning)]
     from: Beginning,
-    /// Let topics that exist here follow the source again; records that differ from the source's are set aside for
+    /// Let topics that exist here follow the source again; records that differ from the source's are saved for
     /// `chronik recover`, and older ones stay
     #[arg(long)]
     failback: bool,
@@ -51,7 +51,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     // After a failover both sites take writes, so a failback at the wrong one is not refused.
     if start.is_failback && !arguments.yes && can_ask() {
         confirm(&format!(
-            "This makes {} read-only here, and a copy of {}. Records that differ from the source's are set aside.",
+            "This makes {} read-only here, and a copy of {}. Records that differ are saved, then truncated.",
             named(&start.topics),
             named(&mirror.config.servers)
         ))?;
@@ -84,9 +84,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         ))?;
     }
     if arguments.failback && !topics.is_empty() {
-        printer.line(
-            "`chronik recover DIRECTORY`, on each broker's machine, lists the records that are set aside",
-        )?;
+        printer.line("`chronik recover DIRECTORY`, on each broker's machine, lists the truncated records")?;
     }
     if !topics.is_empty() {
         printer.line(format!("`chronik mirror describe {name}` shows the lag"))?;

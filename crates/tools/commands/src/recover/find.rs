@@ -1,4 +1,4 @@
-//! Finds the batches that were set aside at a truncation, using their file names and the report next to each file.
+//! Finds the batches that were saved at a truncation, using their file names and the report next to each file.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ const SUFFIX: &str = ".truncated";
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// The batches saved from one truncation: their file, and the details from its report.
-pub struct SetAside {
+pub struct Truncated {
     pub path: PathBuf,
     /// The path of the report. `None` if the node crashed before writing it, in which case the log was not truncated.
     pub report: Option<PathBuf>,
@@ -30,7 +30,7 @@ pub struct SetAside {
     pub bytes: u64,
 }
 
-impl SetAside {
+impl Truncated {
     /// Returns `Some(true)` if committed records were truncated, or `None` if that is unknown. Records below this
     /// broker's high watermark were certainly committed. Those above it may have been too: a follower's high watermark
     /// lags, and after a crash it comes from the last checkpoint.
@@ -40,7 +40,7 @@ impl SetAside {
 }
 
 /// Returns all truncation files in these directories, sorted by partition and offset.
-pub fn find(dirs: &[PathBuf]) -> Result<Vec<SetAside>> {
+pub fn find(dirs: &[PathBuf]) -> Result<Vec<Truncated>> {
     let mut found = Vec::new();
     for dir in dirs {
         scan_dir(dir, &mut found)?;
@@ -67,7 +67,7 @@ fn is_deleted(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.to_string_lossy().ends_with("-delete"))
 }
 
-fn scan_dir(dir: &Path, found: &mut Vec<SetAside>) -> Result<()> {
+fn scan_dir(dir: &Path, found: &mut Vec<Truncated>) -> Result<()> {
     for path in entries(dir)? {
         if path.is_file() && path.to_string_lossy().ends_with(SUFFIX) {
             let one = describe(&path).with_context(|| format!("read {}", path.display()))?;
@@ -77,7 +77,7 @@ fn scan_dir(dir: &Path, found: &mut Vec<SetAside>) -> Result<()> {
     Ok(())
 }
 
-fn describe(path: &Path) -> Result<SetAside> {
+fn describe(path: &Path) -> Result<Truncated> {
     let folder = std::path::absolute(path)?;
     let folder = folder.parent().and_then(Path::file_name).context("it is not in a folder")?;
     let folder = folder.to_string_lossy();
@@ -101,7 +101,7 @@ fn describe(path: &Path) -> Result<SetAside> {
         Some(end) => end,
         None => last_of(path)?.unwrap_or(first),
     };
-    Ok(SetAside {
+    Ok(Truncated {
         topic: topic.to_owned(),
         partition,
         first,
@@ -128,7 +128,10 @@ fn last_of(path: &Path) -> Result<Option<i64>> {
 }
 
 /// Calls `each` for every data record, in order. Transaction markers are skipped.
-pub fn records(one: &SetAside, each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>) -> Result<()> {
+pub fn records(
+    one: &Truncated,
+    each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>,
+) -> Result<()> {
     let name = || one.path.display().to_string();
     let file = File::open(&one.path).with_context(name)?;
     let len = file.metadata().with_context(name)?.len();

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::output::record::{Column, Layout, Place, print};
-use find::SetAside;
+use find::Truncated;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -50,7 +50,7 @@ pub struct Arguments {
 /// A directory or a file cannot be read, a file is damaged, or the records cannot be written.
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut found = find::find(&arguments.dirs)?;
-    let is_wanted = |one: &SetAside| {
+    let is_wanted = |one: &Truncated| {
         arguments.topic.as_ref().is_none_or(|topic| *topic == one.topic)
             && arguments.partition.is_none_or(|partition| partition == one.partition)
     };
@@ -66,7 +66,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     }
 }
 
-fn list(found: &[SetAside], printer: &mut Printer) -> Result<()> {
+fn list(found: &[Truncated], printer: &mut Printer) -> Result<()> {
     let no_report = "no report: a crash came before the truncation";
     let view = View::of(found)
         .json("topic", |one| &one.topic)
@@ -74,7 +74,7 @@ fn list(found: &[SetAside], printer: &mut Printer) -> Result<()> {
         .json("firstOffset", |one| one.first)
         .json("endOffset", |one| one.end)
         .json("highWatermark", |one| one.high_watermark)
-        .json("committed", SetAside::was_committed)
+        .json("committed", Truncated::was_committed)
         .json("reason", |one| &one.reason)
         .column("Partition", Cell::Text, |one| format!("{}-{}", one.topic, one.partition))
         .column("Offsets", Cell::Text, |one| format!("{}..{}", one.first, one.end - 1))
@@ -84,10 +84,10 @@ fn list(found: &[SetAside], printer: &mut Printer) -> Result<()> {
         .field("bytes", "Bytes", Cell::Count, |one| one.bytes)
         .column("Why", Cell::Text, |one| one.reason.as_deref().unwrap_or(no_report))
         .field("file", "File", Cell::Code, |one| one.path.to_string_lossy());
-    printer.list(&view, "nothing was set aside")
+    printer.list(&view, "no truncated records were found")
 }
 
-fn print_records(one: &SetAside, printer: &mut Printer) -> Result<()> {
+fn print_records(one: &Truncated, printer: &mut Printer) -> Result<()> {
     let columns =
         vec![Column::Topic, Column::Partition, Column::Offset, Column::Timestamp, Column::Key, Column::Value];
     let layout = Layout { columns, separator: "\t".into(), null: "NULL".into(), format: None };
@@ -98,9 +98,9 @@ fn print_records(one: &SetAside, printer: &mut Printer) -> Result<()> {
     })
 }
 
-fn replay(arguments: &Arguments, topic: &str, found: &[SetAside], printer: &mut Printer) -> Result<()> {
+fn replay(arguments: &Arguments, topic: &str, found: &[Truncated], printer: &mut Printer) -> Result<()> {
     if found.is_empty() {
-        bail!("nothing was set aside: there is nothing to write");
+        bail!("no truncated records were found: there is nothing to write");
     }
     let records = replay::replay(arguments.connect.client(), topic, found)?;
     printer.document(&json!({ "topic": topic, "records": records, "files": found.len() }))?;
@@ -111,7 +111,7 @@ fn replay(arguments: &Arguments, topic: &str, found: &[SetAside], printer: &mut 
     ))
 }
 
-fn delete(found: &[SetAside], printer: &mut Printer) -> Result<()> {
+fn delete(found: &[Truncated], printer: &mut Printer) -> Result<()> {
     for one in found {
         for path in [Some(&one.path), one.report.as_ref()].into_iter().flatten() {
             std::fs::remove_file(path).with_context(|| format!("delete {}", path.display()))?;

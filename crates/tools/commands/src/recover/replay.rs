@@ -9,14 +9,14 @@ use chronik_admin::records::{Sender, SenderOptions};
 use chronik_admin::text::counted;
 use chronik_records::batch::{Compression, NewRecord};
 
-use super::find::{SetAside, records};
+use super::find::{Truncated, records};
 
 const ACKS_ALL: i16 = -1;
 const BATCH_BYTES_MAX: usize = 512 * 1024;
 const TIMEOUT_MS: i32 = 30_000;
 
 /// Writes the records; returns how many there were.
-pub fn replay(client: Client, topic: &str, found: &[SetAside]) -> Result<u64> {
+pub fn replay(client: Client, topic: &str, found: &[Truncated]) -> Result<u64> {
     let options = SenderOptions {
         acks: ACKS_ALL,
         compression: Compression::None,
@@ -29,7 +29,7 @@ pub fn replay(client: Client, topic: &str, found: &[SetAside]) -> Result<u64> {
         let fits = usize::try_from(one.partition).is_ok_and(|index| index < count);
         if !fits {
             bail!(
-                "{topic} has {}, but records of {}-{} were set aside: give it more, or choose another topic",
+                "{topic} has {}, but records of {}-{} were truncated: give it more, or choose another topic",
                 counted(count, "partition"),
                 one.topic,
                 one.partition

@@ -27,11 +27,11 @@ pub struct Selection {
     offset: Option<i64>,
     /// With --offset: when the record is due, as `schedule describe` shows it; needed only once retention has removed
     /// that offset from the log
-    #[arg(long, requires = "offset", conflicts_with_all = ["id", "aside"], value_name = "TIME", value_parser = time::moment)]
+    #[arg(long, requires = "offset", conflicts_with_all = ["id", "rejected"], value_name = "TIME", value_parser = time::moment)]
     due: Option<Millis>,
-    /// The records that are set aside, up to 1000
+    /// The records that are rejected, up to 1000
     #[arg(long, group = "which")]
-    aside: bool,
+    rejected: bool,
     /// Only in this partition
     #[arg(long, short, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
@@ -90,7 +90,7 @@ impl Selection {
             note!("warning: a record was due already, so it may have been delivered before it was cancelled");
         }
         if records.len() == LISTED_MAX {
-            note!("more records may be set aside; run the command again");
+            note!("more records may be rejected; run the command again");
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl Selection {
             Some(id) => {
                 (schedule.with_id(client, self.partition, id)?, format!("with the id {id} is pending"))
             }
-            None => (schedule.next(client, self.partition, NEVER, LISTED_MAX)?, "is set aside".to_owned()),
+            None => (schedule.next(client, self.partition, NEVER, LISTED_MAX)?, "is rejected".to_owned()),
         };
         ensure!(!found.is_empty(), "no record {wanted} in {name}; see `chronik schedule describe {name}`");
         Ok(found)

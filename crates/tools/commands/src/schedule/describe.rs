@@ -21,9 +21,9 @@ pub struct Arguments {
     /// The schedule
     #[arg(add = topics())]
     topic: String,
-    /// Show the records that are set aside, because the target refuses them
+    /// Show the records that the target has rejected, with the reasons
     #[arg(long, conflicts_with_all = ["id", "from"])]
-    aside: bool,
+    rejected: bool,
     /// Show the pending record with this deliver-id
     #[arg(long, conflicts_with = "from")]
     id: Option<String>,
@@ -81,13 +81,13 @@ impl Arguments {
         if let Some(id) = &self.id {
             return schedule.with_id(client, self.partition, id);
         }
-        let from_ms = if self.aside { NEVER } else { self.from.map_or(i64::MIN, |from| from.0) };
+        let from_ms = if self.rejected { NEVER } else { self.from.map_or(i64::MIN, |from| from.0) };
         schedule.next(client, self.partition, from_ms, self.max_messages.into())
     }
 
     fn if_empty(&self) -> &'static str {
-        if self.aside {
-            "no record is set aside"
+        if self.rejected {
+            "no record is rejected"
         } else if self.id.is_some() || self.from.is_some() || self.partition.is_some() {
             "no such record is pending"
         } else {

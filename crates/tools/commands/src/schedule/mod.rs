@@ -13,6 +13,6 @@ crate::subcommands! {
     Describe(describe::Arguments) => describe::run,
     /// Cancel pending records, so that they are never delivered
     Cancel(change::Cancellation) => change::cancel,
-    /// Deliver pending records now, or try again those that are set aside
+    /// Deliver pending records now, or try again those that are rejected
     Deliver(change::Selection) => change::deliver,
 }

@@ -1,4 +1,4 @@
-//! The paused records and the stuck keys on a share group's page, and `/group/waiting`, which ends a pause or cancels
+//! The paused records and the failing keys on a share group's page, and `/group/waiting`, which ends a pause or cancels
 //! a record.
 
 use anyhow::{Context, Result, ensure};

@@ -62,7 +62,7 @@ impl Step {
             label: "Recover",
             action: Action::Recover,
             effect: "Failed partitions are truncated where they differ from the source. The removed records, which \
-                     may be the only copy, are set aside on the brokers' disks.",
+                     may be the only copy, are truncated and saved on the brokers' disks.",
         },
         Step {
             verb: "cutover",

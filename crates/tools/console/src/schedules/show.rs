@@ -81,10 +81,10 @@ fn records(visit: &Visit, client: &mut Client, schedule: &Schedule) -> Result<Ma
         return Ok(html! { section { h2 { "Records with the id " (id) } (table(visit, name, "", &found)) } });
     }
     let next = schedule.next(client, None, i64::MIN, RECORDS_MAX)?;
-    let aside =
-        if schedule.aside() > 0 { schedule.next(client, None, NEVER, RECORDS_MAX)? } else { Vec::new() };
+    let rejected =
+        if schedule.rejected() > 0 { schedule.next(client, None, NEVER, RECORDS_MAX)? } else { Vec::new() };
     Ok(html! {
-        @if !aside.is_empty() { section { h2 { "Set aside" } (table(visit, name, "a-", &aside)) } }
+        @if !rejected.is_empty() { section { h2 { "Rejected" } (table(visit, name, "a-", &rejected)) } }
         section { h2 { "Due next" } (table(visit, name, "", &next)) }
     })
 }

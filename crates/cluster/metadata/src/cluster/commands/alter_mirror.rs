@@ -353,7 +353,7 @@ impl<'a> Planner<'a> {
         } else if is_same {
             refused(
                 "It takes writes here. With --failback it follows the source again, and the records that only this \
-                 cluster has are set aside."
+                 cluster has are truncated, and saved for `chronik recover`."
                     .to_owned(),
             )
         } else {

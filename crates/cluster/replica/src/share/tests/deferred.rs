@@ -86,13 +86,13 @@ fn paused_records_hold_up_no_others_until_they_pass_their_bound() {
 }
 
 #[test]
-fn a_stuck_key_holds_up_only_its_own_records() {
+fn a_failing_key_holds_up_only_its_own_records() {
     let mut world =
         World::with_keys(ORDERED, |offset| Some((offset % 10) as u8), &[Piece::Compressed(100); 50]);
     assert_eq!(world.work(|offset| offset == 3), 4500);
     let waiting = world.machine.waiting(10, clocks(world.now));
     let [key] = &waiting.keys[..] else { panic!("{waiting:?}") };
-    assert_eq!((key.key.as_deref(), key.offset, key.blocked, key.is_stuck), (Some(&[3][..]), 3, 499, true));
+    assert_eq!((key.key.as_deref(), key.offset, key.blocked, key.is_failing), (Some(&[3][..]), 3, 499, true));
     assert_eq!(key.state, KeyState::Paused { until_ms: waiting.paused[0].until_ms });
     assert_eq!(world.unpacks, 50, "a batch is unpacked once");
     world.now += BACKOFF.first;

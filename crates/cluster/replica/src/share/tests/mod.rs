@@ -25,7 +25,7 @@ const RULES: Rules = Rules {
     has_dead_letters: false,
     backoff: None,
     is_ordered_by_key: false,
-    deferred_max: 1000,
+    lookahead_max: 1000,
 };
 
 /// Pauses of 10, 20, 40 and 40 seconds.

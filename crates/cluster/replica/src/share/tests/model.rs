@@ -354,7 +354,7 @@ impl Model {
         assert!(runs.start().0 <= self.stored_start, "the start offset moves only when that is durable");
         if self.rules.is_ordered_by_key {
             let open = self.records.range(..runs.end().0).filter(|(_, record)| !is_finished(&record.state));
-            assert!(open.count() <= (self.rules.window + self.rules.deferred_max) as usize);
+            assert!(open.count() <= (self.rules.window + self.rules.lookahead_max) as usize);
         }
         for (offset, record) in &self.records {
             match runs.within(Offset(*offset)..Offset(offset + 1)).next() {
@@ -401,12 +401,12 @@ proptest! {
     fn every_record_follows_the_model_and_is_finished_in_the_end(
         (delivery_count_limit, window) in (3..6i16, 4..40u32),
         (read_committed, has_dead_letters) in any::<(bool, bool)>(),
-        (has_backoff, is_ordered_by_key, deferred_max) in (any::<bool>(), any::<bool>(), 1..20u32),
+        (has_backoff, is_ordered_by_key, lookahead_max) in (any::<bool>(), any::<bool>(), 1..20u32),
         steps in prop::collection::vec(step(), 1..150),
     ) {
         let backoff = has_backoff.then_some(RetryBackoff { jitter: 0.2, ..BACKOFF });
         let rules = Rules { delivery_count_limit, window, read_committed, has_dead_letters, ..RULES };
-        let rules = Rules { backoff, is_ordered_by_key, deferred_max, ..rules };
+        let rules = Rules { backoff, is_ordered_by_key, lookahead_max, ..rules };
         let world = World { key, ..World::new(rules, &[]) };
         let (records, stored, retries, lost_locks) = Default::default();
         let mut model = Model { world, rules, records, writing: None, stored_start: 0, stored, retries, lost_locks };
