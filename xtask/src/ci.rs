@@ -101,6 +101,7 @@ fn long_steps() -> Vec<Step> {
         Step::new("release", "cargo build --release --features ring"),
         Step::new("package", "cargo xtask release"),
         Step::new("bench", "cargo test --package chronik-bench --features brokers"),
+        Step::new("site", "cargo xtask site"),
         Step::new("fuzz", "cargo xtask fuzz"),
         Step::new("clients", "clients/run all"),
     ]);

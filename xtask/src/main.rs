@@ -15,6 +15,7 @@ mod image;
 mod macos;
 mod release;
 mod repo;
+mod site;
 mod step;
 mod tidy;
 mod tools;
@@ -48,6 +49,8 @@ enum Command {
     Image(image::Options),
     /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences and checksums
     Release(release::Options),
+    /// Build the documentation site into target/site
+    Site(site::Options),
     /// Compare Chronik with its peers under the same load; `bench volumes` measures it on simulated volumes
     Bench(bench::Options),
 }
@@ -71,6 +74,7 @@ fn run(command: Command) -> Result<()> {
         Command::Fuzz(options) => fuzz::run(&options),
         Command::Image(options) => image::run(&options),
         Command::Release(options) => release::run(&options),
+        Command::Site(options) => site::run(&options),
         Command::Bench(options) => bench::run(&options),
     }
 }
