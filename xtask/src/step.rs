@@ -40,6 +40,13 @@ impl Step {
         self
     }
 
+    /// Returns this step as the argument of a command such as `nice`.
+    pub fn under(&self, wrapper: &str) -> Self {
+        let mut outer = Step::new(self.name, wrapper).argument(&self.program);
+        outer.arguments.extend_from_slice(&self.arguments);
+        Step { environment: self.environment.clone(), ..outer }
+    }
+
     /// Returns the shell command line that repeats this step.
     pub fn line(&self) -> String {
         let environment = self.environment.iter().map(|(key, value)| format!("{key}={value}"));
@@ -79,10 +86,8 @@ impl Step {
 
     /// Runs the step at the lowest priority, beside others. Its output is shown only if it fails.
     pub fn run_aside(&self, root: &Path) -> Result<Duration> {
-        let mut nice = Step { program: "nice".into(), ..self.clone() };
-        nice.arguments = ["-n", "19", &self.program].map(String::from).to_vec();
         let start = Instant::now();
-        let output = nice.command(root).args(&self.arguments).output().context("run nice")?;
+        let output = self.under("nice -n 19").command(root).output().context("run nice")?;
         if !output.status.success() {
             let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
             bail!("{out}{err}\n{} failed ({}); repeat it with: {}", self.name, output.status, self.line());

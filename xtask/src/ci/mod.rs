@@ -3,9 +3,12 @@
 //! The steps stop at the first failure. Each is an ordinary command that is printed when it fails, so a developer can
 //! repeat one step without knowing this file. `--long` runs what CI leaves out.
 
+mod long;
+mod record;
+
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
@@ -17,7 +20,7 @@ pub struct Options {
     /// Run the checks that CI leaves out: more seeds, the long client suites, what is shipped and the sanitizer (hours)
     #[arg(long)]
     long: bool,
-    /// Run only these steps (by name, may be repeated)
+    /// Run only these steps (by name, may be repeated); with --long also `suite:NAME`
     #[arg(long, value_name = "STEP")]
     only: Vec<String>,
     /// Leave these steps out (by name, may be repeated)
@@ -29,20 +32,9 @@ pub struct Options {
     /// Print the steps and their commands, and run none
     #[arg(long)]
     list: bool,
+    #[command(flatten)]
+    long_run: long::Options,
 }
-
-/// The scenarios that the long run gives many seeds, and how many.
-const LONG_SEEDS: [(&str, u32); 9] = [
-    ("single-node", 200),
-    ("cluster", 400),
-    ("groups", 150),
-    ("transactions", 100),
-    ("share", 1000),
-    ("tiered", 1000),
-    ("mirror", 1000),
-    ("queues", 1000),
-    ("tables", 1000),
-];
 
 /// The tests that `cargo test --workspace` leaves out, because they need an optimized build or the simulator.
 const OPTIMIZED_TESTS: &str = "cargo test --config .cargo/optimized.toml --package chronik-sim \
@@ -71,55 +63,20 @@ fn ci_steps(xtask: &Path) -> Vec<Step> {
     ]
 }
 
-/// Runs the property tests with a seed that no run has had. The step's command line shows it.
-fn properties() -> [Step; 2] {
-    let seed = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
-    let step = |name, packages: &str, cases| {
-        Step::new(name, &format!("cargo test --config .cargo/optimized.toml {packages}"))
-            .env("PROPTEST_RNG_SEED", &seed)
-            .env("PROPTEST_CASES", cases)
-            .env("PROPTEST_MAX_GLOBAL_REJECTS", "100000")
-    };
-    [
-        step("properties", "--workspace --exclude chronik-log --exclude chronik-tier", "2000"),
-        // One case of these fails the power at every disk operation of a script, or plans a day of uploads.
-        step("storage", "--package chronik-log --package chronik-tier", "300"),
-    ]
-}
-
-fn long_steps() -> Vec<Step> {
-    let seeds = |(name, count)| Step::new(name, &format!("cargo sim --scenario {name} --seeds {count}"));
-    let mut steps = LONG_SEEDS.map(seeds).to_vec();
-    steps.push(Step::new("operator", "cargo sim --scenario operator --seeds 1000 --cover"));
-    steps.push(Step::new("scenarios", "cargo sim --seeds 30 --from 500"));
-    steps.push(Step::new("planted", "cargo sim --find-planted"));
-    steps.extend(properties());
-    steps.extend([
-        Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
-        Step::new("macos", "cargo xtask check-macos --workspace"),
-        Step::new("portable", "cargo test --workspace --features portable"),
-        Step::new("release", "cargo build --release --features ring"),
-        Step::new("package", "cargo xtask release"),
-        Step::new("bench", "cargo test --package chronik-bench --features brokers"),
-        Step::new("site", "cargo xtask site"),
-        Step::new("fuzz", "cargo xtask fuzz"),
-        Step::new("clients", "clients/run all"),
-    ]);
-    steps
-}
-
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let target_dir = repo.target_dir()?;
-    let mut steps = if options.long { long_steps() } else { ci_steps(&std::env::current_exe()?) };
+    let mut steps = if options.long { long::units(&repo) } else { ci_steps(&std::env::current_exe()?) };
+    let is_named =
+        |step: &Step, name: &String| name == step.name || *name == format!("suite:{}", step.arguments[0]);
     for name in options.only.iter().chain(&options.skip) {
         ensure!(
-            steps.iter().any(|step| step.name == name),
+            steps.iter().any(|step| is_named(step, name)),
             "there is no step {name}; --list shows the steps"
         );
     }
     steps.retain(|step| {
-        let is_in = |names: &[String]| names.iter().any(|name| name == step.name);
+        let is_in = |names: &[String]| names.iter().any(|name| is_named(step, name));
         let has_passed = step.name == "test" && options.tested_in.is_some();
         (options.only.is_empty() || is_in(&options.only)) && !is_in(&options.skip) && !has_passed
     });
@@ -128,6 +85,9 @@ pub fn run(options: &Options) -> Result<()> {
             eprintln!("{:<15} {}", step.name, step.line());
         }
         return Ok(());
+    }
+    if options.long {
+        return long::run(&repo, &steps, &options.long_run);
     }
     let mut table = Table::default();
     table.steps.extend(options.tested_in.map(|seconds| ("test", Duration::from_secs(seconds))));
