@@ -1,4 +1,5 @@
-# For a tag such as v0.1.0: builds for Linux on x86-64 and Arm and for macOS, and drafts a GitHub release of all.
+# For a tag such as v1.0.0: checks the dependencies, builds for Linux on x86-64 and Arm and for macOS, attests the files
+# and drafts a GitHub release of them. Only the last job may write or sign, and it runs no code of the checkout.
 name: release
 
 on:
@@ -9,6 +10,9 @@ permissions:
   contents: read
 
 jobs:
+  advisories:
+    uses: ./.github/workflows/advisories.yml
+
   build:
     strategy:
       matrix:
@@ -16,7 +20,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
       - name: Check that the tag is the version
@@ -45,19 +49,21 @@ jobs:
           docker load --input chronik-image-*.tar
           docker compose --file docker-compose.cluster.yml up --wait
           curl --fail --silent --show-error --output /dev/null http://localhost:9404/
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@330a01c490aca151604b8cf639adc76d48f6c5d4 # v5.0.0
         with:
           name: ${{ matrix.runner }}
           path: target/files
           compression-level: 0
 
   draft:
-    needs: build
+    needs: [advisories, build]
     runs-on: ubuntu-24.04
     permissions:
+      attestations: write
       contents: write
+      id-token: write
     steps:
-      - uses: actions/download-artifact@v6
+      - uses: actions/download-artifact@018cc2cf5baa6db3ef3c5f8a56943fffe632ef53 # v6.0.0
         with:
           path: built
       - name: Merge the folders
@@ -66,8 +72,15 @@ jobs:
           for folder in built/*; do cp "$folder"/* files; done
           sort --unique built/*/SHA256SUMS > files/SHA256SUMS
           cd files && sha256sum --check SHA256SUMS
+      - name: Attest where each file was built
+        uses: actions/attest-build-provenance@977bb373ede98d70efdf65b84cb5f73e068dcc2a # v3.0.0
+        with:
+          subject-path: files/*
       - name: Draft the release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." files/*
+          IS_CANDIDATE: ${{ contains(github.ref_name, '-rc.') }}
+        run: >-
+          gh release create "$GITHUB_REF_NAME" --draft --prerelease="$IS_CANDIDATE" --verify-tag
+          --notes "See CHANGELOG.md." files/*
