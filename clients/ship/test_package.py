@@ -1,16 +1,21 @@
 """The release's files, but for its images: each package is installed into an empty directory, and run."""
 
+import hashlib
+import json
 import os
 import re
 import shutil
 import sys
 import tarfile
+import tomllib
 
 import pytest
+from packaging.version import Version
 
 from harness import install, proc
 
 pytestmark = [pytest.mark.alone, pytest.mark.chronik_only]
+VERSION = tomllib.loads((install.ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
 @pytest.mark.long
@@ -45,11 +50,35 @@ def test_binary_needs_no_newer_glibc_than_the_docs_name(release, unpacked):
     assert f"manylinux_2_{named}_" in release("*.whl").name
 
 
-def test_helm_reads_the_chart(release, unpacked):
-    version = unpacked.name.split("-")[1]
+def test_helm_reads_the_chart(release):
     rendered = proc.run([install.kubernetes() / "helm", "template", "kafka", release("chronik-*.tgz"),
                          "--kube-version=1.34", "--set=image.repository=registry.example/chronik"])
-    assert f"registry.example/chronik:{version}" in rendered
+    assert f"registry.example/chronik:{VERSION}" in rendered
+
+
+def test_every_package_has_the_version_in_its_own_spelling(release, unpacked):
+    assert proc.run([unpacked / "chronik", "--version"]).split()[:2] == ["chronik", VERSION]
+    assert release(f"chronik-{Version(VERSION)}-*.whl")
+    deb = proc.run(["dpkg-deb", "--field", release(f"chronik_{VERSION}_*.deb"), "Version"]).strip()
+    final, _, candidate = VERSION.partition("-")
+    proc.run(["dpkg", "--compare-versions", deb, "lt" if candidate else "eq", final])
+
+
+def test_sbom_describes_the_binary(release, unpacked):
+    sbom = json.loads(release("*.cdx.json").read_text())
+    binary, urls = sbom["metadata"]["component"], {one["purl"] for one in sbom["components"]}
+    assert binary["hashes"][0]["content"] == hashlib.sha256((unpacked / "chronik").read_bytes()).hexdigest()
+    assert {url for one in sbom["dependencies"] for url in one["dependsOn"]} == urls
+    names = {re.fullmatch(r"pkg:(.*)@\d+\.\d+\.\d+\S*", url)[1] for url in urls}
+    assert {"cargo/tokio", "cargo/ring", "npm/htmx.org", "npm/uplot"} <= names and "cargo/proptest" not in names
+
+
+@pytest.mark.long
+def test_sbom_matches_the_schema_of_cyclonedx(release):
+    script = ("import sys; from cyclonedx.schema import SchemaVersion; from cyclonedx.validation import json; "
+              "sys.exit(json.JsonStrictValidator(SchemaVersion.V1_6).validate_str(sys.stdin.read()))")
+    proc.run([sys.executable, "-c", script], stdin=release("*.cdx.json").read_text(),
+             env={"PYTHONPATH": install.pip("cyclonedx", "cyclonedx-python-lib[json-validation]==11.14.0")})
 
 
 def test_wheel_has_the_command_and_the_fixture_of_the_docs(release, tmp_path):
@@ -66,6 +95,11 @@ def test_wheel_has_the_command_and_the_fixture_of_the_docs(release, tmp_path):
 @pytest.mark.long
 def test_actionlint_accepts_the_workflows():
     proc.run([install.actionlint(), *install.ROOT.glob(".github/workflows/*.yml")])
+
+
+def test_workflows_name_each_action_by_its_commit():
+    text = "".join(path.read_text() for path in install.ROOT.glob(".github/workflows/*.yml"))
+    assert [use for use in re.findall(r"uses: (\S+)", text) if not re.fullmatch(r"\./.*|.*@[0-9a-f]{40}", use)] == []
 
 
 def test_archive_runs_where_it_is_unpacked_and_accepts_its_samples(unpacked):

@@ -47,7 +47,7 @@ enum Command {
     Fuzz(fuzz::Options),
     /// Build the binary and one container image, without a container engine
     Image(image::Options),
-    /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences and checksums
+    /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences, SBOM and checksums
     Release(release::Options),
     /// Build the documentation site into target/site
     Site(site::Options),

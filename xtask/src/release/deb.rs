@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::{Files, LICENCES, Parts, pack};
+use super::{CANDIDATE, Files, LICENCES, Parts, pack};
 use crate::image::config::ARCHITECTURE;
 use crate::repo::Repo;
 use crate::step::Step;
@@ -21,7 +21,8 @@ pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
          Installed-Size: {}\nDepends: libc6 (>= 2.{}), passwd\nSection: net\nPriority: optional\n\
          Description: Apache Kafka, node for node, in one small binary\n \
          A broker and controller that speaks Kafka's protocol, and keeps Kafka's files.\n",
-        parts.version,
+        // A tilde sorts before the end of a version, so the release is an upgrade of its candidates.
+        parts.version.replace(CANDIDATE, "~rc"),
         bytes.div_ceil(1024),
         parts.binary.glibc_minor()?
     );
@@ -32,7 +33,9 @@ pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
         files.insert(format!("DEBIAN/{script}"), (true, text.into_bytes()));
     }
     let level = parts.compression.level();
-    pack(&files, Step::new("deb", &format!("dpkg-deb --root-owner-group -Zgzip -z{level} --build in out")))
+    let tool = Step::new("deb", &format!("dpkg-deb --root-owner-group -Zgzip -z{level} --build in out"));
+    // GitHub renames a file that has a tilde in its name, which `SHA256SUMS` would then miss.
+    Ok((format!("chronik_{}_{ARCHITECTURE}.deb", parts.version), pack(&files, tool)?.1))
 }
 
 fn files(repo: &Repo, parts: &Parts) -> Result<Files> {

@@ -6,12 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result};
-use serde::Deserialize;
 
-use crate::image::build;
+use super::crates::{Crates, Package};
 use crate::repo::Repo;
 
 /// What is shipped without being a dependency of the binary's package.
@@ -38,55 +37,13 @@ const ROOTS: &str = "webpki-root-certs";
 /// How the names of files with a licence or a notice begin.
 const NOTICES: [&str; 4] = ["LICENSE", "LICENCE", "NOTICE", "COPYRIGHT"];
 
-#[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
-    resolve: Resolve,
-}
-
-#[derive(Deserialize)]
-struct Package {
-    id: String,
-    name: String,
-    version: String,
-    license: Option<String>,
-    /// `None` for the workspace's own packages.
-    source: Option<String>,
-    manifest_path: PathBuf,
-}
-
-#[derive(Deserialize)]
-struct Resolve {
-    nodes: Vec<Node>,
-}
-
-#[derive(Deserialize)]
-struct Node {
-    id: String,
-    deps: Vec<Edge>,
-}
-
-#[derive(Deserialize)]
-struct Edge {
-    pkg: String,
-    dep_kinds: Vec<EdgeKind>,
-}
-
-#[derive(Deserialize)]
-struct EdgeKind {
-    /// `None` for an ordinary dependency, else `dev` or `build`.
-    kind: Option<String>,
-}
-
 /// Returns the list as plain text.
-pub fn list(repo: &Repo) -> Result<String> {
-    let metadata: Metadata =
-        repo.metadata(&["--locked", "--features=chronik/ring", "--filter-platform", &build::target()])?;
+pub fn list(repo: &Repo, crates: &Crates) -> Result<String> {
     let mut list = PREFACE.to_owned();
     let mut users_by_text = BTreeMap::<String, BTreeSet<String>>::new();
-    for Package { name, version, license, manifest_path, .. } in shipped(&metadata) {
-        let license = license.as_ref().with_context(|| format!("{name} names no licence: replace it"))?;
-        writeln!(list, "{name} {version}: {license}")?;
+    for package in crates.reached_from(&["chronik", ROOTS]).into_iter().filter(|one| one.source.is_some()) {
+        let Package { name, version, manifest_path, .. } = package;
+        writeln!(list, "{name} {version}: {}", package.licence()?)?;
         for text in notices(manifest_path.parent().context("a manifest lies in a folder")?)? {
             users_by_text.entry(text).or_default().insert(name.clone());
         }
@@ -99,22 +56,6 @@ pub fn list(repo: &Repo) -> Result<String> {
         write!(list, "\n======== {}\n\n{}\n", Vec::from_iter(users).join(", "), text.trim_end())?;
     }
     Ok(list)
-}
-
-/// Returns the third-party crates that are shipped, in cargo's order, which is by name.
-fn shipped(metadata: &Metadata) -> impl Iterator<Item = &Package> {
-    let edges: BTreeMap<_, _> = metadata.resolve.nodes.iter().map(|node| (&node.id, &node.deps)).collect();
-    let roots = metadata.packages.iter().filter(|package| ["chronik", ROOTS].contains(&&*package.name));
-    let mut open: Vec<_> = roots.map(|package| &package.id).collect();
-    let mut reached = BTreeSet::new();
-    while let Some(id) = open.pop() {
-        if reached.insert(id) {
-            let ordinary =
-                edges[id].iter().filter(|edge| edge.dep_kinds.iter().any(|one| one.kind.is_none()));
-            open.extend(ordinary.map(|edge| &edge.pkg));
-        }
-    }
-    metadata.packages.iter().filter(move |package| package.source.is_some() && reached.contains(&package.id))
 }
 
 /// Returns the texts of the licences and notices in `folder` and below.

@@ -4,8 +4,10 @@
 //! between processors has the processor in its name, so the folders of several machines can be merged; only their
 //! `SHA256SUMS` must be joined.
 
+mod crates;
 mod deb;
 mod licences;
+mod sbom;
 mod wheel;
 
 use std::collections::BTreeMap;
@@ -29,6 +31,8 @@ use crate::step::Step;
 
 /// The name of the list of dependencies inside a package.
 const LICENCES: &str = "THIRD-PARTY.txt";
+/// What precedes the number of a release candidate in a version. dpkg and pip each have their own spelling.
+const CANDIDATE: &str = "-rc.";
 const COMPOSE: &str = "docker-compose.cluster.yml";
 /// The time of all files in a package, in seconds since 1970: the first day that a zip file can name.
 const FILE_TIME: &str = "315532800";
@@ -82,7 +86,8 @@ pub fn run(options: &Options) -> Result<()> {
         build::check_glibc()?;
         build::output(Command::new("dpkg-deb").arg("--version")).context("install the package dpkg")?;
     }
-    let licences = licences::list(&repo)?.into_bytes();
+    let crates = crates::Crates::read(&repo)?;
+    let licences = licences::list(&repo, &crates)?.into_bytes();
     let binary = options.choice.binary(&repo)?;
     let compression = if options.uncompressed { Compression::none() } else { Compression::best() };
     let mut completions = BTreeMap::new();
@@ -97,6 +102,7 @@ pub fn run(options: &Options) -> Result<()> {
 
     let name = format!("chronik-{version}-{OS}-{ARCH}");
     folder.write(&format!("{name}.tar.gz"), &tar_gz(&archive(&repo, &parts, &name)?, compression)?)?;
+    folder.write(&format!("{name}.cdx.json"), &sbom::build(&repo, &crates, &parts.binary.program)?)?;
     let (name, wheel) = wheel::build(&repo, &parts)?;
     folder.write(&name, &wheel)?;
     if build::IS_LINUX {
@@ -128,8 +134,8 @@ fn write_linux_files(repo: &Repo, parts: Parts, choice: &build::Choice, folder: 
 fn version(repo: &Repo) -> Result<String> {
     let version = repo.version()?;
     ensure!(
-        version.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'),
-        "the version {version} has a suffix, which dpkg and pip read differently: use three numbers"
+        version.replacen(CANDIDATE, ".", 1).bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'),
+        "the version {version} has a suffix that dpkg or pip would misread: use 1.2.3 or 1.2.3{CANDIDATE}4"
     );
     let chart = repo.read("deploy/helm/chronik/Chart.yaml")?;
     for line in [format!("version: {version}"), format!("appVersion: {version}")] {

@@ -5,7 +5,7 @@ use std::env::consts::ARCH;
 
 use anyhow::Result;
 
-use super::{Files, LICENCES, Parts, pack};
+use super::{CANDIDATE, Files, LICENCES, Parts, pack};
 use crate::image::build::IS_LINUX;
 use crate::repo::Repo;
 use crate::step::Step;
@@ -19,7 +19,7 @@ const ENTRY_POINTS: &str =
 /// # Errors
 /// A file is missing from the repository, or `wheel` cannot be installed.
 pub fn build(repo: &Repo, parts: &Parts) -> Result<(String, Vec<u8>)> {
-    let version = &parts.version;
+    let version = parts.version.replace(CANDIDATE, "rc");
     let mut files = Files::from([("chronik/chronik".to_owned(), (true, parts.binary.program.clone()))]);
     for module in ["__init__.py", "fixtures.py"] {
         let source = repo.read(&format!("deploy/python/{module}"))?;
