@@ -9,6 +9,7 @@
 //! A struct or an enum for a new call is declared with [`crate::field::messages`], here or in a module.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
@@ -30,6 +31,10 @@ crate::call::calls! {
 
     /// Returns the broker's recent bytes by path and zone, and its busiest clients outside its own zone.
     DescribeZoneTraffic {} -> zone::Report,
+        versions 0.., by EachBroker, needs [Describe on Cluster];
+
+    /// Returns the bytes per second that clients have produced to and fetched from the broker in the last hour.
+    DescribeThroughput {} -> Throughput,
         versions 0.., by EachBroker, needs [Describe on Cluster];
 
     /// Writes, reads, lists and deletes a small object. Returns why that failed, if it did.
@@ -239,4 +244,15 @@ crate::field::messages! {
         /// Another product's registry leads, and the request is to be sent there.
         Forward(url: String) = 1,
     }
+
+    /// Bytes per second in consecutive periods of [`Throughput::PERIOD`], oldest first. The last has just ended.
+    #[derive(Default)]
+    pub struct Throughput {
+        pub bytes_in: Vec<u64>,
+        pub bytes_out: Vec<u64>,
+    }
+}
+
+impl Throughput {
+    pub const PERIOD: Duration = Duration::from_secs(5);
 }

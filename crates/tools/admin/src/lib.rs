@@ -25,6 +25,7 @@ pub mod sizes;
 pub mod table;
 pub mod task;
 pub mod text;
+pub mod throughput;
 pub mod tier;
 pub mod transactions;
 pub mod view;

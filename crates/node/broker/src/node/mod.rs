@@ -9,6 +9,7 @@ mod inspect;
 mod restart;
 mod services;
 mod table_schemas;
+mod throughput;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ use crate::http_client::HttpClient;
 use crate::limits::in_flight::InFlight;
 use crate::telemetry::Telemetry;
 use services::Services;
+use throughput::ThroughputHistory;
 
 pub use inspect::Inspection;
 
@@ -55,6 +57,7 @@ pub struct Node {
     core: BrokerCore,
     services: Vec<Arc<dyn Service>>,
     shared: Arc<Shared>,
+    throughput: Arc<ThroughputHistory>,
 }
 
 impl Drop for Node {
@@ -83,7 +86,8 @@ impl Node {
     pub fn boot(env: Arc<dyn Env>, options: NodeOptions) -> Result<Arc<Node>, StartError> {
         let open_files_max = options.open_files_max;
         let core = BrokerCore::boot(env, options)?;
-        let Services { all, shares, registry, handlers, mirrors, tables, zones } = Services::new(&core);
+        let Services { all, shares, registry, handlers, mirrors, tables, zones, throughput } =
+            Services::new(&core);
         let metrics = Arc::clone(&core.replicas.metrics);
         let bytes_max = core.cluster.config().network.queued_request_bytes_max;
         let hooks = all.iter().cloned().filter_map(|service| service.produce_hook());
@@ -108,7 +112,7 @@ impl Node {
             refusals: LineLimit::default(),
             quota_usage: QuotaUsage::default(),
         });
-        Ok(Arc::new(Node { metrics, core, services: all, shared }))
+        Ok(Arc::new(Node { metrics, core, services: all, shared, throughput }))
     }
 
     /// Takes the node into its cluster: it registers, catches up with the metadata, and is unfenced.
@@ -120,6 +124,8 @@ impl Node {
         self.core.join().await?;
         if self.options().is_broker {
             self.core.start(self.services.clone());
+            let env = Arc::clone(&self.core.cluster.env);
+            self.tasks().spawn(Arc::clone(&self.throughput).sample(env, Arc::clone(&self.metrics)));
         }
         Ok(())
     }

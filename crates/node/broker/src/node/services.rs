@@ -15,6 +15,7 @@ use chronik_table_service::Tables;
 use chronik_tier_service::Tiering;
 
 use super::table_schemas::TableSchemas;
+use super::throughput::ThroughputHistory;
 use crate::context::zones::ZoneTraffic;
 
 /// The services of a node, and by name those that requests call.
@@ -26,6 +27,7 @@ pub(super) struct Services {
     pub(super) mirrors: Arc<Mirrors>,
     pub(super) tables: Option<Arc<Tables>>,
     pub(super) zones: Arc<ZoneTraffic>,
+    pub(super) throughput: Arc<ThroughputHistory>,
 }
 
 impl Services {
@@ -40,10 +42,12 @@ impl Services {
         });
         let tables = Tables::new(&core.coordinators, schemas);
         let zones = ZoneTraffic::new(&core.cluster);
+        let throughput = Arc::new(ThroughputHistory::default());
         let rows = [
             row(Some(&core.replicas)),
             row(Some(&core.coordinators)),
             row(Some(&zones)),
+            row(Some(&throughput)),
             row(Some(&shares)),
             row(tiering.as_ref()),
             row(registry.as_ref()),
@@ -63,7 +67,7 @@ impl Services {
         for service in &all {
             Arc::clone(service).calls(&mut handlers);
         }
-        Services { all, shares, registry, handlers, mirrors, tables, zones }
+        Services { all, shares, registry, handlers, mirrors, tables, zones, throughput }
     }
 }
 

@@ -1,0 +1,44 @@
+//! The produce and consume rates of several brokers over the last hour, added up.
+
+use chronik_calls::DescribeThroughput;
+pub use chronik_calls::Throughput;
+use chronik_types::NodeId;
+
+use crate::Client;
+
+/// Returns the sum over `brokers`, and those of them that have not reported their rates.
+pub fn total(client: &mut Client, brokers: &[NodeId]) -> (Throughput, Vec<NodeId>) {
+    let mut sum = Throughput::default();
+    let mut missing = Vec::new();
+    for broker in brokers {
+        match client.ask(Some(*broker), "the throughput", &DescribeThroughput {}) {
+            Ok(own) => {
+                add(&mut sum.bytes_in, own.bytes_in);
+                add(&mut sum.bytes_out, own.bytes_out);
+            }
+            Err(_) => missing.push(*broker),
+        }
+    }
+    (sum, missing)
+}
+
+/// Adds two series that both end now. That of a broker that has restarted is shorter.
+fn add(sum: &mut Vec<u64>, mut other: Vec<u64>) {
+    if other.len() > sum.len() {
+        std::mem::swap(sum, &mut other);
+    }
+    for (sum, rate) in sum.iter_mut().rev().zip(other.into_iter().rev()) {
+        *sum = sum.saturating_add(rate);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn series_are_aligned_at_their_ends() {
+        let mut sum = vec![10];
+        super::add(&mut sum, vec![1, 2, 3]);
+        super::add(&mut sum, vec![100, 200]);
+        assert_eq!(sum, [1, 102, 213]);
+    }
+}
