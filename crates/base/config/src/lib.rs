@@ -14,6 +14,7 @@ mod broker;
 mod checks;
 mod client_racks;
 mod concern;
+mod connect;
 mod coordinator;
 mod describe;
 mod error;
@@ -59,6 +60,7 @@ pub use broker::{
 pub use checks::check_values;
 pub use client_racks::ClientRacks;
 pub use concern::{Concern, concern, outdated};
+pub use connect::ConnectConfig;
 pub use coordinator::CoordinatorConfig;
 pub use describe::{
     Described, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster, describe_group,

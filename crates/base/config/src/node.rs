@@ -60,6 +60,8 @@ settings! { FileReader, Broker;
         pub metrics_networks: Vec<Network> = networks(read, key!("chronik.metrics.networks"))?,
         /// How the metrics of clients are received.
         pub telemetry: TelemetryConfig = TelemetryConfig::read(read)?,
+        /// The Kafka Connect cluster that the console shows.
+        pub connect: Option<crate::ConnectConfig> = crate::ConnectConfig::resolve(read)?,
         /// The object store of a broker with tiered storage.
         pub tier: Option<TierConfig> = if identity.is_broker { TierConfig::resolve(read.0)? } else { None },
         /// The catalog of new tables; `None` is the built-in one.

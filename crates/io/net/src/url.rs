@@ -97,13 +97,34 @@ pub fn read(url: &str, query: &Query<'_>) -> Result<Bytes> {
 /// # Errors
 /// The URL is invalid, or no answer of at most 256 MiB arrives.
 pub fn exchange(method: &str, url: &str, body: Body<'_>, tls: &dyn Lookup) -> Result<(u16, Bytes)> {
+    exchange_within(Limits { time: DEADLINE, bytes: ANSWER_BYTES_MAX }, method, url, body, tls)
+}
+
+/// The most that a whole request may take, and the largest answer.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    pub time: Duration,
+    pub bytes: usize,
+}
+
+/// Like [`exchange`], with lower limits.
+///
+/// # Errors
+/// The URL is invalid, or no answer arrives within the limits.
+pub fn exchange_within(
+    limits: Limits,
+    method: &str,
+    url: &str,
+    body: Body<'_>,
+    tls: &dyn Lookup,
+) -> Result<(u16, Bytes)> {
     let query = Query { post: Some(body), read_timeout: Some(DEADLINE / 2), ..Query::get(tls) };
-    let (client, request) = request(url, &query)?.build_split();
+    let (client, request) = request(url, &query)?.timeout(limits.time).build_split();
     let mut request = request?;
     *request.method_mut() = method.parse()?;
     let answer = block_on(async move {
         let response = client.execute(request).await.map_err(root_cause)?;
-        Ok((response.status().as_u16(), content(response, ANSWER_BYTES_MAX).await?))
+        Ok((response.status().as_u16(), content(response, limits.bytes).await?))
     });
     answer.with_context(|| url.to_owned())
 }
@@ -271,6 +292,19 @@ mod tests {
     fn a_truncated_or_huge_page_is_refused() {
         assert!(get(&["200 OK\r\nContent-Length: 3\r\n\r\n[]"]).is_err());
         assert!(get(&[&format!("200 OK\r\n\r\n{}", " ".repeat(PAGE_BYTES_MAX + 1))]).is_err());
+    }
+
+    #[test]
+    fn an_exchange_ends_at_its_limits() {
+        let error = |address: String, time| {
+            let url = format!("http://{address}/");
+            let answer =
+                exchange_within(Limits { time, bytes: 1 }, "GET", &url, Body::empty(None), &NoOverrides);
+            answer.unwrap_err().root_cause().to_string()
+        };
+        assert_eq!(error(serve(None, &[PAGE]).0, DEADLINE), "the answer has more than 1 bytes");
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        assert_eq!(error(silent.local_addr().unwrap().to_string(), Duration::from_millis(50)), "timed out");
     }
 
     #[test]

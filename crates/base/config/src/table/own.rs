@@ -13,6 +13,18 @@ keys! { OWN, Broker;
         "Whether /metrics also exports the names of the Prometheus JMX exporter, which Kafka dashboards use.";
     "chronik.services.memory.bytes", Long = "536870912", Min(16_777_216), Medium, ReadOnly, public, Acts,
         "Memory that schedules, tables, share groups, schema validation, the console and the HTTP API share.";
+    "chronik.console.connect.url", String = null, Any, Low, ReadOnly, public, Acts,
+        "URL of a Kafka Connect worker whose connectors the console shows, such as http://connect.example:8083.";
+    "chronik.console.connect.basic.auth.user.info", Password = null, Any, Low, ReadOnly, public, Acts,
+        "USER:PASSWORD with which the console logs in to the Connect worker.";
+    "chronik.console.connect.ssl.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
+        "File (PEM, JKS or PKCS12) with the certificates trusted for the Connect worker; unset trusts the system's.";
+    "chronik.console.connect.ssl.truststore.password", Password = null, Any, Low, ReadOnly, public, Acts,
+        "Password of the trust store for the Connect worker.";
+    "chronik.console.connect.ssl.keystore.location", String = null, Any, Low, ReadOnly, public, Acts,
+        "File with the console's key and certificate, for a Connect worker that requires one.";
+    "chronik.console.connect.ssl.keystore.password", Password = null, Any, Low, ReadOnly, public, Acts,
+        "Password of the key store for the Connect worker.";
     "chronik.console.hosts", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Host names besides localhost under which the HTTP port and the registry are reached, such as console.example.";
     "chronik.client.racks", List = "", ClientRacks, Medium, ClusterWide, public, Acts,

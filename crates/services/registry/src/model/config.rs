@@ -22,7 +22,7 @@ pub enum Level {
 }
 
 impl Level {
-    const ALL: [Level; 7] = [
+    pub const ALL: [Level; 7] = [
         Level::None,
         Level::Backward,
         Level::BackwardTransitive,
