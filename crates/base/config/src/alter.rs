@@ -365,13 +365,18 @@ fn check_group_bounds(
         _ => return Ok(()),
     };
     let row = find(Scope::Broker, key).expect("a bound that has a value is a key");
-    let place =
-        if row.is_dynamic() { "for all brokers" } else { "in the file of each node, and restart them" };
+    let how = |value: i64| {
+        if row.is_dynamic() {
+            format!("with `chronik config set {key}={value}`, which needs no restart")
+        } else {
+            "in the file of each node, and restart them".to_owned()
+        }
+    };
     let remedy = match row.valid {
         Valid::Range(min, max) if !(min..=max).contains(&value) => {
-            format!("that key takes {min} to {max}: {change} it {place}")
+            format!("that key takes {min} to {max}: {change} it {}", how(value.clamp(min, max)))
         }
-        _ => format!("{change} that key {place}"),
+        _ => format!("{change} that key {}", how(value)),
     };
     Err(ConfigError::Conflict(format!("{name}={value} is {side} {key}={limit}; {remedy}")))
 }
@@ -587,7 +592,7 @@ mod tests {
         assert_eq!(
             refused(Resource::Group, &[("share.delivery.count.limit", "30")]).1,
             "share.delivery.count.limit=30 is above group.share.max.delivery.count.limit=10; that key takes 5 to \
-             25: raise it in the file of each node, and restart them"
+             25: raise it with `chronik config set group.share.max.delivery.count.limit=25`, which needs no restart"
         );
         let (code, text) = refused(Resource::ClientMetrics, &[("match", "bad")]);
         assert_eq!(

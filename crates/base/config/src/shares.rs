@@ -132,6 +132,13 @@ pub enum OffsetReset {
 }
 
 impl ShareConfig {
+    /// The limits on what a group may set that change without a restart. Kafka reads them only from its file.
+    pub const DYNAMIC_LIMITS: [&str; 3] = [
+        "group.share.max.delivery.count.limit",
+        "group.share.max.partition.max.record.locks",
+        "group.share.max.record.lock.duration.ms",
+    ];
+
     /// Returns the effective settings of a group. `get` returns the group's own value of a key. A number outside of
     /// the broker's bounds counts as the nearest bound, and an invalid value as unset.
     pub fn of_group(&self, get: impl Fn(&str) -> Option<Name>) -> ShareGroupConfig {

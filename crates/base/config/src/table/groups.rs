@@ -89,14 +89,14 @@ keys! { GROUPS, Broker;
         "Pause before a share group's state is initialized again.";
     "group.share.max.assignment.interval.ms", Int = "15000", Min(0), Medium, ReadOnly, public, Acts,
         "Upper bound of share.assignment.interval.ms.";
-    "group.share.max.delivery.count.limit", Int = "10", Range(5, 25), Medium, ReadOnly, public, Acts,
+    "group.share.max.delivery.count.limit", Int = "10", Range(5, 25), Medium, ClusterWide, public, Acts,
         "Upper bound of share.delivery.count.limit.";
     "group.share.max.heartbeat.interval.ms", Int = "15000", Min(1), Medium, ReadOnly, public, Acts,
         "Upper bound of share.heartbeat.interval.ms.";
-    "group.share.max.partition.max.record.locks", Int = "4000", Range(2000, 10000), Medium, ReadOnly, public,
+    "group.share.max.partition.max.record.locks", Int = "4000", Range(2000, 10000), Medium, ClusterWide, public,
         Acts,
         "Upper bound of share.partition.max.record.locks.";
-    "group.share.max.record.lock.duration.ms", Int = "60000", Range(30000, 3_600_000), Medium, ReadOnly,
+    "group.share.max.record.lock.duration.ms", Int = "60000", Range(30000, 3_600_000), Medium, ClusterWide,
         public, Acts,
         "Upper bound of share.record.lock.duration.ms.";
     "group.share.max.session.timeout.ms", Int = "60000", Min(1), Medium, ReadOnly, public, Acts,

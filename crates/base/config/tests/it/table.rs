@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use chronik_config::{
-    Importance, Key, Layers, NoOverrides, Scope, UpdateMode, Valid, describe_topic, find, keys,
+    Importance, Key, Layers, NoOverrides, Scope, ShareConfig, UpdateMode, Valid, describe_topic, find, keys,
 };
 
 const FIXTURE: &str = include_str!("../fixtures/kafka-keys.tsv");
@@ -20,6 +20,7 @@ const OTHER_DEFAULTS: &[(&str, &str)] = &[
 /// aliases, and those that its plugins read.
 const OTHER_PREFIXES: &[&str] = &[
     "chronik.balance",
+    "chronik.console.connect.",
     "chronik.mirror",
     "chronik.registry.",
     "chronik.share.",
@@ -105,8 +106,9 @@ fn every_key_of_kafka_is_known_with_its_facts() {
         assert_eq!(key.default, other.or(row.default), "{}", row.name);
         assert_eq!(key.internal, row.internal, "{}", row.name);
         assert_eq!(key.importance, importance(row.importance), "{}", row.name);
-        // Only Chronik changes the selector without a restart.
-        if row.scope == Scope::Broker && row.name != "replica.selector.class" {
+        // Only Chronik changes these without a restart.
+        let differs = row.name == "replica.selector.class" || ShareConfig::DYNAMIC_LIMITS.contains(&row.name);
+        if row.scope == Scope::Broker && !differs {
             assert_eq!(key.update.name(), row.update, "{}", row.name);
         } else {
             assert_eq!(key.update, UpdateMode::ClusterWide, "{}", row.name);

@@ -41,6 +41,14 @@ fn replace(cluster: &mut Cluster, resource: &ConfigResource, line: &str) -> Resu
 }
 
 #[test]
+fn a_limit_that_kafka_reads_only_from_its_file_is_not_set_while_a_node_runs_kafka() {
+    let line = "group.share.max.record.lock.duration.ms=600000";
+    alter(&mut cluster(), &ConfigResource::all_brokers(), line).unwrap();
+    let refusal = alter(&mut Cluster::of(1), &ConfigResource::all_brokers(), line).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::InvalidConfig);
+}
+
+#[test]
 fn the_legacy_api_removes_only_ordinary_settings() {
     let mut cluster = cluster();
     for (resource, ordinary, kept) in [

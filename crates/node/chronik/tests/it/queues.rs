@@ -56,6 +56,24 @@ fn spawn_consumer(node: &Node, more: &[&str], stdout: impl Into<Stdio>) -> Child
 }
 
 #[test]
+fn the_limits_of_a_queue_are_raised_without_a_restart() {
+    let (_dir, data) = data_dir();
+    let node = node_with_jobs(&data);
+    for setting in
+        ["record.lock.duration.ms=600000", "delivery.count.limit=20", "partition.max.record.locks=9000"]
+    {
+        let alter = format!("group alter workers --set share.{setting}");
+        let limit = format!("group.share.max.{setting}");
+        assert!(fails(&node, &alter).contains(&format!("`chronik config set {limit}`")));
+        run(&node, &format!("config set {limit}"));
+        run(&node, &alter);
+        wait_until("doctor names the limit for the way back", || {
+            String::from_utf8_lossy(&node.try_run(&["doctor"], "").stdout).contains(&limit)
+        });
+    }
+}
+
+#[test]
 fn a_configured_queue_exists_before_its_first_worker() {
     let (_dir, data) = data_dir();
     let node = node_with_jobs(&data);

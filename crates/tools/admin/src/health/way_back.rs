@@ -1,5 +1,9 @@
 //! Names the waiting records, the tables and the settings that Kafka would ignore if it took the cluster back.
 
+use std::collections::BTreeSet;
+
+use chronik_config::ShareConfig;
+
 use super::{Finding, answering, has_tables};
 use crate::facts::Facts;
 use crate::schedule::Schedule;
@@ -15,7 +19,7 @@ const GROUP_PREFIX: &str = "chronik.share.";
 pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let schedules = Schedule::among(client, &facts.topics, &answering(facts));
     let schedules = schedules.iter().map(|one| format!("{} ({})", one.name(), one.undelivered())).collect();
-    let remarks: [(&str, Vec<String>); 4] = [
+    let remarks: [(&str, Vec<String>); 5] = [
         ("before going back to Kafka, which writes no tables, switch off", tables(client, facts)),
         ("before going back to Kafka, drain and delete the schedules", schedules),
         (
@@ -25,6 +29,10 @@ pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
         (
             "for reads in their zone Kafka needs client.rack, and the selector in its files; it would ignore",
             zone_settings(client, facts),
+        ),
+        (
+            "before going back to Kafka, which reads them only there, add to each node's file",
+            share_limits(client, facts),
         ),
     ];
     let remarks = remarks.into_iter().filter(|(_, names)| !names.is_empty());
@@ -45,6 +53,15 @@ fn zone_settings(client: &mut Client, facts: &Facts) -> Vec<String> {
     names
         .filter(|name| ["replica.selector.class", chronik_config::ClientRacks::KEY].contains(&name.as_str()))
         .collect()
+}
+
+/// Returns the limits of share groups that were set while the brokers ran, for all of them or for one.
+fn share_limits(client: &mut Client, facts: &Facts) -> Vec<String> {
+    let of_broker = |id| client.settings_of(&[Owner::Broker(id)], Some(&ShareConfig::DYNAMIC_LIMITS));
+    let all = answering(facts).into_iter().flat_map(of_broker).flatten().flatten();
+    let dynamic = all.filter(|one| matches!(one.source, Source::Broker | Source::AllBrokers));
+    let lines: BTreeSet<_> = dynamic.filter_map(|one| Some(format!("{}={}", one.name, one.value?))).collect();
+    lines.into_iter().collect()
 }
 
 fn groups(client: &mut Client) -> Vec<String> {

@@ -6,7 +6,7 @@
 //! partition without a leader keeps it.
 
 use chronik_config::{
-    AlterOp, Altered, ConfigError, Resource, ShareGroupConfig, TopicChange, alter, check_change,
+    AlterOp, Altered, ConfigError, Resource, ShareConfig, ShareGroupConfig, TopicChange, alter, check_change,
     check_supported,
 };
 use chronik_types::{ErrorCode, NodeId};
@@ -118,6 +118,14 @@ pub(super) fn accept(
     {
         let message =
             format!("Node {id} runs Kafka, which does not know {key}. Replace it, or unregister it.");
+        return Err(CommandError::new(ErrorCode::InvalidConfig, message));
+    }
+    if let Some((key, _)) = set.clone().find(|(key, _)| ShareConfig::DYNAMIC_LIMITS.contains(key))
+        && let Some(id) = context.state.kafka_node()
+    {
+        let message = format!(
+            "Node {id} runs Kafka, which reads {key} only from its file. Set it in each node's file."
+        );
         return Err(CommandError::new(ErrorCode::InvalidConfig, message));
     }
     if kind == Resource::Topic {
