@@ -30,6 +30,7 @@ pub(crate) fn is_readable(key: &str, value: &str) -> bool {
         DeletedCopies::KEY => DeletedCopies::decode(value).is_some(),
         ProducerIdMin::KEY => ProducerIdMin::decode(value).is_some(),
         RecalledTopics::KEY => RecalledTopics::decode(value).is_some(),
+        RemoteCompaction::KEY => RemoteCompaction::decode(value).is_some(),
         _ => false,
     }
 }
@@ -337,5 +338,25 @@ impl Stored for RecalledTopics {
 
     fn read(fields: &Fields<'_>) -> Option<Self> {
         Some(RecalledTopics(fields.all("id")?.into_iter().collect()))
+    }
+}
+
+/// Of a topic that is, or has been, both compacted and tiered. No cleaner checkpoint shows how far it is compacted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemoteCompaction {
+    /// Whether uploads have been off since, so that compacted segments may have returned to the disks.
+    pub may_be_recalled: bool,
+}
+
+impl Stored for RemoteCompaction {
+    const KEY: &str = "chronik.state.remote.compaction";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("recalled", [self.may_be_recalled]);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        Some(RemoteCompaction { may_be_recalled: fields.one("recalled")? })
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::support::*;
 use chronik_config::AlterOp;
+use chronik_config::stored::RemoteCompaction;
 use chronik_metadata::cluster::*;
 use chronik_metadata::records::FeatureRangeRecord;
 
@@ -46,4 +47,23 @@ fn kafka_nodes_and_compacted_tiered_topics_exclude_each_other() {
     let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
     alter(&mut cluster, "orders", &off).unwrap();
     register(&mut cluster, 2, false, 12).unwrap();
+}
+
+#[test]
+fn remote_compaction_is_remembered_when_the_settings_no_longer_show_it() {
+    let file = [("chronik.tier.url".to_owned(), "s3://bucket".to_owned())].into();
+    let mut cluster = Cluster::of(1).with_options(ClusterOptions { file, ..options() });
+    cluster.ask(create(vec![topic("orders", 1, 1)]));
+    register(&mut cluster, 1, true, 10).unwrap();
+    for (setting, may_be_recalled) in [
+        (("remote.storage.enable", "true"), None),
+        (("cleanup.policy", "compact"), Some(false)),
+        (("cleanup.policy", "delete"), Some(false)),
+        (("remote.log.copy.disable", "true"), Some(true)),
+        (("remote.log.copy.disable", "false"), Some(true)),
+    ] {
+        alter(&mut cluster, "orders", &[setting]).unwrap();
+        let stored = cluster.state().stored::<RemoteCompaction>(&ConfigResource::topic("orders"));
+        assert_eq!(stored.map(|stored| stored.may_be_recalled), may_be_recalled, "after {setting:?}");
+    }
 }

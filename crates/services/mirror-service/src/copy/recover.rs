@@ -12,7 +12,9 @@ use chronik_client::offsets::{EARLIEST, Lookup};
 use chronik_client::peers::{CallError, Purpose};
 use chronik_client::route::Leader;
 use chronik_client::topic_client::Retry;
+use chronik_config::stored::RemoteCompaction;
 use chronik_log::EpochEnd;
+use chronik_metadata::cluster::ConfigResource;
 use chronik_metadata::mirror::Remedy;
 use chronik_replica::partition::PendingTruncation;
 use chronik_replica::truncation::truncate_together;
@@ -104,10 +106,12 @@ fn plan(mirror: &Mirror, one: &Assigned, divergence: Result<Divergence, Error>) 
     if cleaned_to > Some(to) {
         return anew(format!("{differs}, and is compacted beyond that"));
     }
-    // Nothing records how far the bucket is compacted. At most to the local start, unless a recall has moved that.
-    let settings = one.partition.settings();
-    let may_be_recalled = settings.topic.remote_storage && settings.topic.remote_copy_disabled;
-    if settings.topic.cleanup_compact && start < to && (to < local_start || may_be_recalled) {
+    // The bucket is compacted at most to the local start, unless a recall has moved that.
+    let topic = ConfigResource::topic(&*one.partition.name.topic);
+    let remote = mirror.cluster().image().state.stored::<RemoteCompaction>(&topic);
+    let is_compacted = remote.is_some() || one.partition.settings().topic.cleanup_compact;
+    let may_be_recalled = remote.is_some_and(|remote| remote.may_be_recalled);
+    if is_compacted && start < to && (to < local_start || may_be_recalled) {
         return anew(format!("{differs}, and may be compacted beyond that in the bucket"));
     }
     if to.max(start) < local_start {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use chronik_admin::text::{counted, size};
 use chronik_admin::tier::{self, ENABLE_KEY, TierState, TieredTopic, tiered};
 use chronik_admin::{Client, Owner, Topic, note, platform};
@@ -71,7 +71,12 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     ensure!(!is_read_only, "topic {name} follows a bucket: finish `chronik tier restore` first");
     if arguments.cancel {
         client.set_recall(topic.id, false)?;
-        alter(&mut client, name, &[(COPY_DISABLE, None)])?;
+        alter(&mut client, name, &[(COPY_DISABLE, None)]).with_context(|| {
+            format!(
+                "the recall has ended, but uploads are still off. Resume them with `chronik topic alter {name} --set \
+                 {COPY_DISABLE}=false --set local.retention.ms=MS`"
+            )
+        })?;
         return report(printer, name, "cancelled", "uploads resume; set its local retention again");
     }
     let first = survey(&mut client, &topic)?;

@@ -147,6 +147,9 @@ pub(super) fn accept(
     let mut changes: Vec<Change> =
         altered.into_iter().map(|(key, value)| record(resource, &key, value)).collect();
     changes.extend(super::guard_mirrors::forget_sources(&overrides));
+    if kind == Resource::Topic {
+        changes.extend(compacted_tiering::remember(context, resource, &overrides));
+    }
     if kind == Resource::AllBrokers {
         changes.extend(super::mirror_settings::apply_topic_settings(context, policy, &overrides)?);
         changes.extend(super::follow_groups::forget_copies(context, &overrides));

@@ -3,11 +3,12 @@
 //! Kafka would treat such a topic as untiered and lose its remote part. So it can come about only while every node has
 //! registered with [`TIER_FEATURE`], and while it exists, no node can register without that feature.
 
+use chronik_config::stored::{RemoteCompaction, Stored};
 use chronik_config::{Lookup, TopicConfig};
 use chronik_types::{ErrorCode, NodeId};
 
-use super::{CommandError, Context};
-use crate::cluster::{ResourceKind, can_be_tiered, configuration, has_tier_feature};
+use super::{Change, CommandError, Context};
+use crate::cluster::{ConfigResource, ResourceKind, can_be_tiered, configuration, has_tier_feature};
 use crate::records::FeatureRangeRecord;
 
 fn is_both(config: &TopicConfig) -> bool {
@@ -59,6 +60,21 @@ pub(super) fn check_topic(
         }
         _ => Ok(()),
     }
+}
+
+/// Returns the record that updates a topic's [`RemoteCompaction`] for its new overrides, if one is needed.
+pub(super) fn remember(context: &Context<'_>, topic: &ConfigResource, after: &dyn Lookup) -> Option<Change> {
+    after.get("remote.storage.enable")?;
+    let layers = configuration::layers(context);
+    let stored = RemoteCompaction::of(after);
+    let after = TopicConfig::resolve(after, &layers);
+    // A default of the cluster may have made it so.
+    let was_both =
+        context.state.config(topic).is_some_and(|before| is_both(&TopicConfig::resolve(before, &layers)));
+    let may_be_recalled = after.remote_copy_disabled || stored.is_some_and(|stored| stored.may_be_recalled);
+    let wanted =
+        (stored.is_some() || was_both || is_both(&after)).then_some(RemoteCompaction { may_be_recalled });
+    (wanted != stored).then(|| super::stored_state::store(topic, wanted.as_ref()))
 }
 
 /// Checks that a node that registers with these features can serve all topics.
