@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
-use chronik_admin::text::{counted, joined};
+use chronik_admin::text::{counted, joined, quoted};
 use chronik_admin::{Address, ClientOptions, Security};
 use chronik_broker::Node;
 use chronik_broker::storage::{Format, InitialVoters, format_directories, new_id};
@@ -108,9 +108,9 @@ pub struct Arguments {
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Log level, on stderr: error, warn, info, debug or trace; also by module, such as
-    /// info,chronik_broker=debug [default: info; warn with a command]
-    #[arg(long, env = "CHRONIK_LOG", value_name = "FILTER")]
-    log: Option<String>,
+    /// info,chronik_broker=debug
+    #[arg(long, env = "CHRONIK_LOG", value_name = "FILTER", default_value = "warn")]
+    log: String,
     /// A command to run with the cluster, such as your tests. The cluster stops when the command ends, and
     /// the exit code is the command's. BOOTSTRAP_SERVERS and KAFKA_BOOTSTRAP_SERVERS hold the cluster's
     /// address, and SCHEMA_REGISTRY_URL that of its registry; Spring Boot and `chronik` itself need no setting
@@ -144,9 +144,8 @@ struct ClusterInfo {
 /// Runs `chronik dev` until all nodes have stopped. Returns the command's exit code, if a command was given.
 pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
     let began = Instant::now();
-    let log = arguments.log.as_deref().unwrap_or(if arguments.command.is_empty() { "info" } else { "warn" });
     let _log = logging::begin(
-        log,
+        &arguments.log,
         std::io::stderr(),
         logging::Format::Text { colours: std::io::stderr().is_terminal() },
     )?;
@@ -164,9 +163,21 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
     let secured = arguments.secure.then(|| Secured::prepare(&root, cluster_id.is_some())).transpose()?;
     let mut held = Vec::new();
     let ports = hold_ports(arguments, &mut held)?;
+    if arguments.port.is_none() && ports[0].broker != PORT {
+        eprintln!(
+            "warning: port {PORT} is in use, so this cluster is at localhost:{}. Clients and commands that are given no \
+             address will reach the other program.",
+            ports[0].broker
+        );
+    }
     let console =
         arguments.command.is_empty().then(|| hold_http(arguments, CONSOLE_PORT, &mut held[0])).transpose()?;
     let registry = hold_http(arguments, REGISTRY_PORT, &mut held[0])?;
+    if arguments.port != Some(0) && registry != REGISTRY_PORT {
+        eprintln!(
+            "warning: port {REGISTRY_PORT} is in use, so the schema registry is at localhost:{registry}."
+        );
+    }
     let store = own_store(arguments, &root)?;
     let mut launches = Vec::new();
     for (at, held) in held.into_iter().enumerate() {
@@ -411,6 +422,17 @@ impl ClusterInfo {
         environment.push(("CHRONIK_PROFILE", None));
         environment
     }
+
+    /// Returns the environment variables without which `chronik` commands would miss this cluster.
+    fn exports(&self) -> Vec<(&'static str, String)> {
+        let has_usual_chaos = self.chaos == format!("http://localhost:{CHAOS_PORT}");
+        let all = [
+            (self.ports[0].broker != PORT).then(|| ("CHRONIK_BOOTSTRAP_SERVER", self.bootstrap())),
+            self.client_file.as_ref().map(|file| ("CHRONIK_COMMAND_CONFIG", file.display().to_string())),
+            (!has_usual_chaos).then(|| (chaos::ask::URL_VARIABLE, self.chaos.clone())),
+        ];
+        all.into_iter().flatten().collect()
+    }
 }
 
 /// Prints the bootstrap servers, the data directory and the console's address.
@@ -440,18 +462,33 @@ fn announce(place: &ClusterInfo, nodes: &[Arc<Node>], output: Output) -> Result<
         "millis": millis,
     }))?;
     let kept = if place.is_temporary { "removed at the end" } else { "kept" };
-    printer.line(format!("{} ready after {millis} ms; Ctrl-C stops them", counted(nodes.len(), "node")))?;
-    printer.line(format!("data in {}, {kept}", place.root.display()))?;
-    printer.line(format!("bootstrap servers: {bootstrap}"))?;
-    printer.line(format!("schema registry: {}", place.registry))?;
-    printer.line(format!("iceberg catalog: {}/iceberg", place.registry))?;
-    if let Some(port) = place.console {
-        printer.line(format!("console: http://localhost:{port}"))?;
+    printer.line(format!("{} ready after {millis} ms; stop with Ctrl-C", counted(nodes.len(), "node")))?;
+    printer.line("")?;
+    let rows = [
+        ("bootstrap servers", Some(bootstrap)),
+        ("console", place.console.map(|port| format!("http://localhost:{port}"))),
+        ("schema registry", Some(place.registry.clone())),
+        ("iceberg catalog", Some(format!("{}/iceberg", place.registry))),
+        ("faults on request", Some(place.chaos.clone())),
+        (
+            "user",
+            place
+                .client_file
+                .as_ref()
+                .map(|file| format!("{}, with --command-config {}", secure::USER, file.display())),
+        ),
+        ("data", Some(format!("{}, {kept}", place.root.display()))),
+    ];
+    for (name, value) in rows.into_iter().filter_map(|(name, value)| Some((name, value?))) {
+        printer.line(format!("{name:>19}: {value}"))?;
     }
-    printer.line(format!("faults on request: {}", place.chaos))?;
-    if let Some(file) = &place.client_file {
-        let file = file.display();
-        printer.line(format!("log in as {} with -b {bootstrap} --command-config {file}", secure::USER))?;
+    let exports = place.exports();
+    if !exports.is_empty() {
+        printer.line("")?;
+        printer.line("To use this cluster with `chronik` commands in another shell:")?;
+    }
+    for (name, value) in exports {
+        printer.line(format!("  export {name}={}", quoted(&value)))?;
     }
     printer.flush()
 }

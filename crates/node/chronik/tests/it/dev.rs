@@ -15,7 +15,7 @@ use serde_json::Value;
 
 #[test]
 fn a_temporary_cluster_starts_and_cleans_up() {
-    let cluster = Cluster::start(&[]);
+    let cluster = Cluster::start(&["--log", "info"]);
     let ready = cluster.began.elapsed();
     let idle_kb = cluster.resident_kb();
     let before = Instant::now();
@@ -96,6 +96,28 @@ fn signals_are_passed_on_to_the_command() {
     kill_process(Pid::from_raw(child.id().cast_signed()).unwrap(), Signal::TERM).unwrap();
     assert_eq!(lines.next().as_deref(), Some("told"));
     assert_eq!(child.wait().unwrap().code(), Some(3));
+}
+
+#[test]
+fn a_cluster_on_another_port_says_so_and_logs_nothing_else() {
+    // If this fails, another program has the port, which does as well.
+    let _taken = std::net::TcpListener::bind("127.0.0.1:9092");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_chronik"));
+    command.args(["dev", "--nodes", "1"]).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let address = lines.find_map(|line| Some(line.split_once("bootstrap servers: ")?.1.to_owned())).unwrap();
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+    let rest: String = lines.collect();
+    let log = String::from_utf8(child.wait_with_output().unwrap().stderr).unwrap();
+    let has_moved = address != "localhost:9092";
+    assert_eq!(
+        log.contains(&format!("port 9092 is in use, so this cluster is at {address}")),
+        has_moved,
+        "{log}"
+    );
+    assert_eq!(rest.contains("export CHRONIK_BOOTSTRAP_SERVER="), has_moved, "{rest}");
+    assert!(!log.contains(" INFO "), "{log}");
 }
 
 #[test]
