@@ -8,7 +8,7 @@ use chronik_commands::output::print::{self, Output};
 use chronik_commands::{Printer, completions};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::{adopt, dev, examples, format, log, start};
+use crate::{adopt, dev, examples, format, help, hints, log, start};
 
 /// Apache Kafka, node for node, in one small binary.
 #[derive(Parser)]
@@ -45,16 +45,18 @@ enum Command {
 
 /// Returns the description of the command line, with the examples.
 pub fn command() -> clap::Command {
-    examples::attach(Cli::command())
+    help::group_commands(examples::attach(Cli::command()))
 }
 
 /// Parses the command line, runs the command, and prints any error.
 pub fn main() -> ExitCode {
     completions::answer(command);
-    let cli = match Cli::from_arg_matches(&command().get_matches()) {
-        Ok(cli) => cli,
-        Err(error) => error.exit(),
-    };
+    let parsed = command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches));
+    let cli = parsed.unwrap_or_else(|error| {
+        let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+        let words: Vec<&str> = arguments.iter().filter_map(|word| word.to_str()).collect();
+        hints::attach(error, &command(), &words).exit()
+    });
     let output = cli.output;
     match run(cli) {
         Ok(code) => code,

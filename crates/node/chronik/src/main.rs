@@ -14,6 +14,8 @@ mod dev;
 mod examples;
 mod first_users;
 mod format;
+mod help;
+mod hints;
 mod log;
 #[cfg(test)]
 mod pages;

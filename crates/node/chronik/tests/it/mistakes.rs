@@ -41,6 +41,11 @@ fn a_node_that_still_needs_zookeeper_does_not_start() {
 }
 
 #[test]
+fn a_command_of_another_tool_gets_a_hint() {
+    says(&chronik(&["topic", "consume", "orders"], ""), false, "tip: use `chronik consume TOPIC`");
+}
+
+#[test]
 fn a_wrong_port_is_recognized() {
     let (_dir, data) = data_dir();
     let node = Node::start(&data, &[]);
