@@ -239,6 +239,30 @@ def test_kafka_starts_on_records_that_wait_and_delivers_them_at_once(servers):
 
 
 @pytest.mark.long
+def test_a_long_job_needs_no_restart_and_kafka_needs_the_limit_in_its_file(servers):
+    def lock_ms():
+        return shares.Member(queue).join().request("ShareFetch")["acquisition_lock_timeout_ms"]
+
+    broker, limit = servers.broker(shares.PROPERTIES).start(), "group.share.max.record.lock.duration.ms"
+    tools.chronik("config", "set", f"{limit}=10m", "-b", broker.bootstrap)
+    queue = shares.Queue(broker.bootstrap, {LOCK: 600_000})
+    queue.write(["slow"])
+    member = shares.Member(queue).join()
+    member.take()
+    assert lock_ms() == 600_000
+    done = time.monotonic() + 65
+    proc.wait_until("the job is done", lambda: member.heartbeat() and time.monotonic() > done, timeout=120, every=1)
+    member.acknowledge((0, 0, shares.ACCEPT))
+    broker.stop()
+    kafka = servers.successor(broker, "kafka").start()
+    assert lock_ms() == 60_000
+    kafka.stop()
+    kafka.properties[limit] = 600_000
+    kafka.start()
+    assert lock_ms() == 600_000
+
+
+@pytest.mark.long
 def test_a_mixed_cluster_refuses_the_settings(servers):
     cluster = servers.cluster(kinds={1: "chronik", 2: "kafka"}, controllers=[1], brokers=[1, 2]).start()
     for setting in ({BACKOFF: 1000}, {ORDER: "key"}):
