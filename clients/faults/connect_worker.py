@@ -11,11 +11,20 @@ BROKER_PROPERTIES = {**REPLICATED, "transaction.abort.timed.out.transaction.clea
 SECONDS_MAX = 300
 
 
-def start_worker(servers, cluster, classes=None, settings=None):
+def lines_connector(servers):
+    """Returns the class path of the source connector `Lines`, which has a task for each of its files."""
+    services = servers.directory / "plugin/META-INF/services"
+    services.mkdir(parents=True)
+    (services / "org.apache.kafka.connect.source.SourceConnector").write_text("Lines\n")
+    return f"{install.java_classes('Lines')}:{servers.directory}/plugin"
+
+
+def start_worker(servers, cluster, classes=None, settings=None, more_listeners=()):
     """`classes` is a folder with connectors. The returned program has the URL of its REST API as `url`."""
     [port], converter = proc.free_ports(1), "org.apache.kafka.connect.storage.StringConverter"
+    listeners = ",".join([f"http://127.0.0.1:{port}", *more_listeners])
     config = write_properties(servers.directory / f"worker-{port}.properties", {
-        "bootstrap.servers": cluster.bootstrap, "group.id": "connect", "listeners": f"http://127.0.0.1:{port}",
+        "bootstrap.servers": cluster.bootstrap, "group.id": "connect", "listeners": listeners,
         "rest.advertised.host.name": "127.0.0.1", "key.converter": converter, "value.converter": converter,
         "exactly.once.source.support": "enabled", "plugin.discovery": "service_load",
         # Short sessions, so that a killed worker or sink task is noticed soon.

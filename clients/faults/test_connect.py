@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, put_connector, start_worker
-from harness import client, install, load
+from faults.connect_worker import BROKER_PROPERTIES, SECONDS_MAX, lines_connector, put_connector, start_worker
+from harness import client, load
 from harness.asserts import assert_same
 from harness.proc import wait_until
 
@@ -47,14 +47,11 @@ def test_each_line_is_copied_once(servers, rng):
         before = end_offset()
         wait_until("more lines are copied", lambda: end_offset() > before + 300, timeout=SECONDS_MAX, every=0.5)
 
-    classes = install.java_classes("Lines")
-    services = servers.directory / "plugin/META-INF/services"
-    services.mkdir(parents=True)
-    (services / "org.apache.kafka.connect.source.SourceConnector").write_text("Lines\n")
+    classes = lines_connector(servers)
     cluster = servers.cluster(BROKER_PROPERTIES).start()
     topic = client.create_topic(cluster.bootstrap, "lines", 1, 3)
     files = [servers.directory / f"lines-{number}" for number in range(2)]
-    workers = [start_worker(servers, cluster, f"{classes}:{servers.directory}/plugin") for _ in range(2)]
+    workers = [start_worker(servers, cluster, classes) for _ in range(2)]
     appender, consumer = Appender(servers, files), client.consumer(cluster.bootstrap)
     put_connector(workers[0], "lines", {"connector.class": "Lines", "tasks.max": "2", "topic": topic,
                                         "files": ",".join(map(str, files))})

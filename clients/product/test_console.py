@@ -9,16 +9,19 @@ import re
 import statistics
 import sys
 import time
+import urllib.parse
 import urllib.request
 
 import pytest
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
+from faults.connect_worker import lines_connector, put_connector, start_worker
 from harness import client, debezium, install, load, proc, registry
 from harness.brokers import REPLICATED
 from harness.options import options, sized
 from harness.tools import chronik
+from kubernetes.control_plane import certificate
 
 pytestmark = pytest.mark.chronik_only
 FLAGS = ["--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"]
@@ -315,6 +318,10 @@ def test_register_a_schema_from_its_topic(broker, page, tmp_path):
     page.click("button:has-text('Register')")
     page.click("text=Compare with version 1")
     page.locator("text=backward: version 2 reads all records of version 1").wait_for()
+    page.click("text=Delete…")
+    page.click("button:has-text('Delete version 2')")
+    page.locator(".title", has_text="soft-deleted").wait_for()
+    assert json.load(urllib.request.urlopen(f"{broker.registry}/subjects/returns-value/versions")) == [1]
 
 
 def test_read_and_write_protobuf_and_empty_the_topic(broker, page):
@@ -367,8 +374,17 @@ def test_cancel_and_deliver_records_that_wait(broker, page):
     run("topic create mails")
     run("topic create mails.later --config chronik.schedule.target=mails")
     run("group alter senders --topic mails --set chronik.share.order=key --set chronik.share.retry.backoff.ms=1h")
-    run("produce mails.later --delay 7d --key-separator :", stdin="alice:unwanted\nbob:urgent\n")
     reload_until(page, "/topic?name=mails", ".title", "target of mails.later")
+    page.goto("/records/write?topic=mails.later")
+    tomorrow = time.strftime("%Y-%m-%dT%H:%M", time.gmtime(time.time() + 86400))
+    for fields in ({"key": "alice", "value": "unwanted", "deliver-at": tomorrow},
+                   {"key": "bob", "value": "urgent", "delay": "7d"}):
+        for name, text in fields.items():
+            page.fill(f"[name={name}]", text)
+        with page.expect_navigation(url="**/records/write?*offset=*"):
+            page.click("button:has-text('Write record')")
+    reload_until(page, "/schedule?name=mails.later", ".facts", "Pending\n2")
+    assert tomorrow in page.locator("tr:has-text('unwanted')").inner_text()
     page.click("nav >> text=Schedules")
     page.click("main >> text=mails.later")
     page.click("tr:has-text('unwanted') >> text=Cancel…")
@@ -379,6 +395,8 @@ def test_cancel_and_deliver_records_that_wait(broker, page):
 
     assert run("consume mails --share senders --release -n 1") == "urgent\n"
     reload_until(page, "/group?id=senders", "main", "1 key failing")
+    overview = page.request.get("/").text()
+    assert "group senders" in overview and "healthy" not in overview
     page.click("tr:has-text('bob') >> text=Cancel…")
     page.click("button:has-text('Cancel the record')")
     reload_until(page, "/group?id=senders", ".facts", "Lag\n0")
@@ -413,6 +431,10 @@ def test_dark_mode_and_small_screen(page):
     for path in ("/", "/topics", "/records?topic=orders", "/groups", "/records/write?topic=orders"):
         page.goto(path)
         assert page.evaluate("() => document.documentElement.scrollWidth") <= 380, path
+    assert not page.locator("nav >> text=Tables").is_visible()
+    page.click("button:has-text('Menu')")
+    page.click("nav >> text=Tables")
+    page.wait_for_url("**/tables")
 
 
 def test_one_node_shows_the_cluster_and_the_failure_of_another(servers, browser):
@@ -426,6 +448,11 @@ def test_one_node_shows_the_cluster_and_the_failure_of_another(servers, browser)
     screenshot(page, "cluster")
     reload_until(page, "/topic?name=orders", ".facts", "2000")
     reload_until(page, "/group?id=billing", ".facts", "1400")
+
+    def written(broker=""):
+        return sum(page.request.get(f"/rates?broker={broker}").json()["written"])
+
+    proc.wait_until("the chart adds up all brokers", lambda: written() > written(1) + written(2) and written(3))
 
     cluster.nodes[3].kill()
     page.goto("/")
@@ -470,6 +497,70 @@ def test_console_doctor_and_rebalance_show_a_skewed_load(servers, browser):
     writer.stop()
     cluster.nodes[4].stop()
     reload_until(page, "/balance", "main", "auto waits: broker 4 is down")
+
+
+def broker_with_connect(servers):
+    """Starts a node, and a worker that the console reaches over TLS with a certificate of its own."""
+    folder, [port] = servers.directory, proc.free_ports(1)
+    certificate(folder, "ca", "/CN=authority", ca=None)
+    certificate(folder, "own", "/CN=connect", "DNS:localhost")
+    proc.run("openssl pkcs12 -export -in own.crt -inkey own.key -out own.p12 -passout pass:secret".split(), cwd=folder)
+    proc.run("keytool -importcert -noprompt -file ca.crt -keystore trust.p12 -storepass secret".split(), cwd=folder)
+    stores = {"ssl.keystore.location": folder / "own.p12", "ssl.keystore.password": "secret",
+              "ssl.truststore.location": folder / "trust.p12", "ssl.truststore.password": "secret"}
+    url = f"https://localhost:{port}"
+    own = {f"chronik.console.connect.{key}": value for key, value in (stores | {"url": url}).items()}
+    broker = servers.broker(own).with_console().start()
+    return broker, start_worker(servers, broker, lines_connector(servers), more_listeners=[url], settings={
+        **{f"listeners.https.{key}": value for key, value in (stores | {"ssl.client.auth": "required"}).items()},
+        **{f"{name}.storage.replication.factor": 1 for name in ("config", "offset", "status")},
+        "exactly.once.source.support": "disabled", "config.providers": "file",
+        "config.providers.file.class": "org.apache.kafka.common.config.provider.FileConfigProvider"})
+
+
+@pytest.mark.long
+def test_find_and_restart_a_failed_task_of_kafka_connect(servers, browser):
+    def press(button, state):
+        page.goto(address)
+        page.click(button)
+        page.locator("[role=status]").wait_for()
+        proc.wait_until(f"the tasks are {state}", lambda: page.reload() and column(page, 2) == [state] * 2, every=0.5)
+
+    broker, worker = broker_with_connect(servers)
+    # The name of the missing file stands for a secret: the task's exception quotes it.
+    present, missing, vault = (servers.directory / name for name in ("present", "hunter2", "vault"))
+    present.touch()
+    vault.write_text(f"path={missing}\n")
+    topic = client.create_topic(broker.bootstrap, "lines")
+    connectors = {"clicks": present, "orders #2": f"{present},{missing}", "payments": f"${{file:{vault}:path}}"}
+    for name, files in connectors.items():
+        put_connector(worker, urllib.parse.quote(name),
+                      {"connector.class": "Lines", "tasks.max": "2", "topic": topic, "files": str(files)})
+    page = new_page(browser, broker)
+    servers.defer(page.close)
+    page.goto("/")
+    page.click("nav >> text=Connect")
+    page.locator("tr:has-text('payments')", has_text="FileNotFoundException: [hidden]").wait_for()
+    page.locator("tr:has-text('orders')", has_text="1 task failed").wait_for()
+    assert column(page, 1) == ["orders #2", "payments", "clicks"]
+    assert b"hunter2" in urllib.request.urlopen(f"{worker.url}/connectors/payments/status").read()
+    assert "hunter2" not in page.content() + page.request.get("/connector?name=payments").text()
+    page.click("text=orders #2")
+    page.locator(".cause", has_text="FileNotFoundException: [files] (No such file or directory)").wait_for()
+    assert "hunter2" not in page.content()
+    screenshot(page, "connector")
+
+    address = page.url
+    missing.write_text("at last\n")
+    press("tr:has-text('failed') >> button", "running")
+    proc.wait_until("the task copies its file", lambda: client.read_messages(broker.bootstrap, topic))
+    for label, state in (("Pause", "paused"), ("Resume", "running"), ("Restart all", "running")):
+        press(f"button:has-text('{label}')", state)
+    page.goto("/connector?name=payments")
+    page.click("text=Restart failed")
+    page.locator(".title", has_text="running").wait_for()
+    worker.kill()
+    assert page.goto("/connectors").status == 502
 
 
 def test_log_in_and_out(servers, browser):

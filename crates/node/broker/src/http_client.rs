@@ -246,6 +246,18 @@ impl HttpClient {
         self.context.authorize_topic(Operation::Read, &table.topic)
     }
 
+    /// Authorizes an operation on the cluster for something that the caller does itself. If that is a `change`, the
+    /// audit log gets this description of it.
+    ///
+    /// # Errors
+    /// `CLUSTER_AUTHORIZATION_FAILED`.
+    pub fn authorize_cluster(&self, operation: Operation, change: Option<&str>) -> Result<(), ErrorCode> {
+        match change {
+            Some(change) => self.context.authorize_cluster_change(operation, &change),
+            None => self.context.authorize_cluster(operation),
+        }
+    }
+
     fn is_orphaned(&self, table: &Entry) -> bool {
         self.tables().is_none_or(|tables| tables.is_orphaned(table))
     }

@@ -3,8 +3,8 @@
 //! The console is a client of its own node and shares the CLI's client code. Pages get their data through the Kafka
 //! protocol with the visitor's credentials, so the node's authorizer decides what the visitor may see and do. If
 //! clients must log in, so must visitors. Other brokers are reached over the network, as by any client. Only the node's
-//! byte rates and, for a partition's history, its metadata log are read directly. The schema registry is called inside
-//! the process, with the visitor's principal.
+//! metadata log is read directly, for a partition's history. The schema registry, and the authorizer for Kafka Connect,
+//! are called inside the process, with the visitor's principal.
 //!
 //! Pages are rendered on the server and work without scripts; htmx refreshes them. `guard.rs` decides which requests
 //! are accepted at all.
@@ -12,6 +12,7 @@
 mod access;
 mod assets;
 mod cluster;
+mod connect;
 mod dispatch;
 mod entrance;
 mod groups;
@@ -56,7 +57,6 @@ use parking_lot::Mutex;
 
 use guard::Guard;
 use node::LocalNode;
-use rates::Rates;
 use response::Response;
 use session::Sessions;
 use trends::Trends;
@@ -116,6 +116,9 @@ const PAGES: &[(&str, Page)] = &[
     ("/schemas", schemas::list::list),
     ("/schemas/new", schemas::register::ask),
     ("/schema", schemas::subject::show),
+    ("/schema/delete", schemas::change::ask_delete),
+    ("/connectors", connect::show::list),
+    ("/connector", connect::show::show),
     ("/history", history::recent::show),
     ("/history/why", history::why::show),
     ("/users", access::users::show),
@@ -140,6 +143,9 @@ const ACTIONS: &[(&str, Page)] = &[
     ("/schedule/change", schedules::change::change),
     ("/mirror/change", mirrors::change::change),
     ("/schemas/new", schemas::register::submit),
+    ("/schema/compatibility", schemas::change::set_level),
+    ("/schema/delete", schemas::change::delete),
+    ("/connector/change", connect::change::change),
     ("/users", access::users::add),
     ("/users/delete", access::users::delete),
     ("/rules", access::rules::add),
@@ -152,7 +158,6 @@ pub struct Console {
     node: Box<dyn LocalNode>,
     guard: Guard,
     sessions: Sessions,
-    rates: Rates,
     trends: Trends,
     /// Held during a redrive. Two at once, as after a double click, would put the same letters back twice.
     redriving: Mutex<()>,
@@ -166,7 +171,6 @@ impl Console {
         let console = Console {
             guard: Guard::new(options.console_hosts.clone(), options.console_networks.clone()),
             sessions: Sessions::new(&*node),
-            rates: Rates::default(),
             trends: Trends::default(),
             redriving: Mutex::new(()),
             page_permits: Pool::new(CONCURRENT_PAGES_MAX),
@@ -176,12 +180,11 @@ impl Console {
         Arc::new(console)
     }
 
-    /// Samples the node's byte counters for the chart and frees old trends, until the node stops.
-    pub async fn sample(self: Arc<Console>) {
+    /// Frees old trends, until the node stops.
+    pub async fn expire_trends(self: Arc<Console>) {
         loop {
-            self.rates.sample(self.node.metrics());
             self.trends.expire();
-            tokio::time::sleep(rates::INTERVAL).await;
+            tokio::time::sleep(Duration::from_mins(1)).await;
         }
     }
 

@@ -11,10 +11,10 @@ use chronik_registry::api::{Request, Response};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Error, State, Version};
 use chronik_runtime::budget::Budget;
-use chronik_runtime::metrics::Metrics;
 use chronik_schema::Schema;
 use chronik_security::Principal;
-use chronik_types::{NodeId, Offset};
+use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, NodeId, Offset};
 
 /// A future answer of the registry.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + 'a>>;
@@ -37,8 +37,6 @@ pub trait LocalNode: Send + Sync {
     /// Returns the dynamic settings in force.
     fn config(&self) -> Arc<BrokerConfig>;
 
-    fn metrics(&self) -> &Metrics;
-
     /// Returns the memory that the console shares with the node's services.
     fn budget(&self) -> &Budget;
 
@@ -53,6 +51,19 @@ pub trait LocalNode: Send + Sync {
     /// # Errors
     /// The connection cannot be set up.
     fn connect(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream>;
+
+    /// Authorizes such a client's operation on the cluster. The audit log gets a refusal, or a permitted `change`.
+    ///
+    /// # Errors
+    /// `CLUSTER_AUTHORIZATION_FAILED`.
+    fn authorize(
+        &self,
+        listener: &Endpoint,
+        address: IpAddr,
+        principal: Principal,
+        operation: Operation,
+        change: Option<&str>,
+    ) -> Result<(), ErrorCode>;
 
     /// Returns the schema registry, as such a client may see it.
     fn registry(&self, listener: &Endpoint, address: IpAddr, principal: Principal) -> Box<dyn LocalRegistry>;

@@ -1,5 +1,7 @@
 //! The layout shared by all pages, and the error page.
 
+use std::fmt;
+
 use axum::http::StatusCode;
 use chronik_admin::Error;
 use chronik_admin::schemas::Refusal;
@@ -19,9 +21,13 @@ const SECTIONS: &[(&str, &str, &[&str])] = &[
     ("/transactions", "Transactions", &["/transactions"]),
     ("/schemas", "Schemas", &["/schema"]),
     ("/mirrors", "Mirrors", &["/mirror"]),
+    (CONNECT, "Connect", &["/connector"]),
     ("/history", "History", &["/history"]),
     ("/users", "Access", &["/users", "/rules", "/quotas"]),
 ];
+
+/// This section is listed only if the node knows a worker.
+const CONNECT: &str = "/connectors";
 
 /// The htmx configuration, with the features that the Content-Security-Policy forbids turned off.
 const HTMX: &str = r#"{"includeIndicatorStyles":false,"allowEval":false,"selfRequestsOnly":true,"historyCacheSize":0,"scrollIntoViewOnBoost":false}"#;
@@ -32,6 +38,7 @@ pub(crate) fn frame(visit: &Visit, title: &str, body: &Markup) -> Markup {
     let is_here = |pages: &[&str]| {
         pages.iter().any(|page| if *page == "/" { path == "/" } else { path.starts_with(page) })
     };
+    let has_connect = visit.console.node.options().connect.is_some();
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -51,8 +58,9 @@ pub(crate) fn frame(visit: &Visit, title: &str, body: &Markup) -> Markup {
                 a.skip href="#content" { "Skip to content" }
                 header {
                     a.brand href="/" { "Chronik" }
-                    nav aria-label="Main navigation" {
-                        @for (first, name, pages) in SECTIONS {
+                    button.menu type="button" popovertarget="sections" { "Menu" }
+                    nav #sections popover aria-label="Main navigation" {
+                        @for (first, name, pages) in SECTIONS.iter().filter(|(first, ..)| has_connect || *first != CONNECT) {
                             a href=(first) aria-current=[is_here(pages).then_some("page")] { (name) }
                         }
                     }
@@ -76,8 +84,32 @@ pub(crate) fn not_found(visit: &Visit, reason: &str) -> Answer {
     Answer::Other(refusal(visit, StatusCode::NOT_FOUND, reason))
 }
 
+/// An error that names the status of its page.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    status: StatusCode,
+    reason: String,
+}
+
+impl Failure {
+    pub(crate) fn new(status: StatusCode, reason: impl Into<String>) -> Failure {
+        Failure { status, reason: reason.into() }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)
+    }
+}
+
+impl std::error::Error for Failure {}
+
 /// Returns the status of the page that shows an error.
 pub(crate) fn status_of(error: &anyhow::Error) -> StatusCode {
+    if let Some(failure) = error.downcast_ref::<Failure>() {
+        return failure.status;
+    }
     match error.downcast_ref::<Error>() {
         Some(Error::MissingTopic { .. } | Error::MissingPartition { .. } | Error::NothingToDelete { .. }) => {
             StatusCode::NOT_FOUND

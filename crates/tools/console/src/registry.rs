@@ -34,11 +34,7 @@ impl Registry {
     /// # Errors
     /// The node no longer accepts the visitor's password, or the visitor's principal is unknown.
     pub(crate) fn open(visit: &Visit, client: &mut Client) -> Result<Registry> {
-        // The registry checks no password, so a Kafka request proves that the session's is still valid.
-        client.brokers()?;
-        let listener = visit.entrance.listener().context("the console has no listener")?;
-        let principal =
-            visit.principal().context("Schemas are not shown, because your principal is unknown")?;
+        let (listener, principal) = visit.identity(client)?;
         Ok(Registry(visit.console.node.registry(listener, visit.address, principal)))
     }
 
@@ -50,9 +46,10 @@ impl Registry {
         self.ask(Request::new("GET", target, Vec::new())?, TIMEOUT)
     }
 
-    /// Like [`Registry::get`], for a POST.
-    pub(crate) fn post(&self, target: &str, body: &Json) -> Result<Json> {
-        self.ask(Request::new("POST", target, body.to_string().into_bytes())?, REQUEST_TIMEOUT)
+    /// Like [`Registry::get`], for the other methods.
+    pub(crate) fn send(&self, method: &str, target: &str, body: Option<&Json>) -> Result<Json> {
+        let body = body.map(Json::to_string).unwrap_or_default();
+        self.ask(Request::new(method, target, body.into_bytes())?, REQUEST_TIMEOUT)
     }
 
     fn ask(&self, request: Request, timeout: Duration) -> Result<Json> {

@@ -8,6 +8,7 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use chronik_admin::visitor::Visitor;
 use chronik_admin::{Client, ClientOptions, InProcess, Security};
+use chronik_config::Endpoint;
 use chronik_security::Principal;
 use maud::Markup;
 
@@ -137,6 +138,16 @@ impl Visit {
                 .principal(self.console.node.config().security.listener(&endpoint.listener)?),
             AccessMode::Closed(_) => None,
         }
+    }
+
+    /// Returns the visitor's listener and principal, for a call inside the process. Such a call checks no password, so
+    /// a request of the visitor's `client` first proves that the session's is still valid.
+    pub(crate) fn identity(&self, client: &mut Client) -> anyhow::Result<(&Endpoint, Principal)> {
+        client.brokers()?;
+        let known = self.entrance.listener().zip(self.principal());
+        known.ok_or_else(|| {
+            anyhow::anyhow!("Your rights cannot be checked, because your principal is unknown")
+        })
     }
 
     /// Returns the CSRF token that every form that changes something must contain.

@@ -180,6 +180,24 @@ impl RequestContext {
         self.cluster().env.audit(&AuditEvent { principal: Some(&self.principal), address, api, outcome });
     }
 
+    /// Like [`RequestContext::authorize_cluster`], with a description of the change for the audit log.
+    pub(crate) fn authorize_cluster_change(
+        &self,
+        operation: Operation,
+        change: &dyn std::fmt::Display,
+    ) -> Result<(), ErrorCode> {
+        let resource = ResourceType::Cluster;
+        self.check(operation, resource, CLUSTER_NAME)?;
+        let allowed = AuditedAction {
+            operation: &operation,
+            resource: &resource,
+            name: CLUSTER_NAME,
+            detail: Some(change),
+        };
+        self.audit(Outcome::Allowed(allowed));
+        Ok(())
+    }
+
     /// Authorizes an operation on the cluster.
     ///
     /// Errors: `CLUSTER_AUTHORIZATION_FAILED`.

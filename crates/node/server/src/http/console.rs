@@ -10,9 +10,9 @@ use chronik_console::Console;
 use chronik_console::node::{Find, LocalNode, LocalRegistry, LocalSchemas, ParsedVersion, Pending};
 use chronik_registry::api::{Request, Response};
 use chronik_registry::framing::{Identifier, Part};
-use chronik_runtime::metrics::Metrics;
 use chronik_security::Principal;
-use chronik_types::Offset;
+use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, Offset};
 
 use crate::listener::in_process::InProcessListener;
 
@@ -20,7 +20,7 @@ use crate::listener::in_process::InProcessListener;
 pub(crate) fn open(node: &Arc<Node>) -> Arc<Console> {
     let listener = InProcessListener::new(Arc::clone(node));
     let console = Console::new(Box::new(ConsoleNode { node: Arc::clone(node), listener }));
-    node.tasks().spawn(Arc::clone(&console).sample());
+    node.tasks().spawn(Arc::clone(&console).expire_trends());
     console
 }
 
@@ -42,10 +42,6 @@ impl LocalNode for ConsoleNode {
         self.node.config()
     }
 
-    fn metrics(&self) -> &Metrics {
-        &self.node.metrics
-    }
-
     fn budget(&self) -> &chronik_broker::Budget {
         self.node.budget()
     }
@@ -60,6 +56,18 @@ impl LocalNode for ConsoleNode {
 
     fn connect(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream> {
         self.listener.open(listener, address)
+    }
+
+    fn authorize(
+        &self,
+        listener: &Endpoint,
+        address: IpAddr,
+        principal: Principal,
+        operation: Operation,
+        change: Option<&str>,
+    ) -> Result<(), ErrorCode> {
+        let client = self.node.http_client(Arc::clone(&listener.listener), address, Arc::new(principal));
+        client.authorize_cluster(operation, change)
     }
 
     fn registry(&self, listener: &Endpoint, address: IpAddr, principal: Principal) -> Box<dyn LocalRegistry> {

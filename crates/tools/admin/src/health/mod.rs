@@ -1,7 +1,8 @@
 //! Judges a cluster's health, for `cluster status`, `doctor` and the console.
 //!
-//! What is not served or not safe is [`Severity::Wrong`], and all three report it. `doctor` also shows the warnings and
-//! what is fine. A check asks for more than the [`Facts`] only if its feature is in use, or they give it a reason.
+//! What is not served or not safe is [`Severity::Wrong`], and all three report it. The console also shows the warnings,
+//! and `doctor` even what is fine. A check asks for more than the [`Facts`] only if its feature is in use, or they give
+//! it a reason.
 
 mod balance;
 mod cluster;

@@ -185,7 +185,10 @@ impl Client {
     }
 
     /// Returns the values that each topic has for `keys`, or the error with which it was answered.
-    pub(crate) fn topic_values(
+    ///
+    /// # Errors
+    /// No broker answers.
+    pub fn topic_values(
         &mut self,
         topics: &[&str],
         keys: &[&str],

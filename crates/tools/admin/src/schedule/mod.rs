@@ -25,6 +25,17 @@ pub const TARGET_KEY: &str = chronik_config::Schedule::TARGET;
 /// How long a broker is waited for where schedules are only a remark.
 const REMARK_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Returns the headers that have a schedule deliver a record after a delay or at a time, and that give it an id.
+pub fn delivery_headers(
+    delay: Option<Duration>,
+    at: Option<chronik_types::Millis>,
+    id: Option<&str>,
+) -> Vec<(&'static str, String)> {
+    let after = delay.map(|delay| (headers::AFTER, format!("{}ms", delay.as_nanos().div_ceil(1_000_000))));
+    let at = at.map(|at| (headers::AT, at.0.to_string()));
+    [after, at, id.map(|id| (headers::ID, id.to_owned()))].into_iter().flatten().collect()
+}
+
 /// A topic whose records are appended to `target` when they are due.
 pub struct Schedule {
     pub topic: Topic,
@@ -85,7 +96,7 @@ impl Schedule {
     }
 
     /// Returns `topic` as a schedule, if it is one.
-    fn of(client: &mut Client, topic: &Topic) -> Option<Schedule> {
+    pub fn of(client: &mut Client, topic: &Topic) -> Option<Schedule> {
         let leaders: BTreeSet<NodeId> = topic.partitions.iter().filter_map(|one| one.leader).collect();
         let (mut reports, _) = reports(client, &Vec::from_iter(leaders), Some(&topic.name));
         let reports = reports.remove(&topic.name).unwrap_or_default();

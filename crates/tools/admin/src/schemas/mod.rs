@@ -21,6 +21,16 @@ pub fn pretty(format: Format, text: &str) -> String {
     }
 }
 
+/// Returns the body of a `PUT /config` that changes the `effective` config. A config counts as a whole, so a first one
+/// must repeat what the subject has inherited so far.
+pub fn changed_config(effective: &Json, level: Option<&str>, is_strict: Option<bool>) -> Json {
+    let mut members = effective.as_object().cloned().unwrap_or_default();
+    let before = members.shift_remove("compatibilityLevel").unwrap_or_default();
+    members.insert("compatibility".to_owned(), level.map_or(before, |level| Json::from(level.to_owned())));
+    members.extend(is_strict.map(|is_strict| ("chronikStrict".to_owned(), is_strict.into())));
+    Json::from(members)
+}
+
 /// Parses `NAME=SUBJECT` or `NAME=SUBJECT@VERSION`.
 ///
 /// # Errors

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use chronik_admin::note;
-use chronik_admin::schemas::{Registry, Stored, escape, reference};
+use chronik_admin::schemas::{Registry, Stored, changed_config, escape, reference};
 use chronik_registry::model::{Content, Reference};
 use chronik_schema::{Format, Json};
 
@@ -106,13 +106,8 @@ pub fn configure(
     level: Option<&str>,
     is_strict: Option<bool>,
 ) -> Result<()> {
-    // A config counts as a whole, so a first one must repeat what the subject has inherited so far.
     let config = registry.get(&format!("{path}?defaultToGlobal=true"))?;
-    let mut members = config.as_object().cloned().unwrap_or_default();
-    let before = members.shift_remove("compatibilityLevel").unwrap_or_default();
-    members.insert("compatibility".to_owned(), level.map_or(before, |level| Json::from(level.to_owned())));
-    members.extend(is_strict.map(|is_strict| ("chronikStrict".to_owned(), is_strict.into())));
-    registry.call("PUT", path, Some(&Json::from(members))).map(drop)
+    registry.call("PUT", path, Some(&changed_config(&config, level, is_strict))).map(drop)
 }
 
 /// Registers a schema, and prints the registry's warnings to stderr.

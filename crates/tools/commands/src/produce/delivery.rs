@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use chronik_admin::schedule::{Schedule, headers};
+use chronik_admin::schedule::{Schedule, delivery_headers};
 use chronik_admin::text::time;
 use chronik_types::Millis;
 
@@ -26,10 +26,7 @@ pub struct Delivery {
 impl Delivery {
     /// Returns the headers for these options.
     pub fn headers(&self) -> Vec<(&'static str, String)> {
-        let after =
-            self.delay.map(|delay| (headers::AFTER, format!("{}ms", delay.as_nanos().div_ceil(1_000_000))));
-        let at = self.deliver_at.map(|at| (headers::AT, at.0.to_string()));
-        [after, at, self.deliver_id.clone().map(|id| (headers::ID, id))].into_iter().flatten().collect()
+        delivery_headers(self.delay, self.deliver_at, self.deliver_id.as_deref())
     }
 
     pub fn has_id(&self) -> bool {

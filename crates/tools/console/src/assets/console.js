@@ -33,6 +33,7 @@
       const answer = await fetch(place.dataset.from);
       if (!answer.ok) throw new Error(answer.statusText);
       const data = await answer.json();
+      place.parentElement.querySelector(".note").textContent = data.note;
       return [data.written.map((_, at) => now() - (data.written.length - 1 - at) * data.seconds), data.written, data.read];
     };
     const plot = new uPlot({
@@ -42,7 +43,11 @@
       series: [{}, { stroke: written, width: 2, fill: "#0891b218" }, { stroke: read, width: 2 }],
     }, await load(), place);
     addEventListener("resize", () => plot.setSize({ width: place.clientWidth, height: 180 }));
-    setInterval(() => { if (!document.hidden) load().then((data) => plot.setData(data), () => {}); }, 5000);
+    // One request at a time, since each asks every broker.
+    for (;;) {
+      await new Promise((done) => setTimeout(done, 5000));
+      if (!document.hidden) await load().then((data) => plot.setData(data), () => {});
+    }
   };
 
   later(() => {

@@ -12,7 +12,7 @@ use super::{broker_state, disk};
 use crate::parts::{State, badge, command, count, topic_link};
 use crate::table::Table;
 use crate::visit::{Answer, Visit};
-use crate::{page, settings};
+use crate::{page, rates, settings};
 
 /// Renders a broker's page.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
@@ -50,6 +50,7 @@ fn details(visit: &Visit, client: &mut Client, id: NodeId) -> Result<Markup> {
         settings => Some(settings?),
     };
     Ok(html! {
+        (rates::chart(Some(id)))
         section { h2 { "Log directories" }
             @if dirs.is_empty() { p.quiet { "Only users who may describe the cluster see the disks." } }
             @else { (directories(visit, &dirs)) }

@@ -13,22 +13,32 @@ use chronik_admin::view::{self, Cell};
 use chronik_admin::{LogDir, Space, Topic};
 use maud::{Markup, html};
 
-use super::page;
 use super::parts::{State, badge, broker_link, bytes, command, count, counted, live, quiet};
 use super::table::Table;
 use super::visit::{Answer, Visit};
+use super::{page, rates};
 
 /// The timeout of requests that may wait for a controller or a coordinator that is down.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A disk with less than this percentage free is shown as a problem.
 const FREE_PERCENT: u64 = 1;
+/// What a finding is about, and the path and name of the section with the details.
+const SECTIONS: [(&str, &str, &str); 5] = [
+    ("queue", "/groups", "Groups"),
+    ("dead letters", "/groups", "Groups"),
+    ("schedule", "/schedules", "Schedules"),
+    ("table", "/tables", "Tables"),
+    ("mirror", "/mirrors", "Mirrors"),
+];
 
 /// Renders the overview page.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let cluster = Facts::ask(&mut visit.client(), visit.client_for(SHORT_TIMEOUT))?;
     let racks = chronik_admin::zones::racks(&cluster).len();
     let hidden = cluster.hidden();
-    let mut problems = health::problems(&mut visit.client_for(SHORT_TIMEOUT), &cluster);
+    let mut findings = health::judge(&mut visit.client_for(SHORT_TIMEOUT), &cluster);
+    findings.retain(|finding| finding.severity != Severity::Fine);
+    let (mut problems, warnings): (Vec<_>, Vec<_>) = findings.into_iter().partition(Finding::is_wrong);
     problems.extend(
         health::disks(&cluster, FREE_PERCENT).into_iter().filter(|disk| disk.severity != Severity::Fine),
     );
@@ -37,13 +47,15 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let content = html! {
         div.title {
             h1 { "Cluster" }
-            @if problems.is_empty() && hidden.is_empty() { (badge(State::Good, "healthy")) }
-            @else if problems.is_empty() { (badge(State::Warning, "no visible problems")) }
-            @else { (badge(State::Bad, &counted(problems.len(), "problem"))) }
+            @if !problems.is_empty() { (badge(State::Bad, &counted(problems.len(), "problem"))) }
+            @else if !hidden.is_empty() { (badge(State::Warning, "no visible problems")) }
+            @else if warnings.is_empty() { (badge(State::Good, "healthy")) }
+            @if !warnings.is_empty() { (badge(State::Warning, &counted(warnings.len(), "warning"))) }
             span.quiet { code { (cluster.cluster) } }
         }
         @for hidden in &hidden { p.quiet { (hidden) } }
-        @for trouble in &problems { (render_problem(trouble)) }
+        @for problem in &problems { (render_finding(problem, false)) }
+        @for warning in &warnings { (render_finding(warning, true)) }
         dl.facts {
             div { dt { "Brokers" } dd { (count(cluster.brokers.len() as i64)) } }
             @if cluster.brokers.len() > 1 { div { dt { "Load" } dd { a href="/balance" { "Balance" } } } }
@@ -63,26 +75,22 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     };
     let body = html! {
         (live(visit, &content))
-        section.card {
-            h2 { "Node " (visit.console.node.id()) " in the last hour" }
-            div.chart #rates data-from="/rates" role="img" aria-label="Bytes per second produced to and fetched from this node" {
-                span.written { "bytes in" }
-                span.read { "bytes out" }
-            }
-        }
+        (rates::chart(None))
         (command(visit, "cluster status"))
     };
     Ok(Answer::Page(page::frame(visit, "Cluster", &body)))
 }
 
-fn render_problem(problem: &Finding) -> Markup {
-    let mut letters = problem.text.chars();
+fn render_finding(finding: &Finding, is_warning: bool) -> Markup {
+    let section = SECTIONS.iter().find(|(about, ..)| *about == finding.about);
+    // The findings about a section begin with a name, which must keep its case.
+    let mut letters = finding.text.chars();
     let title: String = letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect();
     html! {
-        section.trouble {
-            h2 { (title) }
-            @if !problem.why.is_empty() { p { (problem.why) "." } }
-            p.todo { strong { "What to do: " } (problem.remedy) "." }
+        section.trouble.warning[is_warning] {
+            h2 { @if let Some((_, path, name)) = section { a href=(path) { (name) } " · " (finding.text) } @else { (title) } }
+            @if !finding.why.is_empty() { p { (finding.why) "." } }
+            p.todo { strong { "What to do: " } (finding.remedy) "." }
         }
     }
 }

@@ -88,7 +88,7 @@ pub(crate) fn table<'a>(
     Table::new(visit, prefix, View::of(rows))
         .column("Group", Cell::Group, |row| &row.listed.group)
         .lag(visit, |row| &row.lag)
-        .column("State", Cell::Text, |row| &row.listed.state)
+        .column("State", Cell::Text, |row| [state_label(&row.listed.state), &row.listed.state])
         .draw("State", |row| state(&row.listed.state))
         .column("Type", Cell::Text, |row| &row.listed.kind)
 }
@@ -101,5 +101,10 @@ pub(super) fn state(name: &str) -> Markup {
         "Dead" => State::Bad,
         _ => State::Warning,
     };
-    badge(state, name)
+    html! { span title={ "Kafka's tools call this state " (name) } { (badge(state, state_label(name))) } }
+}
+
+/// Kafka's `Empty` is about the members, but reads as if no records were waiting.
+fn state_label(name: &str) -> &str {
+    if name == "Empty" { "No members" } else { name }
 }

@@ -11,6 +11,7 @@ use super::describe::{Event, Names, PartitionChange, describe};
 use crate::page;
 use crate::parts::{command, counted};
 use crate::records::{Content, Decoder, Filter, Reading, places_from};
+use crate::table::search;
 use crate::topics::find;
 use crate::visit::{Answer, Visit, link};
 
@@ -31,6 +32,16 @@ struct Moment {
     timestamp: i64,
     events: Vec<String>,
     partitions: Vec<PartitionChange>,
+}
+
+impl Moment {
+    /// Keeps the changes whose text contains `wanted`, which is in lower case. Returns whether any are left.
+    fn keep_matching(&mut self, wanted: &str) -> bool {
+        let matches = |text: &str| text.to_lowercase().contains(wanted);
+        self.events.retain(|event| matches(event));
+        self.partitions.retain(|one| matches(&format!("{}-{}: {}", one.topic, one.index, one.how)));
+        !self.events.is_empty() || !self.partitions.is_empty()
+    }
 }
 
 fn moments(records: impl Iterator<Item = (i64, serde_json::Value)>, names: &mut Names) -> Vec<Moment> {
@@ -78,12 +89,17 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         let Content::Text(json) = &record.value.content else { return None };
         Some((record.timestamp.0, serde_json::from_str(json).ok()?))
     });
-    let moments = moments(records, &mut names);
+    let wanted = visit.field("q").to_lowercase();
+    let mut moments = moments(records, &mut names);
+    moments.retain_mut(|moment| moment.keep_matching(&wanted));
     let body = html! {
         div.title { h1 { "History" } }
         p.quiet { "Recent metadata changes, newest first. Click a partition for its leadership history." }
-        ol.timeline { @for moment in &moments { (shown(moment)) } }
-        @if moments.is_empty() { p { "Nothing yet." } }
+        (search(visit, "Topic, broker, user or setting", None))
+        div #found {
+            ol.timeline { @for moment in &moments { (shown(moment)) } }
+            @if moments.is_empty() { p { "Nothing found in the last " (counted(found.len(), "metadata record")) "." } }
+        }
         (command(visit, &format!("consume {FEED} --from -100")))
     };
     Ok(Answer::Page(page::frame(visit, "History", &body)))

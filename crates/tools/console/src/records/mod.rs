@@ -6,6 +6,7 @@
 
 mod change;
 mod decode;
+mod delivery;
 mod filter;
 mod format;
 mod read;

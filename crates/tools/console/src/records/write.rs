@@ -1,9 +1,10 @@
 //! `/records/write`: writes one record. Its key and value are text, numbers or bytes, or JSON that is encoded with the
 //! latest schema of the topic's subject, as Confluent's serializers would.
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use axum::http::StatusCode;
 use chronik_admin::records::{Partitioner, Sender, SenderOptions};
+use chronik_admin::schedule::Schedule;
 use chronik_admin::schemas::pretty;
 use chronik_admin::text::format_error;
 use chronik_admin::{Client, Error, Topic};
@@ -13,6 +14,7 @@ use chronik_registry::framing::{Identifier, Part};
 use chronik_schema::Json;
 use maud::{Markup, html};
 
+use super::delivery;
 use super::format::Format;
 use crate::node::ParsedVersion;
 use crate::parts::{command, quoted, topic_link};
@@ -29,6 +31,8 @@ const NULL: &str = "null";
 /// A topic, and the latest schemas of its subjects.
 struct Target {
     topic: Topic,
+    /// The target, if the topic is a schedule. The schemas are then that topic's.
+    delivers_to: Option<String>,
     key_schema: Option<ParsedVersion>,
     value_schema: Option<ParsedVersion>,
     /// Why a schema is missing although there may be one.
@@ -38,7 +42,9 @@ struct Target {
 impl Target {
     fn find(visit: &Visit, client: &mut Client) -> Result<Target> {
         let topic = find(client, visit.field("topic"))?;
-        let mut target = Target { topic, key_schema: None, value_schema: None, schema_problem: None };
+        let delivers_to = Schedule::of(client, &topic).map(|schedule| schedule.target);
+        let mut target =
+            Target { topic, delivers_to, key_schema: None, value_schema: None, schema_problem: None };
         if Registry::is_enabled(visit) {
             target.schema_problem =
                 target.find_schemas(visit, client).err().map(|error| format_error(&error));
@@ -48,8 +54,9 @@ impl Target {
 
     fn find_schemas(&mut self, visit: &Visit, client: &mut Client) -> Result<()> {
         let schemas = Registry::open(visit, client)?.schemas()?;
-        self.value_schema = latest(&*schemas, Part::Value.subject(&self.topic.name))?;
-        self.key_schema = latest(&*schemas, Part::Key.subject(&self.topic.name))?;
+        let name = self.delivers_to.as_ref().unwrap_or(&self.topic.name);
+        self.value_schema = latest(&*schemas, Part::Value.subject(name))?;
+        self.key_schema = latest(&*schemas, Part::Key.subject(name))?;
         Ok(())
     }
 
@@ -92,7 +99,13 @@ impl Target {
     fn send(&self, visit: &Visit, client: Client) -> Result<(i32, Option<i64>)> {
         let key = self.encode(visit, Part::Key)?;
         let value = self.encode(visit, Part::Value)?;
-        let mut headers = Vec::new();
+        let due = delivery::headers(visit)?;
+        ensure!(
+            due.is_empty() || self.delivers_to.is_some(),
+            "The topic is no schedule, so it would ignore the time."
+        );
+        let mut headers: Vec<_> =
+            due.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))).collect();
         for line in visit.field("headers").lines().filter(|line| !line.trim().is_empty()) {
             let Some((name, value)) = line.split_once('=') else {
                 bail!("Write the header {line:?} as name=value.")
@@ -166,9 +179,10 @@ fn form(visit: &Visit, target: &Target, notice: &Markup) -> Markup {
     let name = &*target.topic.name;
     let schemas =
         [Part::Key, Part::Value].into_iter().filter_map(|part| Some((part, &target.schema(part)?.0)));
+    let delay = if target.delivers_to.is_some() { " --delay 5m" } else { "" };
     let options = schemas
         .clone()
-        .fold(String::new(), |options, (part, _)| options + " --" + part.name() + "-schema latest");
+        .fold(delay.to_owned(), |options, (part, _)| options + " --" + part.name() + "-schema latest");
     let body = html! {
         div.title { h1 { "Write a record to " (topic_link(name)) } a.button href=(link("/records", &[("topic", name)])) { "Browse records" } }
         (notice)
@@ -177,6 +191,7 @@ fn form(visit: &Visit, target: &Target, notice: &Markup) -> Markup {
             div.card { form.write method="post" action="/records/write" {
                 input type="hidden" name="token" value=(visit.token());
                 input type="hidden" name="topic" value=(name);
+                @if let Some(topic) = &target.delivers_to { (delivery::fields(visit, topic)) }
                 (fields(visit, target, Part::Key))
                 (fields(visit, target, Part::Value))
                 label { "Headers, one per line" textarea name="headers" rows="2" placeholder="name=value" { (visit.field("headers")) } }

@@ -51,6 +51,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
     let content = html! {
         div.title {
             h1 { (name) } (status(&findings))
+            a.button href=(link("/records/write", &[("topic", name)])) { "Schedule a record…" }
             a.button href=(link("/topic", &[("name", name)])) { "Topic" }
         }
         (explained(&findings))

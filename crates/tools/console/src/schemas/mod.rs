@@ -1,6 +1,7 @@
 //! The console's Schemas section: the subjects of the node's registry, their versions, the differences between two, and
-//! registering another.
+//! registering or deleting one.
 
+pub(crate) mod change;
 pub(crate) mod list;
 pub(crate) mod register;
 pub(crate) mod subject;

@@ -99,12 +99,16 @@ enum Checked {
 fn check(visit: &Visit, registry: &Registry, draft: &Draft) -> Result<Checked> {
     let subject = Some(visit.field("subject")).filter(|name| !name.is_empty()).context("Name a subject.")?;
     let body = draft.content()?.to_json();
-    let verdict = Verdict::new(&registry.post(&Verdict::target(subject), &body)?);
+    let verdict = Verdict::new(&registry.send("POST", &Verdict::target(subject), Some(&body))?);
     let are_warnings_known = visit.field("warnings") == warnings_field(&verdict);
     if visit.field("action") != "register" || !(verdict.warnings.is_empty() || are_warnings_known) {
         return Ok(Checked::Judged(verdict));
     }
-    let stored = Stored::new(registry.post(&format!("/subjects/{}/versions", escape(subject)), &body)?)?;
+    let stored = Stored::new(registry.send(
+        "POST",
+        &format!("/subjects/{}/versions", escape(subject)),
+        Some(&body),
+    )?)?;
     Ok(Checked::Registered(link(
         "/schema",
         &[("subject", subject), ("version", &stored.version.to_string())],

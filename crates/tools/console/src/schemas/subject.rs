@@ -8,7 +8,7 @@ use chronik_schema::Json;
 use chronik_types::Millis;
 use maud::{Markup, html};
 
-use super::{changes, no_registry_page};
+use super::{change, changes, no_registry_page};
 use crate::page;
 use crate::parts::{State, badge, command, quoted};
 use crate::registry::Registry;
@@ -51,6 +51,9 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
                 }
             }
             a.button href=(link("/schemas/new", &[("subject", subject)])) { "New version…" }
+            @if numbers.contains(&number) {
+                a.button href=(link("/schema/delete", &[("subject", subject), ("version", &number.to_string())])) { "Delete…" }
+            }
             @if let Some(topic) = &topic { a.button href=(link("/topic", &[("name", &topic.name)])) { "Topic " (topic.name) } }
         }
         (facts(&shown, &config))
@@ -65,6 +68,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         @if let Some(lines) = other.as_ref().and_then(|other| comparison(&registry, other, &shown)) { p.lines { (lines) } }
         (text(&shown, other.as_ref()))
         (references(&shown))
+        (change::level_form(visit, subject, &config))
         (command(visit, &match &other {
             Some(other) => format!("schema diff {} --from {} --to {number}", quoted(subject), other.version),
             None => format!("schema get {} --version {number}", quoted(subject)),

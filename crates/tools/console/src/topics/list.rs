@@ -5,16 +5,21 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use chronik_admin::mirror::{self, MirroredTopic};
+use chronik_admin::schedule::TARGET_KEY;
 use chronik_admin::sizes::of_partitions;
+use chronik_admin::table::MODE_KEY;
 use chronik_admin::view::{self, Cell};
 use chronik_admin::{Client, Topic};
-use maud::html;
+use maud::{Markup, html};
 
 use super::state;
 use crate::parts::{State, badge, command, counted};
 use crate::table::{Table, search};
 use crate::visit::{Answer, Visit, link};
 use crate::{mirrors, page};
+
+const POLICY_KEY: &str = "cleanup.policy";
+const TIERED_KEY: &str = "remote.storage.enable";
 
 /// Renders the list of topics.
 pub(crate) fn list(visit: &Visit) -> Result<Answer> {
@@ -33,11 +38,13 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     };
     let size = |topic: &Topic| Some(sizes.get()?.get(&topic.name)?.values().sum::<u64>() as i64);
     let mirrored: OnceCell<BTreeMap<String, MirroredTopic>> = OnceCell::new();
+    let features: OnceCell<BTreeMap<String, Markup>> = OnceCell::new();
     let table = Table::new(visit, "", view::topics::list(&topics, &size))
         .draw("Topic", |topic| {
             html! {
                 a id={ "to-" (topic.name) } href=(link("/topic", &[("name", &topic.name)])) { (topic.name) }
                 @if topic.is_internal { " " (badge(State::Neutral, "internal")) }
+                @if let Some(marks) = features.get().and_then(|all| all.get(&topic.name)) { (marks) }
                 @if let Some(of) = mirrored.get().and_then(|all| all.get(&topic.name)) { " " (mirrors::mark(of)) }
             }
         })
@@ -52,6 +59,7 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
     let shown: Vec<Topic> = table.shown.iter().map(|at| topics[*at].clone()).collect();
     sizes.get_or_init(|| of_partitions(&mut client, &shown));
     mirrored.get_or_init(|| mirror::filled(&mut client, &shown));
+    features.get_or_init(|| feature_marks(&mut client, &shown));
     let body = html! {
         div.title { h1 { "Topics" } a.button href="/topics/new" { "New topic" } }
         (search(visit, "Search by name", Some(("internal", "Show internal topics"))))
@@ -64,4 +72,24 @@ pub(crate) fn list(visit: &Visit) -> Result<Answer> {
         (command(visit, if with_internal { "topic list --internal" } else { "topic list" }))
     };
     Ok(Answer::Page(page::frame(visit, "Topics", &body)))
+}
+
+/// Renders what sets each topic apart from a plain log, as far as the visitor may read its settings.
+fn feature_marks(client: &mut Client, topics: &[Topic]) -> BTreeMap<String, Markup> {
+    let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+    let all =
+        client.topic_values(&names, &[POLICY_KEY, TIERED_KEY, TARGET_KEY, MODE_KEY]).unwrap_or_default();
+    let marks = names.into_iter().zip(all).map(|(name, values)| {
+        let values = values.unwrap_or_default();
+        let value = |key: &str| values.get(key).map_or("", String::as_str);
+        let linked = |path, text| html! { " " a href=(link(path, &[("name", name)])) { (badge(State::Neutral, text)) } };
+        let marks = html! {
+            @if value(POLICY_KEY).contains("compact") { " " (badge(State::Neutral, "compacted")) }
+            @if value(TIERED_KEY) == "true" { " " (badge(State::Neutral, "tiered")) }
+            @if !value(TARGET_KEY).is_empty() { (linked("/schedule", "schedule")) }
+            @if !["", "off"].contains(&value(MODE_KEY)) { (linked("/table", "table")) }
+        };
+        (name.to_owned(), marks)
+    });
+    marks.collect()
 }

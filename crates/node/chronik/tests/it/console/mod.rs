@@ -1,6 +1,8 @@
 //! Tests the console over HTTP, without a browser: pages show the cluster's state, forms change it, and unauthorized
 //! requests are rejected.
 
+mod connect;
+
 use std::fmt::Write as _;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -115,6 +117,30 @@ fn a_topic_is_made_read_changed_and_deleted() {
     assert_eq!(visitor.ask("GET", "/topic?name=orders", &[], "").status, 404);
     // The change feed is written in the background.
     wait_until("the history tells it", || visitor.see("/history").body.contains("topic orders was deleted"));
+    let page = visitor.see("/history?q=Was+Deleted");
+    assert!(page.body.contains("orders was deleted") && !page.body.contains("was created"), "{}", page.body);
+    assert!(!page.body.contains("/connectors"), "no worker is named");
+}
+
+#[test]
+fn topics_are_marked_and_the_overview_has_the_warning_of_a_table() {
+    let (dir, data) = data_dir();
+    let bucket = dir.path().join("bucket");
+    std::fs::create_dir(&bucket).unwrap();
+    let node = Node::start(&data, &[&format!("chronik.tier.url=file://{}", bucket.display())]);
+    let mut visitor = Visitor::of(&node);
+    for (name, setting, mark) in [
+        ("users", "cleanup.policy=compact", ">compacted<"),
+        ("later", "chronik.schedule.target=users", "/schedule?name=later"),
+        ("orders", "chronik.table=upsert", "/table?name=orders"),
+    ] {
+        assert!(!visitor.see("/topics").body.contains(mark));
+        node.run(&["topic", "create", name, "-c", setting, "-c", "chronik.table.interval.ms=100"], "");
+        wait_until(mark, || visitor.see("/topics").body.contains(mark));
+    }
+    node.run(&["produce", "orders"], "a record without a key\n");
+    wait_until("the overview warns", || visitor.see("/").body.contains("1 record could not be decoded"));
+    assert!(!visitor.see("/").body.contains("healthy"));
 }
 
 #[test]
@@ -236,7 +262,7 @@ fn a_record_is_written_and_shown_for_what_it_is() {
 fn a_visitor_sees_only_the_schemas_of_topics_that_the_user_may_describe() {
     let (dir, data) = data_dir();
     let registry = format!("localhost:{}", free_ports(1)[0]);
-    let node = node_with_users(&data, &format!("chronik.registry.listener={registry}"));
+    let node = node_with_users(&data, &[&format!("chronik.registry.listener={registry}")]);
     node.run(&["topic", "create", "secret", "open"], "");
     node.run(&["acl", "add", "alice", "read", "topic:open"], "");
     let log_in = |form| {
@@ -277,6 +303,14 @@ fn a_visitor_sees_only_the_schemas_of_topics_that_the_user_may_describe() {
     assert_eq!(alice.send("/records/write", "topic=open&value=x").status, 403);
     assert_eq!(alice.send("/topic/empty", "name=open&sure=open").status, 403);
     alice.see("/broker").says("not authorized to see the settings");
+    alice.see("/rates").says("The rates of broker 1 are not available");
+
+    let level = "subject=open-value&level=FULL";
+    assert_eq!(alice.send("/schema/compatibility", level).status, 403);
+    root.send("/schema/compatibility", level).says("<dt>Compatibility</dt><dd>FULL</dd>");
+    assert_eq!(alice.send("/schema/delete", "subject=open-value").status, 403);
+    root.send("/schema/delete", "subject=open-value").says("soft-deleted");
+    root.see("/records?topic=open").says("open_field");
 }
 
 #[test]
@@ -288,6 +322,7 @@ fn a_queue_is_shown_reset_and_deleted() {
     let page = visitor.see("/group?id=workers");
     page.says("<dt>Waiting</dt><dd>3</dd>");
     page.says("share.record.lock.duration.ms");
+    page.says(">No members<");
     visitor.see("/group/reset?id=workers&to=offset&value=2").says("even if it was finished");
     visitor.send("/group/reset", "id=workers&to=offset&value=2").says("<dt>Waiting</dt><dd>1</dd>");
     visitor.see("/group/delete?id=workers").says("delivery counts for 1 partition");
@@ -391,11 +426,9 @@ fn passwords_in_the_metadata_log_stay_private() {
 }
 
 /// Starts a node on which visitors log in as alice, eve or the super user root.
-fn node_with_users(data: &std::path::Path, setting: &str) -> Node {
+fn node_with_users(data: &std::path::Path, more: &[&str]) -> Node {
     let users = "listener.name.login.plain.sasl.jaas.config=x.PlainLoginModule required user_alice=\"hers\" user_root=\"its\" user_eve=\"none\";";
-    Node::start(
-        data,
-        &[
+    let settings = [
             "listeners=PLAINTEXT://localhost:0,LOGIN://localhost:0,CONTROLLER://localhost:0",
             "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
             "inter.broker.listener.name=PLAINTEXT",
@@ -403,16 +436,15 @@ fn node_with_users(data: &std::path::Path, setting: &str) -> Node {
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users=User:ANONYMOUS;User:root",
             "connection.failed.authentication.delay.ms=0",
-            setting,
             users,
-        ],
-    )
+    ];
+    Node::start(data, &[&settings, more].concat())
 }
 
 #[test]
 fn a_visitor_sees_what_the_user_may_see() {
     let (_dir, data) = data_dir();
-    let node = node_with_users(&data, "chronik.metrics.networks=127.0.0.0/8,::1");
+    let node = node_with_users(&data, &["chronik.metrics.networks=127.0.0.0/8,::1"]);
     node.run(&["topic", "create", "secret", "open"], "");
     node.run(&["acl", "add", "alice", "read", "topic:open"], "");
     let mut visitor = Visitor::of(&node);

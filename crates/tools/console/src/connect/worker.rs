@@ -1,0 +1,134 @@
+//! The REST API of a Connect worker. What it says besides a connector's status may quote a secret, so the body of a
+//! refusal, or of an answer that cannot be parsed, is never passed on.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use axum::http::StatusCode;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use bytes::Bytes;
+use chronik_config::ConnectConfig;
+use chronik_net::url::{self, Body, Limits};
+use chronik_types::acl::Operation;
+use serde::Deserialize;
+
+use super::trace::{Redactor, Settings};
+use crate::REQUEST_TIMEOUT;
+use crate::page::Failure;
+use crate::visit::Visit;
+
+const LIMITS: Limits = Limits { time: REQUEST_TIMEOUT, bytes: 16 << 20 };
+
+/// The worker, for a visitor who has been authorized.
+pub(super) struct Worker<'a> {
+    visit: &'a Visit,
+    config: &'a ConnectConfig,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Connector {
+    pub status: Status,
+    info: Option<Info>,
+}
+
+#[derive(Deserialize)]
+struct Info {
+    config: Settings,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Status {
+    pub name: String,
+    /// `source` or `sink`.
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
+    pub connector: Instance,
+    pub tasks: Vec<Instance>,
+}
+
+/// A task, or the connector itself.
+#[derive(Deserialize)]
+pub(super) struct Instance {
+    /// `None` for the connector.
+    pub id: Option<u32>,
+    pub state: String,
+    pub worker_id: Option<String>,
+    trace: Option<String>,
+}
+
+impl Instance {
+    pub(super) fn has_failed(&self) -> bool {
+        self.state == "FAILED"
+    }
+}
+
+impl Connector {
+    pub(super) fn class(&self) -> Option<&str> {
+        self.info.as_ref()?.config.get("connector.class")?.as_deref()
+    }
+
+    /// Returns the connector itself, and then its tasks.
+    pub(super) fn instances(&self) -> impl Iterator<Item = &Instance> {
+        std::iter::once(&self.status.connector).chain(&self.status.tasks)
+    }
+
+    pub(super) fn redactor(&self) -> Redactor<'_> {
+        Redactor::new(self.info.as_ref().map(|info| &info.config))
+    }
+
+    /// Returns the stack trace of one of its instances, without secrets.
+    pub(super) fn trace(&self, instance: &Instance) -> Option<String> {
+        instance.trace.as_ref().map(|trace| self.redactor().redact(trace))
+    }
+}
+
+impl<'a> Worker<'a> {
+    /// Authorizes the visitor to look, or else to make `change`, which is then written to the audit log.
+    pub(super) fn open(visit: &'a Visit, change: Option<&str>) -> Result<Worker<'a>> {
+        let node = &visit.console.node;
+        let config = node.options().connect.as_ref().ok_or_else(|| {
+            Failure::new(
+                StatusCode::NOT_FOUND,
+                "This node knows no Connect worker: set chronik.console.connect.url.",
+            )
+        })?;
+        let (listener, principal) = visit.identity(&mut visit.client())?;
+        let operation = if change.is_some() { Operation::Alter } else { Operation::DescribeConfigs };
+        node.authorize(listener, visit.address, principal, operation, change).map_err(|_| {
+            Failure::new(StatusCode::FORBIDDEN, format!("This needs the right {operation:?} on the cluster."))
+        })?;
+        Ok(Worker { visit, config })
+    }
+
+    /// Returns all connectors by their names.
+    pub(super) fn connectors(&self) -> Result<BTreeMap<String, Connector>> {
+        let answer = self.send("GET", "/connectors?expand=status&expand=info")?;
+        self.visit.visitor.keep(answer.len())?;
+        let advice = "has answered, but not with a list of connectors; check chronik.console.connect.url";
+        Ok(serde_json::from_slice(&answer).map_err(|_| self.failure(advice))?)
+    }
+
+    /// Sends a request without a body, and returns the body of a successful answer.
+    pub(super) fn send(&self, method: &str, path: &str) -> Result<Bytes> {
+        let config = self.config;
+        let login =
+            config.user_info.as_ref().map(|user| format!("Basic {}", BASE64_STANDARD.encode(user.reveal())));
+        let url = format!("{}{path}", config.url);
+        let (status, body) =
+            url::exchange_within(LIMITS, method, &url, Body::empty(login.as_deref()), &config.tls())
+                .with_context(|| self.failure("has not answered"))?;
+        let advice = match status {
+            200..300 => return Ok(body),
+            401 | 403 => "check chronik.console.connect.basic.auth.user.info",
+            404 if method != "GET" => "it has no such connector or task",
+            300..400 | 404 => "check chronik.console.connect.url",
+            409 => "the workers are rebalancing, so try again",
+            _ => "see its log",
+        };
+        Err(self.failure(&format!("has answered with status {status}; {advice}")).into())
+    }
+
+    fn failure(&self, what: &str) -> Failure {
+        Failure::new(StatusCode::BAD_GATEWAY, format!("The Connect worker at {} {what}", self.config.url))
+    }
+}

@@ -1,0 +1,93 @@
+//! `/schema/compatibility` and `/schema/delete`: sets a subject's level, and soft-deletes a subject or a version.
+//!
+//! A permanent deletion must first read the subject's whole topic, so it is left to `chronik schema delete`.
+
+use anyhow::{Result, bail, ensure};
+use chronik_admin::schemas::{changed_config, escape};
+use chronik_registry::model::Level;
+use chronik_schema::Json;
+use maud::{Markup, html};
+
+use crate::page;
+use crate::parts::{command, confirm, quoted};
+use crate::registry::Registry;
+use crate::visit::{Answer, Visit, link};
+
+/// A subject that is no alias, with its effective config.
+struct Subject<'a> {
+    name: &'a str,
+    registry: Registry,
+    config: Json,
+}
+
+impl Subject<'_> {
+    fn find(visit: &Visit) -> Result<Subject<'_>> {
+        let name = visit.raw_field("subject");
+        ensure!(!name.is_empty(), "No subject is named.");
+        let registry = Registry::open(visit, &mut visit.client())?;
+        let config = registry.get(&format!("/config/{}?defaultToGlobal=true", escape(name)))?;
+        if let Some(other) = config.get("alias").and_then(Json::as_str).filter(|alias| !alias.is_empty()) {
+            bail!("{name} is an alias of {other}: open that subject to change it.");
+        }
+        Ok(Subject { name, registry, config })
+    }
+}
+
+/// Renders the form that sets the compatibility level.
+pub(super) fn level_form(visit: &Visit, subject: &str, config: &Json) -> Markup {
+    let current = config.get("compatibilityLevel").and_then(Json::as_str);
+    html! { section { h2 { "Compatibility" }
+        p.quiet {
+            "With BACKWARD, a new version must be able to read the records of the latest one. FORWARD is the reverse, "
+            "and FULL is both. TRANSITIVE checks against all earlier versions."
+        }
+        form.filter method="post" action=(link("/schema/compatibility", &[("subject", subject)])) {
+            input type="hidden" name="token" value=(visit.token());
+            select name="level" aria-label="Compatibility level" {
+                @for level in Level::ALL.map(Level::name) { option selected[current == Some(level)] { (level) } }
+            }
+            button { "Set level" }
+        }
+    } }
+}
+
+/// Sets the compatibility level.
+pub(crate) fn set_level(visit: &Visit) -> Result<Answer> {
+    let Subject { name, registry, config } = Subject::find(visit)?;
+    let config = changed_config(&config, Some(visit.field("level")), None);
+    registry.send("PUT", &format!("/config/{}", escape(name)), Some(&config))?;
+    Ok(Answer::Redirect(link("/schema", &[("subject", name)])))
+}
+
+/// Says what a deletion does, and asks whether one version or all are to go.
+pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
+    let name = Subject::find(visit)?.name;
+    let target = link("/schema/delete", &[("subject", name)]);
+    let version = visit.number::<u32>("version")?.map(|version| version.to_string());
+    let body = html! { section.narrow.card {
+        h1 { "Delete from " (name) "?" }
+        p {
+            "Producers can no longer look up a deleted version, and new versions are not checked against it. "
+            "Existing records stay readable, because the registry still returns the schema by its id."
+        }
+        div.filter {
+            @if let Some(version) = &version {
+                (confirm(visit, &target, &[("version", version)], &format!("Delete version {version}"), true))
+            }
+            (confirm(visit, &target, &[], "Delete all versions", true))
+        }
+        p { a href=(link("/schema", &[("subject", name)])) { "Cancel" } }
+        p.quiet { "To remove schemas for good, add " code { "--permanent" } " to the command. It first checks that no record needs them." }
+        (command(visit, &format!("schema delete {}", quoted(name))))
+    } };
+    Ok(Answer::Page(page::frame(visit, &format!("Delete from {name}"), &body)))
+}
+
+/// Soft-deletes a version, or all of them.
+pub(crate) fn delete(visit: &Visit) -> Result<Answer> {
+    let Subject { name, registry, .. } = Subject::find(visit)?;
+    let mut path = format!("/subjects/{}", escape(name));
+    path.extend(visit.number::<u32>("version")?.map(|version| format!("/versions/{version}")));
+    registry.send("DELETE", &path, None)?;
+    Ok(Answer::Redirect(link("/schema", &[("subject", name), ("version", visit.field("version"))])))
+}
