@@ -138,7 +138,7 @@ impl Handle {
         let topic = &self.name.topic;
         Problem::new(
             reason,
-            format!("due records wait until this is mended; see `chronik schedule describe {topic}`"),
+            format!("due records wait until this is fixed; see `chronik schedule describe {topic}`"),
         )
     }
 

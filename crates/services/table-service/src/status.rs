@@ -98,7 +98,7 @@ impl Handle {
         let topic = &self.topic;
         Problem::new(
             reason,
-            format!("it is tried again until this is mended; see `chronik table describe {topic}`"),
+            format!("it is tried again until this is fixed; see `chronik table describe {topic}`"),
         )
     }
 

@@ -145,7 +145,7 @@ impl Warning {
                 "the events do not tell which rows a TRUNCATE has removed, so too many may have stayed",
             ),
         };
-        let remedy = "; load the table anew from its source (docs/use/debezium.md#load-a-table-anew)";
+        let remedy = "; reload the table from its source (docs/use/debezium.md#reload-a-table)";
         (subject, format!("{text}{}", if Warning::LASTING.contains(&self) { remedy } else { "" }))
     }
 }

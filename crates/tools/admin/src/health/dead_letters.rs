@@ -157,7 +157,7 @@ fn judge(queue: &Queue, brokers: &DeadLetterConfig, level: i16) -> Vec<Finding> 
     }
     for blocked in &queue.blocked {
         let remedy =
-            "the records wait, and are written once this is mended; docs/use/queues.md explains the reasons";
+            "the records wait, and are written once this is fixed; docs/use/queues.md explains the reasons";
         findings.push(wrong(blocked, remedy.to_owned()));
     }
     if findings.is_empty() {

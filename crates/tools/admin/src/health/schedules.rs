@@ -34,7 +34,7 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
     let name = schedule.name();
     let mut findings = Vec::new();
     for problem in schedule.problems() {
-        let remedy = "no record is lost: they are delivered once this is mended";
+        let remedy = "no record is lost: they are delivered once this is fixed";
         let finding = if schedule.late_ms() > Some(0) {
             Finding::wrong(ABOUT, format!("{name}: due records wait"), remedy)
         } else {
@@ -53,7 +53,7 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
         let records = counted(schedule.rejected() as usize, "record");
         let text = format!("{name}: {records} rejected by {}", schedule.target);
         let remedy = format!(
-            "`chronik schedule describe {name} --rejected` says why; then `schedule deliver` or `cancel` with --rejected"
+            "`chronik schedule describe {name} --rejected` says why; `schedule deliver` and `cancel` take that option"
         );
         findings.push(Finding::warning(ABOUT, text, remedy));
     }

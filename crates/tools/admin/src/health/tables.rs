@@ -95,9 +95,9 @@ fn progress(status: &Status) -> Option<Finding> {
     };
     // One round may fail, and rounds go on while the maintenance fails.
     let finding = if status.state == State::Active && *behind_ms > interval_ms.saturating_mul(2) {
-        Finding::wrong(ABOUT, behind, format!("{WAITING}; it catches up once this is mended"))
+        Finding::wrong(ABOUT, behind, format!("{WAITING}; it catches up once this is fixed"))
     } else {
-        Finding::warning(ABOUT, name.clone(), "it is tried again until this is mended")
+        Finding::warning(ABOUT, name.clone(), "it is tried again until this is fixed")
     };
     Some(finding.because(problem))
 }

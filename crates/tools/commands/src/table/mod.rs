@@ -16,7 +16,7 @@ crate::subcommands! {
     Describe(describe::Arguments) => describe::run,
     /// Read all files of a table, and compare its values with the newest million records; fails if they differ
     Verify(verify::Arguments) => verify::run,
-    /// Write a table anew under today's schema and settings; keeps the rows that the topic no longer has
+    /// Write a table again under today's schema and settings; keeps the rows that the topic no longer has
     Rebuild(rebuild::Arguments) => rebuild::run,
     /// Remove the rows with a key or a value from an append table, for good
     Erase(erase::Arguments) => erase::run,
