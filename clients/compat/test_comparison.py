@@ -3,7 +3,7 @@
 Compared are the APIs and versions on both kinds of listener, the error codes, the features and metadata versions, the
 record types of the metadata log and the coordinators, and the configuration keys. Kafka's side is read from its jars,
 so `KAFKA_HOME=... clients/run quick comparison` lists what another release has changed. The test fails unless the table
-in docs/use/differences.md explains every difference, and every entry of that table explains one.
+in docs/design/protocol.md explains every difference, and every entry of that table explains one.
 """
 
 import fnmatch
@@ -99,7 +99,7 @@ def differences(kafkas, ours):
 
 def test_the_documentation_explains_every_difference(broker, capsys):
     found = dict(differences(read_kafka(), read_chronik(broker)))
-    rows = table("use/differences.md", "The comparison with Kafka's definitions")
+    rows = table("design/protocol.md", "The comparison with Kafka's definitions")
     patterns = [pattern for cell, _ in rows for pattern in re.findall("`(.*?)`", cell)]
     explained = {pattern: fnmatch.filter(found, pattern) for pattern in patterns}
     problems = [f"{what} ({details})" for what, details in found.items()

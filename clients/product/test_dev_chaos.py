@@ -1,6 +1,6 @@
 """Runs the programs of docs/use/chaos.md unchanged, and each fault of `chronik dev` against correct clients.
 
-The first line of a program names its file. The page has two versions of shop.py: with bugs, and mended.
+The first line of a program names its file. The page has two versions of shop.py: with bugs, and fixed.
 """
 
 import concurrent.futures
@@ -23,7 +23,7 @@ from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
 PAGE = install.ROOT / "docs/use/chaos.md"
-FAULTY, MENDED = "A shop with the usual bugs", "The shop, mended"
+FAULTY, FIXED = "A shop with the usual bugs", "The shop, fixed"
 STORED, CHARGED = "test_each_order_is_stored_once", "test_each_order_is_charged_once"
 RETRIED, REBALANCED = "test_a_lost_response_repeats_no_order", "test_a_rebalance_repeats_no_charge"
 INTERNAL = ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"]
@@ -55,8 +55,8 @@ def test_faulty_shop_fails_only_with_faults(servers):
     assert passed == {STORED: True, CHARGED: True, RETRIED: False, REBALANCED: False}, output
 
 
-def test_mended_shop_passes_with_chaos(servers):
-    passed, output = run_page(servers, MENDED, [f"--chaos={options.seed}"])
+def test_fixed_shop_passes_with_chaos(servers):
+    passed, output = run_page(servers, FIXED, [f"--chaos={options.seed}"])
     assert passed == dict.fromkeys([STORED, CHARGED, RETRIED, REBALANCED], True), output
     assert_contains(output, "its response was lost", "lost its member", f"--chaos={options.seed} makes the same")
 
@@ -67,18 +67,18 @@ def test_ten_seeds(servers):
         shop, seed = case
         began = time.monotonic()
         passed, output = run_page(servers, shop, [f"--chaos={seed}"], "test_shop.py")
-        if shop == MENDED:
+        if shop == FIXED:
             assert all(passed.values()), output
         return passed, re.search(r"chaos: (\d+) faults?;", output)[1], time.monotonic() - began
 
-    cases = [(shop, (options.seed + at) % (1 << 32)) for shop in (FAULTY, MENDED) for at in range(10)]
+    cases = [(shop, (options.seed + at) % (1 << 32)) for shop in (FAULTY, FIXED) for at in range(10)]
     # The runs mostly wait.
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
         results = list(pool.map(run, cases))
     print(f"\n{'shop':8} {'seed':>10} {'producer':>9} {'consumer':>9} {'faults':>7} {'seconds':>8}")
     for (shop, seed), (passed, faults, seconds) in zip(cases, results):
         producer, consumer = ("passes" if passed[test] else "fails" for test in (STORED, CHARGED))
-        print(f"{'faulty' if shop == FAULTY else 'mended':8} {seed:10} {producer:>9} {consumer:>9} {faults:>7} "
+        print(f"{'faulty' if shop == FAULTY else 'fixed':8} {seed:10} {producer:>9} {consumer:>9} {faults:>7} "
               f"{seconds:8.1f}")
     for test in (STORED, CHARGED):
         assert sum(not passed[test] and seconds < 60 for passed, _, seconds in results[:10]) >= 9, test

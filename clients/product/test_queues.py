@@ -1,4 +1,4 @@
-"""Runs the commands and the workers of docs/use/queues.md unchanged, but for the broker's address.
+"""Runs the commands and the workers of the tutorial and the guide for queues unchanged, but for the broker's address.
 
 The first line of a program names its file. A block of commands that is followed by a block of text must print that
 text, in which … stands for anything in a line. The long form also runs the commands for queues with transactions, with
@@ -20,7 +20,7 @@ from harness.brokers import AUTHORIZER, REPLICATED
 from harness.tools import chronik
 
 pytestmark = pytest.mark.chronik_only
-PAGE = install.ROOT / "docs/use/queues.md"
+PAGES = [install.ROOT / "docs/use" / name for name in ("first-queue.md", "queues.md")]
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.M | re.S)
 
 
@@ -29,7 +29,8 @@ class Guide:
 
     def __init__(self, servers):
         self.servers, self.broker, self.home = servers, servers.broker().start(), servers.directory
-        self.sections = dict(section.split("\n", 1) for section in PAGE.read_text().split("\n## ")[1:])
+        self.sections = dict(section.split("\n", 1) for page in PAGES
+                             for section in page.read_text().split("\n## ")[1:])
         (self.home / "tools").mkdir()
         (self.home / "tools/chronik").symlink_to(install.chronik_binary())
         self.env = {"PATH": f"{self.home}/tools:{os.path.dirname(sys.executable)}:{os.environ['PATH']}",
@@ -60,19 +61,21 @@ class Guide:
 def test_worker_retries_and_gets_the_dead_letters_back(servers, language):
     guide = Guide(servers)
     worker = guide.start_worker(language)
-    proc.eventually(lambda: guide.run(*guide.blocks("Watch the queue")))
+    proc.eventually(lambda: guide.run(*guide.blocks("See what is left")))
 
-    waiting, paused, mend = guide.blocks("Retries with a pause")
+    waiting, paused, fix = guide.blocks("Retry a job now")
     proc.eventually(lambda: guide.run(waiting, paused))
-    guide.run(mend)
+    guide.run(fix)
     worker.wait_for_output("late.txt: 81")
     guide.run(*guide.blocks("Order by key"))
 
-    look, letters, redrive, result = guide.blocks("Put dead letters back")
+    look, letters, redrive, result = guide.blocks("Put a rejected job back")
     guide.run(look, letters)
     guide.run(redrive, result)
     worker.wait_for_output("bad.txt: 64")
     guide.run(redrive, "put no dead letters")
+    for title in ("Set up a queue", "Watch the queue", "Retries with a pause", "Long jobs", "Put dead letters back"):
+        guide.run("".join(guide.blocks(title)))
 
 
 @pytest.mark.long

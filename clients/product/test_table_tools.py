@@ -1,6 +1,7 @@
 """Tables, as the commands, `doctor`, the console and the metrics show them, and after a restore.
 
-It also runs docs/use/tables.md unchanged, but for the ports. `pip` only checks that it is asked for what is installed.
+It also runs the tutorial and then the guide unchanged, but for the ports. `pip` only checks that it is asked for what
+is installed.
 A block of commands that is followed by a block of text must print that text.
 """
 
@@ -20,7 +21,7 @@ from harness.tools import chronik
 from product.causes import DASHBOARD, RULES
 
 pytestmark = pytest.mark.chronik_only
-PAGE = install.ROOT / "docs/use/tables.md"
+PAGES = [install.ROOT / "docs/use" / name for name in ("first-table.md", "tables.md")]
 BLOCK = re.compile(r"^```sh\n(.*?)^```$(?:\n\n```text\n(.*?)^```$)?", re.M | re.S)
 LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="hers";'
 APPEND = "-c chronik.table=append -c chronik.table.interval.ms=100 -c chronik.table.value=string"
@@ -71,7 +72,7 @@ def test_guide(servers, tmp_path):
     (tools / "pip").chmod(0o755)
     env = {"PATH": f"{tools}:{os.path.dirname(sys.executable)}:{os.environ['PATH']}", "TMPDIR": servers.directory,
            "PYTHONPATH": install.table_readers()}
-    (start, _), *blocks = BLOCK.findall(PAGE.read_text())
+    (start, _), *blocks = BLOCK.findall("".join(page.read_text() for page in PAGES))
     dev = servers.program("dev", ["bash", "-c", f"exec {start.strip()} --port 0"], env=env)
     dev.wait_for_output("faults on request")
     env["CHRONIK_BOOTSTRAP_SERVER"] = re.search(r"bootstrap servers: (\S+)", dev.output())[1]

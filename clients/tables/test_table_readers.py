@@ -2,7 +2,7 @@
 
 A reader is told the catalog's URL and a Kafka login, and nothing of the store. It is asked for all rows, for their
 count, and for those that match filters on each column. The short form has PyIceberg and DuckDB, and a few of the
-filters. The long form checks the table in docs/use/tables.md, and writes it with UPDATE_EXPECT=1.
+filters. The long form checks the table in docs/design/tables.md, and writes it with UPDATE_EXPECT=1.
 """
 
 import datetime
@@ -31,7 +31,8 @@ from tables.tabling import APPEND, READERS, UPSERT, Catalog, Reader, ReaderFaile
 from tiered import tiering
 
 pytestmark = pytest.mark.chronik_only
-PAGE = install.ROOT / "docs/use/tables.md"
+PAGE = install.ROOT / "docs/design/tables.md"
+TUTORIAL = install.ROOT / "docs/use/first-table.md"
 ADMIN, ALICE = "admin:secret", "alice:secret"
 # The title in the page, how the topic is filled, and whether its table is then merged and its snapshots expire.
 CASES = {
@@ -219,8 +220,8 @@ def test_a_cluster_without_logins_needs_only_its_url(open_node, readers, name):
 
 @pytest.fixture(scope="module")
 def orders(module_servers):
-    """Runs the guide's first commands against `chronik dev`, and returns the catalog."""
-    start, commands = re.findall(r"(?ms)^```sh\n(.*?)^```$", PAGE.read_text())[:2]
+    """Runs the tutorial's first commands against `chronik dev`, and returns the catalog."""
+    start, commands = re.findall(r"(?ms)^```sh\n(.*?)^```$", TUTORIAL.read_text())[:2]
     (tools := module_servers.directory / "tools").mkdir()
     (tools / "chronik").symlink_to(install.chronik_binary())
     env = {"PATH": f"{tools}:{os.environ['PATH']}", "TMPDIR": module_servers.directory}

@@ -149,10 +149,22 @@ mod tests {
     fn every_example_is_a_command_line() {
         for (words, example) in EXAMPLES {
             assert!(example.starts_with(&format!("chronik {words}")), "{example}");
-            let arguments = example.split(' ').map(|word| word.trim_matches('\''));
-            if let Err(error) = command().try_get_matches_from(arguments) {
-                panic!("{example}: {error}");
-            }
+            assert_parses(example);
+        }
+    }
+
+    #[test]
+    fn the_equivalents_of_other_tools_are_command_lines() {
+        let page = include_str!("../../../../docs/reference/other-tools.md");
+        let examples: Vec<_> = page.split('`').filter(|code| code.starts_with("chronik ")).collect();
+        assert!(!examples.is_empty());
+        examples.into_iter().for_each(assert_parses);
+    }
+
+    fn assert_parses(example: &str) {
+        let arguments = example.split(' ').map(|word| word.trim_matches('\''));
+        if let Err(error) = command().try_get_matches_from(arguments) {
+            panic!("{example}: {error}");
         }
     }
 

@@ -129,7 +129,7 @@ impl Mirror {
             format!("{} ({}): {}", one.item(), one.difference.verdict, one.difference.text)
         };
         bail!(
-            "nothing has moved, because of {}:\n  {}\nMend each, or do without it, as in --exclude '{}'. `chronik \
+            "nothing has moved, because of {}:\n  {}\nFix each, or do without it, as in --exclude '{}'. `chronik \
              mirror verify {}` lists all",
             counted(obstacles.len(), "difference"),
             joined(obstacles.iter().take(LISTED_MAX).map(line), "\n  "),
