@@ -1,6 +1,6 @@
 """Chronik takes over the directories of every kind of Kafka cluster, and gives them back with equal contents.
 
-The long form makes each origin with its Kafka release, and checks its row of the table in docs/operate/migrate.md.
+The long form makes each origin with its Kafka release, and checks its row in docs/design/deployment-tests.md.
 With UPDATE_EXPECT=1 it writes that row, and records Kafka's directories and their contents in `aged/`. The short form
 takes those recordings over, and starts no JVM.
 """
@@ -21,11 +21,11 @@ from migration.origins import ORIGINS
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.parametrize("origin", ORIGINS, ids=lambda origin: origin.name)]
 AGED = pathlib.Path(__file__).with_name("aged")
-GUIDE = install.ROOT / "docs/operate/migrate.md"
+PAGE = install.ROOT / "docs/design/deployment-tests.md"
 
 
 def row(origin, found):
-    """Returns the origin's row in the guide. Its first two cells identify it."""
+    """Returns the origin's row on the page. Its first two cells identify it."""
     counts = [sum(map(len, found["records"].values())), *(len(found[what]) for what in ("topics", "groups"))]
     cells = [origin.title, "dynamic" if origin.dynamic else "static", found["features"]["metadata.version"], *counts]
     return f"| {' | '.join(map(str, cells))} | equal | equal |"
@@ -82,7 +82,7 @@ def test_recorded_directories_are_taken_over(servers, origin):
         del node.properties["cluster.id"]
         shutil.copytree(unpacked / f"node-{id_}", node.data)
     take_over(cluster, expected)
-    assert row(origin, expected) in GUIDE.read_text()
+    assert row(origin, expected) in PAGE.read_text()
 
 
 @pytest.mark.long
@@ -108,5 +108,5 @@ def test_taken_over_and_given_back(servers, origin):
     if os.environ.get("UPDATE_EXPECT"):
         shutil.copy(recording, AGED)
         start = re.escape("|".join(row(origin, first).split("|")[:3]))
-        GUIDE.write_text(re.sub(rf"(?m)^{start}\|.*", row(origin, first), GUIDE.read_text()))
-    assert row(origin, first) in GUIDE.read_text()
+        PAGE.write_text(re.sub(rf"(?m)^{start}\|.*", row(origin, first), PAGE.read_text()))
+    assert row(origin, first) in PAGE.read_text()

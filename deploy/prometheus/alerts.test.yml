@@ -75,7 +75,7 @@ tests:
           - exp_labels: { severity: ticket, topic: orders, reason: future_timestamp }
             exp_annotations:
               summary: "Retention cannot delete old segments of orders: future_timestamp"
-              todo: "docs/operate/metrics.md explains the reasons"
+              todo: "docs/operate/alerts.md explains the reasons"
   - name: dead letters wait briefly for one topic, and for changing reasons for another
     interval: 1m
     input_series:

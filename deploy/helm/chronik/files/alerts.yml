@@ -155,7 +155,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Retention cannot delete old segments of {{ $labels.topic }}: {{ $labels.reason }}"
-          todo: "docs/operate/metrics.md explains the reasons"
+          todo: "docs/operate/alerts.md explains the reasons"
       - alert: ChronikDeadLettersBlocked
         expr: sum by (cluster, namespace, job, group, topic) (chronik_share_dead_letters_blocked) > 0
         for: 5m
