@@ -232,7 +232,7 @@ def parse(value):
     return tuple(map(int, value.split(b" ", 3)[:3]))
 
 
-def verify(bootstrap, topic, writers):
+def verify(bootstrap, topic, writers, **config):
     """Checks that the topic holds each acknowledged record once, at its reported offset, in order.
 
     A record that was not acknowledged may be there once. Returns partition -> end offset.
@@ -240,7 +240,7 @@ def verify(bootstrap, topic, writers):
     reported = {(writer.number, index): column for writer in writers for (_, index), column in writer.offsets.items()}
     found = {key: bytearray(len(column)) for key, column in reported.items()}
     last, ends = dict.fromkeys(reported, -1), collections.Counter()
-    for message in read_messages(bootstrap, topic):
+    for message in read_messages(bootstrap, topic, **config):
         number, index, sequence = parse(message.value())
         key, offset = (number, index), message.offset()
         assert (message.partition(), offset) == (index, ends[index])
