@@ -13,8 +13,8 @@ use crate::Error;
 
 const MAGIC: &[u8; 4] = b"Obj\x01";
 const SYNC: &[u8; 16] = b"chronik.iceberg.";
-/// The most that a block may decompress to.
-const BLOCK_BYTES_MAX: u64 = 256 << 20;
+/// The most that the blocks of a file may decompress to.
+const PLAIN_BYTES_MAX: usize = 256 << 20;
 
 static HEADER: LazyLock<Schema> =
     LazyLock::new(|| parse(r#"{"type":"map","values":"bytes"}"#).expect("it is valid"));
@@ -156,13 +156,15 @@ pub(crate) fn read(file: &[u8], each: &mut dyn FnMut(Record<'_>) -> Option<()>) 
     let mut names = BTreeMap::new();
     collect_names(&Json::parse(&text).map_err(Error::malformed)?, &mut names);
     let sync = rest.split_off(..SYNC.len()).ok_or_else(malformed)?;
+    let mut bytes_left = PLAIN_BYTES_MAX;
     while !rest.is_empty() {
         let mut number =
             || LONG.decode_next(&mut rest).ok()?.as_i64().and_then(|long| usize::try_from(long).ok());
         let (count, length) = number().zip(number()).ok_or_else(malformed)?;
         let block = rest.split_off(..length).ok_or_else(malformed)?;
         rest = rest.strip_prefix(sync).ok_or_else(malformed)?;
-        let block = decompress(property("avro.codec").unwrap_or("null"), block)?;
+        let block = decompress(property("avro.codec").unwrap_or("null"), block, bytes_left)?;
+        bytes_left -= block.len();
         let mut records = block.as_slice();
         for _ in 0..count {
             let value = schema.decode_next(&mut records).map_err(Error::malformed)?;
@@ -173,15 +175,20 @@ pub(crate) fn read(file: &[u8], each: &mut dyn FnMut(Record<'_>) -> Option<()>) 
     Ok(())
 }
 
-fn decompress(codec: &str, block: &[u8]) -> Result<Vec<u8>, Error> {
+fn decompress(codec: &str, block: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> {
+    let too_large =
+        || Error::Malformed(format!("it decompresses to more than {} MiB", PLAIN_BYTES_MAX >> 20));
     let mut plain = Vec::new();
     let mut read = |source: &mut dyn Read| {
-        source.take(BLOCK_BYTES_MAX).read_to_end(&mut plain).map_err(Error::malformed)
+        source.take(bytes_max as u64 + 1).read_to_end(&mut plain).map_err(Error::malformed)
     };
     match codec {
         "null" => read(&mut &*block)?,
         "deflate" => read(&mut flate2::bufread::DeflateDecoder::new(block))?,
         "zstandard" => read(&mut zstd::Decoder::with_buffer(block).map_err(Error::malformed)?)?,
+        "snappy" if snap::raw::decompress_len(block).map_err(Error::malformed)? > bytes_max => {
+            return Err(too_large());
+        }
         // A checksum follows the compressed bytes.
         "snappy" => {
             return snap::raw::Decoder::new()
@@ -190,5 +197,19 @@ fn decompress(codec: &str, block: &[u8]) -> Result<Vec<u8>, Error> {
         }
         other => return Err(Error::Malformed(format!("it has the unknown codec {other:.20}"))),
     };
-    Ok(plain)
+    if plain.len() > bytes_max { Err(too_large()) } else { Ok(plain) }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_codec_decompresses_beyond_the_limit() {
+        let plain = [7; 100];
+        let snappy = [snap::raw::Encoder::new().compress_vec(&plain).unwrap(), vec![0; 4]].concat();
+        let zstandard = zstd::encode_all(&plain[..], 1).unwrap();
+        for (codec, block) in [("null", plain.to_vec()), ("snappy", snappy), ("zstandard", zstandard)] {
+            assert_eq!(super::decompress(codec, &block, 100).unwrap(), plain);
+            assert!(super::decompress(codec, &block, 99).is_err(), "{codec}");
+        }
+    }
 }

@@ -270,7 +270,7 @@ impl Spec {
             out.optional(file.target.as_ref(), Encoder::bytes);
             let at = [1, 0, 2][*status as usize];
             listed.counts[at] += 1;
-            listed.counts[at + 3] += file.rows as i64;
+            listed.counts[at + 3] = listed.counts[at + 3].saturating_add_unsigned(file.rows);
         }
         let live = entries.iter().filter(|(status, _)| *status != Status::Deleted);
         listed.sequence_min = live.map(|(_, entry)| entry.sequence).min().unwrap_or(listed.sequence);
@@ -316,7 +316,7 @@ impl Spec {
             Some(())
         })?;
         // A file that is cut between two blocks is valid Avro.
-        if entries.len() as i64 != listed.counts[0] + listed.counts[1] {
+        if entries.len() as i64 != listed.counts[0].saturating_add(listed.counts[1]) {
             return Err(Error::malformed("it has another number of entries than its list says"));
         }
         Ok(Manifest { listed, entries })

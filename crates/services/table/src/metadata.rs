@@ -133,7 +133,7 @@ impl Metadata {
     pub fn encode(&self) -> Vec<u8> {
         let mut own = self.clone();
         own.snapshots.drain(..self.archived());
-        own.snapshot_log.drain(..self.archived());
+        own.snapshot_log.drain(..self.archived().min(self.snapshot_log.len()));
         serde_json::to_vec(&own).expect("its maps have strings as keys")
     }
 
@@ -158,8 +158,11 @@ impl Metadata {
     fn trim_archives(&mut self) {
         let sequences: Vec<_> = self.snapshots.iter().map(|snapshot| snapshot.sequence_number).collect();
         for archive in std::mem::take(&mut self.archives) {
-            let left: Vec<_> = archive.sequences.filter(|one| sequences.binary_search(one).is_ok()).collect();
-            let runs = left.chunk_by(|one, next| one + 1 == *next).map(|run| run[0]..=run[run.len() - 1]);
+            let left: Vec<_> =
+                sequences.iter().copied().filter(|one| archive.sequences.contains(one)).collect();
+            let runs = left
+                .chunk_by(|one, next| one.checked_add(1) == Some(*next))
+                .map(|run| run[0]..=run[run.len() - 1]);
             self.archives.extend(runs.map(|sequences| Archive { file: archive.file.clone(), sequences }));
         }
     }

@@ -93,8 +93,8 @@ impl Sums {
                 Content::EqualityDeletes => (&mut sums.delete_files, &mut sums.equality_deletes),
             };
             *files += 1;
-            *rows += file.rows;
-            sums.size_bytes += file.size_bytes;
+            *rows = rows.saturating_add(file.rows);
+            sums.size_bytes = sums.size_bytes.saturating_add(file.size_bytes);
         }
         sums
     }
@@ -130,6 +130,17 @@ impl Table {
                 "the table has {} {format}; run the newer Chronik that wrote it",
                 FORMAT.0
             )));
+        }
+        // The next commit counts on from these.
+        let version = metadata.properties.get(VERSION).and_then(|text| text.parse::<u64>().ok());
+        let mut schema_ids = metadata.schemas.iter().filter_map(|schema| schema["schema-id"].as_i64());
+        if !(0..i64::MAX).contains(&metadata.last_sequence_number)
+            || version == Some(u64::MAX)
+            || schema_ids.any(|id| !(0..i64::from(i32::MAX)).contains(&id))
+        {
+            return Err(Error::malformed(
+                "its version, its last sequence number or a schema id is out of range",
+            ));
         }
         let schema = metadata.schemas.iter().find(|schema| schema["schema-id"] == metadata.current_schema_id);
         let sources = metadata.properties.get(SOURCES).and_then(|text| serde_json::from_str(text).ok());
