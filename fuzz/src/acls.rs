@@ -50,7 +50,7 @@ fn judge(state: &ClusterState, acls: &[Acl], acl: &Acl, name: &str) {
     assert_eq!(found, wanted, "{name}");
 
     let (kind, user) = acl.principal.split_once(':').unwrap_or(("User", "alice"));
-    let principal = Principal { kind: kind.into(), name: user.into(), by_token: false };
+    let principal = Principal { kind: kind.into(), ..Principal::user(user) };
     let address = acl.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let rules = AuthorizerConfig::default();
     let requester = Requester { principal: &principal, address };

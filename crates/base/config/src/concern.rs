@@ -43,6 +43,7 @@ fn acts_per_listener(name: &str) -> bool {
     name.starts_with("ssl.")
         || name.starts_with("chronik.ssl.")
         || name.starts_with("sasl.")
+        || name.starts_with("chronik.sasl.")
         || matches!(name, "connections.max.reauth.ms" | "max.connections" | "max.connection.creation.rate")
 }
 

@@ -48,6 +48,11 @@ settings! { FileReader, Broker;
         pub has_kafka_metrics: bool = "chronik.metrics.kafka.names",
         /// The path of the audit log; `None` disables it.
         pub audit_log: Option<Arc<str>> = "chronik.audit.log",
+        /// Patterns of the topics whose readers are audited.
+        pub audited_reads: Vec<Arc<str>> = "chronik.audit.reads",
+        /// The listener whose key store the console uses; `None` serves it without TLS.
+        pub console_tls_listener: Option<Arc<str>> = "chronik.console.tls.listener",
+        pub console_session_ms_max: u64 = "chronik.console.session.max.ms",
         /// Host names that the HTTP listener accepts besides `localhost`.
         pub console_hosts: Vec<Arc<str>> = "chronik.console.hosts",
         /// Networks that may use the console, besides this machine.
@@ -103,6 +108,15 @@ impl NodeConfig {
     /// Whether this node is a controller, and its settings name no more than one.
     pub fn is_only_controller(&self) -> bool {
         self.is_controller && self.quorum.voters.len().max(self.quorum.bootstrap_servers.len()) <= 1
+    }
+
+    /// Returns the broker's listener that `chronik.console.tls.listener` names, if that has TLS.
+    pub fn console_tls_endpoint(&self) -> Option<&crate::Endpoint> {
+        let name = self.console_tls_listener.as_ref()?;
+        self.listeners
+            .broker
+            .iter()
+            .find(|own| own.listener.eq_ignore_ascii_case(name) && own.protocol.has_tls())
     }
 
     /// Returns whether the value of an HTTP `Host` header names this node. A page of another site can point its own

@@ -19,6 +19,7 @@ pub enum StateKind {
     GroupSetting,
     Schema,
     TransactionalId,
+    /// ACLs, with the declared members of the groups of users that they name.
     Acl,
     /// SCRAM credentials.
     User,

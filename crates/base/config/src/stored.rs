@@ -31,7 +31,7 @@ pub(crate) fn is_readable(key: &str, value: &str) -> bool {
         ProducerIdMin::KEY => ProducerIdMin::decode(value).is_some(),
         RecalledTopics::KEY => RecalledTopics::decode(value).is_some(),
         RemoteCompaction::KEY => RemoteCompaction::decode(value).is_some(),
-        _ => false,
+        _ => UserGroups::user_of(key).is_some() && UserGroups::decode(value).is_some(),
     }
 }
 
@@ -358,5 +358,62 @@ impl Stored for RemoteCompaction {
 
     fn read(fields: &Fields<'_>) -> Option<Self> {
         Some(RemoteCompaction { may_be_recalled: fields.one("recalled")? })
+    }
+}
+
+/// The groups that an identity provider has named in a user's token.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupsClaim {
+    /// When the token was issued.
+    pub issued: Millis,
+    pub names: BTreeSet<String>,
+}
+
+/// Of the cluster, with one key for each user: the groups whose ACLs apply to that user.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UserGroups {
+    /// The groups to which an administrator has added the user.
+    pub declared: BTreeSet<String>,
+    /// The groups of the user's newest token. They apply where no token is at hand: to the user's delegation tokens,
+    /// and to work in the user's name. It is `None` until the user creates one of those.
+    pub claim: Option<GroupsClaim>,
+}
+
+impl UserGroups {
+    /// Returns the key of a user's groups.
+    pub fn key(user: &str) -> String {
+        format!("{}{user}", Self::KEY)
+    }
+
+    /// Returns the user whose groups are stored under a key.
+    pub fn user_of(key: &str) -> Option<&str> {
+        key.strip_prefix(Self::KEY)
+    }
+
+    /// Whether `claim` should be stored: there is none yet, or it is newer and names other groups.
+    pub fn is_outdated_by(&self, claim: &GroupsClaim) -> bool {
+        self.claim.as_ref().is_none_or(|stored| stored.issued < claim.issued && stored.names != claim.names)
+    }
+}
+
+impl Stored for UserGroups {
+    /// The user's name follows.
+    const KEY: &str = "chronik.state.user.groups.";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("declared", &self.declared);
+        if let Some(claim) = &self.claim {
+            fields.add("issued", [claim.issued]);
+            fields.add("t", &claim.names);
+        }
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        let names = fields.all::<String>("t")?.into_iter().collect();
+        Some(UserGroups {
+            declared: fields.all::<String>("declared")?.into_iter().collect(),
+            claim: fields.all("issued")?.pop().map(|ms| GroupsClaim { issued: Millis(ms), names }),
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! Events for the audit log: changes to the cluster, logins, and refusals.
+//! Events for the audit log: changes to the cluster, logins, reads and refusals.
 
 use std::fmt::{self, Display, Write};
 use std::net::IpAddr;
@@ -31,6 +31,10 @@ pub enum Outcome<'a> {
     },
     /// The change is allowed.
     Allowed(AuditedAction<'a>),
+    /// One of the values that an allowed request asks for, which is in the action's detail.
+    Change(AuditedAction<'a>),
+    /// The client reads a topic or its table.
+    Read(AuditedAction<'a>),
     /// The operation is refused.
     Refused {
         /// The requested operation.
@@ -50,7 +54,7 @@ pub struct AuditedAction<'a> {
     pub resource: &'a dyn Display,
     /// The resource's name.
     pub name: &'a str,
-    /// What a call is to change.
+    /// What the request is to change.
     pub detail: Option<&'a dyn Display>,
 }
 

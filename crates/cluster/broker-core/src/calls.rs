@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_calls::{Arguments, Call, Refusal, Row, encode_response};
+use chronik_security::Principal;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::messages::ChronikCallResponse;
 use futures_util::future::BoxFuture;
@@ -16,8 +17,8 @@ pub trait Caller: Any + Send + Sync {
     /// Whether the client has a right, for leaving out of a listing what it may not see. Logs no denial.
     fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool;
 
-    /// Returns the client's principal, such as `User:alice`.
-    fn principal(&self) -> String;
+    /// Returns the client's principal.
+    fn principal(&self) -> &Principal;
 
     /// Returns the address from which the client has connected.
     fn address(&self) -> std::net::IpAddr;

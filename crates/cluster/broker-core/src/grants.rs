@@ -42,8 +42,8 @@ impl Cluster {
         let Some(stored) = settings.and_then(|settings| settings.get(kind.key())) else { return Ok(()) };
         let setting = kind.setting();
         let grant = Grant::parse(stored).ok_or(GrantError::UnknownFormat { setting })?;
-        let (principal_type, name) = Principal::parts(grant.principal);
-        let principal = Principal { kind: principal_type.into(), ..Principal::user(name) };
+        // Like a delegation token, the work has the groups of its owner's newest OAUTHBEARER token.
+        let principal = Principal { by_token: true, ..Principal::parse(grant.principal) };
         let owner = Requester { principal: &principal, address: grant.address };
         let action = Action { operation, resource: ResourceType::Topic, name: topic };
         let verdict = acl::authorize(rules, &image.state, owner, action);

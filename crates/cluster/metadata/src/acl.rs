@@ -34,6 +34,16 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Returns the group of users that the entry is for, if its principal is `Group:NAME`.
+    pub fn user_group(&self) -> Option<&str> {
+        self.principal.strip_prefix("Group:")
+    }
+
+    /// Returns that group if the entry denies it something. Kafka would ignore the entry, and so allow more.
+    pub fn denied_group(&self) -> Option<&str> {
+        self.user_group().filter(|_| self.permission == Permission::Deny)
+    }
+
     /// Converts a metadata record. Returns `None` if it contains an enum code that this version does not know.
     pub fn from_record(record: &AccessControlEntryRecord) -> Option<Acl> {
         Some(Acl {
@@ -98,6 +108,28 @@ pub struct AclFilter {
     pub operation: Option<Operation>,
     /// Allow or deny.
     pub permission: Option<Permission>,
+}
+
+/// The format of an [`Acl`], with `ANY` for what the filter leaves open.
+impl fmt::Display for AclFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pattern = match self.pattern {
+            PatternFilter::Any => None,
+            PatternFilter::Match => Some("MATCH"),
+            PatternFilter::Exactly(pattern) => Some(pattern.word()),
+        };
+        let words = [
+            self.permission.map(Permission::word),
+            self.principal.as_deref(),
+            self.operation.map(Operation::word),
+            self.resource.map(ResourceType::word),
+            pattern,
+            self.name.as_deref(),
+            Some("from"),
+            self.host.as_deref(),
+        ];
+        f.write_str(&words.map(|word| word.unwrap_or("ANY")).join(" "))
+    }
 }
 
 impl AclFilter {

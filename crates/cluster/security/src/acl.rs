@@ -8,7 +8,10 @@
 //!   stops applying once any entry, literal or prefixed and for any principal, matches the resource.
 //! - A host is an address or a network in CIDR notation (KIP-1276).
 //!
-//! Two rules are Chronik's own, and make an ACL for all topics or for a prefix mean less than in Kafka:
+//! Unlike in Kafka, an entry for `Group:NAME` applies to that group's members: the users who are declared to be in it,
+//! and those whose token names it.
+//!
+//! Two more rules are Chronik's own, and make an ACL for all topics or for a prefix mean less than in Kafka:
 //!
 //! - The change feed exposes ACLs, users and configurations. Reading it needs an ACL that names it exactly, or also
 //!   DESCRIBE and DESCRIBE_CONFIGS on the cluster.
@@ -194,7 +197,7 @@ fn by_acls(
     let mut has_acls = false;
     for acl in state.acls_of(action.resource, action.name) {
         has_acls = true;
-        if !applies_to(acl, requester) || !covers(acl, action.operation) {
+        if !applies_to(acl, state, requester) || !covers(acl, action.operation) {
             continue;
         }
         if acl.permission == Permission::Deny {
@@ -226,7 +229,7 @@ pub fn authorize_any(
     let of_requester = |permission: Permission| {
         let all = state.acls_of_type(resource).filter(move |acl| acl.permission == permission);
         all.filter(move |acl| {
-            applies_to(acl, requester) && [Operation::All, operation].contains(&acl.operation)
+            applies_to(acl, state, requester) && [Operation::All, operation].contains(&acl.operation)
         })
     };
     let is_denied = |allowed: &Acl| {
@@ -246,8 +249,22 @@ fn is_super_user(rules: &AuthorizerConfig, principal: &Principal) -> bool {
     rules.super_users.iter().any(|known| principal.is_named(known))
 }
 
-fn applies_to(acl: &Acl, requester: Requester<'_>) -> bool {
-    (&*acl.principal == WILDCARD_PRINCIPAL || requester.principal.is_named(&acl.principal))
+/// Whether a principal is in a group. A delegation token has the groups of its owner's newest OAUTHBEARER token.
+fn is_member(state: &ClusterState, principal: &Principal, group: &str) -> bool {
+    let stored = state.groups_of(&principal.name).filter(|_| &*principal.kind == "User");
+    let claim = if principal.by_token {
+        stored.and_then(|stored| stored.claim.as_ref())
+    } else {
+        principal.claim.as_ref()
+    };
+    claim.is_some_and(|claim| claim.names.contains(group))
+        || stored.is_some_and(|stored| stored.declared.contains(group))
+}
+
+fn applies_to(acl: &Acl, state: &ClusterState, requester: Requester<'_>) -> bool {
+    (&*acl.principal == WILDCARD_PRINCIPAL
+        || requester.principal.is_named(&acl.principal)
+        || acl.user_group().is_some_and(|group| is_member(state, requester.principal, group)))
         && (&*acl.host == WILDCARD
             || acl.host.parse().is_ok_and(|network: Network| network.contains(requester.address)))
 }
@@ -264,9 +281,11 @@ fn covers(acl: &Acl, wanted: Operation) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use chronik_metadata::cluster::CHRONIK_FEATURE;
-    use chronik_metadata::records::FeatureRangeRecord;
+    use chronik_config::stored::{GroupsClaim, Stored, UserGroups};
+    use chronik_metadata::cluster::{CHRONIK_FEATURE, ResourceKind};
     use chronik_metadata::records::{AccessControlEntryRecord, Change, RegisterBrokerRecord};
+    use chronik_metadata::records::{ConfigRecord, FeatureRangeRecord};
+    use chronik_types::Millis;
     use uuid::Uuid;
 
     use super::*;
@@ -286,7 +305,7 @@ mod tests {
                 resource_type: ResourceType::Topic.code(),
                 resource_name: prefix.unwrap_or(words[3]).into(),
                 pattern_type: pattern.code(),
-                principal: format!("User:{}", words[1]).into(),
+                principal: Principal::parse(words[1]).to_string().into(),
                 host: (*words.get(4).unwrap_or(&"*")).into(),
                 operation: operation.code(),
                 permission_type: permission.code(),
@@ -319,6 +338,42 @@ mod tests {
         assert!(may(&state, "alice", Operation::Read, "orders"));
         assert!(may(&state, "alice", Operation::Write, "other"));
         assert!(!may(&state, "bob", Operation::Read, "orders"));
+    }
+
+    #[test]
+    fn the_acls_of_a_group_apply_to_its_members() {
+        let mut state = state(&["ALLOW Group:staff WRITE t", "DENY Group:interns WRITE t"]);
+        let claim = |group: &str| Some(GroupsClaim { issued: Millis(0), names: [group.to_owned()].into() });
+        for (user, declared, claim) in [("ann", "staff", claim("interns")), ("bob", "other", claim("staff"))]
+        {
+            state.apply(&Change::new(ConfigRecord {
+                resource_type: ResourceKind::Broker.code(),
+                name: UserGroups::key(user).into(),
+                value: Some(UserGroups { declared: [declared.to_owned()].into(), claim }.encode().into()),
+                ..Default::default()
+            }));
+        }
+        for (name, claim, by_token, is_allowed) in [
+            ("ann", None, false, true),
+            ("ann", claim("interns"), false, false),
+            ("ann", None, true, false),
+            ("Robot:ann", None, false, false),
+            ("bob", None, false, false),
+            ("bob", None, true, true),
+            ("eve", claim("staff"), false, true),
+            ("staff", None, false, false),
+            ("User:Group:staff", None, false, false),
+        ] {
+            let principal = Principal { by_token, claim, ..Principal::parse(name) };
+            let requester = Requester { principal: &principal, address: "10.0.0.1".parse().unwrap() };
+            let rules = AuthorizerConfig::default();
+            let action = Action { operation: Operation::Write, resource: ResourceType::Topic, name: "t" };
+            assert_eq!(authorize(&rules, &state, requester, action).is_allowed, is_allowed, "{principal:?}");
+            assert_eq!(
+                authorize_any(&rules, &state, requester, action.operation, action.resource),
+                is_allowed
+            );
+        }
     }
 
     #[test]

@@ -1,13 +1,16 @@
 //! The client's principal. Envelopes carry it in the format of `DefaultKafkaPrincipalBuilder`: version 0,
-//! type, name, and whether a delegation token authenticated it.
+//! type, name, and whether a delegation token authenticated it. The groups of its OAUTHBEARER token follow in a tagged
+//! field, which Kafka skips.
 
 use std::fmt;
 
 use bytes::Bytes;
-use chronik_types::Name;
+use chronik_config::stored::GroupsClaim;
 use chronik_types::codec::{DecodeError, Reader, Writer};
+use chronik_types::{Millis, Name};
 
 const VERSION: i16 = 0;
+const CLAIM_TAG: u32 = 10_000;
 
 /// A user or client (`KafkaPrincipal`). It is shown as in ACLs: `User:alice`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +21,8 @@ pub struct Principal {
     pub name: Name,
     /// Whether the user authenticated with a delegation token. Such a user cannot create more tokens.
     pub by_token: bool,
+    /// The groups in the user's OAUTHBEARER token, if its listener reads them.
+    pub claim: Option<GroupsClaim>,
 }
 
 impl fmt::Display for Principal {
@@ -34,7 +39,18 @@ impl Principal {
 
     /// Returns a principal of type `User`.
     pub fn user(name: &str) -> Principal {
-        Principal { kind: "User".into(), name: name.into(), by_token: false }
+        Principal { kind: "User".into(), name: name.into(), by_token: false, claim: None }
+    }
+
+    /// Parses text like `User:alice`. The type defaults to `User`.
+    pub fn parse(text: &str) -> Principal {
+        let (kind, name) = Principal::parts(text);
+        Principal { kind: kind.into(), ..Principal::user(name) }
+    }
+
+    /// Whether both are the same user with the same kind of login. Their groups may differ.
+    pub fn is_same_user(&self, other: &Principal) -> bool {
+        self.kind == other.kind && self.name == other.name && self.by_token == other.by_token
     }
 
     /// Splits text like `User:alice` into type and name. The type defaults to `User`.
@@ -54,7 +70,16 @@ impl Principal {
         to.string(&self.kind);
         to.string(&self.name);
         to.bool(self.by_token);
-        to.tag_count(0);
+        to.tag_count(u32::from(self.claim.is_some()));
+        if let Some(claim) = &self.claim {
+            let start = to.begin_tag(CLAIM_TAG);
+            to.i64(claim.issued.0);
+            to.length(Some(claim.names.len()));
+            for name in &claim.names {
+                to.string(name);
+            }
+            to.end_tag(start);
+        }
         to.into_record()
     }
 
@@ -70,8 +95,17 @@ impl Principal {
         }
         let kind = from.string("type")?;
         let name = from.string("name")?;
-        let principal = Principal { kind, name, by_token: from.bool("token authenticated")? };
-        from.skip_tags()?;
+        let mut principal =
+            Principal { kind, name, by_token: from.bool("token authenticated")?, claim: None };
+        from.tags(|tag, from| {
+            if tag == CLAIM_TAG {
+                let issued = Millis(from.i64("issued")?);
+                let names = from.array::<[Name; 1]>("groups", 1, |from| from.string("group"))?;
+                principal.claim =
+                    Some(GroupsClaim { issued, names: names.iter().map(ToString::to_string).collect() });
+            }
+            Ok(tag == CLAIM_TAG)
+        })?;
         from.end()?;
         Ok(principal)
     }
@@ -89,5 +123,9 @@ mod tests {
         assert_eq!(Principal::read(&bytes), Ok(anonymous));
         assert!(Principal::read(&bytes.slice(..9)).is_err());
         assert!(Principal::read(&Bytes::from_static(b"\0\x01")).is_err());
+        let claim =
+            GroupsClaim { issued: Millis(7), names: (0..1000).map(|number| number.to_string()).collect() };
+        let member = Principal { claim: Some(claim), ..Principal::user("alice") };
+        assert_eq!(Principal::read(&member.write()), Ok(member));
     }
 }

@@ -28,10 +28,9 @@ use chronik_runtime::heavy::{self, Meter};
 use chronik_runtime::owner::{Owner, Party};
 use chronik_schema::Schema;
 use chronik_security::Principal;
-use chronik_security::sasl::Identity;
 use chronik_table_service::Entry;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_types::{ErrorCode, Name, NodeId, Offset, PartitionIndex};
+use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
 use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
 use crate::auth::login::{self, Credentials};
@@ -49,6 +48,18 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub struct HttpClient {
     /// Its throttle is shared by the steps of one request. Its API, Metadata, has no byte quota.
     context: RequestContext,
+    validity: Validity,
+}
+
+/// For how long a client's login holds, and so whatever is given out on the strength of it.
+#[derive(Clone)]
+pub enum Validity {
+    /// The client has a certificate, or needs no login.
+    Unlimited,
+    /// Until the client's token expires.
+    Until(Millis),
+    /// While [`HttpClient::password_stamp`] returns this.
+    Password(Arc<[u8]>),
 }
 
 /// A version, and its parsed schema.
@@ -112,13 +123,31 @@ impl HttpClient {
             client_id: CLIENT_ID.into(),
         };
         let context = RequestContext::new(shared, &client, &header, &Arc::default());
-        HttpClient { context: RequestContext { is_http: true, ..context } }
+        HttpClient { context: RequestContext { is_http: true, ..context }, validity: Validity::Unlimited }
     }
 
     /// Returns the same client with the budget of a new request.
     #[must_use]
     pub fn for_next_request(&self) -> HttpClient {
-        HttpClient { context: RequestContext { throttle: Arc::default(), ..self.context.clone() } }
+        let context = RequestContext { throttle: Arc::default(), ..self.context.clone() };
+        HttpClient { context, validity: self.validity.clone() }
+    }
+
+    pub fn validity(&self) -> &Validity {
+        &self.validity
+    }
+
+    /// Whether the token with which the client has logged in has expired, and its groups with it.
+    pub fn has_expired(&self) -> bool {
+        matches!(self.validity, Validity::Until(end) if end <= self.context.cluster().env.now())
+    }
+
+    /// Returns secret bytes that change with the user's password; `None` if the user has none, or was deleted.
+    pub fn password_stamp(&self) -> Option<Vec<u8>> {
+        let cluster = self.context.cluster();
+        let config = cluster.config();
+        let security = config.security.listener(&self.context.client.peer.listener_name)?;
+        login::password_stamp(cluster, security, &self.principal().name)
     }
 
     /// Returns whose share of the node the client uses.
@@ -139,8 +168,9 @@ impl HttpClient {
         }
     }
 
-    /// Checks credentials as the SASL mechanisms of the client's listener would. A failure is delayed.
-    pub async fn log_in(&self, credentials: Credentials) -> Option<Identity> {
+    /// Checks credentials as the SASL mechanisms of the client's listener would, and returns the client with their
+    /// principal. A failure is delayed.
+    pub async fn log_in(&self, credentials: Credentials) -> Option<HttpClient> {
         let shared = Arc::clone(&self.context.shared);
         let peer = &self.context.client.peer;
         let cluster = self.context.cluster();
@@ -157,20 +187,31 @@ impl HttpClient {
         };
         let owner = Owner { party, address: Some(peer.address), client: claimed };
         let check = move |_: &Meter<'_>| {
+            // The stamp comes first, or it could be that of a password which has replaced the one that was checked.
+            let stamp = match &credentials {
+                Credentials::Basic(user, _) => login::password_stamp(&shared.cluster, &security, user),
+                Credentials::Bearer(_) => None,
+            };
             let identity = login::check(&shared.cluster, &shared.logins, &security, &credentials)?;
             if let Credentials::Basic(user, password) = &credentials {
                 shared.logins.passwords.insert(&*shared.cluster.env, user, password);
             }
-            Some(identity)
+            let validity = match identity.expires {
+                Some(at) => Validity::Until(Millis(at.0.saturating_add(security.sasl.bearer.clock_skew_ms))),
+                None => Validity::Password(stamp?.into()),
+            };
+            Some((Arc::new(identity.principal), validity))
         };
-        let identity = heavy::run(&cluster.env, &owner, Duration::MAX, check).await;
-        if let Some(identity) = &identity {
-            self.audit_login(Some(&identity.principal), Outcome::LoggedIn);
-        } else {
+        let Some((principal, validity)) = heavy::run(&cluster.env, &owner, Duration::MAX, check).await else {
             self.audit_failed_login("wrong credentials");
             cluster.env.sleep(delay).await;
-        }
-        identity
+            return None;
+        };
+        self.audit_login(Some(&principal), Outcome::LoggedIn);
+        cluster.update_token_groups(&principal).await;
+        let client =
+            HttpClient::new(&self.context.shared, Arc::clone(&peer.listener_name), peer.address, principal);
+        Some(HttpClient { validity, ..client })
     }
 
     /// Records in the audit log that credentials were refused, unless too many were lately.
@@ -312,6 +353,10 @@ impl HttpClient {
         index: PartitionIndex,
         batch: Bytes,
     ) -> Result<Offset, chronik_client::Error> {
+        // A stream of records may outlast the token with which it began.
+        if self.has_expired() {
+            return Err(ErrorCode::TopicAuthorizationFailed.into());
+        }
         let context = self.context.with_api(ApiKey::Produce);
         context.topic_to_write(&context.image().state, &TopicKey::Id(topic.id))?;
         context.charge_bytes(batch.len());

@@ -28,5 +28,5 @@ pub use chronik_runtime::owner::Party;
 pub use chronik_runtime::panics;
 pub use client::{Identification, Peer};
 pub use connection::{CloseReason, Connection};
-pub use http_client::{HttpClient, ParsedVersion, Schemas};
+pub use http_client::{HttpClient, ParsedVersion, Schemas, Validity};
 pub use node::{Inspection, Node};

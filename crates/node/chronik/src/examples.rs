@@ -105,6 +105,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("recover", "chronik recover /var/lib/chronik --topic orders --print"),
     ("user add", "chronik user add alice --password-file alice.txt"),
     ("user list", "chronik user list"),
+    ("user join", "chronik user join alice analysts"),
+    ("user leave", "chronik user leave alice analysts"),
     ("user delete", "chronik user delete alice"),
     ("quota list", "chronik quota list"),
     ("quota set", "chronik quota set producer_byte_rate=1MiB --user alice"),

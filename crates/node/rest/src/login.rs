@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_broker::{Credentials, HttpClient, Identification, LOGIN_REQUESTS_MAX, Node, Peer};
-use chronik_net::clock;
 use chronik_security::Principal;
 use hyper::header::{self, HeaderValue};
 use hyper::http::request::Parts;
@@ -131,15 +130,12 @@ impl Session {
         if let Some((known, until, client)) = &*self.last_login.lock()
             && known == sent
             && Instant::now() < *until
+            && !client.has_expired()
         {
             return Some(client.clone());
         }
-        let identity = self.connected.log_in(credentials(sent.to_str().ok()?)?).await?;
-        let rest = identity
-            .expires
-            .map(|at| Duration::from_millis(at.0.saturating_sub(clock::now().0).max(0) as u64));
-        let until = Instant::now() + rest.map_or(REMEMBERED_FOR, |rest| rest.min(REMEMBERED_FOR));
-        let client = self.client_as(identity.principal);
+        let client = self.connected.log_in(credentials(sent.to_str().ok()?)?).await?;
+        let until = Instant::now() + REMEMBERED_FOR;
         *self.last_login.lock() = Some((sent.clone(), until, client.clone()));
         Some(client)
     }

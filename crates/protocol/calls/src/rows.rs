@@ -191,6 +191,22 @@ crate::call::calls! {
     DescribeClusterState {} -> BTreeMap<String, String>,
         versions 0.., by AnyBroker, needs [DescribeConfigs on Cluster];
 
+    /// Returns the groups of each user who has any.
+    DescribeUserGroups {} -> BTreeMap<String, Memberships>,
+        versions 0.., by AnyBroker, needs [Describe on Cluster];
+
+    /// Adds a user to groups, and removes the user from others.
+    AlterUserGroups { user: String, added: Vec<String>, removed: Vec<String> } -> (),
+        versions 0.., by Controller, needs [Alter on Cluster], changes (user, added, removed);
+
+    /// Stores the groups of the token with which a user has logged in, unless those of a newer token are stored.
+    RecordTokenGroups { user: String, issued_ms: i64, groups: Vec<String> } -> (),
+        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (user, groups);
+
+    /// Returns the ways in which the broker's logins and ACLs may allow more than intended, each with its remedy.
+    DescribeAccessRisks {} -> Vec<(String, String)>,
+        versions 0.., by EachBroker, needs [DescribeConfigs on Cluster];
+
     /// Makes the cluster hand out no producer id below `id`. The minimum never falls.
     RaiseProducerIdMin { id: i64 } -> (),
         versions 0.., by Controller, needs [AlterConfigs on Cluster], changes (id);
@@ -238,6 +254,14 @@ crate::call::calls! {
 }
 
 crate::field::messages! {
+    /// The groups of a user.
+    #[derive(Default)]
+    pub struct Memberships {
+        pub declared: Vec<String>,
+        /// The groups of the user's newest token, if the user has delegation tokens or has owned background work.
+        pub of_token: Vec<String>,
+    }
+
     /// What has become of a [`WriteRegistry`].
     pub enum RegistryOutcome {
         Response { status: u16, body: String } = 0,

@@ -403,7 +403,17 @@ impl Check<'_> {
         }
         let users: BTreeSet<String> =
             state.scram_credentials().map(|one| format!("User:{}", one.name)).collect();
-        let principals: BTreeSet<&str> = acls.iter().map(|acl| &*acl.principal).collect();
+        let groups: BTreeSet<&str> = acls.iter().filter_map(chronik_metadata::acl::Acl::user_group).collect();
+        let remedy =
+            "Declare them with `chronik user join`, or set chronik.sasl.oauthbearer.groups.claim.name.";
+        self.name(
+            false,
+            "Members do not follow, and the source has ACLs for the groups of users",
+            groups,
+            remedy,
+        );
+        let principals: BTreeSet<&str> =
+            acls.iter().filter(|acl| acl.user_group().is_none()).map(|acl| &*acl.principal).collect();
         let unknown =
             principals.into_iter().filter(|one| *one != WILDCARD_PRINCIPAL && !users.contains(*one));
         let remedy =

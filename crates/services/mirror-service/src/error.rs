@@ -50,6 +50,11 @@ pub(crate) enum Error {
     )]
     AclOpensLocal { acl: Box<Acl>, name: String },
     #[error(
+        "no new rights are copied, since the source's DENY for the group {group} would not apply to {user} here. Run \
+         `chronik user join {user} {group}`"
+    )]
+    MemberMissing { group: String, user: String },
+    #[error(
         "schema id {id} of the source's subject {subject} is another schema here, so its records are decoded wrongly"
     )]
     SchemaClash { id: i32, subject: String },

@@ -306,7 +306,7 @@ impl Operator {
                 self.ledger.lock().schema_ids.insert(subject.to_owned(), id as i32);
             }
             ["schema", "delete", _, "--permanent", ..] => self.excuses.give(Excuse::Compact, SCHEMAS, word),
-            ["acl", "add", "app", ..] => {
+            ["acl", "add", "app" | "Group:apps", ..] => {
                 self.round.restricts_app = true;
                 self.round.undo.push(format!("chronik acl delete {}", words[2..].join(" ")));
             }
@@ -493,7 +493,7 @@ fn is_forbidden(words: &[&str]) -> bool {
         ["cluster", "status" | "why" | "can-stop" | "features", ..] => words.contains(&"--downgrade"),
         ["cluster" | "elect" | "reassign" | "move-replica" | "subscription", ..]
         | ["config" | "quota", "set" | "delete", ..]
-        | ["acl" | "user", "add" | "delete", ..] => true,
+        | ["acl" | "user", "add" | "delete" | "join" | "leave", ..] => true,
         _ => false,
     }
 }

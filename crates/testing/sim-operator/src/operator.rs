@@ -230,10 +230,16 @@ impl Operator {
                 .then_some(())
                 .with_context(|| format!("not served: {joined} brokers have joined"))
         })?;
-        let rights = ["app", "alice"].into_iter().flat_map(|user| {
+        // Alice has all her rights, and the one denial, through groups.
+        let rights = ["app", "Group:staff"].into_iter().flat_map(|user| {
             ["topic", "group", "transactional-id"].map(|kind| format!("acl add {user} all {kind}:*"))
         });
-        for line in rights.chain([format!("acl add alice all topic:{SECRET} --deny")]) {
+        let groups = [
+            "user join app apps".to_owned(),
+            "user join alice staff outsiders".to_owned(),
+            format!("acl add Group:outsiders all topic:{SECRET} --deny"),
+        ];
+        for line in rights.chain(groups) {
             self.within(BOUND, |operator| operator.command(User::Admin, &line).result)?;
         }
         self.settings.checked = self.within(BOUND, Operator::overrides)?;

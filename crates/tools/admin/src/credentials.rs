@@ -83,7 +83,7 @@ fn remove(client: &mut Client, name: &str, hash: Hash) -> Result<(), Error> {
 ///
 /// # Errors
 /// No broker answers, or the cluster refuses the change as invalid or unauthorized.
-pub fn delete(client: &mut Client, name: &str) -> Result<bool, Error> {
+pub(crate) fn delete(client: &mut Client, name: &str) -> Result<bool, Error> {
     let Some(users) = find(client, Some(name))? else { return Ok(false) };
     for (hash, _) in users.iter().flat_map(|user| &user.credentials) {
         remove(client, name, *hash)?;

@@ -28,6 +28,7 @@ pub mod text;
 pub mod throughput;
 pub mod tier;
 pub mod transactions;
+pub mod users;
 pub mod view;
 pub mod visitor;
 pub mod zones;

@@ -28,6 +28,14 @@ pub fn host(request: &Parts) -> &str {
     header.or(request.uri.authority().map(|authority| authority.as_str())).unwrap_or_default()
 }
 
+/// The extension of a request that has arrived over TLS.
+#[derive(Clone, Copy)]
+pub struct Encrypted;
+
+pub(crate) fn is_encrypted(request: &Parts) -> bool {
+    request.extensions.get::<Encrypted>().is_some()
+}
+
 /// Returns the host without its port: `localhost` for `localhost:9404`, `::1` for `[::1]:9404`.
 fn host_name(request: &Parts) -> &str {
     let host = host(request);

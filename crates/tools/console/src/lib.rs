@@ -62,7 +62,7 @@ use session::Sessions;
 use trends::Trends;
 use visit::{Answer, Visit};
 
-pub use guard::host;
+pub use guard::{Encrypted, host};
 
 /// The most pages rendered concurrently, half of them for one user. Further requests wait, and users take turns.
 const CONCURRENT_PAGES_MAX: usize = 8;
@@ -216,6 +216,10 @@ async fn render(console: Arc<Console>, from: IpAddr, request: Request, page: Pag
     let (head, body) = request.into_parts();
     if let Err(refusal) = console.guard.check(&head, from) {
         return refusal.into_response();
+    }
+    if console.node.options().console_tls_endpoint().is_some() && !guard::is_encrypted(&head) {
+        let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
+        return response::redirect(&format!("https://{}{path}", host(&head)));
     }
     let Ok(body) = to_bytes(body, FORM_BYTES_MAX).await else {
         return guard::Refusal::TooLong.into_response();

@@ -110,18 +110,19 @@ fn session_of_code(visit: &Visit, listener: &ListenerSecurity, verifier: &str) -
     }
     let provider = Provider::discover(visit.console.node.options(), listener)?;
     let grant = provider.redeem(&callback(visit), visit.field("code"), verifier)?;
+    let user = grant.principal(listener).context("the provider's token is unusable")?.name;
     let security = logging_in(listener.clone(), Mechanism::OauthBearer, &JaasEntry::of(&[]))?;
     security.use_token(Arc::clone(&grant.token));
     match visit.client_as(Some(security.clone())).brokers() {
         Ok(_) => {}
         Err(Error::Login { .. }) => bail!(
-            "the listener refuses the provider's token, whose issuer is {} and whose audience is {}. Compare them              with sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience",
-            grant.claims["iss"],
-            grant.claims["aud"]
+            "the listener refuses the provider's token, whose issuer is {} and whose audience is {}. Compare them \
+             with sasl.oauthbearer.expected.issuer and sasl.oauthbearer.expected.audience",
+            grant.claim("iss"),
+            grant.claim("aud")
         ),
         Err(error) => return Err(error.into()),
     }
-    let user = grant.subject().context("the token has no subject")?.to_owned();
     Ok(Session::new(&user, Mechanism::OauthBearer, security, Some(grant)))
 }
 

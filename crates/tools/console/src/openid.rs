@@ -15,7 +15,8 @@ use chronik_config::{ListenerSecurity, NodeConfig, Secret};
 use chronik_net::clock;
 use chronik_net::own_token::OwnToken;
 use chronik_net::url::{self, Body, Query};
-use chronik_security::sasl::bearer::Token;
+use chronik_security::Principal;
+use chronik_security::sasl::bearer::{self, InvalidToken, Token};
 use chronik_security::sasl::{JaasEntry, Mechanism};
 use chronik_types::Millis;
 use parking_lot::Mutex;
@@ -39,8 +40,8 @@ pub(crate) struct Provider {
 /// What a provider has granted to a visitor.
 pub(crate) struct Grant {
     provider: Provider,
-    /// The claims of the first token, which are not validated.
-    pub claims: Value,
+    /// The claims of the current token, which are not validated.
+    claims: Mutex<Value>,
     pub token: Arc<OwnToken>,
     /// `None` if the token cannot be replaced.
     renewal: Mutex<Option<Renewal>>,
@@ -136,7 +137,7 @@ impl Provider {
             ("code_verifier", verifier),
         ])?;
         let renewal = Mutex::new(refresh_token.and_then(|secret| Renewal::of(&token, secret)));
-        Ok(Grant { provider: self, claims, token: OwnToken::given(token), renewal })
+        Ok(Grant { provider: self, claims: Mutex::new(claims), token: OwnToken::given(token), renewal })
     }
 
     fn issue(&self, fields: &[(&str, &str)]) -> Result<Issued> {
@@ -170,9 +171,13 @@ impl Renewal {
 }
 
 impl Grant {
-    /// Returns the name that the listener takes from the token.
-    pub(crate) fn subject(&self) -> Option<&str> {
-        self.claims[&*self.provider.subject_claim].as_str()
+    pub(crate) fn claim(&self, name: &str) -> Value {
+        self.claims.lock()[name].clone()
+    }
+
+    /// Returns the user and the groups that the listener takes from the token.
+    pub(crate) fn principal(&self, listener: &ListenerSecurity) -> Result<Principal, InvalidToken> {
+        bearer::principal(&self.claims.lock(), &listener.sasl.bearer, clock::now())
     }
 
     /// Replaces the token if it is due. If the provider does not do that, the session ends with the old token. Blocks.
@@ -187,9 +192,13 @@ impl Grant {
             .provider
             .issue(&[("grant_type", "refresh_token"), ("refresh_token", refresh_token.reveal())])
         {
-            Ok(issued) if issued.claims[&*self.provider.subject_claim].as_str() == self.subject() => {
+            Ok(issued)
+                if issued.claims[&*self.provider.subject_claim]
+                    == self.claim(&self.provider.subject_claim) =>
+            {
                 *renewal = Renewal::of(&issued.token, issued.refresh_token.unwrap_or(refresh_token));
                 self.token.replace(issued.token);
+                *self.claims.lock() = issued.claims;
             }
             Ok(_) => {
                 tracing::info!("a console session ends, because its refreshed token has another subject");

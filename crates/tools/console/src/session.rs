@@ -1,8 +1,8 @@
 //! Login sessions, for clusters that require authentication.
 //!
 //! Sessions are kept in memory only. A session holds the visitor's credentials, with which the client logs in again for
-//! each page. It ends after a period of inactivity, or when the node stops. The browser identifies it by an `HttpOnly`,
-//! `SameSite=Strict` cookie.
+//! each page. It ends after a period of inactivity, after `chronik.console.session.max.ms`, or when the node stops. The
+//! browser identifies it by an `HttpOnly`, `SameSite=Strict` cookie.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -33,6 +33,7 @@ pub(crate) struct Sessions {
     cookie: String,
     /// The CSRF token for visitors who need no login.
     token: String,
+    age_max: Duration,
     by_id: Mutex<HashMap<Arc<str>, (Instant, Session)>>,
 }
 
@@ -47,24 +48,32 @@ pub(crate) struct Session {
     /// What the OpenID provider has granted, after a login there.
     pub grant: Option<Arc<Grant>>,
     mechanism: Mechanism,
+    began: Instant,
 }
 
 impl Session {
     pub(crate) fn new(user: &str, mechanism: Mechanism, security: Security, grant: Option<Grant>) -> Session {
         let grant = grant.map(Arc::new);
-        Session { id: secret().into(), user: user.into(), token: secret().into(), security, grant, mechanism }
+        Session {
+            id: secret().into(),
+            user: user.into(),
+            token: secret().into(),
+            security,
+            grant,
+            mechanism,
+            began: Instant::now(),
+        }
     }
 
     /// Returns the principal that a login with the session's credentials gets on `listener`.
     ///
     /// With PLAIN and SCRAM it is the user's name, since the console never logs in with a delegation token. With
-    /// OAUTHBEARER that name is the subject of a token that the listener has accepted. With Kerberos, the listener's
+    /// OAUTHBEARER the session's current token names the user and the groups. With Kerberos, the listener's
     /// rules map the name in the ticket, which the KDC may spell unlike the typed one.
     pub(crate) fn principal(&self, listener: &ListenerSecurity) -> Option<Principal> {
         match self.mechanism {
-            Mechanism::Plain | Mechanism::Scram(_) | Mechanism::OauthBearer => {
-                Some(Principal::user(&self.user))
-            }
+            Mechanism::Plain | Mechanism::Scram(_) => Some(Principal::user(&self.user)),
+            Mechanism::OauthBearer => self.grant.as_ref()?.principal(listener).ok(),
             Mechanism::Gssapi => {
                 let (krb5, _) = kerberos::settings(&listener.sasl).ok()?;
                 let rules = NameRules::parse(&listener.sasl.kerberos.rules, krb5.default_realm()).ok()?;
@@ -93,7 +102,8 @@ impl Sessions {
     pub(crate) fn new(node: &dyn LocalNode) -> Sessions {
         let cluster: String = node.cluster_id().chars().filter(char::is_ascii_alphanumeric).take(8).collect();
         let cookie = format!("chronik-{cluster}-{}", node.id());
-        Sessions { cookie, token: secret(), by_id: Mutex::default() }
+        let age_max = Duration::from_millis(node.options().console_session_ms_max);
+        Sessions { cookie, token: secret(), age_max, by_id: Mutex::default() }
     }
 
     pub(crate) fn token(&self) -> &str {
@@ -110,7 +120,7 @@ impl Sessions {
         let id = cookie(headers, &self.cookie)?;
         let mut by_id = self.by_id.lock();
         let (used, session) = by_id.get_mut(id)?;
-        if used.elapsed() > IDLE_MAX {
+        if used.elapsed() > IDLE_MAX || session.began.elapsed() > self.age_max {
             by_id.remove(id);
             return None;
         }

@@ -64,7 +64,8 @@ impl Visit {
         let fields = fields.map(|(name, value)| (name.into_owned(), value.into_owned())).collect();
         let here = asked.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         let scheme = asked.headers.get("x-forwarded-proto");
-        let has_tls = scheme.is_some_and(|scheme| scheme.as_bytes().starts_with(b"https"));
+        let has_tls = guard::is_encrypted(asked)
+            || scheme.is_some_and(|scheme| scheme.as_bytes().starts_with(b"https"));
         Visit {
             entrance: AccessMode::of(&*console.node),
             origin: format!("{}://{}", if has_tls { "https" } else { "http" }, guard::host(asked)),

@@ -93,8 +93,11 @@ fn without_listener(name: &str) -> &str {
     let Some((_, key)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
         return name;
     };
+    let is_of_mechanism = |key: &str| {
+        ["sasl.", "chronik.sasl.", "connections.max.reauth."].iter().any(|start| key.starts_with(start))
+    };
     match key.split_once('.') {
-        Some((_, rest)) if rest.starts_with("sasl.") || rest.starts_with("connections.max.reauth.") => rest,
+        Some((_, rest)) if is_of_mechanism(rest) && !is_of_mechanism(key) => rest,
         _ => key,
     }
 }

@@ -31,6 +31,10 @@ keys! { OWN, Broker;
         "The racks of clients that name none, by their networks, such as `10.0.0.0/20=a,10.0.16.0/20=b`.";
     "chronik.console.networks", List = "", Texts, Medium, ReadOnly, public, Acts,
         "Addresses or networks (10.0.0.0/8) of other machines and of proxies that may use the console.";
+    "chronik.console.tls.listener", String = null, Any, Medium, ReadOnly, public, Acts,
+        "Name of the listener with whose key store the console is served over HTTPS; unset serves it over HTTP.";
+    "chronik.console.session.max.ms", Long = "28800000", Min(1000), Low, ReadOnly, public, Acts,
+        "How long after a login the console asks for a new one, even if the visitor is active.";
     "chronik.console.oidc.client.id", String = null, Any, Medium, ReadOnly, public, Acts,
         "The console's client id at the OpenID provider of the listener's OAUTHBEARER tokens; unset offers no such login.";
     "chronik.console.oidc.client.secret", Password = null, Any, Medium, ReadOnly, public, Acts,
@@ -48,7 +52,13 @@ keys! { OWN, Broker;
     "chronik.telemetry.otlp.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
         "PEM file with the certificates that are trusted for the OTLP address; unset trusts those of the system.";
     "chronik.audit.log", String = null, Any, Medium, ReadOnly, public, Acts,
-        "Path of the audit log, which gets one line of JSON for each login, denied request and permitted change.";
+        "Path of the audit log, or stderr. It gets one line of JSON for each login, denied request and permitted change.";
+    "chronik.audit.reads", List = "", Texts, Low, ReadOnly, public, Acts,
+        "Topics whose readers the audit log records, as names or patterns such as payments-*.";
+    "chronik.sasl.oauthbearer.groups.claim.name", String = null, Any, Medium, ReadOnly, public, Acts,
+        "The claim of a token that lists the user's groups for ACLs, such as groups or realm_access.roles.";
+    "chronik.sasl.oauthbearer.user.prefix", String = "", Any, Medium, ReadOnly, public, Acts,
+        "Text that precedes a token's subject in the user's name, such as sso/, so that no token names another kind of user.";
     "chronik.ssl.allow.weak.certificates", Boolean = "false", Any, Low, ReadOnly, public, Acts,
         "Whether certificates of peers may be signed with SHA-1, or use RSA keys as short as 1024 bits, as Java allows.";
     "chronik.journal.bytes", Int = "67108864", Min(0), Low, ReadOnly, public, Acts,

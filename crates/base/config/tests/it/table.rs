@@ -40,6 +40,11 @@ const OTHER_PREFIXES: &[&str] = &[
 const OTHERS: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "chronik.audit.log",
+    "chronik.audit.reads",
+    "chronik.sasl.oauthbearer.groups.claim.name",
+    "chronik.sasl.oauthbearer.user.prefix",
+    "chronik.console.tls.listener",
+    "chronik.console.session.max.ms",
     "chronik.change.feed.enable",
     "chronik.journal.bytes",
     "chronik.journal.dir",

@@ -23,7 +23,7 @@ macro_rules! actions {
         /// Adds the handlers of these calls.
         pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
             $(handlers.add(cluster, |cluster, caller, $call { mirror, $($field),* }| async move {
-                alter(&cluster, Some(caller.principal().into()), Change { mirror, action: $action }).await
+                alter(&cluster, Some(caller.principal().to_string().into()), Change { mirror, action: $action }).await
             });)*
         }
 
@@ -65,7 +65,7 @@ async fn alter(
 }
 
 /// Audits a call that passes no dispatcher, because this node's broker makes it to its own controller.
-fn audit_own(cluster: &Cluster, row: &Row, call: &dyn Arguments) {
+pub(super) fn audit_own(cluster: &Cluster, row: &Row, call: &dyn Arguments) {
     let Right { operation, resource } = &row.rights[0];
     let outcome =
         Outcome::Allowed(AuditedAction { operation, resource, name: CLUSTER_NAME, detail: Some(&call) });

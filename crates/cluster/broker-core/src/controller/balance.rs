@@ -13,7 +13,10 @@ use crate::cluster::{Cluster, ControllerRequest};
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, _, call: ReportLoad| async move { call.decide(cluster).await.result });
     handlers.add(cluster, |cluster, caller, DescribeLoad {}| async move {
-        Ok(cluster.quorum.describe_load(&Owner::service("load", &caller.principal().into())).await?)
+        Ok(cluster
+            .quorum
+            .describe_load(&Owner::service("load", &caller.principal().to_string().into()))
+            .await?)
     });
     handlers.add(cluster, |cluster, caller, DescribeBalancer {}| async move {
         let mut status = cluster.quorum.describe_balancer()?;

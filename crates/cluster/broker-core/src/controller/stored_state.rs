@@ -7,7 +7,7 @@ use chronik_calls::{
     ClearTableOrigin, CreateRestoredTopic, DescribeClusterState, DescribeTopicState, RaiseProducerIdMin,
     Refusal, SetTableOrigin, SetTopicRecall,
 };
-use chronik_config::stored::{self, TableOrigin};
+use chronik_config::stored::{self, TableOrigin, UserGroups};
 use chronik_config::{Grant, GrantKind, TableMode};
 use chronik_metadata::cluster::{
     AlterStoredState, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
@@ -52,7 +52,8 @@ pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
 }
 
 fn values(state: &ClusterState, resource: &ConfigResource) -> BTreeMap<String, String> {
-    let stored = state.config(resource).into_iter().flatten().filter(|(key, _)| stored::is_key(key));
+    let is_listed = |key: &str| stored::is_key(key) && UserGroups::user_of(key).is_none();
+    let stored = state.config(resource).into_iter().flatten().filter(|(key, _)| is_listed(key));
     stored.map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
@@ -73,13 +74,15 @@ async fn create_restored_topic(
         return Err(Refusal::new(ErrorCode::InvalidConfig, format!("Only the controller changes {key}.")));
     }
     if cluster.options.authorizer.is_some() {
+        cluster.store_token_groups(caller.principal()).await?;
         let needs_read = caller.may(Operation::Read, ResourceType::Topic, &topic);
-        let owner = Grant { principal: &caller.principal(), address: caller.address(), needs_read };
+        let owner =
+            Grant { principal: &caller.principal().to_string(), address: caller.address(), needs_read };
         settings.insert(GrantKind::Table.key().to_owned(), owner.to_string());
     }
     let configs = settings.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
     let command = AlterStoredState::CreateRestoredTopic {
-        principal: caller.principal().into(),
+        principal: caller.principal().to_string().into(),
         topic: NewTopic {
             name: topic.into(),
             partitions,
@@ -93,7 +96,7 @@ async fn create_restored_topic(
     alter(cluster, command).await
 }
 
-async fn alter(cluster: Arc<Cluster>, command: AlterStoredState) -> Result<(), Refusal> {
+pub(super) async fn alter(cluster: Arc<Cluster>, command: AlterStoredState) -> Result<(), Refusal> {
     let result = cluster.ask_and_await_brokers(command).await?;
     result.map_err(|CommandError { code, message }| {
         message.map_or_else(|| code.into(), |message| Refusal::new(code, message))

@@ -72,7 +72,7 @@ impl ImageDelta {
         delta.features = !before.features().eq(after.features());
         delta.controllers = !before.controllers().eq(after.controllers());
         delta.quotas = !before.quotas().eq(after.quotas());
-        delta.acls = !before.acls().eq(after.acls());
+        delta.acls = !before.acls().eq(after.acls()) || !before.user_groups().eq(after.user_groups());
         delta.credentials = true;
         delta.unknown = !before.unknown().eq(after.unknown());
         delta
@@ -129,6 +129,8 @@ impl ImageDelta {
             Record::UnfenceBroker(record) => self.note_broker(record.id),
             Record::BrokerRegistrationChange(record) => self.note_broker(record.broker_id),
             Record::RegisterController(_) | Record::UnregisterController(_) => self.controllers = true,
+            // No broker needs to configure its logs again for this.
+            Record::Config(record) if record.grouped_user().is_some() => self.acls = true,
             Record::Config(record) => {
                 let kind = ResourceKind::from_code(record.resource_type);
                 self.configs.insert(ConfigResource { kind, name: record.resource_name.clone() });

@@ -22,7 +22,7 @@ impl Change {
             // The id is the user name of the token's login.
             Record::DelegationToken(token) => token.token_id = HIDDEN.into(),
             Record::RemoveDelegationToken(token) => token.token_id = HIDDEN.into(),
-            Record::Config(config) if config.resource_type == BROKER => {
+            Record::Config(config) if config.resource_type == BROKER && config.grouped_user().is_none() => {
                 let shown = |value: &str| find(Scope::Broker, &config.name)?.shown(value);
                 config.value =
                     config.value.as_ref().map(|value| shown(value).as_deref().unwrap_or(HIDDEN).into());

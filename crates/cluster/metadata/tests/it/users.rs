@@ -1,8 +1,12 @@
-//! Users' credentials and delegation tokens, as scripts.
+//! Users' credentials, groups and delegation tokens, as scripts.
 
 use crate::support::*;
+use chronik_config::stored::GroupsClaim;
+use chronik_metadata::acl::Acl;
 use chronik_metadata::cluster::*;
-use chronik_metadata::records::{DelegationTokenRecord, UserScramCredentialRecord};
+use chronik_metadata::records::{DelegationTokenRecord, FeatureRangeRecord, UserScramCredentialRecord};
+use chronik_types::Millis;
+use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 use expect_test::expect;
 
 fn credential(user: &str, mechanism: i8, iterations: i32) -> UserScramCredentialRecord {
@@ -80,4 +84,55 @@ fn tokens_end_when_they_must() {
         -> 1
         -> 0
     "#]].assert_eq(&cluster.transcript);
+}
+
+#[test]
+fn the_stored_groups_are_those_of_the_newest_token() {
+    let mut cluster = Cluster::of(1);
+    let mut after = |change| {
+        cluster.ask(AlterStoredState::UserGroups { user: name("CN=a,O=b"), change }).unwrap();
+        let claim = cluster.state().groups_of("CN=a,O=b").unwrap().claim.clone().unwrap();
+        Vec::from_iter(claim.names).concat()
+    };
+    let token = |ms, group: &str| {
+        GroupsChange::Claim(GroupsClaim { issued: Millis(ms), names: [group.to_owned()].into() })
+    };
+    assert_eq!(after(token(10, "R&D")), "R&D");
+    assert_eq!(after(token(20, "sales")), "sales");
+    assert_eq!(after(token(10, "R&D")), "sales");
+    assert_eq!(after(GroupsChange::Declare { added: Vec::new(), removed: vec!["sales".to_owned()] }), "");
+    assert_eq!(after(token(20, "sales")), "");
+}
+
+#[test]
+fn kafka_brokers_and_the_deny_of_a_group_exclude_each_other() {
+    let add = |cluster: &mut Cluster, principal, permission| {
+        let acl = Acl {
+            resource: ResourceType::Topic,
+            pattern: PatternType::Literal,
+            name: name("salaries"),
+            principal: name(principal),
+            host: name("*"),
+            operation: Operation::Read,
+            permission,
+        };
+        let seed = Seed(cluster.state().acls().len() as u128);
+        cluster.ask(CreateAcls { acls: vec![Ok(acl)], seed }).remove(0).map_err(|error| format!("{error:?}"))
+    };
+    let restart = |cluster: &mut Cluster, run, max_supported_version| {
+        let incarnation = uuid::Uuid::from_u128(run);
+        let mut command = RegisterBroker { incarnation, session_is_valid: false, ..registration(1) };
+        let name = name(CHRONIK_FEATURE.name);
+        command.features.retain(|feature| feature.name != name);
+        command.features.push(FeatureRangeRecord { name, max_supported_version, ..Default::default() });
+        cluster.ask(command).map_err(|error| format!("{error:?}"))
+    };
+    let cluster = &mut Cluster::of(1);
+    add(cluster, "Group:staff", Permission::Allow).unwrap();
+    restart(cluster, 10, 0).unwrap();
+    assert!(add(cluster, "Group:interns", Permission::Deny).unwrap_err().contains("Node 1 runs Kafka"));
+    restart(cluster, 11, 1).unwrap();
+    assert!(add(cluster, "Group:*", Permission::Deny).unwrap_err().contains("User:*"));
+    add(cluster, "Group:interns", Permission::Deny).unwrap();
+    assert!(restart(cluster, 12, 0).unwrap_err().contains("DENY Group:interns"));
 }

@@ -87,6 +87,11 @@ pub trait Accounts {
     /// Validates an OAUTHBEARER token and returns its identity.
     fn bearer(&self, token: &str) -> Option<Identity>;
 
+    /// Returns the subject of the token from which [`Accounts::bearer`] has made a user's name.
+    fn subject<'a>(&self, user: &'a str) -> &'a str {
+        user
+    }
+
     /// Validates the first message of GSSAPI, which has the ticket; see [`kerberos::Acceptor::accept`].
     ///
     /// # Errors

@@ -58,6 +58,7 @@ pub fn validate(layers: &Layers<'_>, open: &[OpenListener]) -> Vec<Finding> {
         let severity = if is_stored { Severity::Risk } else { Severity::Error };
         findings.push(Finding { listener: None, concerns_sasl: false, severity, message: error.to_string() });
     }
+    findings.extend(check_prerequisites(&node));
     let security = SecurityConfig::resolve(layers);
     let of_file = SecurityConfig::resolve(&Layers { file: layers.file, ..Layers::none() });
     for (name, own) in security.listeners() {
@@ -123,6 +124,23 @@ pub fn at_start(file: &BTreeMap<String, String>) -> Result<()> {
         tracing::warn!(target: "chronik_server::config::validate", "{}", warning.message);
     }
     Ok(())
+}
+
+/// Refuses a setting for the audit log or the console that would have no effect, since an operator relies on it.
+fn check_prerequisites(node: &NodeConfig) -> Option<Finding> {
+    let message = if !node.audited_reads.is_empty() && node.audit_log.is_none() {
+        "chronik.audit.reads needs an audit log: set chronik.audit.log"
+    } else if node.is_broker && node.console_tls_listener.is_some() && node.console_tls_endpoint().is_none() {
+        "chronik.console.tls.listener must be the name of one of the broker's listeners with SSL or SASL_SSL"
+    } else {
+        return None;
+    };
+    Some(Finding {
+        listener: None,
+        concerns_sasl: false,
+        severity: Severity::Error,
+        message: message.to_owned(),
+    })
 }
 
 fn check_tls(

@@ -105,8 +105,11 @@ fn own_user(security: &ListenerSecurity, stores: Option<&Stores>) -> Option<Stri
     }
     if security.protocol.has_sasl() {
         let entry = JaasEntry::own(&security.sasl).ok()?;
-        let option = if OwnToken::is_needed(security) { "unsecuredLoginStringClaim_sub" } else { "username" };
-        return entry.option(option).map(str::to_owned);
+        if OwnToken::is_needed(security) {
+            let subject = entry.option("unsecuredLoginStringClaim_sub")?;
+            return Some(format!("{}{subject}", security.sasl.bearer.user_prefix));
+        }
+        return entry.option("username").map(str::to_owned);
     }
     if !security.protocol.has_tls() || security.tls.client_auth == ClientAuth::None {
         return Some(ANONYMOUS.to_owned());

@@ -54,6 +54,10 @@ pub(super) fn check(report: &mut Report<'_>, listens: bool) {
 }
 
 fn check_bearer(report: &mut Report<'_>, config: &BearerConfig) {
+    if config.user_prefix.contains(':') {
+        let text = "chronik.sasl.oauthbearer.user.prefix has a colon, which ends a principal's type; use one such as sso/";
+        report.add(Severity::Error, text);
+    }
     if bearer::accepts_unsigned(config) {
         let text = "OAUTHBEARER accepts unsigned tokens: anybody who reaches the listener can claim any name";
         return report.add(Severity::Warning, text);

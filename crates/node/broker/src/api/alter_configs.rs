@@ -4,7 +4,8 @@
 //! tables, validation and queues depend. Otherwise it behaves like IncrementalAlterConfigs.
 
 use chronik_broker_core::controller::outcome;
-use chronik_metadata::cluster::ReplaceConfigs;
+use chronik_config::Grant;
+use chronik_metadata::cluster::{ConfigValue, ReplaceConfigs};
 use chronik_wire::messages::alter_configs_response::AlterConfigsResourceResponse;
 
 use super::configs::{alter, authorize_dead_letters};
@@ -29,9 +30,14 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         grants.retain(|(_, value)| value.is_some());
         Ok(configs.map(|config| (config.name.clone(), config.value.clone())).chain(grants).collect())
     };
-    let results =
-        alter(&context, &names, whole, |resources| ReplaceConfigs { principal, resources, validate_only })
-            .await;
+    let has_grant =
+        |values: &Vec<ConfigValue>| !validate_only && values.iter().any(|(key, _)| Grant::is_key(key));
+    let results = alter(&context, &names, whole, has_grant, |resources| ReplaceConfigs {
+        principal,
+        resources,
+        validate_only,
+    })
+    .await;
     let responses = resources.iter().zip(&results).map(|(wanted, result)| {
         let (error_code, error_message) = outcome(result);
         AlterConfigsResourceResponse {

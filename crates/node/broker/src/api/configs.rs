@@ -164,11 +164,13 @@ pub(super) fn check_broker(cluster: &Cluster, name: &str) -> Result<(), CommandE
 }
 
 /// Alters configurations and returns one result per resource. Resources that are duplicated, unauthorized or rejected
-/// by `change` fail here; the rest go to the controller in one command.
+/// by `change` fail here; the rest go to the controller in one command. `has_grant` tells whether a change makes the
+/// client an owner.
 pub(super) async fn alter<A: Ask<Answer = ConfigResults>, C>(
     context: &RequestContext,
     names: &[(i8, &str)],
     change: impl Fn(usize) -> Result<C, CommandError>,
+    has_grant: impl Fn(&C) -> bool,
     command: impl FnOnce(Vec<(ConfigResource, C)>) -> A,
 ) -> Vec<Result<(), CommandError>> {
     let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
@@ -196,7 +198,14 @@ pub(super) async fn alter<A: Ask<Answer = ConfigResults>, C>(
     if resources.is_empty() {
         return results;
     }
-    match context.cluster().ask_and_load(command(resources)).await {
+    let becomes_owner = resources.iter().any(|(_, change)| has_grant(change));
+    let decided = async {
+        if becomes_owner {
+            context.cluster().store_token_groups(&context.principal).await?;
+        }
+        context.cluster().ask_and_load(command(resources)).await
+    };
+    match decided.await {
         Ok(answers) => {
             places.into_iter().zip(answers).for_each(|(at, (_, result))| results[at] = result);
         }

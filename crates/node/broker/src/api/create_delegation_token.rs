@@ -60,6 +60,10 @@ async fn create(
     if request.renewers.iter().any(|renewer| &*renewer.principal_type != "User") {
         return Err(ErrorCode::InvalidPrincipalType);
     }
+    context.audit_allowed(Operation::CreateTokens, ResourceType::User, owner);
+    if owner == requester {
+        context.cluster().store_token_groups(&context.principal).await?;
+    }
     let renewers = request.renewers.iter();
     let renewers = renewers.map(|renewer| format!("User:{}", &*renewer.principal_name).into());
     let id = uuid_to_text(Uuid::from_u128(context.cluster().env.random()));

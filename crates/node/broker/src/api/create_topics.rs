@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_broker_core::controller::create_topics::{answer, create};
+use chronik_config::Grant;
 use chronik_metadata::cluster::ResourceKind;
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -20,7 +21,16 @@ use crate::context::RequestContext;
 super::serve!(CreateTopicsRequest => async handle);
 
 async fn handle(context: RequestContext, mut request: Request) -> Response {
-    let refused = refuse(&context, &mut request);
+    let mut refused = refuse(&context, &mut request);
+    let has_grant = |topic: &CreatableTopic| topic.configs.iter().any(|config| Grant::is_key(&config.name));
+    if !request.validate_only
+        && request.topics.iter().any(has_grant)
+        && let Err(code) = context.cluster().store_token_groups(&context.principal).await
+    {
+        refused.extend(
+            request.topics.drain(..).map(|topic| answer(context.cluster(), &topic.name, &Err(code.into()))),
+        );
+    }
     let mut response = create(Arc::clone(context.cluster()), context.asker(), request).await;
     if context.header.version >= 5 {
         let is_seen = |name: &str| context.may(Operation::DescribeConfigs, ResourceType::Topic, name);

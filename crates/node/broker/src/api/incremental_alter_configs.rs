@@ -5,7 +5,7 @@
 //! Log levels are changed locally.
 
 use chronik_broker_core::controller::outcome;
-use chronik_config::AlterOp;
+use chronik_config::{AlterOp, Grant};
 use chronik_metadata::cluster::{AlterConfigs, CommandError, ConfigChange};
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
@@ -28,6 +28,9 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         &context,
         &names,
         |at| changes(&context, &resources[at]),
+        |changes| {
+            !validate_only && changes.iter().any(|(key, _, value)| Grant::is_key(key) && value.is_some())
+        },
         |resources| AlterConfigs { principal, resources, validate_only },
     )
     .await;

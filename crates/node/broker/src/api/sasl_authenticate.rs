@@ -4,6 +4,7 @@
 //! `connection.failed.authentication.delay.ms` (KIP-306), and then the connection is closed.
 
 use std::fmt::Display;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::ListenerSecurity;
@@ -55,7 +56,8 @@ async fn handle(context: RequestContext, request: Request) -> Reply {
         Outcome::Done { principal, answer: bytes, lifetime_ms } => {
             tracing::debug!(%principal, address = %context.address, "logged in");
             audit(&context, Some(&*principal), Event::LoggedIn);
-            client.principal.store(principal);
+            client.principal.store(Arc::clone(&principal));
+            context.cluster().update_token_groups(&principal).await;
             // GSSAPI ends with the client's message, so there is no bare frame to send.
             if is_bare && login.is_by_ticket() { Reply::Silent } else { answer(bytes, lifetime_ms) }
         }

@@ -15,7 +15,7 @@ use crate::context::RequestContext;
 /// Errors: `DELEGATION_TOKEN_REQUEST_NOT_ALLOWED` for a client that is anonymous or authenticated with a token;
 /// `DELEGATION_TOKEN_AUTH_DISABLED` if `delegation.token.secret.key` is not set.
 pub(crate) fn settings(context: &RequestContext) -> Result<Arc<TokenConfig>, ErrorCode> {
-    if context.principal.by_token || *context.principal == Principal::anonymous() {
+    if context.principal.by_token || context.principal.is_same_user(&Principal::anonymous()) {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
     let config = Arc::clone(&context.cluster().config().security.tokens);

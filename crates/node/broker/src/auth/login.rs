@@ -208,7 +208,7 @@ impl Login {
             }
             Ok(Step::Done(Identity { principal, expires }, answer)) => {
                 if let Some(session) = &state.session
-                    && *session.principal != principal
+                    && !session.principal.is_same_user(&principal)
                 {
                     let message = format!(
                         "This connection belongs to {}, and cannot log in again as {principal}",
@@ -261,6 +261,23 @@ pub(crate) fn check(
         };
         is_right.then(|| Identity { principal: Principal::user(user), expires: None })
     })
+}
+
+/// Returns secret bytes that are the same on all nodes, and change with any of a user's passwords on a listener.
+/// Returns `None` if the user has no password.
+pub(crate) fn password_stamp(cluster: &Cluster, security: &ListenerSecurity, user: &str) -> Option<Vec<u8>> {
+    let image = cluster.image();
+    let of_mechanism = |name: &Arc<str>| match Mechanism::from_name(name)? {
+        Mechanism::Scram(hash) => Some(image.state.scram_credential(user, hash.code())?.stored_key.to_vec()),
+        Mechanism::Plain => {
+            let entry = JaasEntry::parse(security.sasl.jaas.get(name)?.reveal()).ok()?;
+            entry.users().find(|(known, _)| *known == user).map(|(_, password)| password.as_bytes().to_vec())
+        }
+        Mechanism::Gssapi | Mechanism::OauthBearer => None,
+    };
+    let mut parts: Vec<Vec<u8>> = security.sasl.mechanisms.iter().filter_map(of_mechanism).collect();
+    parts.sort();
+    (!parts.is_empty()).then(|| parts.concat())
 }
 
 /// Waits for the OAuth signing keys before the node accepts clients. An unreachable identity provider only delays
@@ -340,12 +357,11 @@ impl Accounts for KnownAccounts<'_> {
             }
             return None;
         }
-        let (kind, name) = Principal::parts(&token.owner);
         let password = token_password(&token_hmac(secret.reveal(), id));
         let salt = self.cluster.env.random().to_be_bytes().to_vec();
         Some(TokenAccount {
             credential: Credential::of_password(hash, &password, salt, *ITERATIONS.start()),
-            owner: Principal { kind: kind.into(), name: name.into(), by_token: true },
+            owner: Principal { by_token: true, ..Principal::parse(&token.owner) },
             expires,
         })
     }
@@ -364,6 +380,10 @@ impl Accounts for KnownAccounts<'_> {
             tracing::info!(%error, left_out, "a client's token is refused");
         }
         checked.ok()
+    }
+
+    fn subject<'a>(&self, user: &'a str) -> &'a str {
+        user.strip_prefix(&*self.bearer.user_prefix).unwrap_or(user)
     }
 
     fn ticket(&self, token: &[u8]) -> Result<Accepted, Refusal> {

@@ -4,3 +4,4 @@ mod keytabs;
 mod known_passwords;
 pub(crate) mod login;
 mod provider_keys;
+pub(crate) mod risks;

@@ -10,6 +10,7 @@ use chronik_config::AuthorizerConfig;
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{ClusterState, META_TOPIC, Topic, is_internal_topic};
 use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome, bounded};
+use chronik_security::Principal;
 use chronik_security::acl::{self, Action, Reason, Requester, Verdict};
 use chronik_types::ErrorCode;
 use chronik_types::acl::{Operation, ResourceType};
@@ -56,8 +57,8 @@ impl Caller for RequestContext {
         self.address
     }
 
-    fn principal(&self) -> String {
-        self.principal.to_string()
+    fn principal(&self) -> &Principal {
+        &self.principal
     }
 }
 
@@ -116,6 +117,7 @@ impl RequestContext {
         name: &str,
     ) -> Result<(), ErrorCode> {
         self.check(operation, resource, name)?;
+        self.audit_read(operation, resource, name);
         self.audit_change(operation, resource, name);
         Ok(())
     }
@@ -133,6 +135,7 @@ impl RequestContext {
                 let resource = resource.to_string().to_lowercase();
                 Refusal::new(code, format!("{} needs {operation:?} on the {resource}", row.name))
             })?;
+            self.audit_read(*operation, *resource, name);
             first.get_or_insert(AuditedAction { operation, resource, name, detail: Some(&request) });
         }
         if row.is_change {
@@ -160,7 +163,7 @@ impl RequestContext {
         Err(refusal(resource))
     }
 
-    /// The audit log records permitted changes, not reads and writes of records.
+    /// Audits a permitted operation if it is a change. Writing records is none.
     fn audit_change(&self, operation: Operation, resource: ResourceType, name: &str) {
         use Operation::{Alter, AlterConfigs, Create, CreateTokens, Delete};
         if matches!(operation, Alter | AlterConfigs | Create | CreateTokens | Delete) {
@@ -174,7 +177,7 @@ impl RequestContext {
         self.audit(Outcome::Allowed(allowed));
     }
 
-    fn audit(&self, outcome: Outcome<'_>) {
+    pub(super) fn audit(&self, outcome: Outcome<'_>) {
         let address = self.address;
         let api = self.api_name();
         self.cluster().env.audit(&AuditEvent { principal: Some(&self.principal), address, api, outcome });

@@ -3,6 +3,7 @@
 //! A forwarded request carries the client's principal and address in its envelope, so the controller authorizes the
 //! client and not the forwarding broker (KIP-590).
 
+pub(crate) mod audit;
 pub(crate) mod authorize;
 pub(crate) mod heavy;
 pub(crate) mod quota_usage;
@@ -118,6 +119,7 @@ impl RequestContext {
         {
             return Response::refused(&self.header, code).into();
         }
+        self.audit_values(&request);
         request.serve_by(self)
     }
 

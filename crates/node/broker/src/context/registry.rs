@@ -1,6 +1,7 @@
 //! What the schema registry needs to know of a request's client: its ACLs, its identity and its quota.
 
 use std::any::Any;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_registry::api::{Access, Right};
 use chronik_registry_service::{Registry, Requester};
 use chronik_runtime::owner::Party;
+use chronik_security::acl::Action;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::ApiKey;
 
@@ -47,6 +49,11 @@ impl Access for RequestContext {
     fn authorize(&self, right: Right, topic: Option<&str>) -> bool {
         let (operation, resource, name) = action(right, topic);
         RequestContext::authorize(self, operation, resource, name).is_ok()
+    }
+
+    fn audit_request(&self, right: Right, topic: Option<&str>, request: &dyn Display) {
+        let (operation, resource, name) = action(right, topic);
+        self.audit_value(Action { operation, resource, name }, request);
     }
 }
 

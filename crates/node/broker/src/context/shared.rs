@@ -14,6 +14,7 @@ use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::Metrics;
 use chronik_share_service::Shares;
 
+use super::audit::AuditedReads;
 use super::quota_usage::QuotaUsage;
 use super::zones::ZoneTraffic;
 use crate::auth::login::Logins;
@@ -34,6 +35,7 @@ pub(crate) struct Shared {
     pub(crate) unsent: Unsent,
     /// Rate-limits the logging of authorization failures.
     pub(crate) refusals: LineLimit,
+    pub(crate) audited_reads: AuditedReads,
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) zones: Arc<ZoneTraffic>,
     pub(crate) telemetry: Arc<Telemetry>,

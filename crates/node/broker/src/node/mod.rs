@@ -37,6 +37,7 @@ use chronik_types::{NodeId, TopicPartition};
 use crate::auth::login::{self, Logins};
 use crate::client::Peer;
 use crate::connection::Connection;
+use crate::context::audit::AuditedReads;
 use crate::context::quota_usage::QuotaUsage;
 use crate::context::shared::Shared;
 use crate::http_client::HttpClient;
@@ -109,6 +110,7 @@ impl Node {
             logins: Logins::default(),
             in_flight: InFlight::new(bytes_max.map_or(IN_FLIGHT_BYTES_MAX, |max| max as usize)),
             unsent: Unsent::new(open_files_max),
+            audited_reads: AuditedReads::default(),
             refusals: LineLimit::default(),
             quota_usage: QuotaUsage::default(),
         });

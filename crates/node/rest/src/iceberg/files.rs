@@ -2,8 +2,11 @@
 //! that a load of the table has given.
 //!
 //! An access key names a table, a principal and its expiry, and its secret is derived from the table's own. So every
-//! node can check it, and none stores it. Each request is authorized again, is charged to the principal's fetch quota,
-//! and holds at most two pieces of a file within the principal's share of the memory.
+//! node can check it, and none stores it. It ends with the login that it was given to: it expires with a token, and its
+//! secret depends on the user's password.
+//!
+//! Each request is authorized again, is charged to the principal's fetch quota, and holds at most two pieces of a file
+//! within the principal's share of the memory.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,7 +15,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::{Buf, Bytes};
-use chronik_broker::HttpClient;
+use chronik_broker::{HttpClient, Validity};
 use chronik_net::clock;
 use chronik_net::sigv4::{self, ALGORITHM, Signature};
 use chronik_schema::Json;
@@ -31,7 +34,7 @@ use crate::login::Session;
 use crate::memory::Reservation;
 use crate::reply::{HttpResponse, Reply};
 
-/// For how long keys are valid. They must outlast a query; the right to read is checked with each request anyway.
+/// The longest life of keys. They must outlast a query; the right to read is checked with each request anyway.
 const KEY_LIFETIME_MS: i64 = 6 * 3_600_000;
 const REGION: &str = "us-east-1";
 /// How much of a file is fetched from the store at a time.
@@ -43,16 +46,23 @@ const MEMORY_WAIT: Duration = Duration::from_secs(20);
 const MEMORY_POLL: Duration = Duration::from_millis(20);
 
 /// Returns the `config` of a table's load: where its files are, and the keys for them.
-pub(super) fn config(entry: &Entry, secret: &[u8], principal: &Principal, endpoint: String) -> Json {
-    let expires = clock::now().0 + KEY_LIFETIME_MS;
-    let claims = [&expires.to_be_bytes()[..], &principal.write()].concat();
+pub(super) fn config(entry: &Entry, secret: &[u8], client: &HttpClient, endpoint: String) -> Json {
+    let latest = clock::now().0 + KEY_LIFETIME_MS;
+    let (expires, stamp) = match client.validity() {
+        Validity::Unlimited => (latest, None),
+        Validity::Until(end) => (latest.min(end.0), None),
+        Validity::Password(stamp) => (latest, Some(&**stamp)),
+    };
+    let claims =
+        [&expires.to_be_bytes()[..], &[u8::from(stamp.is_some())], &client.principal().write()].concat();
+    let secret = [secret, stamp.unwrap_or_default()].concat();
     let key_id = format!("{}{}", entry.id, URL_SAFE_NO_PAD.encode(claims));
     Json::object([
         ("s3.endpoint", endpoint.into()),
         ("s3.path-style-access", "true".into()),
         ("s3.region", REGION.into()),
         ("client.region", REGION.into()),
-        ("s3.secret-access-key", sigv4::derived_secret(secret, &key_id).into()),
+        ("s3.secret-access-key", sigv4::derived_secret(&secret, &key_id).into()),
         // Some engines take a catalog's keys only together with a session token. The key says all, so it is not read.
         ("s3.session-token", entry.id.clone().into()),
         ("s3.access-key-id", key_id.into()),
@@ -80,11 +90,12 @@ fn unavailable(failure: Failure) -> Reply {
     error(503, "ServiceUnavailable", &failure.to_string())
 }
 
-/// Returns the table's id, when the key expires, and its principal. None of it counts before [`Signature::is_valid`].
-fn claims(key_id: &str) -> Option<(&str, i64, Principal)> {
+/// Returns the table's id, when the key expires, whether it depends on a password, and its principal. None of it counts
+/// before [`Signature::is_valid`].
+fn claims(key_id: &str) -> Option<(&str, i64, bool, Principal)> {
     let (table, rest) = key_id.split_at_checked(32)?;
     let mut rest = Bytes::from(URL_SAFE_NO_PAD.decode(rest).ok()?);
-    Some((table, rest.try_get_i64().ok()?, Principal::read(&rest).ok()?))
+    Some((table, rest.try_get_i64().ok()?, rest.try_get_u8().ok()? != 0, Principal::read(&rest).ok()?))
 }
 
 /// Returns the table that a request has the keys for, and the client that was given them.
@@ -98,8 +109,8 @@ async fn authenticate(session: &Session, head: &Parts) -> Result<(Arc<Entry>, Ht
         )
     };
     let signature = Signature::of(head).ok_or_else(refused)?;
-    let (id, _, principal) =
-        claims(signature.key_id).filter(|(_, expires, _)| clock::now().0 < *expires).ok_or_else(refused)?;
+    let (id, _, has_password, principal) =
+        claims(signature.key_id).filter(|(_, expires, ..)| clock::now().0 < *expires).ok_or_else(refused)?;
     let client = session.client_as(principal);
     let tables = client.tables().ok_or_else(refused)?;
     let entry = match tables.find(id) {
@@ -112,7 +123,8 @@ async fn authenticate(session: &Session, head: &Parts) -> Result<(Arc<Entry>, Ht
         .secret(&entry)
         .await
         .map_err(|_| error(503, "ServiceUnavailable", "The object store fails."))?;
-    let secret = sigv4::derived_secret(&secret, signature.key_id);
+    let stamp = if has_password { client.password_stamp().ok_or_else(refused)? } else { Vec::new() };
+    let secret = sigv4::derived_secret(&[&secret[..], &stamp].concat(), signature.key_id);
     if signature.is_valid(head, &secret, clock::now()) { Ok((entry, client)) } else { Err(refused()) }
 }
 

@@ -148,12 +148,8 @@ async fn load(call: &Call<'_>, levels: &str, name: &str, is_tls: bool) -> Result
     let header = |name: &str| call.head.headers.get(name).and_then(|value| value.to_str().ok());
     let scheme = if is_tls || header("x-forwarded-proto") == Some("https") { "https" } else { "http" };
     let endpoint = format!("{scheme}://{}", header(header::HOST.as_str()).unwrap_or("localhost"));
-    let config = files::config(
-        entry,
-        &tables.secret(entry).await.map_err(unavailable)?,
-        call.client.principal(),
-        endpoint,
-    );
+    let config =
+        files::config(entry, &tables.secret(entry).await.map_err(unavailable)?, &call.client, endpoint);
     let location = Json::from(entry.metadata.clone());
     let metadata = String::from_utf8_lossy(&metadata);
     Ok(found(call, format!(r#"{{"metadata-location":{location},"metadata":{metadata},"config":{config}}}"#)))

@@ -5,6 +5,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -23,7 +24,7 @@ pub(crate) struct AuditLog {
 }
 
 impl AuditLog {
-    /// Opens the file for appending. A new file is readable by its owner only.
+    /// Opens the file for appending, or `stderr`. A new file is readable by its owner only.
     ///
     /// # Errors
     /// The file cannot be opened for writing.
@@ -32,8 +33,11 @@ impl AuditLog {
         options.create(true).append(true);
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let file =
-            options.open(path).with_context(|| format!("open the audit log {path} (chronik.audit.log)"))?;
+        let file = match path {
+            "stderr" => std::io::stderr().as_fd().try_clone_to_owned().map(File::from),
+            _ => options.open(path),
+        };
+        let file = file.with_context(|| format!("open the audit log {path} (chronik.audit.log)"))?;
         Ok(AuditLog { path: path.into(), file, is_broken: AtomicBool::new(false) })
     }
 
@@ -63,6 +67,8 @@ fn line(time: &str, event: &AuditEvent<'_>) -> Value {
         Outcome::LoggedIn => "login",
         Outcome::NotLoggedIn { .. } => "login-refused",
         Outcome::Allowed(_) => "allowed",
+        Outcome::Change(_) => "change",
+        Outcome::Read(_) => "read",
         Outcome::Refused { .. } => "refused",
     };
     put("event", what.into());
@@ -71,7 +77,11 @@ fn line(time: &str, event: &AuditEvent<'_>) -> Value {
     }
     put("address", event.address.to_string().into());
     put("api", event.api.into());
-    if let Outcome::Allowed(wanted) | Outcome::Refused { wanted, .. } = &event.outcome {
+    if let Outcome::Allowed(wanted)
+    | Outcome::Change(wanted)
+    | Outcome::Read(wanted)
+    | Outcome::Refused { wanted, .. } = &event.outcome
+    {
         let AuditedAction { operation, resource, name, detail } = wanted;
         put("operation", operation.to_string().into());
         put("resource", resource.to_string().into());

@@ -21,8 +21,8 @@ use axum::extract::State;
 use axum::routing::get;
 use axum::{Extension, Router};
 use chronik_broker::{Node, Stall};
-use chronik_console::Console;
 use chronik_console::response::{self, Response, text};
+use chronik_console::{Console, Encrypted};
 use chronik_rest::Stream;
 use chronik_runtime::metrics::{Family, Page};
 use hyper::body::Incoming;
@@ -37,7 +37,7 @@ use tower_service::Service;
 
 use http_access::may_see_names;
 use kafka_names::KafkaNames;
-use page_listener::PageListener;
+use page_listener::{ConsoleKeys, PageListener};
 
 /// What the requests for the metrics page share.
 struct Scrapes {
@@ -63,11 +63,21 @@ pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Arc<C
         .with_state(Arc::clone(&node))
         .merge(console.routes());
     let mut listener = PageListener::new(listener);
+    let keys = ConsoleKeys::of(&node).map(Arc::new);
+    let encrypted_routes = routes.clone().layer(Extension(Encrypted));
     loop {
         let (visitor, from) = listener.accept().await;
         let routes = routes.clone();
+        let encrypted_routes = encrypted_routes.clone();
+        let keys = keys.clone();
+        let served = async move {
+            let (stream, has_tls) = visitor.negotiate(keys.as_deref()).await?;
+            anyhow::Ok(
+                serve_connection(stream, from, true, if has_tls { encrypted_routes } else { routes }).await?,
+            )
+        };
         node.tasks().spawn_connection(async move {
-            if let Err(error) = serve_connection(Box::new(visitor), from, true, routes).await {
+            if let Err(error) = served.await {
                 tracing::trace!(%error, "a connection to the HTTP port ended");
             }
         });

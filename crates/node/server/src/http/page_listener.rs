@@ -3,6 +3,9 @@
 //!
 //! Slow connections must not keep a liveness probe from reaching `/healthz`. So when many are open, a new connection
 //! evicts the oldest one of the address that has the most.
+//!
+//! With `chronik.console.tls.listener` the port also takes TLS. The first byte tells which it is, so that probes and
+//! scrapes need no change.
 
 use std::cmp::Reverse;
 use std::io::{self, ErrorKind, IoSlice};
@@ -12,11 +15,23 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
+use chronik_broker::Node;
+use chronik_config::{ClientAuth, TlsConfig};
+use chronik_net::material::Material;
+use chronik_net::transport::Tls;
+use chronik_rest::Stream;
+use chronik_runtime::wait::unless;
+use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, Sleep};
 
+use crate::listener::registry_listener;
+
+/// The type of the TLS record with which a handshake begins.
+const TLS_HANDSHAKE: u8 = 22;
 /// Above this, each new connection closes another.
 const OPEN_MAX: usize = 48;
 /// The hard limit, which includes evicted connections whose handlers have not finished yet.
@@ -48,7 +63,7 @@ impl PageListener {
         }
     }
 
-    pub(crate) async fn accept(&mut self) -> (Visitor, IpAddr) {
+    pub(crate) async fn accept(&mut self) -> (Visitor<TcpStream>, IpAddr) {
         let permit = Arc::clone(&self.permits).acquire_owned().await.expect("nobody closes the semaphore");
         let (stream, address) = loop {
             match self.listener.accept().await {
@@ -63,19 +78,62 @@ impl PageListener {
         self.open.push((address, closer));
         self.evict_if_full();
         let silence = Box::pin(tokio::time::sleep(SILENCE_MAX));
-        (Visitor { stream, silence, evicted, _permit: permit }, address)
+        (Visitor { stream, silence, evicted, permit }, address)
+    }
+}
+
+/// The key store that the console borrows from a listener. It is reloaded as that listener's is.
+pub(crate) struct ConsoleKeys {
+    node: Arc<Node>,
+    listener: Arc<str>,
+    material: Material<ServerConfig>,
+}
+
+impl ConsoleKeys {
+    /// Returns `None` if the console has no TLS.
+    pub(crate) fn of(node: &Arc<Node>) -> Option<ConsoleKeys> {
+        let listener = Arc::clone(&node.options().console_tls_endpoint()?.listener);
+        Some(ConsoleKeys { node: Arc::clone(node), material: Material::new(&listener, false), listener })
+    }
+
+    fn current(&self) -> Result<Arc<ServerConfig>> {
+        let config = self.node.config();
+        let lender = config.security.listener(&self.listener).context("the listener was removed")?;
+        self.material.current(&TlsConfig { client_auth: ClientAuth::None, ..lender.tls.clone() })
     }
 }
 
 /// An HTTP connection that fails when it is evicted or stays idle.
-pub(crate) struct Visitor {
-    stream: TcpStream,
+pub(crate) struct Visitor<S> {
+    stream: S,
     silence: Pin<Box<Sleep>>,
     evicted: oneshot::Receiver<()>,
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
-impl Visitor {
+impl Visitor<TcpStream> {
+    /// Performs the TLS handshake, if there are keys and the client begins one. Also returns whether it has.
+    pub(crate) async fn negotiate(self, keys: Option<&ConsoleKeys>) -> Result<(Box<dyn Stream>, bool)> {
+        let Some(keys) = keys else { return Ok((Box::new(self), false)) };
+        let Visitor { stream, mut silence, mut evicted, permit } = self;
+        let handshake = async move {
+            let mut first = [0];
+            stream.peek(&mut first).await?;
+            let has_tls = first == [TLS_HANDSHAKE];
+            let stream: Box<dyn Stream> = if has_tls {
+                Box::new(registry_listener::Stream::new(Tls::accept(stream, keys.current()?).await?))
+            } else {
+                Box::new(stream)
+            };
+            anyhow::Ok((stream, has_tls))
+        };
+        let outcome = unless(Box::pin(handshake), unless(&mut evicted, &mut silence)).await;
+        let (stream, has_tls) = outcome.context("the connection was evicted, or stayed idle")??;
+        Ok((Box::new(Visitor { stream, silence, evicted, permit }), has_tls))
+    }
+}
+
+impl<S> Visitor<S> {
     /// Fails if the connection was evicted. Otherwise registers the task to be woken on eviction.
     fn check_open(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.evicted.is_terminated() || Pin::new(&mut self.evicted).poll(cx).is_ready() {
@@ -85,7 +143,7 @@ impl Visitor {
     }
 }
 
-impl AsyncRead for Visitor {
+impl<S: Stream> AsyncRead for Visitor<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -100,7 +158,7 @@ impl AsyncRead for Visitor {
     }
 }
 
-impl AsyncWrite for Visitor {
+impl<S: Stream> AsyncWrite for Visitor<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.check_open(cx)?;
         Pin::new(&mut self.stream).poll_write(cx, bytes)

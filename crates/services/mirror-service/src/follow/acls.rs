@@ -6,6 +6,9 @@
 //!
 //! Nor does a copy give a right that its original lacks: to change the registry's topic, which takes an ACL with
 //! exactly its name, or to use a group or a transactional id of this cluster's own.
+//!
+//! The members of a group of users are not copied, since they would get its rights on this cluster's own topics.
+//! While a copied DENY for a group would miss one of them, no new right is copied.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -81,6 +84,11 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     let wanted = select(&source, known, &view.config, schemas)?;
     let exists = |acl: &Acl| state.acls_of(acl.resource, &acl.name).any(|known| **known == *acl);
     let mut missing: Vec<&Acl> = wanted.iter().filter(|acl| !exists(acl)).collect();
+    let denied: BTreeSet<&str> = wanted.iter().filter_map(Acl::denied_group).collect();
+    let members = remote::missing_members(&mirror.source, state, denied).await.map_err(unreadable)?;
+    missing.retain(|acl| members.is_empty() || acl.permission == Permission::Deny);
+    let members =
+        members.into_iter().next().map_or(Ok(()), |(group, user)| Err(Error::MemberMissing { group, user }));
     let groups = withhold(mirror, &mut missing, ResourceType::Group, local::groups(mirror)).await;
     let ids = local::transactional_ids(mirror, None);
     let ids = withhold(mirror, &mut missing, ResourceType::TransactionalId, ids).await;
@@ -102,7 +110,7 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     let mut removed = removed.chunks(CHANGED_MAX).map(<[_]>::to_vec);
     loop {
         let action = match (created.next(), removed.next()) {
-            (None, None) => return groups.and(ids),
+            (None, None) => return members.and(groups).and(ids),
             (created, removed) => CopyMirrorAcls {
                 mirror: mirror.name.to_string(),
                 created: created.unwrap_or_default(),

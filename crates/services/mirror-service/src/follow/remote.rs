@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_calls::DescribeUserGroups;
 use chronik_client::Error;
 use chronik_client::offsets::{LATEST, Lookup};
 use chronik_client::peers::{Channel, Purpose};
@@ -14,7 +15,7 @@ use chronik_coordinator::Producer;
 use chronik_coordinator::group::CopiedOffset;
 use chronik_coordinator::transaction::{Import, Status};
 use chronik_metadata::acl::Acl;
-use chronik_metadata::cluster::ResourceKind;
+use chronik_metadata::cluster::{ClusterState, ResourceKind};
 use chronik_metadata::mirror::{SourceAcl, parse_acl};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicPartition};
 use chronik_wire::api::ApiKey;
@@ -436,4 +437,28 @@ pub(crate) async fn acls(source: &Source) -> Result<Vec<Acl>, Error> {
         })
     });
     Ok(all.filter_map(|acl| parse_acl(&acl)).collect())
+}
+
+/// Returns each of these groups of users with each member that is declared at the source, but not `here`.
+pub(crate) async fn missing_members(
+    source: &Source,
+    here: &ClusterState,
+    groups: BTreeSet<&str>,
+) -> Result<Vec<(String, String)>, Error> {
+    if groups.is_empty() {
+        return Ok(Vec::new());
+    }
+    let users = match source.brokers().any().await?.request(i16::MAX, TIMEOUT, DescribeUserGroups {}).await {
+        // Only Chronik has declared members.
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => return Ok(Vec::new()),
+        reply => reply?.result.map_err(|refusal| refusal.code)?,
+    };
+    let all = users
+        .into_iter()
+        .flat_map(|(user, of)| of.declared.into_iter().map(move |group| (group, user.clone())));
+    let is_missing = |(group, user): &(String, String)| {
+        groups.contains(group.as_str())
+            && here.groups_of(user).is_none_or(|own| !own.declared.contains(group))
+    };
+    Ok(all.filter(is_missing).collect())
 }

@@ -47,7 +47,8 @@ impl Verifier<'_> {
         let mut topics = self.own_topics();
         topics.retain(|name| self.mirror.cluster().internal_topic(name).is_none());
         let all: BTreeSet<Acl> = state.acls().filter_map(|record| Acl::from_record(record)).collect();
-        for acl in source {
+        let mut groups = BTreeSet::new();
+        for acl in &source {
             let applies = |topic: &&Name| match acl.pattern {
                 _ if acl.resource != ResourceType::Topic => false,
                 PatternType::Literal => &*acl.name == WILDCARD || acl.name == **topic,
@@ -57,9 +58,20 @@ impl Verifier<'_> {
                 |own: &Acl| *own == Acl { pattern: own.pattern, name: own.name.clone(), ..acl.clone() };
             let lacks = |topic: &Name| !state.acls_of(ResourceType::Topic, topic).any(|own| is_alike(own));
             self.found.compared += 1;
-            if !all.contains(&acl) && (self.topics.is_none() || topics.iter().filter(applies).any(lacks)) {
-                self.found.add(Verdict::Missing, &acl.principal, &acl.name, &acl);
+            if !all.contains(acl) && (self.topics.is_none() || topics.iter().filter(applies).any(lacks)) {
+                self.found.add(Verdict::Missing, &acl.principal, &acl.name, acl);
             }
+            groups.extend(
+                acl.user_group().filter(|_| self.topics.is_none() || topics.iter().any(|one| applies(&one))),
+            );
+        }
+        for (group, user) in remote::missing_members(&self.mirror.source, state, groups).await? {
+            self.found.add(
+                Verdict::Missing,
+                &format!("Group:{group}"),
+                &user,
+                "this member needs `chronik user join`",
+            );
         }
         Ok(())
     }

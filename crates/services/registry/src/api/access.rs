@@ -4,6 +4,7 @@
 //! them. In return, a new schema may refer only to what its author may read.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 
 use super::call::{Call, describe};
 use crate::error::{Code, Error};
@@ -34,6 +35,9 @@ pub trait Access {
     fn authorize(&self, right: Right, topic: Option<&str>) -> bool {
         self.may(right, topic)
     }
+
+    /// Audits what a permitted request deletes or sets.
+    fn audit_request(&self, _right: Right, _topic: Option<&str>, _request: &dyn Display) {}
 }
 
 /// Allows everything.
@@ -91,6 +95,18 @@ impl Call<'_> {
     /// Requires a right on a topic or the cluster, for the thing that `what` names.
     pub(super) fn require_on(&self, right: Right, topic: Option<&str>, what: &str) -> Result<(), Error> {
         if self.caller.access.authorize(right, topic) {
+            if matches!(right, Right::Delete | Right::AlterConfigs) {
+                let request = self.request;
+                // Nested objects are rules or metadata, which may hold secrets.
+                let body =
+                    str::from_utf8(&request.body).ok().filter(|body| body.matches('{').nth(1).is_none());
+                let body = body.unwrap_or("[hidden]");
+                self.caller.access.audit_request(
+                    right,
+                    topic,
+                    &format_args!("{} {} {body}", request.method, request.target),
+                );
+            }
             return Ok(());
         }
         let resource = topic.map_or_else(|| "the cluster".to_owned(), |topic| format!("the topic '{topic}'"));

@@ -89,10 +89,11 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik schema delete {topic}-value; chronik schema delete {topic}-value --permanent {|--force}"),
     (
         1,
-        "chronik acl add app {read|write|describe} topic:{topic} --deny; chronik acl why app read topic:{topic}",
+        "chronik acl add {app|Group:apps} {read|write|describe} topic:{topic} --deny; chronik acl why app read topic:{topic}",
     ),
     (1, "chronik user add carol --replace --mechanism SCRAM-SHA-256; chronik user list"),
     (1, "chronik user delete carol"),
+    (1, "chronik user {join|leave} carol {staff|apps|outsiders}"),
     (
         1,
         "chronik quota set {producer_byte_rate|consumer_byte_rate|request_percentage}={1|200|1000000000000} --user app",

@@ -4,6 +4,7 @@
 //! and `doctor` even what is fine. A check asks for more than the [`Facts`] only if its feature is in use, or they give
 //! it a reason.
 
+mod access;
 mod balance;
 mod cluster;
 mod dead_letters;
@@ -18,6 +19,7 @@ mod transactions;
 mod way_back;
 mod zones;
 
+pub use access::access_risks;
 pub use balance::balance;
 pub use cluster::{Judged, Trouble, disks, free_space, partitions, quorum};
 pub use deferred::deferred;

@@ -1,8 +1,9 @@
-//! Names the waiting records, the tables and the settings that Kafka would ignore if it took the cluster back.
+//! Names the waiting records, tables, ACLs and settings that Kafka would ignore if it took the cluster back.
 
 use std::collections::BTreeSet;
 
 use chronik_config::ShareConfig;
+use chronik_metadata::acl::Acl;
 
 use super::{Finding, answering, has_tables};
 use crate::facts::Facts;
@@ -19,7 +20,16 @@ const GROUP_PREFIX: &str = "chronik.share.";
 pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let schedules = Schedule::among(client, &facts.topics, &answering(facts));
     let schedules = schedules.iter().map(|one| format!("{} ({})", one.name(), one.undelivered())).collect();
-    let remarks: [(&str, Vec<String>); 5] = [
+    let acls = client.acls().unwrap_or_default();
+    let user_groups = |of: fn(&Acl) -> Option<&str>| -> Vec<String> {
+        acls.iter().filter_map(of).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
+    };
+    let remarks: [(&str, Vec<String>); 7] = [
+        ("Kafka would ignore the ACLs of the groups of users", user_groups(Acl::user_group)),
+        (
+            "before going back to Kafka, which would allow what they deny, replace the DENY ACLs of the groups",
+            user_groups(Acl::denied_group),
+        ),
         ("before going back to Kafka, which writes no tables, switch off", tables(client, facts)),
         ("before going back to Kafka, drain and delete the schedules", schedules),
         (

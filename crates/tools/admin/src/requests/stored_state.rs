@@ -111,7 +111,7 @@ impl Client {
         }
     }
 
-    fn ask_any<C: Call>(&mut self, subject: &str, call: &C) -> Result<C::Answer, Error> {
+    pub(crate) fn ask_any<C: Call>(&mut self, subject: &str, call: &C) -> Result<C::Answer, Error> {
         self.retry(|client| client.ask(None, subject, call))
     }
 }

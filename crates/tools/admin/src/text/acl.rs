@@ -8,7 +8,7 @@ use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 
 use super::quoted;
 
-/// A user argument: `alice`, `User:alice`, or `*` for all users.
+/// A user argument: `alice`, `User:alice`, `Group:staff`, or `*` for all users.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User(pub String);
 
@@ -20,6 +20,20 @@ impl FromStr for User {
             "" => Err("the user's name is empty; write '*' for everybody".to_owned()),
             _ if text.contains(':') => Ok(User(text.to_owned())),
             _ => Ok(User(format!("User:{text}"))),
+        }
+    }
+}
+
+impl User {
+    /// Checks the principal of a new ACL. It would never apply if its type were in the wrong case.
+    ///
+    /// # Errors
+    /// It is such a principal.
+    pub fn check_type(&self) -> anyhow::Result<()> {
+        let (kind, name) = self.0.split_once(':').unwrap_or_default();
+        match ["User", "Group"].into_iter().find(|known| *known != kind && known.eq_ignore_ascii_case(kind)) {
+            Some(known) => anyhow::bail!("no client has the principal {kind}:{name}; write {known}:{name}"),
+            None => Ok(()),
         }
     }
 }

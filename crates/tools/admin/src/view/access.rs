@@ -5,9 +5,10 @@ use serde_json::{Value, json};
 
 use super::{Cell, View};
 use crate::Quota;
-use crate::credentials::{User, shown};
+use crate::credentials::shown;
 use crate::text::acl::{resource, word};
 use crate::text::quota::{KEYS, whom};
+use crate::users::User;
 
 /// Sorts ACLs by principal, resource and operation, and returns their view.
 pub fn acls(acls: &mut [Acl]) -> View<'_, Acl> {
@@ -27,6 +28,12 @@ pub fn users(users: &[User]) -> View<'_, User> {
             let each = user.credentials.iter().map(|(hash, count)| format!("{} ({count})", shown(*hash)));
             each.collect::<Vec<_>>().join(", ")
         })
+        .column("Groups", Cell::Text, |user| {
+            let of_token = user.groups.of_token.iter().map(|group| format!("{group} (token)"));
+            user.groups.declared.iter().cloned().chain(of_token).collect::<Vec<_>>().join(", ")
+        })
+        .json("groups", |user| json!(user.groups.declared))
+        .json("tokenGroups", |user| json!(user.groups.of_token))
         .json("credentials", |user| {
             let each = user.credentials.iter();
             each.map(|(hash, count)| json!({ "mechanism": shown(*hash), "iterations": count }))

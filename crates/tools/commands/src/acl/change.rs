@@ -14,7 +14,8 @@ use crate::output::print::printable;
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// The user: a name such as alice, a full principal such as User:CN=alice, or '*' for all users
+    /// The user: a name such as alice, a full principal such as User:CN=alice, a group of users such as Group:staff,
+    /// or '*' for all users
     user: User,
     /// The operations: read, write, describe, all, ... (separated by commas)
     #[arg(required = true, value_delimiter = ',', value_parser = operation)]
@@ -42,12 +43,7 @@ impl Arguments {
 /// # Errors
 /// The cluster has no authorizer, or rejects the request.
 pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    if let Some((kind, name)) = arguments.user.0.split_once(':')
-        && kind != "User"
-        && kind.eq_ignore_ascii_case("user")
-    {
-        bail!("no client has the principal {kind}:{name}; write User:{name}, or just {name}");
-    }
+    arguments.user.check_type()?;
     let acls = arguments.acls();
     let mut client = connect.client();
     for acl in &acls {
@@ -59,7 +55,8 @@ pub fn add(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     if !arguments.deny {
         let all = client.acls().unwrap_or_default();
-        for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl)) {
+        let groups = super::why::groups_of(&mut client, &arguments.user).unwrap_or_default().declared;
+        for denying in acls.iter().filter_map(|acl| super::why::denied_by(&all, acl, &groups)) {
             note!("warning: another ACL takes precedence: {}", printable(&sentence(&denying)));
         }
     }

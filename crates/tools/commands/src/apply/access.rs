@@ -1,14 +1,16 @@
-//! Plans the users, quotas and ACLs.
+//! Plans the users, their groups, the quotas and ACLs.
 //!
-//! Pruning spares the super users, which brokers log in as, and the user of this command with its ACLs.
+//! Pruning spares the super users, which brokers log in as, and the user of this command with its ACLs and those of
+//! its declared groups.
 
 use anyhow::{Context, Result, ensure};
 use chronik_admin::text::acl::sentence;
 use chronik_admin::text::quota::{is_same, whom};
-use chronik_admin::{Client, ClientOptions, Error, Owner, Quota, Source, credentials};
+use chronik_admin::{Client, ClientOptions, Error, Owner, Quota, Source, credentials, users};
 use chronik_security::sasl::scram::Hash;
 
 use super::change::Change;
+use super::file::UserGroup;
 use super::planner::{Kind, Planner};
 use crate::options::password;
 
@@ -17,6 +19,10 @@ const HASHES: [Hash; 2] = [Hash::Sha256, Hash::Sha512];
 pub fn plan(planner: &mut Planner<'_>) -> Result<()> {
     let own = planner.connect.options().security.and_then(|security| security.user());
     let own = own.map(|name| format!("User:{name}"));
+    // Groups come first, so that a new user is never without their DENY entries.
+    if !planner.declared.user_groups.is_empty() {
+        plan_groups(planner)?;
+    }
     plan_users(planner)?;
     if planner.pruning.has(Kind::Users) {
         prune_users(planner, own.as_deref())?;
@@ -26,6 +32,27 @@ pub fn plan(planner: &mut Planner<'_>) -> Result<()> {
     }
     if !planner.declared.acls.is_empty() || planner.pruning.has(Kind::Acls) {
         plan_acls(planner, own.as_deref())?;
+    }
+    Ok(())
+}
+
+fn plan_groups(planner: &mut Planner<'_>) -> Result<()> {
+    let existing = users::groups(&mut planner.client)?;
+    for UserGroup { name, members } in &planner.declared.user_groups {
+        let is_member =
+            |user: &String| existing.get(user).is_some_and(|groups| groups.declared.contains(name));
+        for user in members.iter().filter(|user| !is_member(user)) {
+            planner.add(
+                format!("+ {user} in user group {name}"),
+                Change::Join { user: user.clone(), group: name.clone() },
+            );
+        }
+        for user in existing.keys().filter(|user| is_member(user) && !members.contains(*user)) {
+            planner.add(
+                format!("- {user} in user group {name}"),
+                Change::Leave { user: user.clone(), group: name.clone() },
+            );
+        }
     }
     Ok(())
 }
@@ -83,6 +110,10 @@ fn prune_users(planner: &mut Planner<'_>, own: Option<&str>) -> Result<()> {
         let is_kept = super_users.split(';').map(str::trim).chain(own).any(|user| user == principal)
             || planner.declared.users.iter().any(|user| user.name == name);
         if planner.pruning.covers(Kind::Users, &name) && !is_kept {
+            ensure!(
+                planner.declared.user_groups.iter().all(|group| !group.members.contains(&name)),
+                "--prune would delete user {name}, whom userGroups still names: add the user to users, or remove it there"
+            );
             planner.add(format!("- user {name}"), Change::DeleteUser(name));
         }
     }
@@ -128,10 +159,15 @@ fn plan_acls(planner: &mut Planner<'_>, own: Option<&str>) -> Result<()> {
             declared.push(acl);
         }
     }
+    let mut own_groups = Vec::new();
+    if let Some(user) = own.and_then(|own| own.strip_prefix("User:")) {
+        own_groups = users::groups(&mut planner.client)?.remove(user).unwrap_or_default().declared;
+    }
     for acl in existing {
         if planner.pruning.covers(Kind::Acls, &acl.name)
             && !declared.contains(&acl)
             && own != Some(&*acl.principal)
+            && own_groups.iter().all(|own| acl.user_group() != Some(own.as_str()))
         {
             planner.add(format!("- ACL: {}", sentence(&acl)), Change::DeleteAcl(acl));
         }

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use chronik_admin::mirror::Start;
 use chronik_admin::schemas::{Registry, escape};
 use chronik_admin::scram::{ITERATIONS, Salted};
-use chronik_admin::{Changes, Client, Entity, Error, NewTopic, Owner, credentials, group, queue};
+use chronik_admin::{Changes, Client, Entity, Error, NewTopic, Owner, credentials, group, queue, users};
 use chronik_metadata::acl::Acl;
 use chronik_registry::model::Content;
 use chronik_security::sasl::scram::Hash;
@@ -52,6 +52,14 @@ pub enum Change {
         value: f64,
     },
     AddAcl(Acl),
+    Join {
+        user: String,
+        group: String,
+    },
+    Leave {
+        user: String,
+        group: String,
+    },
     DeleteTopic(String),
     DeleteSubject(String),
     /// Deletes the group, and removes its settings.
@@ -75,6 +83,7 @@ impl Change {
                 | Change::DeleteSubject(_)
                 | Change::DeleteQueue { .. }
                 | Change::DeleteUser(_)
+                | Change::Leave { .. }
                 | Change::DeleteQuota { .. }
                 | Change::DeleteAcl(_)
         )
@@ -112,6 +121,12 @@ impl Change {
             }
             Change::SetQuota { entity, key, value } => client.alter_quotas(entity, &[(key, Some(*value))])?,
             Change::AddAcl(acl) => client.add_acl(acl)?,
+            Change::Join { user, group } => {
+                users::alter_groups(client, user, std::slice::from_ref(group), &[])?
+            }
+            Change::Leave { user, group } => {
+                users::alter_groups(client, user, &[], std::slice::from_ref(group))?
+            }
             Change::DeleteTopic(name) => client.delete_topic(name)?,
             Change::DeleteSubject(subject) => {
                 let path = format!("/subjects/{}", escape(subject));
@@ -121,7 +136,7 @@ impl Change {
                 group::delete(client, name)?;
                 configure_group(client, name, settings)?;
             }
-            Change::DeleteUser(name) => credentials::delete(client, name).map(drop)?,
+            Change::DeleteUser(name) => users::delete(client, name).map(drop)?,
             Change::DeleteQuota { entity, key } => client.alter_quotas(entity, &[(key, None)])?,
             Change::DeleteAcl(acl) => client.delete_acl(acl).map(drop)?,
         }

@@ -18,13 +18,14 @@ use yaml_serde::Value;
 use crate::options::registry::SchemaFile;
 
 #[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Declared {
     pub mirrors: Vec<Mirror>,
     pub topics: Vec<Topic>,
     pub schemas: Vec<Schema>,
     pub queues: Vec<Queue>,
     pub users: Vec<User>,
+    pub user_groups: Vec<UserGroup>,
     pub quotas: Vec<Quota>,
     pub acls: Vec<Rule>,
 }
@@ -103,6 +104,14 @@ pub struct User {
     pub password_file: PathBuf,
 }
 
+/// A group of users, with all of its declared members.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UserGroup {
+    pub name: String,
+    pub members: BTreeSet<String>,
+}
+
 /// The arguments of `chronik acl add`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -136,6 +145,10 @@ impl Declared {
         for user in &mut declared.users {
             user.password_file = folder.join(&user.password_file);
         }
+        for UserGroup { name, members } in &mut declared.user_groups {
+            *name = name.trim_start_matches("Group:").to_owned();
+            *members = members.iter().map(|user| user.trim_start_matches("User:").to_owned()).collect();
+        }
         for schema in &mut declared.schemas {
             schema.file = folder.join(&schema.file);
             let (context, plain) = name::split(&schema.subject);
@@ -163,6 +176,7 @@ impl Declared {
             .chain(self.schemas.iter().map(|one| format!("schema {}", one.subject)))
             .chain(self.queues.iter().map(|one| format!("queue {}", one.name)))
             .chain(self.users.iter().map(|one| format!("user {}", one.name)))
+            .chain(self.user_groups.iter().map(|one| format!("user group {}", one.name)))
             .chain(self.quotas.iter().map(|one| format!("the quota of {}", quota::whom(&one.entity()))))
     }
 }
@@ -234,6 +248,7 @@ impl Rule {
     pub fn acls(&self) -> Result<Vec<Acl>> {
         let parse = || -> Result<Vec<Acl>, String> {
             let user = self.user.parse::<Principal>()?;
+            user.check_type().map_err(|error| error.to_string())?;
             let resource = self.resource.parse::<Resource>()?;
             let from = self
                 .from

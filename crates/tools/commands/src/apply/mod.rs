@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub struct Arguments {
-    /// YAML or JSON with the lists mirrors, topics, schemas, queues, users, quotas and acls
+    /// YAML or JSON with the lists mirrors, topics, schemas, queues, users, userGroups, quotas and acls
     file: PathBuf,
     /// Only show the differences
     #[arg(long)]

@@ -1,7 +1,7 @@
 //! `chronik user list`.
 
 use anyhow::Result;
-use chronik_admin::{credentials, view};
+use chronik_admin::{users, view};
 
 use crate::Printer;
 use crate::options::connect::Connect;
@@ -10,6 +10,6 @@ use crate::options::connect::Connect;
 pub struct Arguments {}
 
 pub fn run(_: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let users = credentials::find(&mut connect.client(), None)?.unwrap_or_default();
+    let users = users::all(&mut connect.client())?;
     printer.list(&view::access::users(&users), "no users; add one with `chronik user add NAME`")
 }

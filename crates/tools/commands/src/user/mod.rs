@@ -1,7 +1,8 @@
-//! `chronik user`: SCRAM users.
+//! `chronik user`: SCRAM users, and the groups of all users.
 
 mod add;
 mod delete;
+mod groups;
 mod list;
 
 use crate::options::connect::Connect;
@@ -10,8 +11,12 @@ crate::subcommands! {
     shared: Connect;
     /// Add a user, or change a user's password
     Add(add::Arguments) => add::run,
-    /// List the users and their SCRAM mechanisms
+    /// List the users with their SCRAM mechanisms and their groups
     List(list::Arguments) => list::run,
-    /// Delete users' credentials; sessions that are open continue until they end
+    /// Add a user to groups, so that the ACLs for Group:NAME apply to the user
+    Join(groups::Arguments) => groups::join,
+    /// Remove a user from groups
+    Leave(groups::Arguments) => groups::leave,
+    /// Delete users' passwords and groups; sessions that are open continue until they end
     Delete(delete::Arguments) => delete::run,
 }

@@ -62,7 +62,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
             h2 { "Add an ACL" }
             form.filter method="post" action="/rules" {
                 input type="hidden" name="token" value=(visit.token());
-                label { "Principal" input name="user" required placeholder="alice, or * for all" size="16"; }
+                label { "Principal" input name="user" required placeholder="alice, Group:staff or *" size="20"; }
                 label { "Permission" select name="deny" { option value="" { "allow" } option value="1" { "deny" } } }
                 label { "Operation" select name="operation" { @for operation in Operation::ALL {
                     @let word = words::word(operation.word());
@@ -112,7 +112,9 @@ fn no_authorizer_page(visit: &Visit) -> Answer {
 
 /// Creates an ACL.
 pub(crate) fn add(visit: &Visit) -> Result<Answer> {
-    visit.client().add_acl(&read(visit)?)?;
+    let acl = read(visit)?;
+    User(acl.principal.to_string()).check_type()?;
+    visit.client().add_acl(&acl)?;
     Ok(Answer::Redirect("/rules".to_owned()))
 }
 

@@ -1,9 +1,9 @@
 //! `/users`: SCRAM users. Passwords are salted and hashed here, as in `chronik user add`, and never shown again.
 
 use anyhow::{Result, bail};
-use chronik_admin::credentials;
 use chronik_admin::scram::{ITERATIONS, Salted};
 use chronik_admin::view::{self, Cell};
+use chronik_admin::{credentials, users};
 use chronik_security::sasl::scram::Hash;
 use maud::html;
 
@@ -15,7 +15,8 @@ use crate::visit::{Answer, Visit, link};
 
 /// Renders the users, and a form to add one.
 pub(crate) fn show(visit: &Visit) -> Result<Answer> {
-    let users = credentials::find(&mut visit.client(), None)?.unwrap_or_default();
+    let users = users::all(&mut visit.client())?;
+    let with_password = users.iter().filter(|user| !user.credentials.is_empty()).count();
     let table = Table::new(visit, "", view::access::users(&users))
         .draw("User", |user| html! { a href=(link("/rules", &[("q", &user.name)])) { (user.name) } })
         .plain(
@@ -26,7 +27,7 @@ pub(crate) fn show(visit: &Visit) -> Result<Answer> {
         .page("user");
     let body = html! {
         div.title { h1 { "Users" } (parts(visit)) }
-        p.quiet { (counted(users.len(), "user")) " can log in with SCRAM. Users of PLAIN and certificates are set in the brokers' configuration." }
+        p.quiet { (counted(with_password, "user")) " can log in with SCRAM. Users of PLAIN and certificates are set in the brokers' configuration." }
         (table.filter("User"))
         @if !users.is_empty() { (table.render()) }
         section.card {
@@ -63,7 +64,7 @@ pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
     let body = html! {
         section.narrow.card {
             h1 { "Delete user " (name) "?" }
-            p { "This user cannot log in any more. Open sessions of " (name) " continue until they end. ACLs for this user stay." }
+            p { "This user loses the SCRAM password, and all groups that have no DENY ACL. Open sessions of " (name) " continue until they end. ACLs for this user stay." }
             (confirm(visit, "/users/delete", &[("name", name)], "Delete the user", true))
             p { a href="/users" { "Cancel" } }
             (command(visit, &format!("user delete {}", quoted(name))))
@@ -72,10 +73,10 @@ pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, &format!("Delete {name}"), &body)))
 }
 
-/// Deletes the user's credentials.
+/// Deletes the user's passwords and groups.
 pub(crate) fn delete(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
-    if !credentials::delete(&mut visit.client(), name)? {
+    if users::delete(&mut visit.client(), name)?.is_none() {
         bail!("There is no user {name}.");
     }
     Ok(Answer::Redirect("/users".to_owned()))

@@ -474,7 +474,7 @@ impl<'a> Planner<'a> {
                 let message = format!("{acl}: the mirror {} copies no such ACL.", self.mirror.name);
                 return Decision::reply(vec![Refusal { topic: String::new(), message }]);
             }
-            if let Err(error) = create_acls::check(&acl, state.metadata_version()) {
+            if let Err(error) = create_acls::check(&acl, state) {
                 let message = format!("{acl}: {}", error.message.unwrap_or_default());
                 return Decision::reply(vec![Refusal { topic: String::new(), message }]);
             }

@@ -10,7 +10,7 @@ use chronik_types::{ErrorCode, Network};
 use super::too_old;
 use super::{Change, CommandError, Context, Decision};
 use crate::acl::{Acl, CLUSTER_NAME};
-use crate::cluster::{MetadataVersion, Random, Seed};
+use crate::cluster::{ClusterState, Random, Seed};
 
 /// Creates ACLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(super) fn decide(
     let mut changes = Vec::new();
     let mut added = BTreeSet::new();
     let mut create = |acl: Acl| {
-        check(&acl, context.state.metadata_version())?;
+        check(&acl, context.state)?;
         let exists = context.state.acls_of(acl.resource, &acl.name).any(|known| **known == acl);
         if !exists && !added.contains(&acl) {
             changes.push(Change::new(acl.to_record(random.id())));
@@ -41,7 +41,7 @@ pub(super) fn decide(
     Decision { changes, reply }
 }
 
-pub(super) fn check(acl: &Acl, version: MetadataVersion) -> Result<(), CommandError> {
+pub(super) fn check(acl: &Acl, state: &ClusterState) -> Result<(), CommandError> {
     let invalid = |message: &str| Err(CommandError::new(ErrorCode::InvalidRequest, message));
     if acl.resource == ResourceType::Cluster && &*acl.name != CLUSTER_NAME {
         return invalid(&format!("In an ACL the cluster is called {CLUSTER_NAME}, not {}", acl.name));
@@ -52,7 +52,7 @@ pub(super) fn check(acl: &Acl, version: MetadataVersion) -> Result<(), CommandEr
     if acl.host.is_empty() {
         return invalid("Invalid empty host: `*` means every host");
     }
-    if acl.host.contains('/') && !version.has_acl_networks() {
+    if acl.host.contains('/') && !state.metadata_version().has_acl_networks() {
         // An older Kafka node would compare the host as text, and so not apply the entry.
         return Err(too_old("A network as the host", "4.4-IV1"));
     }
@@ -65,5 +65,5 @@ pub(super) fn check(acl: &Acl, version: MetadataVersion) -> Result<(), CommandEr
             acl.principal
         ));
     }
-    Ok(())
+    super::user_groups::check_acl(state, acl)
 }

@@ -44,6 +44,7 @@ mod stored_state;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
+mod user_groups;
 
 use std::collections::BTreeSet;
 
@@ -89,6 +90,7 @@ pub use stored_state::AlterStoredState;
 pub use unregister_broker::UnregisterBroker;
 pub use unregister_controller::UnregisterController;
 pub use update_features::{FeatureUpdate, FeatureUpgrade, UpdateFeatures};
+pub use user_groups::GroupsChange;
 
 /// The key that ELR decisions depend on, and that therefore has special rules.
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";

@@ -103,6 +103,7 @@ fn check(context: &Context<'_>, command: &RegisterBroker, replaces: bool) -> Res
         return Err(CommandError::new(ErrorCode::InvalidRegistration, message));
     }
     super::guard_mirrors::check_broker(context, command.id, &command.features)?;
+    super::user_groups::check_broker(context.state, command.id, &command.features)?;
     check_features(context, command.id, &command.features)
 }
 

@@ -7,6 +7,7 @@ use chronik_types::{ErrorCode, ProducerId, TopicId};
 
 use super::alter_configs::{VALUE_MAX, check_resource, record};
 use super::create_topics::{self, CreateTopics, NewTopic};
+use super::user_groups::{self, GroupsChange};
 use super::{Change, CommandError, Context, Decision};
 use crate::cluster::{ConfigResource, Seed};
 use crate::records::Name;
@@ -14,10 +15,14 @@ use crate::records::Name;
 /// A higher minimum could exhaust the producer ids.
 const PRODUCER_ID_MIN_MAX: i64 = 1 << 62;
 
-/// Changes the stored state of tiered storage, or of a restore.
+/// Changes the stored state of tiered storage, of a restore, or of a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AlterStoredState {
     RaiseProducerIdMin(ProducerId),
+    UserGroups {
+        user: Name,
+        change: GroupsChange,
+    },
     SetRecall {
         topic_id: TopicId,
         is_recalled: bool,
@@ -59,6 +64,7 @@ fn changes(context: &Context<'_>, command: AlterStoredState) -> Result<Vec<Chang
             let id = state.stored(&cluster).map_or(id, |ProducerIdMin(before)| before.max(id));
             replace(context, &cluster, Some(&ProducerIdMin(id)))
         }
+        AlterStoredState::UserGroups { user, change } => user_groups::alter(state, &user, change),
         AlterStoredState::SetRecall { topic_id, is_recalled } => {
             let mut recalled: RecalledTopics = state.stored(&cluster).unwrap_or_default();
             recalled.0.insert(topic_id);

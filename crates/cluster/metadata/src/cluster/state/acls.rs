@@ -1,17 +1,18 @@
-//! ACLs, indexed by resource.
+//! ACLs, indexed by resource, and the groups of users.
 //!
 //! The index is derived from the records and maintained by [`ClusterState::apply`]. A node therefore authorizes against
 //! the same image that it serves from, and never sees a partly applied change (KAFKA-14214).
 
 use std::sync::Arc;
 
+use chronik_config::stored::{Stored, UserGroups};
 use chronik_types::acl::{PatternType, ResourceType};
 use imbl::OrdMap;
 use uuid::Uuid;
 
-use super::ClusterState;
+use super::{ClusterState, ResourceKind};
 use crate::acl::{Acl, WILDCARD};
-use crate::records::{AccessControlEntryRecord, Name};
+use crate::records::{AccessControlEntryRecord, ConfigRecord, Name};
 
 type ById = OrdMap<Uuid, Arc<Acl>>;
 
@@ -83,7 +84,40 @@ impl AclIndex {
     }
 }
 
+impl ConfigRecord {
+    /// Returns the user whose groups the record holds, if it is no setting.
+    pub(crate) fn grouped_user(&self) -> Option<&str> {
+        let is_of_cluster =
+            self.resource_type == ResourceKind::Broker.code() && self.resource_name.is_empty();
+        UserGroups::user_of(&self.name).filter(|_| is_of_cluster)
+    }
+}
+
 impl ClusterState {
+    pub(super) fn index_user_groups(&mut self, record: &ConfigRecord) {
+        let Some(user) = record.grouped_user() else { return };
+        match record.value.as_deref().and_then(UserGroups::decode) {
+            Some(groups) => self.user_groups.insert(user.into(), Arc::new(groups)),
+            None => self.user_groups.remove(user),
+        };
+    }
+
+    /// Returns the stored groups of a user.
+    pub fn groups_of(&self, user: &str) -> Option<&UserGroups> {
+        self.user_groups.get(user).map(|groups| &**groups)
+    }
+
+    /// Every user with stored groups.
+    pub fn user_groups(&self) -> impl Iterator<Item = (&Name, &Arc<UserGroups>)> {
+        self.user_groups.iter()
+    }
+
+    /// Every entry for a group of users.
+    pub fn acls_for_groups(&self) -> impl Iterator<Item = &Arc<Acl>> {
+        let all = self.acl_index.by_type.keys().flat_map(|resource| self.acls_of_type(*resource));
+        all.filter(|acl| acl.user_group().is_some())
+    }
+
     /// Returns the ACLs that apply to a resource: literal, wildcard and prefixed.
     pub fn acls_of<'a>(
         &'a self,

@@ -237,6 +237,7 @@ impl ClusterState {
     }
 
     fn set_config(&mut self, record: &ConfigRecord) {
+        self.index_user_groups(record);
         let kind = ResourceKind::from_code(record.resource_type);
         let resource = ConfigResource { kind, name: record.resource_name.clone() };
         match &record.value {

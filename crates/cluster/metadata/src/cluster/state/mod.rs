@@ -19,7 +19,7 @@ mod topics;
 
 use std::sync::Arc;
 
-use chronik_config::stored::Stored;
+use chronik_config::stored::{Stored, UserGroups};
 use chronik_types::{NodeId, ProducerId, TopicId};
 use imbl::{OrdMap, OrdSet, Vector};
 use uuid::Uuid;
@@ -71,6 +71,8 @@ pub struct ClusterState {
     pub(super) acls: OrdMap<Uuid, Arc<AccessControlEntryRecord>>,
     /// Derived from `acls`.
     acl_index: acls::AclIndex,
+    /// Derived from `configs`.
+    user_groups: OrdMap<Name, Arc<UserGroups>>,
     pub(super) scram: OrdMap<(Name, i8), Arc<UserScramCredentialRecord>>,
     pub(super) tokens: OrdMap<Name, Arc<DelegationTokenRecord>>,
     pub(super) zk_migration_state: Option<i8>,

@@ -11,7 +11,7 @@ use super::{Accounts, Failed, Step, check_authorization};
 
 pub use keys::KeySet;
 pub use own::Token;
-pub use token::{InvalidToken, accepts_unsigned, check};
+pub use token::{InvalidToken, accepts_unsigned, check, principal};
 
 pub(super) const SEPARATOR: char = '\u{1}';
 /// The error sent for every rejected token, regardless of the reason.
@@ -36,7 +36,7 @@ impl Server {
             self.is_refused = true;
             return Ok(Step::Answer(INVALID.into()));
         };
-        check_authorization(authorization, &identity.principal.name)?;
+        check_authorization(authorization, accounts.subject(&identity.principal.name))?;
         Ok(Step::Done(identity, Vec::new()))
     }
 }

@@ -34,6 +34,8 @@ fn config() -> BearerConfig {
         audiences: vec!["kafka".into(), "chronik".into()],
         clock_skew_ms: 30_000,
         subject_claim: "sub".into(),
+        user_prefix: "".into(),
+        groups_claim: None,
     }
 }
 
@@ -47,6 +49,31 @@ fn claims() -> Value {
 
 fn unsigned(claims: &Value) -> String {
     format!("{}.{}.", encode(&json!({ "alg": "none" })), encode(claims))
+}
+
+#[test]
+fn a_token_gives_all_of_its_groups_or_is_refused() {
+    let many = Vec::from_iter((0..2000).map(|number| format!("group-{number}")));
+    for (setting, claim, value, expected) in [
+        ("groups", "groups", json!(["b", "/a"]), Ok("/a+b")),
+        ("groups", "groups", json!("a b"), Ok("a b")),
+        ("groups", "roles", json!(["a"]), Ok("")),
+        ("realm_access.roles", "realm_access", json!({ "roles": ["a"] }), Ok("a")),
+        ("https://example.com/groups", "https://example.com/groups", json!(["a"]), Ok("a")),
+        ("groups", "groups", json!(["a", 7]), Err(InvalidToken::Groups)),
+        ("groups", "groups", json!(many), Err(InvalidToken::TooManyGroups)),
+        ("groups", "_claim_names", json!({ "groups": "elsewhere" }), Err(InvalidToken::TooManyGroups)),
+    ] {
+        let mut claims = claims();
+        claims[claim] = value;
+        let config =
+            BearerConfig { groups_claim: Some(setting.into()), user_prefix: "sso/".into(), ..config() };
+        let found = check(&unsigned(&claims), None, &config, NOW).map(|Identity { principal, .. }| {
+            assert!(principal.is_named("User:sso/alice"));
+            Vec::from_iter(principal.claim.unwrap().names).join("+")
+        });
+        assert_eq!(found, expected.map(str::to_owned), "{setting} in {claim}");
+    }
 }
 
 #[test]

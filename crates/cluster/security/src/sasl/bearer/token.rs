@@ -1,14 +1,20 @@
 //! Validates a JWT and extracts its principal (RFC 7515, RFC 7519; `BrokerJwtValidator`).
 
+use std::collections::BTreeSet;
+
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chronik_config::BearerConfig;
+use chronik_config::stored::GroupsClaim;
 use chronik_types::Millis;
 use serde_json::Value;
 
 use super::KeySet;
 use crate::Principal;
 use crate::sasl::{Identity, JaasEntry};
+
+/// The most bytes of a token's groups, with one more for each. They travel with every forwarded request.
+const GROUPS_BYTES_MAX: usize = 8 << 10;
 
 /// Why a token is refused: for the node's log. The client does not get the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +49,12 @@ pub enum InvalidToken {
     /// The subject claim is missing or invalid.
     #[error("its subject claim is missing or invalid")]
     Subject,
+    /// The groups claim has another type.
+    #[error("its groups claim is neither a name nor a list of names")]
+    Groups,
+    /// The groups are too many for this node, or the provider has replaced them by a reference.
+    #[error("the user has too many groups: have the provider name only those that ACLs use")]
+    TooManyGroups,
 }
 
 /// Whether a listener accepts unsigned tokens, which anybody can forge. Kafka does by default. Here the JAAS entry must
@@ -118,13 +130,45 @@ fn check_claims(claims: &Value, config: &BearerConfig, now: Millis) -> Result<Id
     if !config.audiences.is_empty() && !named.iter().any(is_for_us) {
         return Err(InvalidToken::Audience);
     }
+    Ok(Identity { principal: principal(claims, config, now)?, expires: Some(Millis(expires)) })
+}
+
+/// Returns the user and the groups that the claims of a valid token name.
+///
+/// # Errors
+/// The subject or the groups are invalid.
+pub fn principal(claims: &Value, config: &BearerConfig, now: Millis) -> Result<Principal, InvalidToken> {
     // Reject a subject with surrounding whitespace. Kafka trims it, but here it would be a different principal and
     // evade DENY entries.
     let is_name =
         |subject: &&str| !subject.is_empty() && subject.trim_matches(|letter| letter <= ' ') == *subject;
     let subject = claims[&*config.subject_claim].as_str().filter(is_name);
-    let principal = Principal::user(subject.ok_or(InvalidToken::Subject)?);
-    Ok(Identity { principal, expires: Some(Millis(expires)) })
+    let user = format!("{}{}", config.user_prefix, subject.ok_or(InvalidToken::Subject)?);
+    // A time in the future would make this token the user's newest for too long.
+    let issued = time(&claims["iat"]).map_or(now, |issued| Millis(issued).min(now));
+    let names = config.groups_claim.as_ref().map(|name| groups(claims, name)).transpose()?;
+    Ok(Principal { claim: names.map(|names| GroupsClaim { issued, names }), ..Principal::user(&user) })
+}
+
+/// Reads the claim with this name, or else at this path. Groups that cannot all be read fail the login, since one of
+/// them may have a DENY entry.
+fn groups(claims: &Value, name: &str) -> Result<BTreeSet<String>, InvalidToken> {
+    let listed = match claims
+        .get(name)
+        .unwrap_or_else(|| name.split('.').fold(claims, |outer, key| &outer[key]))
+    {
+        // A distributed claim (OpenID Connect Core, 5.6.2).
+        Value::Null if !claims["_claim_names"][name].is_null() => return Err(InvalidToken::TooManyGroups),
+        Value::Null => &[],
+        Value::Array(listed) => listed.as_slice(),
+        one => std::slice::from_ref(one),
+    };
+    let names = listed.iter().map(|group| group.as_str().map(str::to_owned).ok_or(InvalidToken::Groups));
+    let names = names.collect::<Result<BTreeSet<String>, _>>()?;
+    if names.iter().map(|name| name.len() + 1).sum::<usize>() > GROUPS_BYTES_MAX {
+        return Err(InvalidToken::TooManyGroups);
+    }
+    Ok(names)
 }
 
 /// Converts a JWT time in seconds, which may be fractional, to milliseconds.

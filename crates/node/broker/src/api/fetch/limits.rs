@@ -38,7 +38,8 @@ impl Limits {
     /// Checks that a consumer may read the partition. A follower was authorized for its whole request.
     pub(super) fn authorize(&self, image: &MetadataImage, key: &PartitionKey) -> Result<(), ErrorCode> {
         let context = &self.requester;
-        if context.cluster().options.authorizer.is_none() || self.is_follower() {
+        let options = &context.cluster().options;
+        if options.authorizer.is_none() && options.audited_reads.is_empty() || self.is_follower() {
             return Ok(());
         }
         context.topic(&image.state, &topic_key(key), Operation::Read).map(|_| ())

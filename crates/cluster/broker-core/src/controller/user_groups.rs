@@ -1,0 +1,96 @@
+//! Reads and changes the groups of users, and keeps the stored groups of their tokens current.
+//!
+//! Delegation tokens, schedules, tables and dead letters outlast the OAUTHBEARER token of the user who created them.
+//! The controller therefore stores that token's groups first, and each later login with a newer token replaces them.
+//! The logins of other users write nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_calls::{
+    AlterUserGroups, Call, DescribeUserGroups, Memberships, RecordTokenGroups, Refusal, Reply,
+};
+use chronik_client::peers::Purpose;
+use chronik_config::stored::GroupsClaim;
+use chronik_metadata::cluster::{AlterStoredState, GroupsChange};
+use chronik_runtime::wait::unless;
+use chronik_security::Principal;
+use chronik_types::{ErrorCode, Millis};
+
+use super::alter_mirror::audit_own;
+use super::stored_state::alter;
+use crate::calls::Handlers;
+use crate::cluster::{Cluster, ControllerRequest};
+
+/// How long a login waits for the controller to store its groups.
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Adds the handlers of these calls.
+pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
+    handlers.add(cluster, |cluster, _, DescribeUserGroups {}| async move {
+        let image = cluster.image();
+        let users = image.state.user_groups().map(|(user, groups)| {
+            let of_token = groups.claim.iter().flat_map(|claim| &claim.names).cloned().collect();
+            (user.to_string(), Memberships { declared: groups.declared.iter().cloned().collect(), of_token })
+        });
+        Ok(users.filter(|(_, groups)| *groups != Memberships::default()).collect())
+    });
+    handlers.add(cluster, |cluster, _, AlterUserGroups { user, added, removed }| {
+        let change = GroupsChange::Declare { added, removed };
+        alter(cluster, AlterStoredState::UserGroups { user: user.into(), change })
+    });
+    handlers.add(cluster, |cluster, _, call: RecordTokenGroups| record(cluster, call));
+}
+
+impl ControllerRequest for RecordTokenGroups {
+    async fn decide(self, cluster: Arc<Cluster>) -> Self::Response {
+        audit_own(&cluster, Self::ROW, &self);
+        Reply { result: record(cluster, self).await }
+    }
+}
+
+async fn record(cluster: Arc<Cluster>, call: RecordTokenGroups) -> Result<(), Refusal> {
+    let claim = GroupsClaim { issued: Millis(call.issued_ms), names: call.groups.into_iter().collect() };
+    alter(
+        cluster,
+        AlterStoredState::UserGroups { user: call.user.into(), change: GroupsChange::Claim(claim) },
+    )
+    .await
+}
+
+impl Cluster {
+    /// Has the local controller store the groups of a client's token, before it creates something that outlasts it.
+    ///
+    /// # Errors
+    /// As [`Cluster::ask`]; `INVALID_REQUEST` if the user's name or groups are too long.
+    pub async fn store_token_groups(&self, principal: &Principal) -> Result<(), ErrorCode> {
+        let Some(claim) = principal.claim.clone() else { return Ok(()) };
+        let change = GroupsChange::Claim(claim);
+        let stored = self.ask(AlterStoredState::UserGroups { user: principal.name.clone(), change }).await?;
+        stored.map_err(|refused| refused.code)
+    }
+
+    /// Replaces a user's stored groups after a login with a newer token. If that fails, the next login tries again.
+    pub async fn update_token_groups(self: &Arc<Cluster>, principal: &Principal) {
+        let Some(claim) = &principal.claim else { return };
+        let image = self.image();
+        let stored = image.state.groups_of(&principal.name);
+        if !stored.is_some_and(|stored| stored.claim.is_some() && stored.is_outdated_by(claim)) {
+            return;
+        }
+        let call = RecordTokenGroups {
+            user: principal.name.to_string(),
+            issued_ms: claim.issued.0,
+            groups: claim.names.iter().cloned().collect(),
+        };
+        let reply = self.ask_controller(Purpose::Forwarding, UPDATE_TIMEOUT, call);
+        if !matches!(unless(reply, self.env.sleep(UPDATE_TIMEOUT)).await, Some(Ok(Reply { result: Ok(()) })))
+        {
+            tracing::warn!(
+                %principal,
+                "the controller has not stored the new groups of a user: delegation tokens and background work keep \
+                 the old ones until the user's next login"
+            );
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! `chronik user join` and `leave`. A group needs no creation: it is a name that members and ACLs share.
+
+use anyhow::{Result, bail};
+use chronik_admin::{note, users};
+use serde_json::json;
+
+use crate::Printer;
+use crate::options::connect::Connect;
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    /// The user's name; the user may log in in any way
+    user: String,
+    /// Names of the groups
+    #[arg(required = true, value_name = "USER_GROUPS")]
+    user_groups: Vec<String>,
+}
+
+impl Arguments {
+    /// Returns the user and the groups, which may have been written as principals.
+    fn names(&self) -> (&str, Vec<String>) {
+        let groups = self.user_groups.iter().map(|group| group.trim_start_matches("Group:").to_owned());
+        (self.user.trim_start_matches("User:"), groups.collect())
+    }
+}
+
+pub fn join(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let (user, groups) = arguments.names();
+    users::alter_groups(&mut connect.client(), user, &groups, &[])?;
+    printer.document(&json!({ "name": user, "joined": groups }))?;
+    printer.line(format!("user {user} is in {}", groups.join(" and ")))
+}
+
+pub fn leave(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
+    let (user, groups) = arguments.names();
+    let mut client = connect.client();
+    let before = users::groups(&mut client)?.remove(user).unwrap_or_default();
+    // The broker that has answered may lag behind, so the controller is asked in any case.
+    users::alter_groups(&mut client, user, &[], &groups)?;
+    for group in &groups {
+        if before.of_token.contains(group) {
+            note!("note: the tokens of {user} name {group} until you change that at the identity provider");
+        } else if !before.declared.contains(group) {
+            bail!("user {user} was no declared member of {group}; see `chronik user list`");
+        }
+    }
+    printer.document(&json!({ "name": user, "left": groups }))?;
+    printer.line(format!("user {user} has left {}", groups.join(" and ")))
+}
