@@ -6,7 +6,9 @@
 
 mod acls;
 mod batch;
+mod certificates;
 mod frame;
+mod iceberg;
 mod keytab;
 mod login;
 mod payload;
@@ -22,10 +24,12 @@ use std::sync::LazyLock;
 type Target = fn(&[u8]);
 
 /// The targets, by the name of their folder in `fuzz/corpus`.
-const TARGETS: [(&str, Target); 10] = [
+const TARGETS: [(&str, Target); 12] = [
     ("acls", acls::run),
     ("batch", batch::run),
+    ("certificates", certificates::run),
     ("frame", frame::run),
+    ("iceberg", iceberg::run),
     ("keytab", keytab::run),
     ("login", login::run),
     ("payload", payload::run),
