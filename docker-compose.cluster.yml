@@ -5,7 +5,8 @@
 #
 # Clients on this machine use localhost:9092,localhost:9093,localhost:9094; containers of the same network use
 # chronik-node-1:19092 and so on. The schema registry is at http://localhost:8081, and on that port of every node.
-# The console is at http://localhost:9404.
+# The console is at http://localhost:9404. Nothing here needs a login, so all ports are published to this
+# machine only.
 # Every KAFKA_* variable is a key of server.properties, as in Kafka's own image.
 
 x-node: &node
@@ -35,9 +36,9 @@ services:
     container_name: chronik-node-1
     hostname: chronik-node-1
     ports:
-      - "9092:9092"
+      - "127.0.0.1:9092:9092"
       - "127.0.0.1:9404:9404"
-      - "8081:8081"
+      - "127.0.0.1:8081:8081"
     environment:
       <<: *environment
       KAFKA_NODE_ID: "1"
@@ -57,7 +58,7 @@ services:
     container_name: chronik-node-2
     hostname: chronik-node-2
     ports:
-      - "9093:9093"
+      - "127.0.0.1:9093:9093"
       - "127.0.0.1:9405:9404"
     environment:
       <<: *environment
@@ -78,7 +79,7 @@ services:
     container_name: chronik-node-3
     hostname: chronik-node-3
     ports:
-      - "9094:9094"
+      - "127.0.0.1:9094:9094"
       - "127.0.0.1:9406:9404"
     environment:
       <<: *environment

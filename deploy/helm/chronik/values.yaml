@@ -125,6 +125,12 @@ auth:
   # Password with which the nodes log in to each other; empty generates one and keeps it. It must never change.
   nodePassword: ""
 
+audit:
+  # With `auth`: write logins, refusals and changes to the nodes' stderr, as lines of JSON. Their log is on stdout.
+  enabled: true
+  # Topics whose readers are audited too, as names or patterns such as payments-*.
+  reads: []
+
 insecure:
   # Allow `external` and `ingress` without `auth`: everybody who reaches them can do everything.
   allowOutsideWithoutAuth: false
@@ -135,6 +141,8 @@ insecure:
 topics: []
 # SCRAM users, each with `name`, and `secretName` for a Secret with the key `password`.
 users: []
+# Groups of users, each with `name` and `members`, for ACLs whose user is Group:NAME.
+userGroups: []
 # ACLs, as in the file of `chronik apply`.
 acls: []
 # Mirrors, as in the file of `chronik apply`. A `sourceConfig` is a key of the Secret `mirrorSecretName`.

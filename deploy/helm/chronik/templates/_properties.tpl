@@ -97,6 +97,9 @@
   "listener.name.clients.plain.sasl.jaas.config" (printf "%s %s;" $plain $admin)
   "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
   "super.users" "User:node;User:admin") }}
+{{- if $v.audit.enabled }}
+{{- $own = merge $own (dict "chronik.audit.log" "stderr" "chronik.audit.reads" (join "," $v.audit.reads)) }}
+{{- end }}
 {{- if ne $v.external.type "None" }}
 {{- $_ := set $own "listener.name.external.sasl.enabled.mechanisms" "SCRAM-SHA-512,SCRAM-SHA-256" }}
 {{- end }}

@@ -13,8 +13,11 @@
 {{- fail "controllers.separate cannot change: the voters would be replaced by empty ones" }}
 {{- end }}
 {{- end }}
-{{- if and (or .Values.users .Values.acls) (not .Values.auth.enabled) }}
-{{- fail "users and acls need auth.enabled" }}
+{{- if and .Values.audit.reads (not (and .Values.audit.enabled .Values.auth.enabled)) }}
+{{- fail "audit.reads needs audit.enabled and auth.enabled" }}
+{{- end }}
+{{- if and (or .Values.users .Values.userGroups .Values.acls) (not .Values.auth.enabled) }}
+{{- fail "userGroups, users and acls need auth.enabled" }}
 {{- end }}
 {{- if and (or $v.tls.secretName $v.tls.issuerRef) (not $v.tls.enabled) }}
 {{- fail "tls.secretName and tls.issuerRef need tls.enabled" }}

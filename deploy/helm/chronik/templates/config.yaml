@@ -32,7 +32,7 @@ data:
   {{- end }}
   {{- end }}
   {{- end }}
-  declared.json: {{ dict "mirrors" $mirrors "topics" $topics "users" $users "acls" .Values.acls | toJson | quote }}
+  declared.json: {{ dict "mirrors" $mirrors "topics" $topics "users" $users "userGroups" .Values.userGroups "acls" .Values.acls | toJson | quote }}
 ---
 {{- $kept := dig "data" dict (lookup "v1" "Secret" .Release.Namespace (print $name "-admin")) }}
 {{- $admin := .Values.auth.adminPassword | default (get $kept "password" | b64dec) | default (randAlphaNum 32) }}

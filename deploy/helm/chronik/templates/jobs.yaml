@@ -14,7 +14,7 @@
 {{- /* This is no hook, because moving data may take longer than Helm waits. */}}
 {{ include "chronik.job" (dict "root" . "name" (print "resize-" .Release.Revision) "retries" 6 "args" (append $resize "--wait=15m")) }}
 {{- end }}
-{{- if or $v.topics $v.users $v.acls $v.mirrors }}
+{{- if or $v.topics $v.users $v.userGroups $v.acls $v.mirrors }}
 {{- $sources := list (dict "configMap" (dict "name" $name "items" (list (dict "key" "declared.json" "path" "declared.json")))) }}
 {{- range $at, $user := $v.users }}
 {{- $items := list (dict "key" "password" "path" (printf "password-%d" $at)) }}
