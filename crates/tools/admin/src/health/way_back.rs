@@ -24,7 +24,8 @@ pub fn way_back(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let user_groups = |of: fn(&Acl) -> Option<&str>| -> Vec<String> {
         acls.iter().filter_map(of).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
     };
-    let remarks: [(&str, Vec<String>); 7] = [
+    let remarks: [(&str, Vec<String>); 8] = [
+        ("Kafka would name the users of tokens without the prefix", user_prefixes(client, facts)),
         ("Kafka would ignore the ACLs of the groups of users", user_groups(Acl::user_group)),
         (
             "before going back to Kafka, which would allow what they deny, replace the DENY ACLs of the groups",
@@ -53,6 +54,16 @@ fn tables(client: &mut Client, facts: &Facts) -> Vec<String> {
     let all =
         if has_tables(facts) { Table::among(client, &facts.topics, &answering(facts)) } else { Vec::new() };
     all.into_iter().filter(|one| one.status.state == State::Active).map(|one| one.status.name).collect()
+}
+
+fn user_prefixes(client: &mut Client, facts: &Facts) -> Vec<String> {
+    const KEY: &str = "chronik.sasl.oauthbearer.user.prefix";
+    let Some(id) = answering(facts).pop() else { return Vec::new() };
+    // A broker lists the key without a listener's name only if it is asked for it.
+    let general = client.setting(Owner::Broker(id), KEY).ok().flatten();
+    let settings = client.settings(&Owner::Broker(id)).unwrap_or_default().into_iter();
+    let of_listeners = settings.filter(|one| one.name.ends_with(KEY)).filter_map(|one| one.value);
+    of_listeners.chain(general).filter(|prefix| !prefix.is_empty()).collect()
 }
 
 fn zone_settings(client: &mut Client, facts: &Facts) -> Vec<String> {
