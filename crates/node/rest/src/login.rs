@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use chronik_broker::{Credentials, HttpClient, Identification, LOGIN_REQUESTS_MAX, Node, Peer};
@@ -128,7 +129,7 @@ impl Session {
     async fn log_in(&self, head: &Parts) -> Option<HttpClient> {
         let sent = head.headers.get(header::AUTHORIZATION)?;
         if let Some((known, until, client)) = &*self.last_login.lock()
-            && known == sent
+            && verify_slices_are_equal(known.as_bytes(), sent.as_bytes()).is_ok()
             && Instant::now() < *until
             && !client.has_expired()
         {
