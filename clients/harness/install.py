@@ -39,6 +39,7 @@ DOCKER = ["docker.io", "containerd", "runc", "tini", "iptables", "libip4tc2", "l
           "libnetfilter-conntrack3", "libnfnetlink0", "libxtables12"]
 # For Kafka 1.1, which does not run on a newer one.
 JAVA_8 = "openjdk=8.0.472"
+KEYCLOAK = "26.7.3"
 STREAMS_TESTS_VERSION = "4.2.0"
 RDKAFKA_SYS_VERSION = "4.10.0+2.12.1"
 RDKAFKA_HEADERS = {"openssl/ssl.h": "libssl-dev", "zlib.h": "zlib1g-dev", "zstd.h": "libzstd-dev",
@@ -509,6 +510,19 @@ def node(script, *args):
 def openid_provider(*args):
     """Returns the command for `programs/oidc/provider.js`."""
     return ["env", f"NODE_PATH={_npm('oidc')}/node_modules", "node", PROGRAMS / "oidc/provider.js", *args]
+
+
+def keycloak():
+    """Returns the folder of Keycloak's own distribution."""
+    artifact = f"-Dartifact=org.keycloak:keycloak-quarkus-dist:{KEYCLOAK}:tar.gz"
+
+    def build(folder):
+        maven("dependency:copy", artifact, f"-DoutputDirectory={folder}")
+        [archive] = folder.glob("*.tar.gz")
+        _run(["tar", "--extract", "--strip-components=1", "--file", archive], cwd=folder)
+        archive.unlink()
+
+    return once("keycloak", [artifact], build)
 
 
 def python_serializers():

@@ -8,6 +8,7 @@ import json
 import socket
 import threading
 import time
+import urllib.parse
 import urllib.request
 
 from . import install, proc
@@ -27,7 +28,8 @@ def _http(method, url, headers=None):
 class SeaweedFs:
     """An S3 server with the bucket `tier`, which checks signatures.
 
-    Given a PEM file with a key and its certificates, it also serves HTTPS on `tls_port`.
+    Given a PEM file with a key and its certificates, it also serves HTTPS on `tls_port`. Its KMS creates each key
+    that a request names.
     """
 
     KEY, SECRET = "chronik", "not-a-secret"
@@ -44,7 +46,8 @@ class SeaweedFs:
             named |= {"s3.port.https": self.tls_port, "s3.key.file": keystore, "s3.cert.file": keystore}
         user = {"name": "chronik", "actions": ["Admin", "Read", "Write", "List"],
                 "credentials": [{"accessKey": self.KEY, "secretKey": self.SECRET}]}
-        (home / "s3.json").write_text(json.dumps({"identities": [user]}))
+        kms = {"default_provider": "own", "providers": {"own": {"type": "local", "enableOnDemandCreate": True}}}
+        (home / "s3.json").write_text(json.dumps({"identities": [user], "kms": kms}))
         self.program = servers.program("seaweedfs", [
             install.seaweedfs(), "server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-dir={home}", "-s3",
             f"-s3.config={home}/s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-volume.max=100",
@@ -68,6 +71,12 @@ class SeaweedFs:
         entries = [(entry["FullPath"], entry["Mode"] >> 31) for entry in listing["Entries"] or []]
         return [key for path, is_folder in entries
                 for key in (self.keys(path) if is_folder else [path.removeprefix("/buckets/tier/")])]
+
+    def stored(self, key):
+        """Returns an object's attributes, and its bytes as they are on the server's disk."""
+        url = f"{self._filer}/buckets/tier/{urllib.parse.quote(key)}"
+        attributes = json.loads(_http("GET", f"{url}?metadata=true"))["Extended"]
+        return {name.lower(): base64.b64decode(value) for name, value in attributes.items()}, _http("GET", url)
 
 
 class Azurite:

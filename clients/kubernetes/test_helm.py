@@ -143,6 +143,7 @@ def test_values_that_are_not_safe_or_would_be_changed_are_refused(release):
             ("config: {chronik.tables.catalog.credential: 'id:guess'}", "has a secret"),
             ("config: {chronik.tables.catalog.url: 'https://id:guess@catalog'}", "has a secret"),
             ("""config: {sasl.jaas.config: 'Plain required user_a="guess";'}""", "has a secret"),
+            ("audit: {reads: [salaries]}", "audit.reads needs"),
             ("config: {log.retention.ms: 9007199254740993}", "put it in quotes"),
             ("config: {log: {retention: {hours: 1}}}", "is a mapping")]:
         assert words in release.run(f"{TEMPLATE} -f -", stdin=f"{{{values}}}", expect="failure"), values
@@ -152,6 +153,11 @@ def test_pods_tell_nothing_about_a_password(release):
     first, second = (release.run(f"{TEMPLATE} -s templates/nodes.yaml --set auth.enabled=true,auth.adminPassword={word}"
                                  " --set insecure.allowPasswordsWithoutTls=true") for word in ("one", "two"))
     assert first == second
+
+
+def test_a_cluster_with_logins_has_an_audit_log(release):
+    rendered = release.run(f"{TEMPLATE} -f secure.yaml -f -", stdin="audit: {reads: [salaries, 'pay*']}")
+    assert "chronik.audit.log=stderr" in rendered and "chronik.audit.reads=salaries,pay*" in rendered
 
 
 def test_rules_read_only_their_release(release):

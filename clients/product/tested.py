@@ -102,6 +102,8 @@ def sections():
             ("MIT Kerberos", "1.20", "logins of clients, nodes and commands", "auth/kerberos"),
             ("oidc-provider", pinned("programs/oidc/package.json", '"oidc-provider": "'),
              "the console's login by OpenID Connect, in Chromium", "product/console"),
+            ("Keycloak", installed('KEYCLOAK = "'), "groups in a client, the registry, a table and the console",
+             "auth/keycloak*"),
             ("SeaweedFS", installed("seaweedfs="), "tiered storage in S3", "tiered/tiered_stores*"),
             ("Azurite", installed("azurite@"), "tiered storage in Azure", "tiered/tiered_stores*"),
         ],

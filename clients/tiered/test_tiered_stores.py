@@ -11,6 +11,7 @@ import pytest
 from harness import client, install, load, proc, rdkafka, stores
 from harness.brokers import REPLICATED
 from harness.tools import chronik
+from tables.tabling import APPEND, Catalog, Reader
 from tiered import tiering
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.long]
@@ -39,6 +40,32 @@ def test_records_are_uploaded_read_and_deleted(servers, kind):
     print(tiering.tier(broker, "verify"), *store.keys(), sep="\n")
     chronik("topic", "delete", topic, "--bootstrap-server", broker.bootstrap)
     proc.wait_until("the objects are deleted", lambda: not tiering.segment_keys(store.keys()), every=0.5)
+
+
+def test_the_stores_kms_encrypts_every_object(servers):
+    def check_objects():
+        keys = [key for key in store.keys() if not key.startswith(".uploads/")]
+        assert {"log", "parquet", "avro", "json"} <= {key.rpartition(".")[2] for key in keys}
+        for key in keys:
+            attributes, stored = store.stored(key)
+            assert any("sse-kms" in name for name in attributes), f"{key}: {attributes}"
+            assert b"confidential" not in stored and not stored.startswith((b"PAR1", b"Obj\1")), key
+        print(*keys, sep="\n")
+
+    store = stores.SeaweedFs(servers)
+    broker = servers.broker(store.properties() | tiering.BROKER | tiering.HURRIED | {
+        "rsm.config.storage.s3.multipart.upload.part.size": 5 << 20}).with_registry()
+    broker.prefix = ["env", "AWS_SERVER_SIDE_ENCRYPTION=aws:kms", "AWS_SSE_KMS_KEY_ID=chronik"]
+    topic = client.create_topic(broker.start().bootstrap, "confidential", config=tiering.TOPIC | APPEND | {
+        "segment.ms": 60_000, "local.retention.ms": 3000})
+    # Enough for an upload in several parts.
+    values = [b"confidential" + os.urandom(RECORD_BYTES) for _ in range(1200)]
+    client.produce(broker.bootstrap, topic, ({"value": value} for value in values))
+    tiering.wait_offloaded(broker.bootstrap, topic)
+    assert [message.value() for message in client.read_messages(broker.bootstrap, topic)] == values
+    assert Reader(servers, "PyIceberg")(Catalog.of(broker), "sum", topic, "_kafka_offset") == sum(range(len(values)))
+    # An object may be replaced while it is looked at.
+    proc.eventually(check_objects, retry_on=OSError)
 
 
 def test_cold_reads_from_a_distant_store(servers):
