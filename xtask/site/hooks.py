@@ -48,6 +48,8 @@ def on_files(files, config):
 
 def on_page_markdown(markdown, page, config, **_):
     source = Path(page.file.abs_src_path).relative_to(ROOT).as_posix()
+    if source.startswith("docs/design/"):
+        page.meta["search"] = {"boost": 0.01}  # Below the pages for users.
 
     def relink(match):
         text, link, anchor = match.groups("")

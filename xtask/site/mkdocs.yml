@@ -10,10 +10,13 @@ extra:
 theme:
   name: material
   font: false
-  features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs, search.highlight]
+  features: [content.code.copy, navigation.footer, navigation.sections, navigation.tabs, search.highlight, toc.integrate]
   palette:
     - {media: "(prefers-color-scheme: light)", scheme: default, primary: black}
     - {media: "(prefers-color-scheme: dark)", scheme: slate, primary: black}
+plugins:
+  # Splitting at dots finds a setting by any part of its name.
+  - search: {separator: '[\s\-.=,:()"]+'}
 markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences
