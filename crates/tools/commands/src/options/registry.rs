@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use chronik_admin::note;
 use chronik_admin::schemas::{Registry, Stored, changed_config, escape, reference};
 use chronik_registry::model::{Content, Reference};
-use chronik_schema::{Format, Json};
+use chronik_schema::Format;
 
 use crate::options::connect::Connect;
 

@@ -121,7 +121,7 @@ impl<'a> Worker<'a> {
             200..300 => return Ok(body),
             401 | 403 => "check chronik.console.connect.basic.auth.user.info",
             404 if method != "GET" => "it has no such connector or task",
-            300..400 | 404 => "check chronik.console.connect.url",
+            300..=399 | 404 => "check chronik.console.connect.url",
             409 => "the workers are rebalancing, so try again",
             _ => "see its log",
         };
