@@ -1,7 +1,7 @@
 //! Segments as objects in a store, in the layouts of Aiven's plugin and of Kafka's `LocalTieredStorage`.
 //!
 //! A [`Bucket`] needs no node, so commands use it too. What it reads from the store is checked and never trusted. It
-//! has no time-outs and repeats no request: the store does that. `docs/design/tier-formats.md` gives the reasons.
+//! has no time-outs and repeats no request: the store does that. `docs/design/object-stores.md` gives the reasons.
 
 mod batches;
 mod cache;
