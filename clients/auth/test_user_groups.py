@@ -152,12 +152,19 @@ def test_a_delegation_token_has_the_groups_of_its_owners_newest_token(node, run,
     first.log_in()
     assert_refused(job, "produce jobs")
 
+    run("acl add sso/bob create-tokens user:*")
+    made = first.log_in().call("CreateDelegationToken", 3, owner_principal_type="User", owner_principal_name="sso/kim")
+    assert made["error_code"] == 0
+    kim, stranger = holder("kim", "suspended"), holder("lee", "suspended")
+    proc.wait_until("an owner's first login is stored", lambda: kim.log_in() and "sso/kim" in run("user list"))
+    assert stranger.log_in() and "sso/lee" not in run("user list")
+
 
 def test_a_schedule_stops_when_its_owner_leaves_the_group(run, holder):
     def schedule(**process):
         return run("produce mail.later --delay 0s", stdin="x\n", **process)
 
-    def await_stop(before=lambda: True):
+    def await_stop(before):
         proc.eventually(lambda: before() and assert_contains(schedule(expect="failure"), "sso/cat", "lacks Write"))
 
     run("topic create mail")
@@ -167,8 +174,10 @@ def test_a_schedule_stops_when_its_owner_leaves_the_group(run, holder):
     await_stop(holder("cat").log_in)
     holder("cat", "senders").run("topic alter mail.later --set chronik.schedule.target=mail")
     proc.eventually(schedule)
+    run("acl add Group:senders read topic:private --deny")
+    unused = holder("cat", "senders")
     run("user delete sso/cat")
-    await_stop()
+    await_stop(unused.log_in)
 
 
 def test_keys_for_table_files_end_with_the_login_that_got_them(node, run, holder):
@@ -200,10 +209,10 @@ def test_keys_for_table_files_end_with_the_login_that_got_them(node, run, holder
 
 
 def test_apply_sets_the_members_and_a_deleted_user_keeps_only_denials(run, tmp_path):
-    def apply(**groups):
+    def apply(options="", **groups):
         declared = [{"name": name, "members": members} for name, members in groups.items()]
-        (file := tmp_path / "groups.json").write_text(json.dumps({"userGroups": declared}))
-        return run(f"apply {file}")
+        (file := tmp_path / "groups.json").write_text(json.dumps({"userGroups": declared, "users": []}))
+        return run(f"apply {file} {options}")
 
     def await_groups(**expected):
         proc.wait_until(f"the groups are {expected}", lambda: expected == {
@@ -215,9 +224,15 @@ def test_apply_sets_the_members_and_a_deleted_user_keeps_only_denials(run, tmp_p
     apply(guests=["eve", "fay"], testers=["eve"])
     await_groups(eve=["guests", "testers"], fay=["guests"])
     assert apply(guests=["eve"]) == "- fay in user group guests\n"
-    assert_contains(run("user delete eve"), "stays in guests")
-    await_groups(eve=["guests"])
-    assert apply(guests=["eve"]) == "nothing to change\n"
+    run("user add eve")
+    run("acl add Group:guests read topic:public")
+    apply("--prune users --prefix eve", guests=[])
+    await_groups(eve=[])
+    assert apply(guests=[]) == "nothing to change\n"
+    assert_contains(run("acl why eve read topic:private"), "DENY Group:guests", "deleted member")
+    assert_contains(run("acl why eve read topic:public"), "may not read")
+    run("user leave eve guests")
+    await_groups()
 
 
 def test_the_audit_log_has_values_and_readers_but_no_secret(module_servers, node, run, holder):
@@ -236,7 +251,10 @@ def test_the_audit_log_has_values_and_readers_but_no_secret(module_servers, node
     client.ask_any(node.bootstrap, "IncrementalAlterConfigs", 0, resources=[
         {"resource_type": 2, "resource_name": "watched", "configs": [{"name": "pasword", "value": "sesame"}]}])
     run("acl add Group:stewards alter-configs topic:watched")
-    holder("hal", "stewards").http.ask("PUT", "/config/watched-value", {"compatibility": "NONE"})
+    holder("hal", "stewards").http.ask("PUT", "/config/watched-value", {
+        "defaultMetadata": {"properties": {"password": "sesame" * 200}}, "compatibility": "NONE"})
+    padded = [{"partition_index": 0, "offset": 1}, *({"partition_index": at % 2, "offset": 0} for at in range(1999))]
+    client.ask_any(node.bootstrap, "DeleteRecords", 1, topics=[{"name": "watched", "partitions": padded}])
     assert_refused(holder("gil", "readers").run, "topic alter watched --set retention.ms=90000000")
 
     text = (module_servers.directory / "audit.log").read_text()
@@ -246,8 +264,8 @@ def test_the_audit_log_has_values_and_readers_but_no_secret(module_servers, node
         "\n".join(event.get("detail", "") for event in events), "retention.ms=70000000",
         "retention.ms=80000000 (was 70000000)", "add ALLOW Group:readers READ TOPIC LITERAL watched",
         "delete ALLOW Group:readers READ TOPIC LITERAL unwatched", "producer_byte_rate=1000 for user gil",
-        "set the SCRAM-SHA-512 password of gil", '["readers"]', "ssl.key.password=[hidden]", "pasword=[hidden]",
-        'PUT /config/watched-value {"compatibility": "NONE"}')
+        "set the SCRAM-SHA-512 password of gil", '"readers"', "ssl.key.password=[hidden]", "1 more values",
+        'compatibility="NONE" in /config/watched-value', "watched-0: delete before 1", "1999 more values")
     assert {(one["principal"], one["name"]) for one in events if one["event"] == "read"} == {
         ("User:sso/gil", "watched")}
 
@@ -308,6 +326,13 @@ def test_a_mirror_copies_no_right_that_a_groups_deny_would_not_limit(servers):
     here("user join ivy interns")
     mirror.wait_until("the right is copied", lambda: "may read" in here("acl why joe read topic:orders"))
     assert_contains(here("acl why ivy read topic:orders"), "may not read", "interns")
+
+    there("user join joe guests")
+    there("acl add Group:guests read topic:orders --deny")
+    there("acl delete Group:interns read topic:orders --deny")
+    there("acl add marker read topic:orders --deny")
+    mirror.wait_until("the last change is copied", lambda: "marker" in here("acl list"))
+    assert_contains(here("acl list"), "Group:interns")
 
 
 @pytest.mark.long

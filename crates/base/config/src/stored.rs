@@ -374,8 +374,10 @@ pub struct GroupsClaim {
 pub struct UserGroups {
     /// The groups to which an administrator has added the user.
     pub declared: BTreeSet<String>,
+    /// Former groups of a deleted user, of which only the DENY entries still apply.
+    pub denied_only: BTreeSet<String>,
     /// The groups of the user's newest token. They apply where no token is at hand: to the user's delegation tokens,
-    /// and to work in the user's name. It is `None` until the user creates one of those.
+    /// and to work in the user's name. It is `None` until the user owns one of those.
     pub claim: Option<GroupsClaim>,
 }
 
@@ -403,6 +405,7 @@ impl Stored for UserGroups {
 
     fn write(&self, fields: &mut Fields<'_>) {
         fields.add("declared", &self.declared);
+        fields.add("denied_only", &self.denied_only);
         if let Some(claim) = &self.claim {
             fields.add("issued", [claim.issued]);
             fields.add("t", &claim.names);
@@ -413,6 +416,7 @@ impl Stored for UserGroups {
         let names = fields.all::<String>("t")?.into_iter().collect();
         Some(UserGroups {
             declared: fields.all::<String>("declared")?.into_iter().collect(),
+            denied_only: fields.all::<String>("denied_only")?.into_iter().collect(),
             claim: fields.all("issued")?.pop().map(|ms| GroupsClaim { issued: Millis(ms), names }),
         })
     }

@@ -17,6 +17,9 @@ pub trait Caller: Any + Send + Sync {
     /// Whether the client has a right, for leaving out of a listing what it may not see. Logs no denial.
     fn may(&self, operation: Operation, resource: ResourceType, name: &str) -> bool;
 
+    /// Like [`Caller::may`] for Read on a topic, if the answer then has parts of its records. That is audited.
+    fn may_read(&self, topic: &str) -> bool;
+
     /// Returns the client's principal.
     fn principal(&self) -> &Principal;
 

@@ -249,8 +249,10 @@ fn is_super_user(rules: &AuthorizerConfig, principal: &Principal) -> bool {
     rules.super_users.iter().any(|known| principal.is_named(known))
 }
 
-/// Whether a principal is in a group. A delegation token has the groups of its owner's newest OAUTHBEARER token.
-fn is_member(state: &ClusterState, principal: &Principal, group: &str) -> bool {
+/// Whether an entry is for one of a principal's groups. A delegation token has those of its owner's newest OAUTHBEARER
+/// token.
+fn is_member(state: &ClusterState, principal: &Principal, acl: &Acl) -> bool {
+    let Some(group) = acl.user_group() else { return false };
     let stored = state.groups_of(&principal.name).filter(|_| &*principal.kind == "User");
     let claim = if principal.by_token {
         stored.and_then(|stored| stored.claim.as_ref())
@@ -259,12 +261,14 @@ fn is_member(state: &ClusterState, principal: &Principal, group: &str) -> bool {
     };
     claim.is_some_and(|claim| claim.names.contains(group))
         || stored.is_some_and(|stored| stored.declared.contains(group))
+        || acl.permission == Permission::Deny
+            && stored.is_some_and(|stored| stored.denied_only.contains(group))
 }
 
 fn applies_to(acl: &Acl, state: &ClusterState, requester: Requester<'_>) -> bool {
     (&*acl.principal == WILDCARD_PRINCIPAL
         || requester.principal.is_named(&acl.principal)
-        || acl.user_group().is_some_and(|group| is_member(state, requester.principal, group)))
+        || is_member(state, requester.principal, acl))
         && (&*acl.host == WILDCARD
             || acl.host.parse().is_ok_and(|network: Network| network.contains(requester.address)))
 }
@@ -349,7 +353,11 @@ mod tests {
             state.apply(&Change::new(ConfigRecord {
                 resource_type: ResourceKind::Broker.code(),
                 name: UserGroups::key(user).into(),
-                value: Some(UserGroups { declared: [declared.to_owned()].into(), claim }.encode().into()),
+                value: Some(
+                    UserGroups { declared: [declared.to_owned()].into(), claim, ..Default::default() }
+                        .encode()
+                        .into(),
+                ),
                 ..Default::default()
             }));
         }

@@ -195,9 +195,13 @@ crate::call::calls! {
     DescribeUserGroups {} -> BTreeMap<String, Memberships>,
         versions 0.., by AnyBroker, needs [Describe on Cluster];
 
-    /// Adds a user to groups, and removes the user from others.
-    AlterUserGroups { user: String, added: Vec<String>, removed: Vec<String> } -> (),
-        versions 0.., by Controller, needs [Alter on Cluster], changes (user, added, removed);
+    /// Adds a user to a group, or removes the user from it.
+    SetMembership { user: String, group: String, is_member: bool } -> (),
+        versions 0.., by Controller, needs [Alter on Cluster], changes (is_member, group, user);
+
+    /// Takes the rights of all groups from a user who is deleted. Their DENY entries go on applying.
+    RevokeMemberships { user: String } -> (),
+        versions 0.., by Controller, needs [Alter on Cluster], changes (user);
 
     /// Stores the groups of the token with which a user has logged in, unless those of a newer token are stored.
     RecordTokenGroups { user: String, issued_ms: i64, groups: Vec<String> } -> (),
@@ -258,6 +262,8 @@ crate::field::messages! {
     #[derive(Default)]
     pub struct Memberships {
         pub declared: Vec<String>,
+        /// Former groups of a deleted user, of which only the DENY entries still apply.
+        pub denied_only: Vec<String>,
         /// The groups of the user's newest token, if the user has delegation tokens or has owned background work.
         pub of_token: Vec<String>,
     }

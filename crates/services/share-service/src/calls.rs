@@ -9,7 +9,7 @@ use chronik_calls::share::Counts;
 use chronik_calls::{
     AlterWaitingRecords, CountShareRecords, CountWaitingRecords, ListWaitingRecords, Refusal,
 };
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::ResourceType;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Name, PartitionIndex};
 use futures_util::future::join_all;
@@ -26,7 +26,7 @@ pub(crate) fn add_handlers(service: &Arc<Shares>, handlers: &mut Handlers) {
     });
     handlers.add(service, |shares, caller, call: ListWaitingRecords| async move {
         let mut waiting = shares.loaded(&call.group, &call.topic, call.partition).await?.waiting(call.limit);
-        if !caller.may(Operation::Read, ResourceType::Topic, &call.topic) {
+        if !caller.may_read(&call.topic) {
             for key in &mut waiting.keys {
                 key.key = None;
             }

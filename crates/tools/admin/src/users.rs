@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 pub use chronik_calls::Memberships;
-use chronik_calls::{AlterUserGroups, DescribeUserGroups};
+use chronik_calls::{DescribeUserGroups, RevokeMemberships, SetMembership};
 use chronik_security::sasl::scram::Hash;
-use chronik_types::ErrorCode;
 
 use crate::{Client, Error, credentials};
 
@@ -43,36 +42,24 @@ pub fn all(client: &mut Client) -> Result<Vec<User>, Error> {
     Ok(users)
 }
 
-/// Adds a user to groups, and removes the user from others.
+/// Adds a user to a group, or removes the user from it.
 ///
 /// # Errors
 /// No broker answers, a name is invalid, or the client may not alter the cluster.
-pub fn alter_groups(
-    client: &mut Client,
-    user: &str,
-    added: &[String],
-    removed: &[String],
-) -> Result<(), Error> {
-    let call = AlterUserGroups { user: user.to_owned(), added: added.to_vec(), removed: removed.to_vec() };
+pub fn set_membership(client: &mut Client, user: &str, group: &str, is_member: bool) -> Result<(), Error> {
+    let call = SetMembership { user: user.to_owned(), group: group.to_owned(), is_member };
     client.ask_any(&format!("the groups of {user}"), &call)
 }
 
-/// Deletes a user's passwords and groups. The user stays in groups that have a DENY entry, or open connections and
-/// delegation tokens would gain rights. Returns those groups, or `None` if there was no such user.
+/// Deletes a user's passwords, and takes away the rights of the user's groups. Returns whether the user had any.
 ///
 /// # Errors
-/// As [`alter_groups`].
-pub fn delete(client: &mut Client, name: &str) -> Result<Option<Vec<String>>, Error> {
+/// As [`set_membership`].
+pub fn delete(client: &mut Client, name: &str) -> Result<bool, Error> {
+    let has_groups = groups(client)?.contains_key(name);
     let had_password = credentials::delete(client, name)?;
-    let Some(Memberships { declared, of_token }) = groups(client)?.remove(name) else {
-        return Ok(had_password.then(Vec::new));
-    };
-    let acls = match client.acls() {
-        Err(Error::Refused { code: ErrorCode::SecurityDisabled, .. }) => Vec::new(),
-        acls => acls?,
-    };
-    let is_denied = |group: &String| acls.iter().any(|acl| acl.denied_group() == Some(group.as_str()));
-    let (kept, removed): (Vec<_>, Vec<_>) = declared.into_iter().chain(of_token).partition(is_denied);
-    alter_groups(client, name, &[], &removed)?;
-    Ok(Some(kept))
+    if has_groups {
+        client.ask_any(&format!("the groups of {name}"), &RevokeMemberships { user: name.to_owned() })?;
+    }
+    Ok(had_password || has_groups)
 }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_calls::{
-    AlterUserGroups, Call, DescribeUserGroups, Memberships, RecordTokenGroups, Refusal, Reply,
+    Call, DescribeUserGroups, Memberships, RecordTokenGroups, Refusal, Reply, RevokeMemberships,
+    SetMembership,
 };
 use chronik_client::peers::Purpose;
 use chronik_config::stored::GroupsClaim;
@@ -31,12 +32,17 @@ pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
         let image = cluster.image();
         let users = image.state.user_groups().map(|(user, groups)| {
             let of_token = groups.claim.iter().flat_map(|claim| &claim.names).cloned().collect();
-            (user.to_string(), Memberships { declared: groups.declared.iter().cloned().collect(), of_token })
+            let [declared, denied_only] =
+                [&groups.declared, &groups.denied_only].map(|names| names.iter().cloned().collect());
+            (user.to_string(), Memberships { declared, denied_only, of_token })
         });
         Ok(users.filter(|(_, groups)| *groups != Memberships::default()).collect())
     });
-    handlers.add(cluster, |cluster, _, AlterUserGroups { user, added, removed }| {
-        let change = GroupsChange::Declare { added, removed };
+    handlers.add(cluster, |cluster, _, RevokeMemberships { user }| {
+        alter(cluster, AlterStoredState::UserGroups { user: user.into(), change: GroupsChange::Revoke })
+    });
+    handlers.add(cluster, |cluster, _, SetMembership { user, group, is_member }| {
+        let change = if is_member { GroupsChange::Join(group) } else { GroupsChange::Leave(group) };
         alter(cluster, AlterStoredState::UserGroups { user: user.into(), change })
     });
     handlers.add(cluster, |cluster, _, call: RecordTokenGroups| record(cluster, call));
@@ -74,8 +80,12 @@ impl Cluster {
     pub async fn update_token_groups(self: &Arc<Cluster>, principal: &Principal) {
         let Some(claim) = &principal.claim else { return };
         let image = self.image();
-        let stored = image.state.groups_of(&principal.name);
-        if !stored.is_some_and(|stored| stored.claim.is_some() && stored.is_outdated_by(claim)) {
+        let is_due = match image.state.groups_of(&principal.name).filter(|stored| stored.claim.is_some()) {
+            Some(stored) => stored.is_outdated_by(claim),
+            // Somebody else may have made the user an owner, or it happened before tokens had groups.
+            None => image.state.is_owner(&principal.to_string()),
+        };
+        if !is_due {
             return;
         }
         let call = RecordTokenGroups {

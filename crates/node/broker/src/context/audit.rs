@@ -1,10 +1,11 @@
 //! What the audit log records besides decisions: the values that a request changes, and who reads which topic.
 //!
 //! Values are written before the request takes effect, so that a client cannot avoid the entry by disconnecting. Each
-//! has its own line, so that a long value cannot push another beyond the length at which texts are cut.
+//! has its own line, so that a long value cannot push another beyond the length at which texts are cut. Keys and
+//! partitions that are repeated or unknown are only counted, so that a request cannot fill the log with them.
 
-use std::collections::BTreeSet;
-use std::fmt::{Debug, Display};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -15,10 +16,9 @@ use chronik_runtime::audit::{AuditedAction, Outcome, bounded};
 use chronik_security::acl::Action;
 use chronik_security::sasl::Mechanism;
 use chronik_security::sasl::scram::Hash;
-use chronik_types::Name;
 use chronik_types::acl::{Operation, ResourceType};
-use chronik_wire::messages::create_topics_request::CreatableTopic;
-use chronik_wire::messages::{AlterClientQuotasRequest, AlterUserScramCredentialsRequest};
+use chronik_types::{Name, PartitionIndex};
+use chronik_wire::messages::AlterClientQuotasRequest;
 use chronik_wire::{ApiKey, Request};
 use parking_lot::Mutex;
 
@@ -26,6 +26,7 @@ use super::RequestContext;
 
 pub(crate) const ALTER_CLUSTER: Action<'static> = on_cluster(Operation::Alter);
 
+const DEFAULT: &str = "(default)";
 /// A client that keeps reading a topic gets one line in this time.
 const READ_INTERVAL: Duration = Duration::from_mins(1);
 /// The most readers that are remembered. With more, lines are repeated sooner.
@@ -61,17 +62,21 @@ fn on_group(operation: Operation, name: &str) -> Action<'_> {
     Action { operation, resource: ResourceType::Group, name }
 }
 
-/// Returns a value as the audit log may show it. An unknown key may be a misspelt password.
-fn shown(kind: ResourceKind, key: &str, value: Option<&str>) -> String {
-    let Some(value) = value else { return "(default)".to_owned() };
+/// Returns a value as the audit log may show it, or `None` for an unknown key, which may be a misspelt password.
+fn shown(kind: ResourceKind, key: &str, value: Option<&str>) -> Option<String> {
     let scope = match kind {
         ResourceKind::Topic => Scope::Topic,
         ResourceKind::Group => Scope::Group,
         ResourceKind::ClientMetrics => Scope::ClientMetrics,
         ResourceKind::Broker | ResourceKind::Other(_) => Scope::Broker,
-        ResourceKind::BrokerLogger => return value.to_owned(),
+        ResourceKind::BrokerLogger => return Some(value.unwrap_or(DEFAULT).to_owned()),
     };
-    find(scope, key).and_then(|key| key.shown(value)).unwrap_or_else(|| "[hidden]".to_owned())
+    let key = find(scope, key)?;
+    Some(
+        value
+            .map_or(Some(DEFAULT.to_owned()), |value| key.shown(value.trim()))
+            .unwrap_or("[hidden]".to_owned()),
+    )
 }
 
 impl RequestContext {
@@ -99,80 +104,75 @@ impl RequestContext {
         self.audit(Outcome::Change(AuditedAction { operation, resource, name, detail: Some(value) }));
     }
 
-    /// Audits the values of a change, unless its handler is going to refuse the client.
-    fn audit_each(&self, action: Action<'_>, values: impl IntoIterator<Item = String>) {
-        if self.may(action.operation, action.resource, action.name) {
-            values.into_iter().for_each(|value| self.audit_value(action, &value));
-        }
-    }
-
-    /// Audits parts of a request field by field. They must hold no secret.
-    fn audit_parts<T: Debug>(&self, action: Action<'_>, parts: impl IntoIterator<Item = T>) {
-        self.audit_each(action, parts.into_iter().map(|part| bounded(&format_args!("{part:?}"))));
-    }
-
     /// Audits the values in one of Kafka's requests. The handlers for ACLs do that themselves, after parsing them.
     pub(super) fn audit_values(&self, request: &Request) {
-        use Operation::{Alter, Delete, Read};
         if self.cluster().options.audit_log.is_none() {
             return;
         }
-        match request {
-            Request::IncrementalAlterConfigs(request) if !request.validate_only => {
-                for one in &request.resources {
-                    let changes = one.configs.iter().filter_map(|key| {
-                        Some((&*key.name, AlterOp::from_code(key.config_operation)?, key.value.as_deref()))
-                    });
-                    self.audit_settings(one.resource_type, &one.resource_name, changes);
-                }
+        let mut values = Values { context: self, lines: BTreeMap::new(), left_out: None };
+        values.of_settings(request);
+        values.of_partitions(request);
+        values.of_cluster(request);
+        for ((.., key), (action, value)) in values.lines {
+            self.audit_value(action, &format_args!("{key}{value}"));
+        }
+        if let Some((action, count)) = values.left_out {
+            self.audit_value(
+                action,
+                &format_args!("{count} more values, for keys or partitions that are repeated or unknown"),
+            );
+        }
+    }
+}
+
+/// The values that a request asks for, and that its client may change.
+struct Values<'a> {
+    context: &'a RequestContext,
+    /// The last value of each key of each resource.
+    lines: BTreeMap<(ResourceType, &'a str, String), (Action<'a>, String)>,
+    /// How many other values there are, and the action of the first.
+    left_out: Option<(Action<'a>, usize)>,
+}
+
+impl<'a> Values<'a> {
+    /// Adds keys with their values. `None` stands for an unknown key or partition.
+    fn add(&mut self, action: Action<'a>, values: impl IntoIterator<Item = Option<(String, String)>>) {
+        let may = |it: Action<'_>| self.context.may(it.operation, it.resource, it.name);
+        if !(may(action) || action.operation == Operation::Create && may(on_cluster(Operation::Create))) {
+            return;
+        }
+        for value in values {
+            let insert =
+                |(key, value)| self.lines.insert((action.resource, action.name, key), (action, value));
+            if value.map(insert).is_none_or(|replaced| replaced.is_some()) {
+                self.left_out.get_or_insert((action, 0)).1 += 1;
             }
-            Request::AlterConfigs(request) if !request.validate_only => {
-                for one in &request.resources {
-                    let changes =
-                        one.configs.iter().map(|key| (&*key.name, AlterOp::Set, key.value.as_deref()));
-                    let others = ("all other settings", AlterOp::Delete, None);
-                    self.audit_settings(one.resource_type, &one.resource_name, changes.chain([others]));
-                }
-            }
-            Request::CreateTopics(request) if !request.validate_only => {
-                request.topics.iter().for_each(|topic| self.audit_new_topic(topic));
-            }
-            Request::CreatePartitions(request) if !request.validate_only => {
-                for topic in &request.topics {
-                    self.audit_each(on_topic(Alter, &topic.name), [format!("partitions={}", topic.count)]);
-                }
-            }
-            Request::DeleteRecords(request) => {
-                for topic in &request.topics {
-                    self.audit_parts(on_topic(Delete, &topic.name), &topic.partitions);
-                }
-            }
-            Request::AlterClientQuotas(request) if !request.validate_only => self.audit_quotas(request),
-            Request::AlterUserScramCredentials(request) => self.audit_passwords(request),
-            Request::AlterShareGroupOffsets(it) => self.audit_parts(on_group(Read, &it.group_id), &it.topics),
-            Request::DeleteShareGroupOffsets(it) => {
-                self.audit_parts(on_group(Delete, &it.group_id), &it.topics)
-            }
-            Request::OffsetDelete(it) => self.audit_parts(on_group(Delete, &it.group_id), &it.topics),
-            Request::AlterPartitionReassignments(it) => self.audit_parts(ALTER_CLUSTER, &it.topics),
-            Request::AlterReplicaLogDirs(it) => self.audit_parts(ALTER_CLUSTER, &it.dirs),
-            Request::UpdateFeatures(it) if !it.validate_only => {
-                self.audit_parts(ALTER_CLUSTER, &it.feature_updates)
-            }
-            Request::ElectLeaders(it) => self.audit_parts(ALTER_CLUSTER, [it]),
-            Request::UnregisterBroker(it) => self.audit_parts(ALTER_CLUSTER, [it]),
-            Request::UnregisterController(it) => self.audit_parts(ALTER_CLUSTER, [it]),
-            Request::AddRaftVoter(it) => self.audit_parts(ALTER_CLUSTER, [it]),
-            Request::RemoveRaftVoter(it) => self.audit_parts(ALTER_CLUSTER, [it]),
-            _ => {}
         }
     }
 
-    fn audit_settings<'a>(
-        &self,
-        kind: i8,
-        name: &str,
-        changes: impl Iterator<Item = (&'a str, AlterOp, Option<&'a str>)>,
+    fn add_texts(&mut self, action: Action<'a>, texts: impl IntoIterator<Item = String>) {
+        self.add(action, texts.into_iter().map(|text| Some((text, String::new()))));
+    }
+
+    fn add_partitions(
+        &mut self,
+        action: Action<'a>,
+        topic: &str,
+        values: impl Iterator<Item = (PartitionIndex, String)>,
+    ) {
+        let image = self.context.image();
+        let known = image.state.topic_named(topic);
+        let values = values.map(|(index, value)| {
+            known?.partitions.get(index).map(|_| (format!("{topic}-{index}: "), value))
+        });
+        self.add(action, values);
+    }
+
+    fn add_settings(
+        &mut self,
+        (kind, name): (i8, &'a str),
+        replaces_all: bool,
+        changes: impl Iterator<Item = (&'a str, i8, Option<&'a str>)>,
     ) {
         let kind = ResourceKind::from_code(kind);
         let operation = Operation::AlterConfigs;
@@ -182,65 +182,187 @@ impl RequestContext {
             ResourceKind::Broker if name.is_empty() => (on_cluster(operation), "all brokers: ".to_owned()),
             _ => (on_cluster(operation), format!("{kind:?} {name:.100}: ")),
         };
-        let image = self.image();
+        let image = self.context.image();
         let stored = image.state.config(&ConfigResource::new(kind, name));
-        let lines = changes.map(|(key, operation, value)| {
-            let (sign, value) = match operation {
+        let values = changes.map(|(key, operation, value)| {
+            let (sign, value) = match AlterOp::from_code(operation)? {
                 AlterOp::Set => ("=", value),
                 AlterOp::Delete => ("=", None),
                 AlterOp::Append => ("+=", value),
                 AlterOp::Subtract => ("-=", value),
             };
-            let before = stored.and_then(|stored| stored.get(key));
-            let before = before.map(|before| format!(" (was {})", shown(kind, key, Some(before))));
-            format!(
-                "{place}{key}{sign}{}{}",
-                shown(kind, key, value.map(str::trim)),
-                before.unwrap_or_default()
-            )
+            let before = stored.and_then(|stored| shown(kind, key, Some(stored.get(key)?)));
+            let before = before.map(|before| format!(" (was {before:.500})")).unwrap_or_default();
+            Some((format!("{place}{key}{sign}"), shown(kind, key, value)? + &before))
         });
-        self.audit_each(action, lines);
+        self.add(action, values);
+        self.add_texts(action, replaces_all.then(|| format!("{place}all other settings={DEFAULT}")));
     }
 
-    fn audit_new_topic(&self, topic: &CreatableTopic) {
-        let action = on_topic(Operation::Create, &topic.name);
-        if ![action, on_cluster(Operation::Create)]
-            .iter()
-            .any(|it| self.may(it.operation, it.resource, it.name))
-        {
-            return;
-        }
-        let CreatableTopic { num_partitions, replication_factor, .. } = topic;
-        self.audit_value(
-            action,
-            &format_args!("partitions={num_partitions} replication.factor={replication_factor}"),
-        );
-        for config in &topic.configs {
-            let value = shown(ResourceKind::Topic, &config.name, config.value.as_deref().map(str::trim));
-            self.audit_value(action, &format_args!("{}={value}", config.name));
+    fn of_settings(&mut self, request: &'a Request) {
+        match request {
+            Request::IncrementalAlterConfigs(request) if !request.validate_only => {
+                for one in &request.resources {
+                    let changes = one
+                        .configs
+                        .iter()
+                        .map(|key| (&*key.name, key.config_operation, key.value.as_deref()));
+                    self.add_settings((one.resource_type, &one.resource_name), false, changes);
+                }
+            }
+            Request::AlterConfigs(request) if !request.validate_only => {
+                for one in &request.resources {
+                    let changes =
+                        one.configs.iter().map(|key| (&*key.name, AlterOp::Set as i8, key.value.as_deref()));
+                    self.add_settings((one.resource_type, &one.resource_name), true, changes);
+                }
+            }
+            Request::CreateTopics(request) if !request.validate_only => {
+                for topic in &request.topics {
+                    let shape =
+                        format!("{} replication.factor={}", topic.num_partitions, topic.replication_factor);
+                    let settings = topic.configs.iter().map(|key| {
+                        Some((
+                            format!("{}=", key.name),
+                            shown(ResourceKind::Topic, &key.name, key.value.as_deref())?,
+                        ))
+                    });
+                    let values = settings.chain([Some(("partitions=".to_owned(), shape))]);
+                    self.add(on_topic(Operation::Create, &topic.name), values);
+                }
+            }
+            Request::CreatePartitions(request) if !request.validate_only => {
+                for topic in &request.topics {
+                    self.add_texts(
+                        on_topic(Operation::Alter, &topic.name),
+                        [format!("partitions={}", topic.count)],
+                    );
+                }
+            }
+            _ => {}
         }
     }
 
-    fn audit_quotas(&self, request: &AlterClientQuotasRequest) {
+    fn of_partitions(&mut self, request: &'a Request) {
+        use Operation::{Delete, Read};
+        match request {
+            Request::DeleteRecords(request) => {
+                // Of several offsets for a partition the highest has the effect. -1 is the high watermark.
+                let all = request
+                    .topics
+                    .iter()
+                    .flat_map(|topic| topic.partitions.iter().map(|one| (&topic.name, one)));
+                let mut all: Vec<_> = all.collect();
+                all.sort_by_key(|(_, one)| one.offset.0.cast_unsigned());
+                for (topic, one) in all {
+                    let value = (one.partition_index, format!("delete before {}", one.offset));
+                    self.add_partitions(on_topic(Delete, topic), topic, std::iter::once(value));
+                }
+            }
+            Request::AlterShareGroupOffsets(request) => {
+                for topic in &request.topics {
+                    let values = topic
+                        .partitions
+                        .iter()
+                        .map(|one| (one.partition_index, format!("start at {}", one.start_offset)));
+                    self.add_partitions(on_group(Read, &request.group_id), &topic.topic_name, values);
+                }
+            }
+            Request::DeleteShareGroupOffsets(request) => {
+                let image = self.context.image();
+                let topics = request.topics.iter().map(|topic| image.state.topic_named(&topic.topic_name));
+                let values =
+                    topics.map(|topic| Some((topic?.name.to_string(), ": delete the offsets".to_owned())));
+                self.add(on_group(Delete, &request.group_id), values);
+            }
+            Request::OffsetDelete(request) => {
+                for topic in &request.topics {
+                    let values = topic
+                        .partitions
+                        .iter()
+                        .map(|one| (one.partition_index, "delete the offset".to_owned()));
+                    self.add_partitions(on_group(Delete, &request.group_id), &topic.name, values);
+                }
+            }
+            Request::AlterPartitionReassignments(request) => {
+                for topic in &request.topics {
+                    let values = topic.partitions.iter().map(|one| {
+                        let ids =
+                            one.replicas.as_ref().map(|ids| ids.iter().map(|id| id.0).collect::<Vec<_>>());
+                        (
+                            one.partition_index,
+                            ids.map_or("cancel".to_owned(), |ids| format!("replicas={ids:?}")),
+                        )
+                    });
+                    self.add_partitions(ALTER_CLUSTER, &topic.name, values);
+                }
+            }
+            Request::AlterReplicaLogDirs(request) => {
+                for (path, topic) in
+                    request.dirs.iter().flat_map(|dir| dir.topics.iter().map(|one| (&dir.path, one)))
+                {
+                    let values =
+                        topic.partitions.iter().map(|index| (*index, format!("move to {path:.500}")));
+                    self.add_partitions(ALTER_CLUSTER, &topic.name, values);
+                }
+            }
+            Request::ElectLeaders(request) => {
+                let kind = if request.election_type == 0 { "preferred election" } else { "unclean election" };
+                self.add_texts(
+                    ALTER_CLUSTER,
+                    request.topic_partitions.is_none().then(|| format!("all partitions: {kind}")),
+                );
+                for one in request.topic_partitions.iter().flatten() {
+                    self.add_partitions(
+                        ALTER_CLUSTER,
+                        &one.topic,
+                        one.partitions.iter().map(|index| (*index, kind.to_owned())),
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn of_cluster(&mut self, request: &Request) {
+        let texts = match request {
+            Request::AlterClientQuotas(request) if !request.validate_only => return self.of_quotas(request),
+            Request::AlterUserScramCredentials(request) => {
+                let deleted = request.deletions.iter().map(|one| ("delete", one.mechanism, &one.name));
+                let set = request.upsertions.iter().map(|one| ("set", one.mechanism, &one.name));
+                let texts = deleted.chain(set).filter_map(|(verb, mechanism, user)| {
+                    Some(format!(
+                        "{verb} the {} password of {user}",
+                        Mechanism::Scram(Hash::from_code(mechanism)?)
+                    ))
+                });
+                return self.add_texts(ALTER_CLUSTER, texts);
+            }
+            Request::UpdateFeatures(request) if !request.validate_only => request
+                .feature_updates
+                .iter()
+                .map(|one| format!("{}={}", one.feature, one.max_version_level))
+                .collect(),
+            Request::UnregisterBroker(request) => vec![format!("node {}", request.broker_id)],
+            Request::UnregisterController(request) => vec![format!("node {}", request.controller_id)],
+            Request::AddRaftVoter(request) => vec![format!("node {}", request.voter_id)],
+            Request::RemoveRaftVoter(request) => vec![format!("node {}", request.voter_id)],
+            _ => return,
+        };
+        self.add_texts(ALTER_CLUSTER, texts);
+    }
+
+    fn of_quotas(&mut self, request: &AlterClientQuotasRequest) {
         for entry in &request.entries {
             let parts = entry.entity.iter().map(|part| {
-                format!("{} {}", part.entity_type, part.entity_name.as_deref().unwrap_or("(default)"))
+                format!("{} {}", part.entity_type, part.entity_name.as_deref().unwrap_or(DEFAULT))
             });
             let entity = bounded(&parts.collect::<Vec<_>>().join(", "));
-            let lines = entry.ops.iter().map(|change| {
-                let value = if change.remove { "(default)".to_owned() } else { change.value.to_string() };
+            let texts = entry.ops.iter().map(|change| {
+                let value = if change.remove { DEFAULT.to_owned() } else { change.value.to_string() };
                 format!("{}={value} for {entity}", change.key)
             });
-            self.audit_each(on_cluster(Operation::AlterConfigs), lines);
+            self.add_texts(on_cluster(Operation::AlterConfigs), texts);
         }
-    }
-
-    fn audit_passwords(&self, request: &AlterUserScramCredentialsRequest) {
-        let deleted = request.deletions.iter().map(|one| ("delete", one.mechanism, &one.name));
-        let set = request.upsertions.iter().map(|one| ("set", one.mechanism, &one.name));
-        let lines = deleted.chain(set).filter_map(|(verb, mechanism, user)| {
-            Some(format!("{verb} the {} password of {user}", Mechanism::Scram(Hash::from_code(mechanism)?)))
-        });
-        self.audit_each(ALTER_CLUSTER, lines);
     }
 }

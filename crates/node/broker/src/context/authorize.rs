@@ -53,6 +53,11 @@ impl Caller for RequestContext {
         RequestContext::may(self, operation, resource, name)
     }
 
+    fn may_read(&self, topic: &str) -> bool {
+        self.may(Operation::Read, ResourceType::Topic, topic)
+            && self.authorize_topic(Operation::Read, topic).is_ok()
+    }
+
     fn address(&self) -> std::net::IpAddr {
         self.address
     }

@@ -8,7 +8,7 @@
 //! exactly its name, or to use a group or a transactional id of this cluster's own.
 //!
 //! The members of a group of users are not copied, since they would get its rights on this cluster's own topics.
-//! While a copied DENY for a group would miss one of them, no new right is copied.
+//! While a copied DENY for a group would miss one of them, no new right is copied and no DENY is removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -105,6 +105,7 @@ async fn copy(mirror: &Mirror) -> Result<(), Error> {
     };
     let mut removed: Vec<SourceAcl> =
         copied.keys().filter(|acl| is_obsolete(acl)).map(SourceAcl::from).collect();
+    removed.retain(|acl| members.is_ok() || acl.permission != Permission::Deny.code());
     removed.sort_by_key(|acl| acl.permission == Permission::Deny.code());
     let mut created = created.chunks(CHANGED_MAX).map(<[_]>::to_vec);
     let mut removed = removed.chunks(CHANGED_MAX).map(<[_]>::to_vec);

@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use chronik_schema::Json;
+
 use super::call::{Call, describe};
 use crate::error::{Code, Error};
 use crate::model::name;
@@ -92,20 +94,27 @@ impl Call<'_> {
         self.require_on(right, topic, &describe(scope))
     }
 
+    /// Audits the request, and each of its plain settings in a line of its own. Rules and metadata may hold secrets.
+    fn audit(&self, right: Right, topic: Option<&str>) {
+        let request = self.request;
+        let audit = |text: &dyn Display| self.caller.access.audit_request(right, topic, text);
+        audit(&format_args!("{} {}", request.method, request.target));
+        let body = str::from_utf8(&request.body)
+            .ok()
+            .filter(|_| ["/config", "/mode"].iter().any(|path| request.pattern.starts_with(path)));
+        let Some(body) = body.and_then(|text| Json::parse(text).ok()) else { return };
+        for key in ["compatibility", "mode", "alias", "normalize"] {
+            if let Some(value) = body.get(key) {
+                audit(&format_args!("{key}={value} in {}", request.target));
+            }
+        }
+    }
+
     /// Requires a right on a topic or the cluster, for the thing that `what` names.
     pub(super) fn require_on(&self, right: Right, topic: Option<&str>, what: &str) -> Result<(), Error> {
         if self.caller.access.authorize(right, topic) {
             if matches!(right, Right::Delete | Right::AlterConfigs) {
-                let request = self.request;
-                // Nested objects are rules or metadata, which may hold secrets.
-                let body =
-                    str::from_utf8(&request.body).ok().filter(|body| body.matches('{').nth(1).is_none());
-                let body = body.unwrap_or("[hidden]");
-                self.caller.access.audit_request(
-                    right,
-                    topic,
-                    &format_args!("{} {} {body}", request.method, request.target),
-                );
+                self.audit(right, topic);
             }
             return Ok(());
         }

@@ -30,9 +30,11 @@ pub fn users(users: &[User]) -> View<'_, User> {
         })
         .column("Groups", Cell::Text, |user| {
             let of_token = user.groups.of_token.iter().map(|group| format!("{group} (token)"));
-            user.groups.declared.iter().cloned().chain(of_token).collect::<Vec<_>>().join(", ")
+            let former = user.groups.denied_only.iter().map(|group| format!("{group} (only DENY)"));
+            user.groups.declared.iter().cloned().chain(of_token).chain(former).collect::<Vec<_>>().join(", ")
         })
         .json("groups", |user| json!(user.groups.declared))
+        .json("deniedOnlyGroups", |user| json!(user.groups.denied_only))
         .json("tokenGroups", |user| json!(user.groups.of_token))
         .json("credentials", |user| {
             let each = user.credentials.iter();

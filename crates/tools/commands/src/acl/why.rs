@@ -12,8 +12,10 @@ use chronik_admin::text::acl::{Resource, User, command, operation, resource, wor
 use chronik_admin::users::{self, Memberships};
 use chronik_admin::{Client, Error};
 use chronik_config::AuthorizerConfig;
-use chronik_config::stored::GroupsClaim;
+use chronik_config::stored::{GroupsClaim, Stored, UserGroups};
 use chronik_metadata::acl::{Acl, WILDCARD};
+use chronik_metadata::cluster::{ClusterState, ResourceKind};
+use chronik_metadata::records::{Change, ConfigRecord};
 use chronik_security::Principal;
 use chronik_security::acl::{Action, Reason, Requester, authorize};
 use chronik_types::acl::{Operation, PatternType, Permission};
@@ -53,13 +55,15 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     let mut client = connect.client();
     let mut acls = client.acls()?;
     let rules = rules(&mut client);
-    let Memberships { declared, of_token } = groups_of(&mut client, &arguments.user)?;
+    let Memberships { declared, denied_only, of_token } = groups_of(&mut client, &arguments.user)?;
     let of_token = if arguments.token_group.is_empty() { &of_token } else { &arguments.token_group };
     let principal = member(&arguments.user.0, &[declared.as_slice(), of_token.as_slice()].concat());
+    let former = UserGroups { denied_only: denied_only.into_iter().collect(), ..Default::default() };
+    let state_of = |acls: &[Acl]| state_with(acls, &principal.name, &former);
     let requester = Requester { principal: &principal, address: arguments.from };
     let action = Action { operation: arguments.operation, resource: *kind, name };
     let verdict = authorize(&rules, &state_of(&acls), requester, action);
-    let others = reversing_groups(&rules, &acls, requester, action);
+    let others = reversing_groups(&rules, &state_of(&acls), requester, action);
     let wanted = Acl {
         resource: *kind,
         pattern: *pattern,
@@ -97,6 +101,8 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     if let Some(group) = group.filter(|_| &*principal.kind == "User") {
         let how = if declared.iter().any(|own| own == group) {
             "a declared member of"
+        } else if former.denied_only.contains(group) {
+            "a deleted member of"
         } else {
             "through its token in"
         };
@@ -118,6 +124,17 @@ pub(super) fn groups_of(client: &mut Client, user: &User) -> Result<Memberships,
     Ok(users::groups(client)?.remove(name).unwrap_or_default())
 }
 
+fn state_with(acls: &[Acl], user: &str, groups: &UserGroups) -> ClusterState {
+    let mut state = state_of(acls);
+    state.apply(&Change::new(ConfigRecord {
+        resource_type: ResourceKind::Broker.code(),
+        name: UserGroups::key(user).into(),
+        value: Some(groups.encode().into()),
+        ..Default::default()
+    }));
+    state
+}
+
 fn member(principal: &str, groups: &[String]) -> Principal {
     let claim = GroupsClaim { issued: Millis(0), names: groups.iter().cloned().collect() };
     Principal { claim: Some(claim), ..Principal::parse(principal) }
@@ -126,13 +143,12 @@ fn member(principal: &str, groups: &[String]) -> Principal {
 /// Returns the groups that would reverse the decision if the user's token named them too.
 fn reversing_groups(
     rules: &AuthorizerConfig,
-    acls: &[Acl],
+    state: &ClusterState,
     requester: Requester<'_>,
     action: Action<'_>,
 ) -> Vec<String> {
-    let state = state_of(acls);
     let is_allowed = |principal: &Principal| {
-        authorize(rules, &state, Requester { principal, address: requester.address }, action).is_allowed
+        authorize(rules, state, Requester { principal, address: requester.address }, action).is_allowed
     };
     let reverses = |group: &String| {
         let mut member = requester.principal.clone();

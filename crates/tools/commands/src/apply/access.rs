@@ -114,6 +114,8 @@ fn prune_users(planner: &mut Planner<'_>, own: Option<&str>) -> Result<()> {
                 planner.declared.user_groups.iter().all(|group| !group.members.contains(&name)),
                 "--prune would delete user {name}, whom userGroups still names: add the user to users, or remove it there"
             );
+            // The deletion ends the memberships, and unlike these steps it keeps their DENY entries in force.
+            planner.steps.retain(|(_, step)| !matches!(step, Change::Leave { user, .. } if *user == name));
             planner.add(format!("- user {name}"), Change::DeleteUser(name));
         }
     }

@@ -121,12 +121,8 @@ impl Change {
             }
             Change::SetQuota { entity, key, value } => client.alter_quotas(entity, &[(key, Some(*value))])?,
             Change::AddAcl(acl) => client.add_acl(acl)?,
-            Change::Join { user, group } => {
-                users::alter_groups(client, user, std::slice::from_ref(group), &[])?
-            }
-            Change::Leave { user, group } => {
-                users::alter_groups(client, user, &[], std::slice::from_ref(group))?
-            }
+            Change::Join { user, group } => users::set_membership(client, user, group, true)?,
+            Change::Leave { user, group } => users::set_membership(client, user, group, false)?,
             Change::DeleteTopic(name) => client.delete_topic(name)?,
             Change::DeleteSubject(subject) => {
                 let path = format!("/subjects/{}", escape(subject));

@@ -1,14 +1,13 @@
 //! `chronik user delete`: deletes the passwords and groups of the named users.
 
 use anyhow::{Result, bail};
-use chronik_admin::{Error, note, users};
+use chronik_admin::{Error, users};
 use chronik_types::ErrorCode;
 use serde_json::json;
 
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::output::each::{Done, each};
-use crate::output::print::printable;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -30,14 +29,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     let mut client = connect.client();
     each(&arguments.names, printer, |name| {
-        let kept = users::delete(&mut client, name)?;
-        for group in kept.iter().flatten() {
-            note!(
-                "note: {name} stays in {}, which has a DENY ACL; see `chronik user leave`",
-                printable(group)
-            );
-        }
-        let was_there = kept.is_some();
+        let was_there = users::delete(&mut client, name)?;
         if !was_there && !arguments.if_exists {
             let message = Some("see `chronik user list`");
             return Err(Error::check(format!("user {name}"), ErrorCode::ResourceNotFound, message)

@@ -26,7 +26,8 @@ impl Arguments {
 
 pub fn join(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let (user, groups) = arguments.names();
-    users::alter_groups(&mut connect.client(), user, &groups, &[])?;
+    let mut client = connect.client();
+    groups.iter().try_for_each(|group| users::set_membership(&mut client, user, group, true))?;
     printer.document(&json!({ "name": user, "joined": groups }))?;
     printer.line(format!("user {user} is in {}", groups.join(" and ")))
 }
@@ -36,11 +37,11 @@ pub fn leave(arguments: &Arguments, connect: &Connect, printer: &mut Printer) ->
     let mut client = connect.client();
     let before = users::groups(&mut client)?.remove(user).unwrap_or_default();
     // The broker that has answered may lag behind, so the controller is asked in any case.
-    users::alter_groups(&mut client, user, &[], &groups)?;
+    groups.iter().try_for_each(|group| users::set_membership(&mut client, user, group, false))?;
     for group in &groups {
         if before.of_token.contains(group) {
             note!("note: the tokens of {user} name {group} until you change that at the identity provider");
-        } else if !before.declared.contains(group) {
+        } else if !before.declared.contains(group) && !before.denied_only.contains(group) {
             bail!("user {user} was no declared member of {group}; see `chronik user list`");
         }
     }

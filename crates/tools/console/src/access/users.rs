@@ -64,7 +64,7 @@ pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
     let body = html! {
         section.narrow.card {
             h1 { "Delete user " (name) "?" }
-            p { "This user loses the SCRAM password, and all groups that have no DENY ACL. Open sessions of " (name) " continue until they end. ACLs for this user stay." }
+            p { "This user loses the SCRAM password, and the rights of all groups. Open sessions of " (name) " continue until they end. ACLs for this user stay." }
             (confirm(visit, "/users/delete", &[("name", name)], "Delete the user", true))
             p { a href="/users" { "Cancel" } }
             (command(visit, &format!("user delete {}", quoted(name))))
@@ -76,7 +76,7 @@ pub(crate) fn ask_delete(visit: &Visit) -> Result<Answer> {
 /// Deletes the user's passwords and groups.
 pub(crate) fn delete(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
-    if users::delete(&mut visit.client(), name)?.is_none() {
+    if !users::delete(&mut visit.client(), name)? {
         bail!("There is no user {name}.");
     }
     Ok(Answer::Redirect("/users".to_owned()))

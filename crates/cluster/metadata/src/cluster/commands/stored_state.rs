@@ -64,7 +64,7 @@ fn changes(context: &Context<'_>, command: AlterStoredState) -> Result<Vec<Chang
             let id = state.stored(&cluster).map_or(id, |ProducerIdMin(before)| before.max(id));
             replace(context, &cluster, Some(&ProducerIdMin(id)))
         }
-        AlterStoredState::UserGroups { user, change } => user_groups::alter(state, &user, change),
+        AlterStoredState::UserGroups { user, change } => user_groups::alter(context, &user, change),
         AlterStoredState::SetRecall { topic_id, is_recalled } => {
             let mut recalled: RecalledTopics = state.stored(&cluster).unwrap_or_default();
             recalled.0.insert(topic_id);

@@ -3,11 +3,13 @@
 //! Kafka stores such ACLs, but applies them to nobody. For a DENY that would allow too much, so none can be created
 //! while a node runs Kafka, and no broker can change to Kafka while one exists.
 
+use std::collections::BTreeSet;
+
 use chronik_config::stored::{GroupsClaim, Stored, UserGroups};
 use chronik_types::{ErrorCode, NodeId};
 
 use super::alter_configs::{VALUE_MAX, record};
-use super::{Change, CommandError};
+use super::{Change, CommandError, Context};
 use crate::acl::{Acl, WILDCARD};
 use crate::cluster::{ClusterState, ConfigResource, chronik_version};
 use crate::records::FeatureRangeRecord;
@@ -17,31 +19,48 @@ const NAME_BYTES_MAX: usize = 1024;
 /// A change of one user's groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupsChange {
-    /// An administrator's change. A removed group also leaves the stored claim, since a user who has left the company
-    /// will bring no newer token.
-    Declare { added: Vec<String>, removed: Vec<String> },
+    Join(String),
+    /// The group also leaves the stored claim, since a user who has left the company will bring no newer token.
+    Leave(String),
+    /// The user is deleted. DENY entries go on applying, or open connections and delegation tokens would gain rights.
+    Revoke,
     /// The user has logged in with a token that has these groups.
     Claim(GroupsClaim),
 }
 
 pub(super) fn alter(
-    state: &ClusterState,
+    context: &Context<'_>,
     user: &str,
     change: GroupsChange,
 ) -> Result<Vec<Change>, CommandError> {
     check_name("user", user)?;
-    let before = state.groups_of(user).cloned().unwrap_or_default();
+    let before = context.state.groups_of(user).cloned().unwrap_or_default();
     let mut groups = before.clone();
     match change {
-        GroupsChange::Declare { added, removed } => {
-            added.iter().try_for_each(|group| check_name("group", group))?;
-            for group in &removed {
-                groups.declared.remove(group);
-                if let Some(claim) = &mut groups.claim {
-                    claim.names.remove(group);
-                }
+        GroupsChange::Join(group) => {
+            check_name("group", &group)?;
+            groups.denied_only.remove(&group);
+            groups.declared.insert(group);
+        }
+        GroupsChange::Leave(group) => {
+            groups.declared.remove(&group);
+            groups.denied_only.remove(&group);
+            // No token that exists already may bring the group back.
+            if let Some(claim) = &mut groups.claim
+                && claim.names.remove(&group)
+            {
+                claim.issued = claim.issued.max(context.at.now);
             }
-            groups.declared.extend(added);
+        }
+        GroupsChange::Revoke => {
+            groups.denied_only.append(&mut groups.declared);
+            if let Some(claim) = &mut groups.claim {
+                groups.denied_only.append(&mut claim.names);
+                claim.issued = claim.issued.max(context.at.now);
+            }
+            let denied: BTreeSet<_> =
+                context.state.acls_for_groups().filter_map(|acl| acl.denied_group()).collect();
+            groups.denied_only.retain(|group| denied.contains(group.as_str()));
         }
         GroupsChange::Claim(claim) if groups.is_outdated_by(&claim) => groups.claim = Some(claim),
         GroupsChange::Claim(_) => {}

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use chronik_config::Grant;
 use chronik_config::stored::{Stored, UserGroups};
 use chronik_types::acl::{PatternType, ResourceType};
 use imbl::OrdMap;
@@ -84,6 +85,26 @@ impl AclIndex {
     }
 }
 
+/// How many delegation tokens and grants each principal owns.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Owners(OrdMap<Name, i64>);
+
+impl Owners {
+    pub(super) fn count(&mut self, principal: &str, change: i64) {
+        match self.0.get(principal).copied().unwrap_or(0) + change {
+            0 => self.0.remove(principal),
+            count => self.0.insert(principal.into(), count),
+        };
+    }
+
+    /// Counts the owner in a setting, if that is a grant.
+    pub(super) fn count_setting(&mut self, key: &str, value: Option<&Name>, change: i64) {
+        if let Some(grant) = value.filter(|_| Grant::is_key(key)).and_then(|value| Grant::parse(value)) {
+            self.count(grant.principal, change);
+        }
+    }
+}
+
 impl ConfigRecord {
     /// Returns the user whose groups the record holds, if it is no setting.
     pub(crate) fn grouped_user(&self) -> Option<&str> {
@@ -100,6 +121,11 @@ impl ClusterState {
             Some(groups) => self.user_groups.insert(user.into(), Arc::new(groups)),
             None => self.user_groups.remove(user),
         };
+    }
+
+    /// Whether a principal, such as `User:alice`, owns a delegation token or work that the brokers do in its name.
+    pub fn is_owner(&self, principal: &str) -> bool {
+        self.owners.0.contains_key(principal)
     }
 
     /// Returns the stored groups of a user.

@@ -93,10 +93,15 @@ impl ClusterState {
                 self.scram.remove(&(record.name.clone(), record.mechanism));
             }
             Record::DelegationToken(record) => {
-                self.tokens.insert(record.token_id.clone(), Arc::new(record.clone()));
+                self.owners.count(&record.owner, 1);
+                if let Some(before) = self.tokens.insert(record.token_id.clone(), Arc::new(record.clone())) {
+                    self.owners.count(&before.owner, -1);
+                }
             }
             Record::RemoveDelegationToken(record) => {
-                self.tokens.remove(&record.token_id);
+                if let Some(before) = self.tokens.remove(&record.token_id) {
+                    self.owners.count(&before.owner, -1);
+                }
             }
             Record::ZkMigrationState(record) => self.zk_migration_state = Some(record.zk_migration_state),
             Record::NoOp(_) => {}
@@ -141,7 +146,9 @@ impl ClusterState {
             self.index.note((id, *index), Some(partition), None);
         }
         self.topic_ids.remove(&topic.name);
-        self.configs.remove(&ConfigResource::topic(topic.name.clone()));
+        for (key, value) in self.configs.remove(&ConfigResource::topic(topic.name.clone())).iter().flatten() {
+            self.owners.count_setting(key, Some(value), -1);
+        }
         if let Some(key) = collision_key(&topic.name)
             && let Some(names) = self.collisions.get_mut(&key)
         {
@@ -240,6 +247,9 @@ impl ClusterState {
         self.index_user_groups(record);
         let kind = ResourceKind::from_code(record.resource_type);
         let resource = ConfigResource { kind, name: record.resource_name.clone() };
+        let before = self.configs.get(&resource).and_then(|overrides| overrides.get(&record.name));
+        self.owners.count_setting(&record.name, before, -1);
+        self.owners.count_setting(&record.name, record.value.as_ref(), 1);
         match &record.value {
             Some(value) => {
                 self.configs.entry(resource).or_default().insert(record.name.clone(), value.clone());

@@ -73,6 +73,8 @@ pub struct ClusterState {
     acl_index: acls::AclIndex,
     /// Derived from `configs`.
     user_groups: OrdMap<Name, Arc<UserGroups>>,
+    /// Derived from `configs` and `tokens`.
+    owners: acls::Owners,
     pub(super) scram: OrdMap<(Name, i8), Arc<UserScramCredentialRecord>>,
     pub(super) tokens: OrdMap<Name, Arc<DelegationTokenRecord>>,
     pub(super) zk_migration_state: Option<i8>,
