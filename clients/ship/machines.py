@@ -6,11 +6,11 @@ import shutil
 from harness import install, proc
 from harness.network import Network
 
-PACKAGES = "systemd-sysv,dbus,openssh-server,python3-apt,xz-utils"
+PACKAGES = "systemd-sysv,dbus,openssh-server,python3-apt,sudo,xz-utils"
 # Arguments: the machine's cgroup, its network namespace, and the image. All mounts end with the machine.
 BOOT = """
 echo $$ > "$1/cgroup.procs"
-exec nsenter --net="/run/netns/$2" unshare --mount --cgroup sh -ec '
+exec nsenter --net="/run/netns/$2" unshare --cgroup --pid --mount-proc --kill-child sh -ec '
     mount -t cgroup2 none /sys/fs/cgroup
     mount -t tmpfs none /run
     mount -t overlay none -o "lowerdir=$1,upperdir=upper,workdir=work" root
@@ -51,9 +51,12 @@ class Machines:
     def _boot(self, servers, number, public_key):
         name = self.network.namespace(number)
         folder = servers.directory / name
-        for part in ("root", "work", "upper/root/.ssh"):
+        for part in ("root", "work", "upper/root/.ssh", "upper/etc"):
             (folder / part).mkdir(parents=True)
         shutil.copy(public_key, folder / "upper/root/.ssh/authorized_keys")
+        (folder / "upper/etc/hosts").write_text("127.0.0.1 localhost machine\n")
+        (folder / "upper/etc/hostname").write_text("machine\n")
+        (folder / "upper/etc/resolv.conf").touch()
         mount = proc.run(["findmnt", "--first-only", "--noheadings", "--types=cgroup2", "--output=TARGET"])
         own = pathlib.Path("/proc/self/cgroup").read_text().rpartition("0::/")[2]
         cgroup = pathlib.Path(mount.strip(), own.strip(), name)
