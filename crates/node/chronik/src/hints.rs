@@ -105,7 +105,7 @@ const HINTS: &[(&str, &str)] = &[
     ),
     ("cluster logdir", "`chronik doctor` shows the disks, and `chronik topic list` the sizes"),
     ("log-dir", "`chronik doctor` shows the disks, and `chronik topic list` the sizes"),
-    ("status|broker-api-version", "use `chronik cluster status`"),
+    ("status|info|broker-api-version", "use `chronik cluster status`"),
     (
         "reassign-partition|leader-election|rebalance",
         "use `chronik cluster rebalance` or `chronik cluster move TOPIC-0 --to 1,2,3`",
@@ -186,8 +186,10 @@ fn from_table(words: &[&str], refused: &str) -> Option<&'static str> {
     let command = if first.starts_with('-') { KCAT } else { first };
     let matches = |pattern: &str| {
         let mut terms = pattern.split(' ');
+        // A lone word is taken literally: `list topics` is not a way to say `status`.
+        let is_command = if pattern.contains(' ') { means } else { is_one_of };
         (first.starts_with(refused) || terms.clone().any(|term| means(refused, term)))
-            && terms.next().is_some_and(|term| means(command, term))
+            && terms.next().is_some_and(|term| is_command(command, term))
             && terms.all(|term| words.iter().chain([&refused]).any(|word| means(word, term)))
     };
     let of_line = HINTS.iter().find(|(pattern, _)| matches(pattern));
