@@ -20,11 +20,13 @@ const SYNONYMS: &[(&str, &str)] = &[
     ("table", "iceberg"),
     ("completions", "completion|generate"),
     ("list", "ls|describe|get|show|status"),
-    ("describe", "get|show|info|status|list"),
+    ("describe", "get|show|info|status|list|member"),
+    ("lag", "offset"),
+    ("stop", "failover"),
     ("status", "info|describe|list|ls|show|health|metadata|broker|node|quorum|cluster-id"),
     ("get", "describe|show"),
     ("create", "add|new"),
-    ("add", "create|update"),
+    ("add", "create|update|passwd"),
     ("register", "create|add"),
     ("delete", "rm|remove|drop"),
     ("drop", "delete|rm|remove"),
@@ -110,6 +112,7 @@ const HINTS: &[(&str, &str)] = &[
         "reassign-partition|leader-election|rebalance",
         "use `chronik cluster rebalance` or `chronik cluster move TOPIC-0 --to 1,2,3`",
     ),
+    ("storage random-uuid", "use `chronik random-uuid`"),
     ("feature", "use `chronik cluster features`"),
     ("get-offset|partition", "use `chronik topic describe TOPIC`"),
     ("delete-record", "use `chronik topic trim TOPIC --before 42`"),
@@ -136,6 +139,7 @@ const QUEUE: &str = "a queue is a share group: create it with `chronik group alt
 
 /// Hints for options that any command may be given.
 const OPTIONS: &[(&str, &str)] = &[
+    ("--json|--format", "for JSON, use --output json"),
     ("--broker-list|--bootstrap-servers|--zookeeper", "name the brokers with --bootstrap-server"),
     (
         "-X|-F|--consumer.config|--producer.config|--sasl-mechanism|--tls-enabled",
@@ -152,7 +156,11 @@ pub fn attach(mut error: Error, root: &Command, words: &[&str]) -> Error {
     };
     let Some(refused) = refused.map(ToString::to_string) else { return error };
     let refused = refused.split(' ').next().unwrap_or_default();
-    let words = if let ["-o" | "--output", _, rest @ ..] = words { rest } else { words };
+    let (["-o" | "--output", _, words @ ..] | ["help", words @ ..] | words) = words;
+    // A wrong value of one of our options is explained already, but other tools' `-o` is the offset.
+    if error.kind() == ErrorKind::InvalidValue && refused != "--output" {
+        return error;
+    }
     let hint = match from_table(words, refused) {
         Some(hint) => {
             error.remove(ContextKind::SuggestedArg);
@@ -246,7 +254,7 @@ mod tests {
             ("group seek billing --to start", "chronik group reset"),
             ("version", "chronik --version"),
             ("queue", "a queue is a share group"),
-            ("queues list", "a queue is a share group"),
+            ("help queues", "a queue is a share group"),
             ("table create orders", "chronik.table=append"),
             ("topic add-partitions orders", "chronik topic alter"),
             ("acl user create bob", "chronik user add"),
