@@ -81,9 +81,14 @@ pub(crate) fn explained(findings: &[Finding]) -> Markup {
     html! { @for one in findings {
         p {
             @if one.severity != Severity::Fine { (status(std::slice::from_ref(one))) " " }
-            (one) br; span.quiet { (one.remedy) }
+            (one) br; span.quiet { (with_code(&one.remedy)) }
         }
     } }
+}
+
+/// Renders a text in which commands stand between backticks.
+pub(crate) fn with_code(text: &str) -> Markup {
+    html! { @for (at, part) in text.split('`').enumerate() { @if at % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 
 /// Renders the command line that is equivalent to the page.

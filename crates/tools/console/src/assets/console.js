@@ -77,7 +77,8 @@
     document.addEventListener("htmx:beforeRequest", (event) => {
       const part = event.target;
       if (part.id !== "live") return;
-      if (document.hidden || part.contains(document.activeElement) || !getSelection().isCollapsed) event.preventDefault();
+      const isRead = part.querySelector(".trouble details[open]") || !getSelection().isCollapsed;
+      if (document.hidden || part.contains(document.activeElement) || isRead) event.preventDefault();
     });
     // A search asks for one step after the other. Once it has stopped or failed, the page shows a link that goes on.
     const stop = document.getElementById("stop");

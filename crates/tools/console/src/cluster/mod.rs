@@ -13,7 +13,7 @@ use chronik_admin::view::{self, Cell};
 use chronik_admin::{LogDir, Space, Topic};
 use maud::{Markup, html};
 
-use super::parts::{State, badge, broker_link, bytes, command, count, counted, live, quiet};
+use super::parts::{State, badge, broker_link, bytes, command, count, counted, live, quiet, with_code};
 use super::table::Table;
 use super::visit::{Answer, Visit};
 use super::{page, rates};
@@ -90,7 +90,7 @@ fn render_finding(finding: &Finding, is_warning: bool) -> Markup {
         section.trouble.warning[is_warning] {
             h2 { @if let Some((_, path, name)) = section { a href=(path) { (name) } " · " (finding.text) } @else { (title) } }
             @if !finding.why.is_empty() { p { (finding.why) "." } }
-            p.todo { strong { "What to do: " } (finding.remedy) "." }
+            p.todo { strong { "What to do: " } (with_code(&finding.remedy)) "." }
         }
     }
 }

@@ -93,7 +93,7 @@ fn a_topic_is_made_read_changed_and_deleted() {
     let (_dir, data) = data_dir();
     let node = Node::start(&data, &[]);
     let mut visitor = Visitor::of(&node);
-    visitor.see("/").says("healthy");
+    wait_until("nothing warns", || visitor.see("/").body.contains("healthy"));
     visitor.see("/topics").says("No topics found");
     visitor.see("/topics/new");
     visitor
@@ -429,14 +429,14 @@ fn passwords_in_the_metadata_log_stay_private() {
 fn node_with_users(data: &std::path::Path, more: &[&str]) -> Node {
     let users = "listener.name.login.plain.sasl.jaas.config=x.PlainLoginModule required user_alice=\"hers\" user_root=\"its\" user_eve=\"none\";";
     let settings = [
-            "listeners=PLAINTEXT://localhost:0,LOGIN://localhost:0,CONTROLLER://localhost:0",
-            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
-            "inter.broker.listener.name=PLAINTEXT",
-            "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "super.users=User:ANONYMOUS;User:root",
-            "connection.failed.authentication.delay.ms=0",
-            users,
+        "listeners=PLAINTEXT://localhost:0,LOGIN://localhost:0,CONTROLLER://localhost:0",
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,LOGIN:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "inter.broker.listener.name=PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS;User:root",
+        "connection.failed.authentication.delay.ms=0",
+        users,
     ];
     Node::start(data, &[&settings, more].concat())
 }
