@@ -92,7 +92,11 @@ fn texts(settings: &Settings) -> BTreeMap<String, &str> {
         if ["", "true", "false"].contains(&value) {
             continue;
         }
-        let parts = value.split(is_separator).chain([value]).filter(|part| part.len() >= VALUE_BYTES_MIN);
+        let parts = value
+            .split(is_separator)
+            .chain(value.split(','))
+            .chain([value])
+            .filter(|part| part.len() >= VALUE_BYTES_MIN);
         for part in parts.chain(SECRET_KEY.is_match(key).then_some(value)) {
             let escaped = form_urlencoded::byte_serialize(part.as_bytes()).collect();
             let unescaped = form_urlencoded::parse(part.as_bytes()).map(|(text, _)| text.into_owned());
@@ -150,6 +154,7 @@ mod tests {
             ("url", "pg://me:h%40nter2@db", "h@nter2 is wrong", "[url] is wrong"),
             ("x", "h@n/ü2", "GET /?p=h%40n%2F%C3%BC2", "GET /?p=[x]"),
             ("jaas", "M required p=\"hunter2\";", "no value for 'hunter2'", "no value for '[jaas]'"),
+            ("files", "/a/first,/a/second", "no /a/second", "no [files]"),
             ("pem", "AAAA\nBBBB", "bad AAAA\nBBBB", "bad [pem]\n[pem]"),
             ("db.password", "q7", "tried q7", "tried [db.password]"),
             ("retries", "3", "3 attempts", "3 attempts"),
