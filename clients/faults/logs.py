@@ -22,6 +22,7 @@ EXPECTED = [
     (r"log directory is degraded|a disk that hangs keeps this broker from following", ALWAYS),
     (r"most other brokers cannot reach this one|cannot reach a leader that others can",
      AWAY | {"NoDescriptors", "FlippedBit", "Rolling"}),
+    (r"replicas have not fetched from their leader", AWAY | FULL | {"SlowDisk", "NoDescriptors", "FlippedBit"}),
     (r"the journal's last write is incomplete", KILLED | {"FlippedBit"}),
     (r"resigned as controller: a majority of the voters does not answer", AWAY | FULL | {"SlowDisk"}),
     (r"the node does not serve yet", AWAY | {"Rolling", "FlippedBit"}),
