@@ -13,7 +13,7 @@ import random
 import pytest
 
 pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "kubernetes", "migration", "mirror", "scale",
-                               "schemas", "ship", "tables", "tiered", "volumes")
+                               "schemas", "ship", "soak", "tables", "tiered", "volumes")
 
 from harness import install, proc  # noqa: E402
 from harness.options import options, sized  # noqa: E402
@@ -53,7 +53,8 @@ def pytest_configure(config):
         # Workers inherit the environment, so they share the seed and do not build again.
         seed = sized(1, random.randrange(1 << 32)) if chosen.seed is None else chosen.seed
         os.environ["CHRONIK_SEED"] = str(seed)
-        if options.kind == "chronik" and not chosen.collectonly and not all("/ship" in path for path in config.args):
+        builds_its_own = all("/ship" in path or "/soak" in path for path in config.args)
+        if options.kind == "chronik" and not chosen.collectonly and not builds_its_own:
             os.environ["CHRONIK_BIN"] = str(install.chronik_binary())
     options.seed = int(os.environ["CHRONIK_SEED"])
     # The limit includes the installation of the tools that a test is the first to use.

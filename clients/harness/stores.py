@@ -65,12 +65,17 @@ class SeaweedFs:
                    "aws.access.key.id": self.KEY, "aws.secret.access.key": self.SECRET}
         return AIVEN | {f"rsm.config.storage.{key}": value for key, value in storage.items()}
 
-    def keys(self, folder="/buckets/tier"):
-        """Returns the keys of all objects and of the parts of unfinished uploads, without going through S3."""
+    def keys(self):
+        return list(self.sizes())
+
+    def sizes(self, folder="/buckets/tier"):
+        """Returns key -> bytes of all objects and of the parts of unfinished uploads, without going through S3."""
         listing = json.loads(_http("GET", f"{self._filer}{folder}/?limit=100000", {"Accept": "application/json"}))
-        entries = [(entry["FullPath"], entry["Mode"] >> 31) for entry in listing["Entries"] or []]
-        return [key for path, is_folder in entries
-                for key in (self.keys(path) if is_folder else [path.removeprefix("/buckets/tier/")])]
+        found = {}
+        for entry in listing["Entries"] or []:
+            path, is_folder = entry["FullPath"], entry["Mode"] >> 31
+            found |= self.sizes(path) if is_folder else {path.removeprefix("/buckets/tier/"): entry["FileSize"]}
+        return found
 
     def stored(self, key):
         """Returns an object's attributes, and its bytes as they are on the server's disk."""
