@@ -1,7 +1,7 @@
 //! A thread pool for blocking jobs.
 //!
 //! The pool starts with one thread and adds another whenever a job finds all of them busy, up to a limit, so an idle
-//! node has few threads. A job wakes at most one thread.
+//! node has few threads. A job wakes at most one thread. Threads that are no longer needed end, and free their memory.
 //!
 //! Jobs that are stuck, as on a hung disk, do not count against the limit. One spare thread waits in order to detect
 //! that case.
@@ -32,6 +32,9 @@ pub(crate) struct Limits {
     pub(crate) stuck_after: Duration,
     /// The hard limit, however many jobs are stuck.
     pub(crate) threads_max: usize,
+    /// The age from which an idle thread ends if another one is idle too. A limit on the idle time would end none,
+    /// since the threads are woken in turn.
+    pub(crate) lifetime: Duration,
 }
 
 /// A queue of blocking jobs and the threads that run them. After the lane is dropped, its threads finish the queued
@@ -167,13 +170,21 @@ impl Shared {
     fn work(self: &Arc<Self>) {
         let mut queue = self.queue.lock();
         let mut has_worked = false;
+        let old_at = Instant::now() + self.limits.lifetime;
         loop {
             if !self.has_next(&queue) {
                 if queue.is_closed {
                     return;
                 }
-                if !has_worked {
+                let is_old = Instant::now() >= old_at;
+                if is_old && queue.threads > queue.running.len() + 1 {
+                    queue.threads -= 1;
+                    return;
+                }
+                if !has_worked && is_old {
                     self.has_work.wait(&mut queue);
+                } else if !has_worked {
+                    self.has_work.wait_until(&mut queue, old_at);
                 } else if self.has_work.wait_for(&mut queue, memory::IDLE).timed_out() {
                     has_worked = false;
                     MutexGuard::unlocked(&mut queue, memory::give_back_now);
@@ -216,7 +227,8 @@ mod tests {
     use super::*;
 
     fn lane(jobs_max: usize, threads_max: usize) -> Lane {
-        let limits = Limits { jobs_max, stuck_after: Duration::from_millis(1), threads_max };
+        let moment = Duration::from_millis(1);
+        let limits = Limits { jobs_max, stuck_after: moment, threads_max, lifetime: moment };
         Lane::new("test", limits, &Span::none()).unwrap()
     }
 
@@ -272,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_that_are_stuck_do_not_block_the_others() {
+    fn jobs_that_are_stuck_do_not_block_the_others_and_their_threads_end() {
         let lane = lane(2, 64);
         // Each job waits for all others, so that they only end if five run at once.
         let all_run = Arc::new(Barrier::new(6));
@@ -282,5 +294,10 @@ mod tests {
             }));
         }
         all_run.wait();
+        let deadline = Instant::now() + Duration::from_mins(1);
+        while lane.shared.queue.lock().threads != 1 {
+            assert!(Instant::now() < deadline, "one thread should be left");
+            thread::yield_now();
+        }
     }
 }

@@ -58,6 +58,8 @@ const HEAVY_SPARE_THREADS: usize = 4;
 /// How many bulk jobs run at a time, and their nice value.
 const BULK_THREADS: usize = 3;
 const BULK_NICE: i32 = 15;
+/// How long a thread stays after a burst or a slow disk has made a lane start it.
+const THREAD_LIFETIME: Duration = Duration::from_mins(1);
 
 /// The environment of a real node.
 pub(crate) struct TokioEnv {
@@ -93,15 +95,23 @@ impl TokioEnv {
     ) -> anyhow::Result<Arc<TokioEnv>> {
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let for_disk = |name, jobs_max, stuck_after| {
-            Lane::new(name, Limits { jobs_max, stuck_after, threads_max: DISK_THREADS_MAX }, &span)
+            Lane::new(
+                name,
+                Limits { jobs_max, stuck_after, threads_max: DISK_THREADS_MAX, lifetime: THREAD_LIFETIME },
+                &span,
+            )
         };
         let control = for_disk("chronik-control", 1, Duration::ZERO)?;
         let background = for_disk("chronik-disk", THREADS, STUCK_AFTER)?;
         let read_ahead = for_disk("chronik-read", THREADS, STUCK_AFTER)?;
         let maintenance = for_disk("chronik-maint", THREADS, STUCK_AFTER)?;
         let jobs_max = (processors / 2).max(1);
-        let limits =
-            Limits { jobs_max, stuck_after: HEAVY_LONG_AFTER, threads_max: jobs_max + HEAVY_SPARE_THREADS };
+        let limits = Limits {
+            jobs_max,
+            stuck_after: HEAVY_LONG_AFTER,
+            threads_max: jobs_max + HEAVY_SPARE_THREADS,
+            lifetime: THREAD_LIFETIME,
+        };
         let heavy = Lane::new("chronik-heavy", limits, &span)?;
         let connector = Arc::new(span.in_scope(|| Connector::new(node, &in_force))?);
         let started = Instant::now();
@@ -137,8 +147,12 @@ impl TokioEnv {
     }
 
     fn block_in_bulk(&self, work: Blocking) {
-        let limits =
-            Limits { jobs_max: BULK_THREADS, stuck_after: Duration::ZERO, threads_max: BULK_THREADS };
+        let limits = Limits {
+            jobs_max: BULK_THREADS,
+            stuck_after: Duration::ZERO,
+            threads_max: BULK_THREADS,
+            lifetime: THREAD_LIFETIME,
+        };
         let Some(lane) = self.bulk.get_or_init(|| Lane::new("chronik-bulk", limits, &self.span).ok()) else {
             return self.block(Urgency::Heavy, work);
         };
