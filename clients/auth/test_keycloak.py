@@ -10,7 +10,7 @@ import urllib.parse
 import urllib.request
 
 import pytest
-from confluent_kafka import KafkaError, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, TopicPartition
 
 from harness import client, install, proc
 from harness.brokers import AUTHORIZER, REPLICATED, STORES
@@ -97,9 +97,11 @@ def start_cluster(servers, keycloak):
 def test_a_user_gets_and_loses_a_right_through_a_group(servers, browser):
     def consumes():
         consumer.assign([TopicPartition("orders", 0, 0)])
-        if (message := consumer.poll(5)) is None or not message.error():
-            return message and True
-        return False if message.error().code() == KafkaError.TOPIC_AUTHORIZATION_FAILED else None
+        if any(not message.error() for message in consumer.consume(100, 3)):
+            return True
+        # librdkafka reports a refusal only once to the application that polls.
+        error = consumer.list_topics("orders", timeout=10).topics["orders"].error
+        return False if error and error.code() == KafkaError.TOPIC_AUTHORIZATION_FAILED else None
 
     def sees_schema(user="alice"):
         status, _ = bearing(node.registry, keycloak.token(user)).send("GET", "/subjects/orders-value/versions/1")
@@ -125,7 +127,7 @@ def test_a_user_gets_and_loses_a_right_through_a_group(servers, browser):
             assert found == dict.fromkeys(found, is_allowed)
 
         began = time.monotonic()
-        proc.eventually(check)
+        proc.eventually(check, retry_on=(AssertionError, KafkaException))
         print(f"{'allowed' if is_allowed else 'refused'} everywhere after {time.monotonic() - began:.0f} s")
 
     keycloak = Keycloak(servers)

@@ -53,7 +53,7 @@ fn unsigned(claims: &Value) -> String {
 
 #[test]
 fn a_token_gives_all_of_its_groups_or_is_refused() {
-    let many = Vec::from_iter((0..2000).map(|number| format!("group-{number}")));
+    let many: Vec<_> = (0..2000).map(|number| format!("group-{number}")).collect();
     for (setting, claim, value, expected) in [
         ("groups", "groups", json!(["b", "/a"]), Ok("/a+b")),
         ("groups", "groups", json!("a b"), Ok("a b")),
