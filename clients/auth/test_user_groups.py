@@ -338,7 +338,8 @@ def test_a_mirror_copies_no_right_that_a_groups_deny_would_not_limit(servers):
 @pytest.mark.long
 def test_kafka_cannot_join_while_a_group_is_denied_and_keeps_the_members(servers):
     properties = ENFORCED | {"sasl.enabled.mechanisms": "PLAIN", "listener.name.login.plain.sasl.jaas.config":
-                             'org.apache.kafka.common.security.plain.PlainLoginModule required user_ivy="ivy";'}
+                             'org.apache.kafka.common.security.plain.PlainLoginModule required user_ivy="ivy";',
+                             "chronik.change.feed.enable": "false"}
     cluster = servers.cluster(properties, kinds={1: "chronik", 2: "kafka"}, listeners={"LOGIN": "SASL_PLAINTEXT"},
                               controllers=[1], brokers=[1, 2])
     ours, theirs = cluster.nodes[1].start(), cluster.nodes[2]
