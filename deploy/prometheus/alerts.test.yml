@@ -171,7 +171,7 @@ tests:
           - exp_labels: { severity: page, topic: orders }
             exp_annotations:
               summary: "The catalog has lost segments of orders: 120 offsets cannot be read"
-              todo: "Delete nothing in the bucket; chronik tier rebuild"
+              todo: "Delete nothing in the bucket; chronik tier rebuild --config FILE"
   - name: all nodes of production stop answering, and staging goes on
     interval: 1m
     input_series:

@@ -283,7 +283,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot serve records from the object store"
-          todo: "chronik tier verify"
+          todo: "chronik tier verify --config FILE"
       - alert: ChronikRemoteCatalogBehind
         expr: chronik_tier_catalogs_behind > 0
         for: 10m
@@ -297,7 +297,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "The catalog has lost segments of {{ $labels.topic }}: {{ $value }} offsets cannot be read"
-          todo: "Delete nothing in the bucket; chronik tier rebuild"
+          todo: "Delete nothing in the bucket; chronik tier rebuild --config FILE"
   - name: chronik-mirrors
     rules:
       - alert: ChronikMirrorFailed

@@ -113,7 +113,7 @@ fn records_are_accepted_only_once_printed_and_the_queue_shows_each_step() {
     assert_eq!(lines.by_ref().take(2).map(Result::unwrap).collect::<Vec<_>>(), ["b", "c"]);
     shows(&node, json!({ "start": 1, "lag": 2, "waiting": 0, "inFlight": 2, "redelivered": 0 }));
     assert!(run(&node, "group describe workers").contains("jobs[0]"));
-    assert!(fails(&node, "group reset workers --to-earliest --execute").contains("stop them first"));
+    assert!(fails(&node, "group reset workers --to-earliest --execute").contains("stop its consumers first"));
     kill_process(Pid::from_child(&holder), Signal::INT).unwrap();
     assert!(holder.wait().unwrap().success());
     shows(&node, json!({ "waiting": 2, "inFlight": 0, "redelivered": 2 }));

@@ -207,7 +207,7 @@ impl Readers {
                 tracing::warn!(
                     partition = %source,
                     left_out,
-                    "remote records cannot be read: {reason}. Clients retry; `chronik tier verify` checks the bucket"
+                    "remote records cannot be read: {reason}. Clients retry; `chronik tier verify --config FILE` checks the bucket"
                 );
             }
         }

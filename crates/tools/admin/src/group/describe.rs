@@ -87,7 +87,7 @@ pub struct Member {
 pub fn check_empty(client: &mut Client, group: &str) -> Result<()> {
     let members = describe_if_exists(client, group)?.map_or(0, |described| described.members.len());
     if members > 0 {
-        bail!("group {group} has {members} members; stop them first");
+        bail!("group {group} has {}; stop its consumers first", crate::text::counted(members, "member"));
     }
     Ok(())
 }

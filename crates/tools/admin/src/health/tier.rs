@@ -95,7 +95,7 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
                 "the catalog has lost segments of {}, so their remote records cannot be read",
                 named(&unlisted)
             ),
-            "delete nothing in the bucket, and run `chronik tier rebuild`",
+            "delete nothing in the bucket, and run `chronik tier rebuild --config FILE`",
         ));
     }
     let late = partitions_with(status, |one| one.lag_ms > LAG_MS);

@@ -223,7 +223,7 @@ impl<'a> Restore<'a> {
         };
         if outcomes.iter().any(is_kept) {
             self.warnings
-                .add("if remote records of a topic that exists cannot be read, run `chronik tier rebuild`");
+                .add("if remote records of a topic that exists cannot be read, run `chronik tier rebuild --config FILE`");
         }
         let groups = Groups::of(&contents, |topic| outcomes.get(topic) == Some(&Outcome::Restored));
         // A run that restores no topic must not bring back settings that were removed since.

@@ -104,7 +104,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         } else if former.denied_only.contains(group) {
             "a deleted member of"
         } else {
-            "through its token in"
+            "named by its token as a member of"
         };
         printer.line(printable(&format!("{} is {how} the group {group}", principal.name)))?;
     }

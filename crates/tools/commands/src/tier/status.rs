@@ -97,7 +97,7 @@ fn note(TieredTopic { topic, is_read_only, .. }: &TieredTopic, status: &Status) 
         found
             .iter()
             .any(|one| one.unlisted_offsets > 0)
-            .then(|| "the catalog lacks segments: see `chronik tier verify`".to_owned()),
+            .then(|| "the catalog lacks segments: see `chronik tier verify --config FILE`".to_owned()),
         status
             .failures
             .iter()

@@ -89,7 +89,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     ensure!(
         report.unlisted.is_empty(),
         "the catalog lacks {} that the bucket has, which may be the only copy of their records. Delete nothing, and run \
-         `chronik tier rebuild`",
+         `chronik tier rebuild --config FILE`",
         counted(report.unlisted.len(), "segment")
     );
     ensure!(
