@@ -138,12 +138,17 @@ def _add_user(broker, turn):
     tools.chronik("quota", "set", f"producer_byte_rate={turn}000000", "--user", user, "-b", broker.bootstrap)
 
 
+def state(broker):
+    """Returns the topics, settings, groups, transactions, users, ACLs and quotas."""
+    connection = protocol.Connection(broker.bootstrap)
+    with connection.socket:
+        return _sorted(_metadata(connection) | _groups(connection) | _security(connection))
+
+
 def describe(broker, turns):
     """Returns all that clients can see, once the broker shows everything that `turns` turns have done."""
     def attempt():
-        connection = protocol.Connection(broker.bootstrap)
-        with connection.socket:
-            found = _sorted(_metadata(connection) | _groups(connection) | _security(connection))
+        found = state(broker)
         assert (len(found["users"]), len(found["quotas"]), len(found["ACLs"])) == (turns, turns, 2 * turns)
         assert found["topics"][f"turn-{turns}"]["partitions"] == 2 and "deleted" not in found["topics"]
         assert found["transactions"]["transaction_state"] == "CompleteAbort"
@@ -152,7 +157,7 @@ def describe(broker, turns):
     found = proc.eventually(attempt)
     features = json.loads(tools.chronik("cluster", "features", "-o", "json", "-b", broker.bootstrap))["features"]
     found["features"] = {feature["name"]: feature["level"] for feature in features if feature["level"]}
-    found["records"] = proc.eventually(lambda: _records(broker, found["topics"]), retry_on=KafkaException)
+    found["records"] = proc.eventually(lambda: records(broker, found["topics"]), retry_on=KafkaException)
     assert [record[3] for record in found["records"]["unfinished"]] == [f"committed {n + 1}" for n in range(turns)]
     assert sorted({record[3] for record in found["records"]["payments"]}) == [
         f"committed {n + 1} {number}" for n in range(turns) for number in (0, 2)]
@@ -211,7 +216,7 @@ def _security(connection):
             "quotas": _call(connection, "DescribeClientQuotas", 1)["entries"]}
 
 
-def _records(broker, topics):
+def records(broker, topics):
     """Returns topic -> committed records. Of a compacted topic it has only the last value of each key."""
     reader = client.consumer(broker.bootstrap, **SHORT_BACKOFFS, **{
         "enable.partition.eof": True, "check.crcs": True, "auto.offset.reset": "error", "fetch.wait.max.ms": 20})
