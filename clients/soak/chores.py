@@ -59,7 +59,7 @@ def take(consumer, count):
 
 
 class Tenants(Chore):
-    """A user gets a topic with a schema, tiering, a table, a schedule and a queue. It uses them, and all is deleted."""
+    """A team gets a topic with a schema, tiering, a table, a schedule and a queue. It uses them, and all is deleted."""
 
     SECONDS = 20
 
@@ -72,15 +72,16 @@ class Tenants(Chore):
             "queues": [{"name": f"{name}.queue", "topics": [name], "config": {"share.auto.offset.reset": "earliest"}}],
             "users": [{"name": name, "passwordFile": "password"}],
             "quotas": [{"user": name, "limits": {"consumer_byte_rate": "1MB"}}],
-            "acls": [{"user": name, "operations": ["all"], "resource": f"{kind}:{name}*"}
+            "acls": [{"user": f"Group:{name}", "operations": ["all"], "resource": f"{kind}:{name}*"}
                      for kind in ("topic", "group")],
         }
-        site.apply(**declared)
+        site.apply(userGroups=[{"name": name, "members": [name]}], **declared)
         schema = http.register(f"{name}-value", registry.ORDER.replace("shop", name))
         self.write(name, http, schema)
         site.run(f"topic alter {name} --replication-factor 3")
         self.read(name, node, schema)
         site.run(f"table drop {name} --yes")
+        site.run(f"user leave {name} {name}")
         site.apply(f"--prune {','.join(declared)} --prefix {name}", **dict.fromkeys(declared, ()))
         for query in ("", "?permanent=true"):
             http.ask("DELETE", f"/subjects/{name}-value{query}")
@@ -98,7 +99,7 @@ class Tenants(Chore):
         http.ask("POST", f"/topics/{name}", body, content_type="application/vnd.kafka.avro.v2+json")
 
     def read(self, name, node, schema):
-        site, token = self.site, self.site.provider.token(sub=name)
+        site, token = self.site, self.site.provider.token(sub=f"guest-{name}", groups=[name])
         config = {"group.id": name, "group.protocol": ["classic", "consumer"][self.rounds % 2],
                   "auto.offset.reset": "earliest", "enable.auto.commit": True, "sasl.mechanism": "OAUTHBEARER",
                   "oauth_cb": lambda _: (token, time.time() + 600)}

@@ -35,6 +35,7 @@ LOGINS = {
     "listener.name.tls.oauthbearer.sasl.jaas.config":
         "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
     "sasl.oauthbearer.expected.audience": "kafka", "sasl.oauthbearer.expected.issuer": "provider",
+    "chronik.sasl.oauthbearer.groups.claim.name": "groups",
     "listener.name.kerberos.sasl.enabled.mechanisms": "GSSAPI", "sasl.kerberos.service.name": "kafka",
 }
 FEATURES = {
@@ -42,7 +43,7 @@ FEATURES = {
     "chronik.client.racks": "127.0.0.0/8=zone-1", "chronik.topic.rules": "small: partitions<=12",
     "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",
     "chronik.tier.upload.interval.ms": 5000, "chronik.metrics.networks": "127.0.0.1",
-    "auto.create.topics.enable": "false",
+    "auto.create.topics.enable": "false", "chronik.audit.reads": "*",
     # The journal's files grow with the largest burst, up to this size.
     "chronik.journal.bytes": 16 << 20,
     # With 50 partitions each, it would take hours until every one has been used.

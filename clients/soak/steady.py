@@ -108,7 +108,8 @@ class Application(load.Background):
 
     def verify(self):
         self.writer.stop()
-        proc.wait_until("the last records arrive", lambda: self.check() or self.complete() == self.writer.sent)
+        proc.wait_until(f"the last records of {self.writer.partitions[0][0]} arrive",
+                        lambda: self.check() or self.complete() == self.writer.sent)
         self.stop()
         return self.complete()
 

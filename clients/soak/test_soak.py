@@ -18,7 +18,7 @@ from harness import install, tools
 from soak import chores, samples, steady
 from soak.site import Site
 
-SECONDS = int(os.environ.get("CHRONIK_SOAK_SECONDS", 1800))
+SECONDS = int(os.environ.get("CHRONIK_SOAK_SECONDS", 7200))
 OUT = pathlib.Path(os.environ.get("CHRONIK_SOAK_OUT", install.ROOT / "target/soak"))
 RESTART = max(40, SECONDS / 10)
 # In a shorter run, retention has hardly begun by the second quarter.
@@ -76,7 +76,8 @@ def test_nothing_is_lost_and_nothing_grows(site, out):
             is_growing = not all(samples.growth(taken, SECONDS, leniency=2).values())
 
     print("rounds:", {name: chore.verify() for name, chore in errands.items()})
-    print("records checked:", {name: application.verify() for name, application in applications.items()})
+    for name, application in applications.items():
+        print(f"{name}: {application.verify():,} records checked")
     for name in ("Replays", "Queries"):
         errands[name].work(site.nodes[0])
     print(*verdicts or ["the run was too short to judge growth"], sep="\n")
