@@ -44,7 +44,14 @@ impl TopicClient {
         let request = FetchRequest { rack_id, ..request };
         let first = ask_leader(request.clone());
         let client = self.clone();
+        let deadline =
+            self.env().elapsed() + Duration::from_millis(request.max_wait_ms.max(0).unsigned_abs().into());
         Box::pin(async move {
+            // A referral may come at the end of the wait, which must not begin anew.
+            let again = |rack_id| {
+                let max_wait_ms = deadline.saturating_sub(client.env().elapsed()).as_millis() as i32;
+                ask_leader(FetchRequest { rack_id, max_wait_ms, ..request.clone() })
+            };
             let mut response = first.await?;
             if !has_referral(&response)
                 || client
@@ -55,11 +62,11 @@ impl TopicClient {
                 return Ok(response);
             }
             // Chronik serves a consumer that comes back, and spares it the detour for a while.
-            let response = ask_leader(request.clone()).await?;
+            let response = again(request.rack_id.clone()).await?;
             if !has_referral(&response) {
                 return Ok(response);
             }
-            ask_leader(FetchRequest { rack_id: Name::default(), ..request }).await
+            again(Name::default()).await
         })
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use chronik_broker::Node;
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::follow::Event;
@@ -30,6 +30,7 @@ use crate::world::{Life, World};
 
 const PARTITIONS: i32 = 4;
 const FAULT_PHASE: Duration = Duration::from_secs(15);
+const FETCH_WAIT: Duration = Duration::from_millis(500);
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What the clients of all nodes have seen. Clones share it.
@@ -42,6 +43,8 @@ struct Observed {
     values: BTreeMap<(PartitionIndex, Offset), Vec<u8>>,
     /// The next offset that each reader must see, by the node's life.
     positions: BTreeMap<(Life, PartitionIndex), Offset>,
+    /// How many events each reader has had.
+    events: BTreeMap<(Life, PartitionIndex), u32>,
     /// The log start offset of partition 0. It is the only one whose records are deleted.
     log_start: Offset,
     acknowledged: u64,
@@ -103,6 +106,10 @@ fn exercise(cluster: &mut Cluster, oracle: &Oracle) -> Result<()> {
         oracle.have_caught_up(now)
     };
     cluster.expect_within(SETTLE_MAX, "every reader has caught up", caught_up)?;
+    oracle.lock().events.clear();
+    cluster.run_for(FETCH_WAIT * 12)?;
+    let fewest = oracle.lock().events.values().min().copied().unwrap_or(0);
+    ensure!(fewest > 6, "an idle reader had {fewest} responses in the time of 12 waits");
 
     let (broker, life) = brokers(cluster).next().context("no broker is up")?;
     let log_start = Offset(oracle.lock().positions[&(life, PartitionIndex(0))].0 / 2);
@@ -142,7 +149,7 @@ impl Oracle {
             (0..PARTITIONS).map(|index| (PartitionIndex(index), Offset::ZERO)).collect();
         self.lock().positions.extend(from.iter().map(|(index, offset)| ((life, *index), *offset)));
         let oracle = self.clone();
-        let read = Read { bytes_max: 1 << 20, wait: Duration::from_millis(500), is_committed: false };
+        let read = Read { bytes_max: 1 << 20, wait: FETCH_WAIT, is_committed: false };
         let mut follower = client.follow(node.tasks(), TopicRef::Id(topic), &from, read);
         node.tasks().spawn(async move {
             loop {
@@ -203,6 +210,7 @@ impl Observed {
 
     fn read(&mut self, life: Life, event: &Event) {
         let (Event::Fetched(Fetched { index, .. }) | Event::Reset { index, .. }) = *event;
+        *self.events.entry((life, index)).or_default() += 1;
         let mut next = self.positions[&(life, index)];
         match event {
             Event::Fetched(fetched) => {
