@@ -26,7 +26,10 @@ impl Operator {
             let (_, mut logs) = self.read(&job.topic)?;
             // The wait for the queue may end its pauses, which excuses all of this round.
             self.check_pauses(job)?;
-            self.within(BOUND, |operator| operator.check_finished(job, &logs))?;
+            // Each attempt ends the pauses, so an ordered queue with a long backlog needs many of them.
+            let often =
+                |operator: &mut Operator| operator.within(BOUND / 12, |it| it.check_finished(job, &logs));
+            self.within(BOUND * 11 / 12, often)?;
             // The cleaner or retention may have removed a record before the queue got to it.
             let (_, later) = self.read(&job.topic)?;
             for (log, later) in logs.iter_mut().zip(later) {

@@ -192,7 +192,8 @@ impl Operator {
                 for (before, after) in before.iter().zip(&after) {
                     self.check_history(&topic, before, after, &aside)?;
                 }
-                if before.iter().any(|log| log.start > 0) {
+                // A follower applies retention by itself, so it may start later than the leader that was read.
+                if before.iter().any(|log| log.start > 0) || self.excuses.covers(Excuse::Expire, &topic, 0) {
                     self.complete(copy, &topic)?;
                 }
             }
