@@ -43,6 +43,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         ))?;
     }
     printer.flush()?;
-    ensure!(differences == 0, "{name} differs from its topic; `chronik table rebuild {name}` writes it again");
+    ensure!(
+        differences == 0,
+        "{name} differs from its topic; `chronik table rebuild {name}` writes it again"
+    );
     Ok(())
 }
