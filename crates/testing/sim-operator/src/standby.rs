@@ -1,6 +1,6 @@
 //! A further cluster, and what the operator has said of its mirror.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_types::TopicId;
 
@@ -20,6 +20,9 @@ pub(crate) struct Mirror {
     pub(crate) is_blind: bool,
     /// The topic that was started `--from latest`.
     pub(crate) late: Option<String>,
+    /// The topics with a short retention before a failback. Each replica has applied it by itself, so the copy may start
+    /// later after any change of leader.
+    pub(crate) expired: BTreeSet<String>,
     /// The offsets below which the copy owes no records, by the source's topic and partition.
     pub(crate) floors: BTreeMap<(TopicId, i32), i64>,
 }

@@ -98,7 +98,7 @@ impl Operator {
     }
 
     fn check_copy(&mut self, copy: &mut Operator, mirror: &Mirror, topic: &str) -> Result<()> {
-        if self.excuses.has(Excuse::Lose, topic) {
+        if self.excuses.has(Excuse::Lose, topic) || mirror.expired.contains(topic) {
             self.complete(copy, topic)?;
         }
         let (id, before) = self.read(topic)?;
@@ -150,7 +150,7 @@ impl Operator {
     }
 
     /// Runs the command `start` as a failback.
-    pub(super) fn fail_back(&mut self, copy: &mut Operator, start: &str) -> Result<()> {
+    pub(super) fn fail_back(&mut self, copy: &mut Operator, mirror: &mut Mirror, start: &str) -> Result<()> {
         let mut before = BTreeMap::new();
         for topic in copy.own_topics()? {
             if copy.topic_id(&topic) == self.topic_id(&topic) {
@@ -192,8 +192,10 @@ impl Operator {
                 for (before, after) in before.iter().zip(&after) {
                     self.check_history(&topic, before, after, &aside)?;
                 }
-                // A follower applies retention by itself, so it may start later than the leader that was read.
-                if before.iter().any(|log| log.start > 0) || self.excuses.covers(Excuse::Expire, &topic, 0) {
+                if self.excuses.covers(Excuse::Expire, &topic, 0) {
+                    mirror.expired.insert(topic.clone());
+                }
+                if before.iter().any(|log| log.start > 0) {
                     self.complete(copy, &topic)?;
                 }
             }

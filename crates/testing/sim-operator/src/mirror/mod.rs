@@ -84,7 +84,7 @@ impl Operator {
 
         let start = format!("mirror start {name} --topic *");
         if options.contains(&"failback") {
-            self.fail_back(copy, &start)?;
+            self.fail_back(copy, &mut mirror, &start)?;
         } else {
             copy.insist(&start)?;
         }
