@@ -246,6 +246,7 @@ impl Registry {
 impl Service for Registry {
     fn plan(self: Arc<Self>, change: &ImageChange, plan: &mut Plan) {
         let state = &change.image.state;
+        self.invalid.lock().retain(|topic, _| state.topic_named(topic).is_some());
         let topic = state.topic_named(&self.config.topic);
         // While the topic is mirrored, a new leader epoch may follow a truncation.
         let is_copy =

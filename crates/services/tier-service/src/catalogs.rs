@@ -22,7 +22,9 @@ use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
 use chronik_runtime::wait::{unless, until};
-use chronik_tier::{Catalog, Followed, METADATA_TOPIC, PartitionId, Position, Record, Snapshot};
+use chronik_tier::{
+    Catalog, Followed, METADATA_TOPIC, PartitionId, Position, Record, SegmentState, Snapshot, Update,
+};
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId};
 use futures_util::future::{join, join_all};
 
@@ -258,6 +260,13 @@ impl Tiering {
         let is_current = progress.goal.is_some_and(|goal| fetched.next >= goal);
         self.remote.update(at, |followed| {
             for record in records {
+                if let Record::Update(Update { partition, id, state: SegmentState::DeleteFinished, .. }) =
+                    &record
+                    && let Some(segment) =
+                        followed.catalog.partition(partition.topic_id, partition.index).get(*id)
+                {
+                    self.remote.bucket.evict(segment);
+                }
                 followed.catalog.apply(record);
             }
             followed.next = fetched.next;

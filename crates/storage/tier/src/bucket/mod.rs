@@ -138,6 +138,11 @@ impl Bucket {
         names::suffixes(self.options.layout.kind).iter().map(|suffix| format!("{stem}{suffix}")).collect()
     }
 
+    /// Drops a segment's manifest from the cache. Call it when another broker has deleted the segment.
+    pub fn evict(&self, segment: &RemoteSegment) {
+        self.manifests.lock().remove(&self.stem(segment));
+    }
+
     /// Deletes those of a segment's objects that exist, unless they belong to another cluster. The manifest goes first,
     /// so that it never names objects that are gone.
     ///
@@ -147,7 +152,7 @@ impl Bucket {
         if segment.origin.is_some() {
             return Ok(());
         }
-        self.manifests.lock().remove(&self.stem(segment));
+        self.evict(segment);
         let mut keys = self.keys(segment);
         while let Some(key) = keys.pop() {
             self.requests.delete(&key).await?;
