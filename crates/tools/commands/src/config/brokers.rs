@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 use chronik_admin::text::setting;
 use chronik_admin::view::{Cell, View};
 use chronik_admin::{Owner, Source};
-use chronik_config::{Scope, find};
+use chronik_config::{Scope, find, keys};
 use chronik_types::NodeId;
 use serde_json::Value;
 
@@ -49,7 +49,15 @@ fn owner(broker: Option<i32>) -> Owner {
 /// There is no such broker.
 pub fn describe(arguments: &Describe, printer: &mut Printer) -> Result<()> {
     let owner = owner(arguments.broker);
-    let mut settings = arguments.connect.client().settings(&owner)?;
+    let mut client = arguments.connect.client();
+    let mut settings = client.settings(&owner)?;
+    if arguments.broker.is_some() {
+        // A broker lists Chronik's own keys only if they are asked for by name.
+        let is_listed = |name: &str| settings.iter().any(|setting| setting.name == name);
+        let names = keys(Scope::Broker).map(|key| key.name);
+        let own: Vec<_> = names.filter(|name| name.starts_with("chronik.") && !is_listed(name)).collect();
+        settings.extend(client.settings_of(std::slice::from_ref(&owner), Some(&own))?.into_iter().flatten());
+    }
     settings.retain(|setting| arguments.all || setting.source != Source::Default);
     settings.sort_by(|a, b| a.name.cmp(&b.name));
     let view = View::of(&settings)
