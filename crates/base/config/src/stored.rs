@@ -343,21 +343,16 @@ impl Stored for RecalledTopics {
 
 /// Of a topic that is, or has been, both compacted and tiered. No cleaner checkpoint shows how far it is compacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RemoteCompaction {
-    /// Whether uploads have been off since, so that compacted segments may have returned to the disks.
-    pub may_be_recalled: bool,
-}
+pub struct RemoteCompaction;
 
 impl Stored for RemoteCompaction {
     const KEY: &str = "chronik.state.remote.compaction";
     const VERSION: u16 = 1;
 
-    fn write(&self, fields: &mut Fields<'_>) {
-        fields.add("recalled", [self.may_be_recalled]);
-    }
+    fn write(&self, _: &mut Fields<'_>) {}
 
-    fn read(fields: &Fields<'_>) -> Option<Self> {
-        Some(RemoteCompaction { may_be_recalled: fields.one("recalled")? })
+    fn read(_: &Fields<'_>) -> Option<Self> {
+        Some(RemoteCompaction)
     }
 }
 

@@ -55,15 +55,14 @@ fn remote_compaction_is_remembered_when_the_settings_no_longer_show_it() {
     let mut cluster = Cluster::of(1).with_options(ClusterOptions { file, ..options() });
     cluster.ask(create(vec![topic("orders", 1, 1)]));
     register(&mut cluster, 1, true, 10).unwrap();
-    for (setting, may_be_recalled) in [
-        (("remote.storage.enable", "true"), None),
-        (("cleanup.policy", "compact"), Some(false)),
-        (("cleanup.policy", "delete"), Some(false)),
-        (("remote.log.copy.disable", "true"), Some(true)),
-        (("remote.log.copy.disable", "false"), Some(true)),
+    for (setting, is_remembered) in [
+        (("remote.storage.enable", "true"), false),
+        (("cleanup.policy", "compact"), true),
+        (("cleanup.policy", "delete"), true),
+        (("remote.log.copy.disable", "true"), true),
     ] {
         alter(&mut cluster, "orders", &[setting]).unwrap();
         let stored = cluster.state().stored::<RemoteCompaction>(&ConfigResource::topic("orders"));
-        assert_eq!(stored.map(|stored| stored.may_be_recalled), may_be_recalled, "after {setting:?}");
+        assert_eq!(stored.is_some(), is_remembered, "after {setting:?}");
     }
 }

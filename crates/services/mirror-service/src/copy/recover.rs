@@ -106,13 +106,13 @@ fn plan(mirror: &Mirror, one: &Assigned, divergence: Result<Divergence, Error>) 
     if cleaned_to > Some(to) {
         return anew(format!("{differs}, and is compacted beyond that"));
     }
-    // The bucket is compacted at most to the local start, unless a recall has moved that.
+    // That covers only this replica's cleaner. Each follower and the bucket are compacted by themselves, and this log
+    // may have been copied from one of them.
     let topic = ConfigResource::topic(&*one.partition.name.topic);
     let remote = mirror.cluster().image().state.stored::<RemoteCompaction>(&topic);
     let is_compacted = remote.is_some() || one.partition.settings().topic.cleanup_compact;
-    let may_be_recalled = remote.is_some_and(|remote| remote.may_be_recalled);
-    if is_compacted && start < to && (to < local_start || may_be_recalled) {
-        return anew(format!("{differs}, and may be compacted beyond that in the bucket"));
+    if (is_compacted || cleaned_to.is_some()) && start < to {
+        return anew(format!("{differs}, and may be compacted beyond that"));
     }
     if to.max(start) < local_start {
         let reason = format!("{differs}, and its records up to offset {local_start} are only in the bucket");

@@ -62,7 +62,7 @@ pub(super) fn check_topic(
     }
 }
 
-/// Returns the record that updates a topic's [`RemoteCompaction`] for its new overrides, if one is needed.
+/// Returns the record that stores a topic's [`RemoteCompaction`] for its new overrides, if one is needed.
 pub(super) fn remember(context: &Context<'_>, topic: &ConfigResource, after: &dyn Lookup) -> Option<Change> {
     after.get("remote.storage.enable")?;
     let layers = configuration::layers(context);
@@ -71,10 +71,8 @@ pub(super) fn remember(context: &Context<'_>, topic: &ConfigResource, after: &dy
     // A default of the cluster may have made it so.
     let was_both =
         context.state.config(topic).is_some_and(|before| is_both(&TopicConfig::resolve(before, &layers)));
-    let may_be_recalled = after.remote_copy_disabled || stored.is_some_and(|stored| stored.may_be_recalled);
-    let wanted =
-        (stored.is_some() || was_both || is_both(&after)).then_some(RemoteCompaction { may_be_recalled });
-    (wanted != stored).then(|| super::stored_state::store(topic, wanted.as_ref()))
+    let is_new = stored.is_none() && (was_both || is_both(&after));
+    is_new.then(|| super::stored_state::store(topic, Some(&RemoteCompaction)))
 }
 
 /// Checks that a node that registers with these features can serve all topics.
