@@ -36,6 +36,9 @@ pub struct Options {
     minutes: Option<u64>,
 }
 
+/// `cargo sim` in a build that is several times as fast. A seed takes the same course in both.
+const SIMULATOR: &str = "cargo run --profile simulation --package chronik-sim --";
+
 /// The scenarios that get many seeds: how many in all, and how many in a unit.
 const SEEDS: [(&str, usize, usize); 10] = [
     ("single-node", 200, 200),
@@ -76,13 +79,13 @@ pub fn units(repo: &Repo) -> Vec<Step> {
     let mut units = Vec::new();
     for (name, all, each) in SEEDS {
         let cover = if name == "operator" { "--cover" } else { "" };
-        let line = |from| format!("cargo sim --scenario {name} --seeds {each} --from {from} {cover}");
+        let line = |from| format!("{SIMULATOR} --scenario {name} --seeds {each} --from {from} {cover}");
         units.extend((0..all).step_by(each).map(|from| Step::new(name, &line(from))));
     }
     units.extend(
-        [500, 510, 520].map(|from| Step::new("scenarios", &format!("cargo sim --seeds 10 --from {from}"))),
+        [500, 510, 520].map(|from| Step::new("scenarios", &format!("{SIMULATOR} --seeds 10 --from {from}"))),
     );
-    units.push(Step::new("planted", "cargo sim --find-planted"));
+    units.push(Step::new("planted", &format!("{SIMULATOR} --find-planted")));
     units.extend(properties());
     units.extend([
         Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
@@ -129,7 +132,7 @@ pub fn run(repo: &Repo, units: &[Step], options: &Options) -> Result<()> {
     let (alone, shared): (Vec<_>, Vec<_>) =
         units.iter().partition(|unit| ["measuring", "soak"].contains(&unit.name));
     let (simulations, others): (Vec<_>, Vec<_>) =
-        shared.into_iter().partition(|unit| unit.arguments[0] == "sim");
+        shared.into_iter().partition(|unit| key(unit).starts_with(SIMULATOR));
     std::thread::scope(|scope| {
         let simulated = scope.spawn(|| run.in_turn(&simulations, 19));
         run.in_turn(&others, 0).and(simulated.join().expect("running units does not panic"))
