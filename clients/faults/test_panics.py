@@ -67,7 +67,10 @@ def started_kinds(node):
     return set(re.findall(r"the first task of a kind starts kind=(\S+)", node.output()))
 
 
-def test_no_panic_goes_unnoticed(servers):
+def test_no_panic_goes_unnoticed(servers, monkeypatch):
+    # In the long form, CHRONIK_BIN names a release, which cannot plant a panic. Without it, the dev profile is built.
+    if options.long and b"a planted panic" not in install.chronik_binary().read_bytes():
+        monkeypatch.delenv("CHRONIK_BIN")
     source = servers.broker().start()
     chronik("topic", "create", "copied", "-b", source.bootstrap)
     chronik("produce", "copied", "-b", source.bootstrap, stdin="job\n")
