@@ -54,7 +54,7 @@ pub fn describe(arguments: &Describe, printer: &mut Printer) -> Result<()> {
     if arguments.broker.is_some() {
         // A broker lists Chronik's own keys only if they are asked for by name.
         let is_listed = |name: &str| settings.iter().any(|setting| setting.name == name);
-        let names = keys(Scope::Broker).map(|key| key.name);
+        let names = keys(Scope::Broker).map(|key| key.name).filter(|name| !name.contains(".NAME."));
         let own: Vec<_> = names.filter(|name| name.starts_with("chronik.") && !is_listed(name)).collect();
         settings.extend(client.settings_of(std::slice::from_ref(&owner), Some(&own))?.into_iter().flatten());
     }
