@@ -73,8 +73,8 @@ def lay_out(home, translate):
     for source in (*kafka.glob("bin/*"), *kafka.glob("config/*"), *kafka.glob("libs/*.jar")):
         (home / source.relative_to(kafka)).symlink_to(source)
     for name in ("connect-file", "kafka-streams-examples") if options.long else ():
-        jar = f"{name}-{install.KAFKA_VERSION}.jar"
-        (home / "libs" / jar).symlink_to(install.jars("quickstart") / jar)
+        [jar] = install.jars("quickstart").glob(f"{name}-*.jar")
+        (home / f"libs/{name}-{install.KAFKA_VERSION}.jar").symlink_to(jar)
     for name, text in FILES.items():
         (home / name).write_text(translate(text))
         (home / name).chmod(0o755)

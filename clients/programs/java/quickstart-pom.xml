@@ -7,11 +7,12 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <kafka.version>4.4.0</kafka.version>
+    <!-- The newest release of these two that could be fetched. They run on the judge's own Connect and Streams. -->
+    <examples.version>4.3.1</examples.version>
   </properties>
   <dependencies>
-    <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>${kafka.version}</version></dependency>
-    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-streams-examples</artifactId><version>${kafka.version}</version></dependency>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>${examples.version}</version></dependency>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-streams-examples</artifactId><version>${examples.version}</version></dependency>
   </dependencies>
   <build>
     <plugins>
