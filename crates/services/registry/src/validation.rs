@@ -88,7 +88,7 @@ pub struct Parsed {
 }
 
 struct Entry {
-    _content: Arc<Content>,
+    content: Arc<Content>,
     schema: Arc<Schema>,
     bytes: usize,
 }
@@ -99,12 +99,17 @@ impl Parsed {
     }
 
     pub fn insert(&mut self, state: &State, version: &Version, schema: Arc<Schema>) {
+        if self.entries.len().is_power_of_two() {
+            // Only this cache still refers to a schema that has been deleted.
+            self.entries.retain(|_, entry| Arc::strong_count(&entry.content) > 1);
+            self.bytes = self.entries.values().map(|entry| entry.bytes).sum();
+        }
         let bytes = state.resolved_bytes(version).max(PARSED_BYTES_MIN);
         while self.bytes + bytes > PARSED_BYTES_MAX && !self.entries.is_empty() {
             let dropped = self.entries.drain(..self.entries.len().div_ceil(2));
             self.bytes -= dropped.map(|(_, entry)| entry.bytes).sum::<usize>();
         }
-        let entry = Entry { _content: Arc::clone(&version.content), schema, bytes };
+        let entry = Entry { content: Arc::clone(&version.content), schema, bytes };
         let replaced = self.entries.insert(Arc::as_ptr(&version.content).addr(), entry);
         self.bytes = self.bytes + bytes - replaced.map_or(0, |entry| entry.bytes);
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_config::{StoreConfig, TableMode, TierConfig};
@@ -34,6 +35,8 @@ const TAIL_BYTES: u64 = 256 << 10;
 pub(crate) const SCAN_BYTES: usize = 1 << 20;
 /// How many sizes of files, and how many secrets, are remembered for readers.
 const CACHED_MAX: usize = 4096;
+/// They are all forgotten when one is added after this time.
+const CACHED_FOR: Duration = Duration::from_mins(5);
 
 pub(crate) struct Files {
     env: Arc<dyn Env>,
@@ -42,8 +45,8 @@ pub(crate) struct Files {
     /// What the URLs of keys begin with: in the built-in catalog, and in an outside one.
     served_root: String,
     native_root: String,
-    sizes: Mutex<BTreeMap<String, u64>>,
-    secrets: Mutex<BTreeMap<String, Bytes>>,
+    sizes: Mutex<Cache<u64>>,
+    secrets: Mutex<Cache<Bytes>>,
 }
 
 /// Reads the rows of a Parquet file in order.
@@ -70,12 +73,20 @@ fn malformed(path: &str, problem: String) -> Failure {
     unreadable(path)(chronik_table::Error::Malformed(problem))
 }
 
-fn insert_bounded<T>(known: &Mutex<BTreeMap<String, T>>, name: &str, value: T) {
-    let mut known = known.lock();
-    if known.len() == CACHED_MAX {
-        known.clear();
+/// What readers have asked about files, by URL. Files never change, but any broker may delete them.
+#[derive(Default)]
+struct Cache<T> {
+    entries: BTreeMap<String, T>,
+    cleared_at: Duration,
+}
+
+impl<T> Cache<T> {
+    fn insert(&mut self, url: &str, value: T, now: Duration) {
+        if self.entries.len() == CACHED_MAX || now >= self.cleared_at + CACHED_FOR {
+            *self = Cache { entries: BTreeMap::new(), cleared_at: now };
+        }
+        self.entries.insert(url.to_owned(), value);
     }
-    known.insert(name.to_owned(), value);
 }
 
 impl Files {
@@ -498,10 +509,12 @@ impl Tables {
     }
 
     async fn secret_at(&self, url: &str) -> Result<Bytes, Failure> {
-        if let Some(known) = self.files.secrets.lock().get(url) {
+        if let Some(known) = self.files.secrets.lock().entries.get(url) {
             return Ok(known.clone());
         }
-        self.files.get(url).await.inspect(|secret| insert_bounded(&self.files.secrets, url, secret.clone()))
+        let secret = self.files.get(url).await?;
+        self.files.secrets.lock().insert(url, secret.clone(), self.env().elapsed());
+        Ok(secret)
     }
 
     /// Returns the size of the file at `url`, or `None` if it does not exist.
@@ -509,7 +522,7 @@ impl Tables {
     /// # Errors
     /// The store fails, or the URL is outside of it.
     pub async fn file_size(&self, url: &str) -> Result<Option<u64>, Failure> {
-        if let Some(known) = self.files.sizes.lock().get(url) {
+        if let Some(known) = self.files.sizes.lock().entries.get(url) {
             return Ok(Some(*known));
         }
         // The size comes from a listing by prefix, so only a complete file name is accepted.
@@ -520,7 +533,7 @@ impl Tables {
         let found = self.files.store.list(key).await?.into_iter().find(|object| object.key == key);
         Ok(found
             .map(|object| object.size_bytes)
-            .inspect(|size| insert_bounded(&self.files.sizes, url, *size)))
+            .inspect(|size| self.files.sizes.lock().insert(url, *size, self.env().elapsed())))
     }
 
     /// Reads a range, which is not empty, of the file at `url`.
