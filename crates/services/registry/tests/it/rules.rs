@@ -154,6 +154,21 @@ fn limits_count_a_schema_with_what_it_refers_to() {
 }
 
 #[test]
+fn a_deleted_schema_leaves_the_cache() {
+    let (mut registry, mut parsed) = (Registry::default(), Parsed::default());
+    let [first, _] = [r#""int""#, r#""long""#].map(|text| {
+        registry.register("a", text);
+        let version = &registry.state.versions("a")[0];
+        let schema = Arc::new(registry.state.parse(version).unwrap());
+        parsed.insert(&registry.state, version, Arc::clone(&schema));
+        registry.ask("DELETE /subjects/a", "");
+        registry.ask("DELETE /subjects/a?permanent=true", "");
+        schema
+    });
+    assert_eq!(Arc::strong_count(&first), 1);
+}
+
+#[test]
 fn the_subjects_of_a_topic_share_a_limit_on_what_they_store() {
     let mut registry = Registry::default();
     registry.settings.topic_bytes_max = 25_000;
