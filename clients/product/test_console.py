@@ -491,7 +491,8 @@ def test_console_doctor_and_rebalance_show_a_skewed_load(servers, browser):
     screenshot(page, "balance")
     print(*advice(), chronik("cluster", "rebalance", "-b", bootstrap), sep="\n")
     assert re.match("ok .* brokers: writes from", advice()[0])
-    assert "broker 1 writes" in chronik("cluster", "rebalance", "--execute", "-b", bootstrap)
+    # These two have the same partitions.
+    assert re.search("broker [12] writes", chronik("cluster", "rebalance", "--execute", "-b", bootstrap))
     proc.wait_until("nothing is left to gain", lambda: "no move is worth making" in advice()[0])
     chronik("config", "set", "chronik.balance=auto", "-b", bootstrap)
     writer.stop()
@@ -690,12 +691,17 @@ def load_seconds(url):
 
 @pytest.mark.long
 def test_console_adds_at_most_2_mib_to_an_idle_node(servers):
+    def wait_until_small(field):
+        # The allocator returns a page's memory only after some seconds.
+        proc.wait_until(f"at most 2 MiB more {field}", timeout=20, condition=lambda: (
+            proc.memory_kib(broker.pid, field) - proc.memory_kib(without.pid, field) <= 2048))
+
     without, broker = servers.broker().start(), servers.broker().with_console().start()
+    wait_until_small("VmRSS")
     for path in ("/", "/topics", "/groups"):
         load_seconds(broker.console + path)
-    # The allocator returns a page's memory only after some seconds.
-    proc.wait_until("at most 2 MiB more", lambda: proc.memory_kib(broker.pid) - proc.memory_kib(without.pid) <= 2048,
-                    timeout=20)
+    # The pages have also mapped about 7 MiB of the program's code, which the system can take back at any time.
+    wait_until_small("RssAnon")
 
 
 @pytest.mark.long
