@@ -16,8 +16,10 @@ from harness.options import options
 pytestmark = pytest.mark.chronik_only
 PAGE = install.ROOT / "docs/use/quickstart.md"
 BLOCK = re.compile(r"^```(sh|text)\n(.*?)^```$", re.M | re.S)
+# These run with the jars of the release that `quickstart-pom.xml` names.
+EXAMPLES = ("bin/connect-standalone.sh", "bin/kafka-run-class.sh")
 # These commands run until they are interrupted, even if the page shows no output for them.
-LONG_RUNNING = ("chronik start", "bin/connect-standalone.sh", "bin/kafka-run-class.sh")
+LONG_RUNNING = ("chronik start", *EXAMPLES)
 # Maven Central has Kafka's jars, but not these files of its release.
 FILES = {
     "bin/connect-standalone.sh":
@@ -89,12 +91,17 @@ def has_lines(output, expected):
 
 
 def test_commands_print_what_the_page_shows_and_end_on_ctrl_c(servers):
-    home, programs = servers.directory, []
+    home, programs, services = servers.directory, [], []
     replacements = {f":{usual}": f":{port}" for usual, port in zip((9092, 9093, 8083), proc.free_ports(3))}
     replacements["/tmp/"] = f"{home}/tmp/"
 
     def translate(text):
         return re.sub("|".join(replacements), lambda found: replacements[found[0]], text)
+
+    def prints(program, expected):
+        for service in services:
+            service.assert_alive()
+        return has_lines(program.output(), expected)
 
     lay_out(home, translate)
     env = {"PATH": f"{home}/tools:{os.environ['PATH']}", "KAFKA_OPTS": f"-Djava.io.tmpdir={home}/tmp",
@@ -107,10 +114,13 @@ def test_commands_print_what_the_page_shows_and_end_on_ctrl_c(servers):
             continue
         # A test run that was started in the background ignores SIGINT, and its children would inherit that.
         shell = ["env", "--default-signal=INT", "bash", "-ec", translate(text)]
-        programs.append(program := servers.program(f"block-{len(programs)}", shell, cwd=home, env=env))
+        own = {"CLASSPATH": f"{install.jars('quickstart')}/*"} if text.startswith(EXAMPLES) else {}
+        programs.append(program := servers.program(f"block-{len(programs)}", shell, cwd=home, env=env | own))
         if next_language == "text":
-            program.wait_until(f"{text} prints {expected}", lambda: has_lines(program.output(), expected), timeout=300)
-        elif not text.startswith(LONG_RUNNING):
+            program.wait_until(f"{text} prints {expected}", lambda: prints(program, expected), timeout=300)
+        elif text.startswith(LONG_RUNNING):
+            services.append(program)
+        else:
             program.finish()
     for program in reversed(programs):
         if program.alive:

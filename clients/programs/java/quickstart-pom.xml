@@ -7,12 +7,13 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <!-- The newest release of these two that could be fetched. They run on the judge's own Connect and Streams. -->
+    <!-- The newest examples that could be fetched. They need their own release's Connect and Streams. -->
     <examples.version>4.3.1</examples.version>
   </properties>
   <dependencies>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>${examples.version}</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-streams-examples</artifactId><version>${examples.version}</version></dependency>
+    <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId><version>${examples.version}</version></dependency>
   </dependencies>
   <build>
     <plugins>
