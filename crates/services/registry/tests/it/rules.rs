@@ -155,7 +155,8 @@ fn limits_count_a_schema_with_what_it_refers_to() {
 
 #[test]
 fn a_deleted_schema_leaves_the_cache() {
-    let (mut registry, mut parsed) = (Registry::default(), Parsed::default());
+    let mut registry = Registry::default();
+    let mut parsed = Parsed::default();
     let [first, _] = [r#""int""#, r#""long""#].map(|text| {
         registry.register("a", text);
         let version = &registry.state.versions("a")[0];
