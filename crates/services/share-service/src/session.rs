@@ -158,12 +158,14 @@ impl Sessions {
     ///
     /// # Errors
     /// `SHARE_SESSION_NOT_FOUND`, `INVALID_SHARE_SESSION_EPOCH`.
-    pub fn resume(&self, key: &(Name, Name), epoch: i32) -> Result<Arc<Session>, ErrorCode> {
+    pub fn resume(&self, key: &(Name, Name), connection: u64, epoch: i32) -> Result<Arc<Session>, ErrorCode> {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         let session = self.registry.lock().by_member.get(key).cloned();
-        let session = session.ok_or(ErrorCode::ShareSessionNotFound)?;
+        // A late request on a connection that the member has given up belongs to a former session, whatever its epoch.
+        let session =
+            session.filter(|it| it.connection <= connection).ok_or(ErrorCode::ShareSessionNotFound)?;
         if epoch != FINAL_EPOCH {
             let mut state = session.state.lock();
             if state.epoch != epoch {

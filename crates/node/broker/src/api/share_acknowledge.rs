@@ -31,7 +31,8 @@ fn start(context: &RequestContext, request: Request) -> Started {
 fn begin(context: &RequestContext, request: &Request) -> Result<Started, Refusal> {
     let sender = admit(context, request.group_id.as_ref(), request.member_id.as_ref())?;
     let sessions = &context.shared.shares.sessions;
-    let session = sessions.resume(&sender, request.share_session_epoch).map_err(refusal)?;
+    let session =
+        sessions.resume(&sender, context.client.number(), request.share_session_epoch).map_err(refusal)?;
     let rules = rules(context.cluster(), &session.group);
     let batches = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().flat_map(|partition| {

@@ -100,7 +100,7 @@ fn begin(
             let sessions_max = config.shares.sessions_max;
             sessions.open(group, member, context.client.number(), &context.principal.name, sessions_max)
         }
-        epoch => sessions.resume(&sender, epoch),
+        epoch => sessions.resume(&sender, context.client.number(), epoch),
     };
     let session = session.map_err(refusal)?;
     let is_final = request.share_session_epoch == FINAL_EPOCH;
