@@ -231,6 +231,20 @@ fn parked_fetches_get_records_in_the_order_of_their_arrival() {
 }
 
 #[test]
+fn a_late_request_on_a_former_connection_does_not_use_the_new_session() {
+    let mut world = World::new(0);
+    let [mut former, mut present] = ["a", "a"].map(|id| world.member(id));
+    world.produce(&["x"]);
+    assert_eq!(former.fetch(&[]), "0-0x1 x");
+    world.produce(&["y"]);
+    assert_eq!(present.fetch(&[]), "1-1x1 y");
+    world.produce(&["z"]);
+    let late = former.request(&[]);
+    assert_eq!(former.send(&late).unwrap().error_code, ErrorCode::ShareSessionNotFound);
+    assert_eq!(present.fetch(&[]), "2-2x1 z");
+}
+
+#[test]
 fn a_fetch_waits_for_min_bytes_and_keeps_nothing_from_others_meanwhile() {
     let mut world = World::new(0);
     let mut patient = world.member("p");
