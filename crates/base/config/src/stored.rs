@@ -30,7 +30,7 @@ pub(crate) fn is_readable(key: &str, value: &str) -> bool {
         DeletedCopies::KEY => DeletedCopies::decode(value).is_some(),
         ProducerIdMin::KEY => ProducerIdMin::decode(value).is_some(),
         RecalledTopics::KEY => RecalledTopics::decode(value).is_some(),
-        RemoteCompaction::KEY => RemoteCompaction::decode(value).is_some(),
+        _ if key.starts_with(PastCompaction::KEY) => PastCompaction::decode(value).is_some(),
         _ => UserGroups::user_of(key).is_some() && UserGroups::decode(value).is_some(),
     }
 }
@@ -341,18 +341,34 @@ impl Stored for RecalledTopics {
     }
 }
 
-/// Of a topic that is, or has been, both compacted and tiered. No cleaner checkpoint shows how far it is compacted.
+/// Of the cluster, with one key for each topic that was compacted once. Nothing else shows that for all replicas and
+/// the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RemoteCompaction;
+pub struct PastCompaction;
 
-impl Stored for RemoteCompaction {
-    const KEY: &str = "chronik.state.remote.compaction";
+impl PastCompaction {
+    /// Stands for every topic, once compaction has been the brokers' default.
+    pub const ANY_TOPIC: &str = "*";
+
+    pub fn key(topic: &str) -> String {
+        format!("{}{topic}", Self::KEY)
+    }
+
+    /// Whether the cluster's records say that a topic may have been compacted.
+    pub fn covers(cluster: &dyn Lookup, topic: &str) -> bool {
+        [topic, Self::ANY_TOPIC].iter().any(|name| cluster.get(&Self::key(name)).is_some())
+    }
+}
+
+impl Stored for PastCompaction {
+    /// The topic's name follows.
+    const KEY: &str = "chronik.state.past.compaction.";
     const VERSION: u16 = 1;
 
     fn write(&self, _: &mut Fields<'_>) {}
 
     fn read(_: &Fields<'_>) -> Option<Self> {
-        Some(RemoteCompaction)
+        Some(PastCompaction)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use chronik_config::AlterOp;
-use chronik_config::stored::RemoteCompaction;
+use chronik_config::stored::PastCompaction;
 use chronik_metadata::cluster::*;
 use chronik_metadata::records::FeatureRangeRecord;
 
@@ -49,20 +49,28 @@ fn kafka_nodes_and_compacted_tiered_topics_exclude_each_other() {
     register(&mut cluster, 2, false, 12).unwrap();
 }
 
+fn was_compacted(cluster: &Cluster, topic: &str) -> bool {
+    let stored = cluster.state().config(&ConfigResource::all_brokers());
+    stored.is_some_and(|stored| PastCompaction::covers(stored, topic))
+}
+
 #[test]
-fn remote_compaction_is_remembered_when_the_settings_no_longer_show_it() {
-    let file = [("chronik.tier.url".to_owned(), "s3://bucket".to_owned())].into();
+fn compaction_is_remembered_from_its_end_until_the_topic_is_deleted() {
+    let mut cluster = Cluster::of(1);
+    cluster.ask(create(vec![topic("orders", 1, 1), topic("users", 1, 1)]));
+    for (policy, is_remembered) in [("compact", false), ("compact,delete", false), ("delete", true)] {
+        alter(&mut cluster, "orders", &[("cleanup.policy", policy)]).unwrap();
+        assert_eq!(was_compacted(&cluster, "orders"), is_remembered, "after {policy}");
+    }
+    assert!(!was_compacted(&cluster, "users"));
+    cluster.ask(DeleteTopics { topics: vec![TopicRef::Name(name("orders"))] });
+    assert!(!was_compacted(&cluster, "orders"));
+}
+
+#[test]
+fn a_default_of_compact_is_remembered_before_the_file_changes() {
+    let file = [("log.cleanup.policy".to_owned(), "compact".to_owned())].into();
     let mut cluster = Cluster::of(1).with_options(ClusterOptions { file, ..options() });
     cluster.ask(create(vec![topic("orders", 1, 1)]));
-    register(&mut cluster, 1, true, 10).unwrap();
-    for (setting, is_remembered) in [
-        (("remote.storage.enable", "true"), false),
-        (("cleanup.policy", "compact"), true),
-        (("cleanup.policy", "delete"), true),
-        (("remote.log.copy.disable", "true"), true),
-    ] {
-        alter(&mut cluster, "orders", &[setting]).unwrap();
-        let stored = cluster.state().stored::<RemoteCompaction>(&ConfigResource::topic("orders"));
-        assert_eq!(stored.is_some(), is_remembered, "after {setting:?}");
-    }
+    assert!(was_compacted(&cluster.with_options(options()), "orders"));
 }

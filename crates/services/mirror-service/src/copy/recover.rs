@@ -12,7 +12,7 @@ use chronik_client::offsets::{EARLIEST, Lookup};
 use chronik_client::peers::{CallError, Purpose};
 use chronik_client::route::Leader;
 use chronik_client::topic_client::Retry;
-use chronik_config::stored::RemoteCompaction;
+use chronik_config::stored::PastCompaction;
 use chronik_log::EpochEnd;
 use chronik_metadata::cluster::ConfigResource;
 use chronik_metadata::mirror::Remedy;
@@ -108,9 +108,10 @@ fn plan(mirror: &Mirror, one: &Assigned, divergence: Result<Divergence, Error>) 
     }
     // That covers only this replica's cleaner. Each follower and the bucket are compacted by themselves, and this log
     // may have been copied from one of them.
-    let topic = ConfigResource::topic(&*one.partition.name.topic);
-    let remote = mirror.cluster().image().state.stored::<RemoteCompaction>(&topic);
-    let is_compacted = remote.is_some() || one.partition.settings().topic.cleanup_compact;
+    let image = mirror.cluster().image();
+    let stored = image.state.config(&ConfigResource::all_brokers());
+    let is_compacted = one.partition.settings().topic.cleanup_compact
+        || stored.is_some_and(|stored| PastCompaction::covers(stored, &one.partition.name.topic));
     if (is_compacted || cleaned_to.is_some()) && start < to {
         return anew(format!("{differs}, and may be compacted beyond that"));
     }

@@ -147,8 +147,9 @@ pub(super) fn accept(
     let mut changes: Vec<Change> =
         altered.into_iter().map(|(key, value)| record(resource, &key, value)).collect();
     changes.extend(super::guard_mirrors::forget_sources(&overrides));
+    changes.extend(super::past_compaction::note_default(context));
     if kind == Resource::Topic {
-        changes.extend(compacted_tiering::remember(context, resource, &overrides));
+        changes.extend(super::past_compaction::note_change(context, &resource.name, &before, &overrides));
     }
     if kind == Resource::AllBrokers {
         changes.extend(super::mirror_settings::apply_topic_settings(context, policy, &overrides)?);

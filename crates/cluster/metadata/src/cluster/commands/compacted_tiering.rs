@@ -3,12 +3,11 @@
 //! Kafka would treat such a topic as untiered and lose its remote part. So it can come about only while every node has
 //! registered with [`TIER_FEATURE`], and while it exists, no node can register without that feature.
 
-use chronik_config::stored::{RemoteCompaction, Stored};
 use chronik_config::{Lookup, TopicConfig};
 use chronik_types::{ErrorCode, NodeId};
 
-use super::{Change, CommandError, Context};
-use crate::cluster::{ConfigResource, ResourceKind, can_be_tiered, configuration, has_tier_feature};
+use super::{CommandError, Context};
+use crate::cluster::{ResourceKind, can_be_tiered, configuration, has_tier_feature};
 use crate::records::FeatureRangeRecord;
 
 fn is_both(config: &TopicConfig) -> bool {
@@ -60,19 +59,6 @@ pub(super) fn check_topic(
         }
         _ => Ok(()),
     }
-}
-
-/// Returns the record that stores a topic's [`RemoteCompaction`] for its new overrides, if one is needed.
-pub(super) fn remember(context: &Context<'_>, topic: &ConfigResource, after: &dyn Lookup) -> Option<Change> {
-    after.get("remote.storage.enable")?;
-    let layers = configuration::layers(context);
-    let stored = RemoteCompaction::of(after);
-    let after = TopicConfig::resolve(after, &layers);
-    // A default of the cluster may have made it so.
-    let was_both =
-        context.state.config(topic).is_some_and(|before| is_both(&TopicConfig::resolve(before, &layers)));
-    let is_new = stored.is_none() && (was_both || is_both(&after));
-    is_new.then(|| super::stored_state::store(topic, Some(&RemoteCompaction)))
 }
 
 /// Checks that a node that registers with these features can serve all topics.

@@ -147,7 +147,7 @@ pub(super) fn records(
         vec![Change::new(TopicRecord { name: name.clone(), topic_id: id, ..Default::default() })];
     let resource = ConfigResource::topic(name.clone());
     changes.extend(overrides.iter().map(|(key, value)| record(&resource, key, Some(Name::from(&**value)))));
-    changes.extend(super::compacted_tiering::remember(context, &resource, overrides));
+    changes.extend(super::past_compaction::note_default(context));
     let version = context.state.metadata_version();
     changes
         .extend((0..).zip(partitions).map(|(index, one)| one.to_change(id, PartitionIndex(index), version)));

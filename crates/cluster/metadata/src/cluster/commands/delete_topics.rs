@@ -70,6 +70,7 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
     }
     let names =
         results.iter().filter(|deleted| deleted.result.is_ok()).filter_map(|deleted| deleted.name.as_ref());
+    changes.extend(names.clone().filter_map(|name| super::past_compaction::note_deletion(context, name)));
     changes.extend(super::guard_mirrors::note_deletions(context, names));
     Decision { changes, reply: results }
 }

@@ -35,6 +35,7 @@ mod heartbeat;
 mod maintain_internal_topics;
 mod mirror_settings;
 mod next_step;
+mod past_compaction;
 mod policy;
 mod register_broker;
 mod register_controller;

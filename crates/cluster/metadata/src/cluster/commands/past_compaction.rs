@@ -1,0 +1,43 @@
+//! Remembers which topics were compacted, when their settings no longer show it. A failback must not truncate those: the
+//! records that it removes may have replaced older ones.
+//!
+//! The state is stored with the cluster, so that a topic which uses only Kafka's features has only Kafka's keys.
+
+use chronik_config::stored::{PastCompaction, Stored};
+use chronik_config::{Lookup, NoOverrides, TopicConfig};
+
+use super::alter_configs::record;
+use super::{Change, Context};
+use crate::cluster::{ConfigResource, configuration};
+
+fn is_compacted(context: &Context<'_>, overrides: &dyn Lookup) -> bool {
+    TopicConfig::resolve(overrides, &configuration::layers(context)).cleanup_compact
+}
+
+fn set(context: &Context<'_>, topic: &str, value: Option<PastCompaction>) -> Option<Change> {
+    let key = PastCompaction::key(topic);
+    let is_changed = configuration::layers(context).cluster.get(&key).is_some() != value.is_some();
+    is_changed.then(|| record(&ConfigResource::all_brokers(), &key, value.map(|value| value.encode().into())))
+}
+
+/// Returns the record for a topic whose overrides change, if that ends its compaction.
+pub(super) fn note_change(
+    context: &Context<'_>,
+    topic: &str,
+    before: &dyn Lookup,
+    after: &dyn Lookup,
+) -> Option<Change> {
+    let has_ended = is_compacted(context, before) && !is_compacted(context, after);
+    has_ended.then(|| set(context, topic, Some(PastCompaction)))?
+}
+
+/// Returns the record for a default of `compact`. It is not left until that default ends, since a file changes without
+/// a request.
+pub(super) fn note_default(context: &Context<'_>) -> Option<Change> {
+    is_compacted(context, &NoOverrides)
+        .then(|| set(context, PastCompaction::ANY_TOPIC, Some(PastCompaction)))?
+}
+
+pub(super) fn note_deletion(context: &Context<'_>, topic: &str) -> Option<Change> {
+    set(context, topic, None)
+}
