@@ -35,7 +35,7 @@ pub fn from_pypi(packages: &str) -> Result<PathBuf> {
     let programs = folder.join("bin");
     let done = folder.join("installed");
     if !done.exists() {
-        Step::new("venv", "python3 -m venv .").run(&folder)?;
+        Step::new("venv", "python3 -m venv --clear .").run(&folder)?;
         Step::new("pip", &format!("pip install --quiet --disable-pip-version-check {packages}"))
             .program(&programs.join("pip"))
             .run(&folder)?;
