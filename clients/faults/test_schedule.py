@@ -278,6 +278,7 @@ def test_kafka_starts_on_a_schedule_and_chronik_goes_on_after_it(servers):
     stored = len(list(client.read_messages(broker.bootstrap, later)))
     # After a kill, Kafka checks every batch.
     broker.kill()
+    chronik("log", "replay", "--config", broker.write_config())
     kafka = servers.successor(broker, "kafka").start()
     assert len(list(client.read_messages(kafka.bootstrap, later))) == stored > 1000
     kafka.stop()
