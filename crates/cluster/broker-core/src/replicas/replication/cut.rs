@@ -104,11 +104,15 @@ impl Fetcher {
 
     /// Handles finished truncations and resumes fetching their partitions.
     pub(super) fn on_truncated(&mut self, outcome: TruncationOutcome) {
-        // Any other queued truncation of these partitions was computed from the old log.
+        // Any other queued truncation of these partitions was computed from the old log. It may be of a later leader
+        // epoch, and the partition waits for it, so it counts as finished.
         let truncated: BTreeSet<Key> = outcome.iter().map(|((key, _), _)| *key).collect();
-        self.truncations.waiting.retain(|(key, _)| !truncated.contains(key));
+        let (outdated, waiting) =
+            self.truncations.waiting.drain(..).partition(|(key, _)| truncated.contains(key));
+        self.truncations.waiting = waiting;
         self.start_truncation();
-        for ((key, epoch), result) in outcome {
+        let outdated = outdated.into_iter().map(|(key, truncation)| ((key, truncation.epoch), Ok(())));
+        for ((key, epoch), result) in outdated.chain(outcome) {
             if self.followed.get(&key).is_none_or(|one| one.epoch != epoch) {
                 continue;
             }
