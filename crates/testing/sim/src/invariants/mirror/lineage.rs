@@ -31,6 +31,8 @@ pub(super) struct Batch {
     /// When it was first committed on each side.
     pub(super) committed: [Option<Duration>; 2],
     pub(super) crc: u32,
+    /// What compaction has left of a batch has a timestamp, and a mirror's filler has none.
+    pub(super) has_timestamp: bool,
 }
 
 #[derive(Default)]
@@ -57,6 +59,7 @@ impl Batch {
             records: if header.is_control() { Vec::new() } else { records_of(stored) },
             committed: [None; 2],
             crc: header.crc(),
+            has_timestamp: header.max_timestamp().0 >= 0,
         }
     }
 

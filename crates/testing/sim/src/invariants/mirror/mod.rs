@@ -177,7 +177,13 @@ impl History {
         self.tip(side, partition).end
     }
 
-    /// Returns the offset up to which that partition is the source's.
+    /// Returns that offset for each partition.
+    pub fn ends(&self, side: Side) -> Vec<Offset> {
+        let topic = self.topic(side);
+        topic.iter().flat_map(|topic| topic.partitions.keys()).map(|index| self.end(side, *index)).collect()
+    }
+
+    /// Returns the offset up to which a partition is the source's.
     pub fn copied_end(&self, side: Side, partition: PartitionIndex) -> Offset {
         let tip = self.tip(side, partition);
         let Some(of) = self.mirrored(side).filter(|of| !of.state.is_read_only()) else { return tip.end };
@@ -350,7 +356,8 @@ impl History {
         batch: Batch,
     ) -> Result<Option<BatchId>, Violation> {
         prefix::check_gap(self, log, &batch)?;
-        if let Some(known) = self.lineages.find(origin, &batch, self.was_compacted) {
+        let is_leading_filler = batch.base == Offset::ZERO && batch.is_filler() && !batch.has_timestamp;
+        if let Some(known) = self.lineages.find(origin, &batch, self.was_compacted && !is_leading_filler) {
             return prefix::check(self, key, log, known).map(|()| Some(known));
         }
         if batch.is_filler() {

@@ -111,8 +111,11 @@ impl Operator {
                 Remedy::AcceptGaps => "{--anew|--anew|--accept-gaps}",
                 _ => "--anew",
             };
-            applied.push(remedy);
-            self.step(&format!("copy chronik mirror recover m --yes {option}")).map(drop)?;
+            let outcome = self.step(&format!("copy chronik mirror recover m --yes {option}"))?;
+            // Only the leader remembers this obstacle. Its successor asks for another recovery, which meets it again.
+            let needs_recall =
+                outcome.is_err_and(|error| format!("{error:#}").contains("chronik tier recall"));
+            applied.push(if needs_recall { Remedy::Recall } else { remedy });
             self.sites.sleep(Duration::from_millis(500));
         }
         Ok(())
@@ -157,8 +160,10 @@ impl Operator {
         drop(history);
         let mut wire = self.shells[side].wire();
         self.within("transactions end", |operator| {
+            let before = operator.sites.history.lock().ends(side);
             let all = operator.sites.block_on(read_all(&mut wire)).map_err(failed)?;
             let history = operator.sites.history.lock();
+            ensure!(history.ends(side) == before, "a request that a fault had delayed has arrived meanwhile");
             let check = |(index, (start, read)): (_, &(_, Vec<_>))| {
                 history.check_read(side, PartitionIndex(index), *start, read)
             };
