@@ -8,6 +8,7 @@ use chronik_calls::{
     CheckMirror, CompareMirrorBatches, CompareMirrorState, DescribeMirrors, FinishMirrorCutover,
     ListSourceTopics, Refusal, RewindMirrorOffsets,
 };
+use chronik_config::MirrorState;
 use chronik_types::{ErrorCode, TopicPartition};
 
 use crate::check::check;
@@ -51,7 +52,9 @@ pub(crate) fn add_handlers(service: &Arc<Mirrors>, handlers: &mut Handlers) {
         follow::finish(&*find(&mirrors, &mirror)?, &names(&topics)).await.map_err(failed)
     });
     handlers.add(service, |mirrors, _, RewindMirrorOffsets { mirror, topics }| async move {
-        follow::rewind(&*find(&mirrors, &mirror)?, &names(&topics)).await.map_err(failed)
+        follow::rewind(&*find(&mirrors, &mirror)?, &names(&topics), MirrorState::Recovering)
+            .await
+            .map_err(failed)
     });
 }
 

@@ -182,7 +182,8 @@ async fn end_recoveries(mirror: &Mirror) {
     loop {
         let topics = mirror.until_topics(MirrorState::Recovering).await;
         if let Ok(partitions) = mirror.partitions(&topics).await {
-            let is_done = |one: &Option<PartitionStatus>| one.as_ref().is_some_and(|one| one.is_compared);
+            let is_done =
+                |one: &Option<PartitionStatus>| one.as_ref().is_some_and(crate::status::has_recovered);
             let done = partitions.into_iter().filter(|(_, all)| all.iter().all(is_done));
             let done: Vec<Name> = done.map(|(topic, _)| topic).collect();
             let topics = done.iter().map(ToString::to_string).collect();

@@ -31,6 +31,8 @@ pub(crate) enum Error {
     Batch(#[from] chronik_records::batch::BatchError),
     #[error("{0} may yet be truncated")]
     StillRecovering(TopicPartition),
+    #[error("{0} is not {1}, as far as this broker knows")]
+    NotInState(chronik_types::Name, chronik_config::MirrorState),
     #[error("the controller answers {0}")]
     Controller(Refusal),
     /// The controller has refused a change for `first`, and for this many other topics.

@@ -58,6 +58,12 @@ impl Mirror {
     }
 }
 
+/// Whether a partition has done its part of a recovery. A leader that has not yet learned of a failback expects no
+/// truncation either, but it has no answer from the source.
+pub(crate) fn has_recovered(status: &PartitionStatus) -> bool {
+    status.is_compared && (status.source_end.is_some() || status.failure.is_some())
+}
+
 pub(crate) fn names(topics: &[String]) -> Vec<Name> {
     topics.iter().map(|name| Name::from(&**name)).collect()
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_broker_core::coordinators::topics::CoordinatorTopic;
 use chronik_client::peers::Channel;
+use chronik_config::MirrorState;
 use chronik_coordinator::group::{
     CopiedOffset, CopyOffsets, CopyShareOffsets, GroupReply, GroupRequest, Groups, RewindOffsets,
 };
@@ -24,6 +25,7 @@ use super::{follows_group, is_followed};
 use crate::error::Error;
 use crate::followed::Group;
 use crate::mirror::{Mirror, View};
+use crate::status::has_recovered;
 
 /// How long a coordinator here may take to commit.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -187,8 +189,7 @@ pub(super) async fn copy_all(mirror: &Mirror, trigger: &Trigger) -> Result<(), E
 fn known_here(mirror: &Mirror, view: &View) -> BTreeSet<Name> {
     let named = view.config.groups.iter().filter(|pattern| !pattern.contains(['*', '?']));
     let mut names: BTreeSet<Name> = named.map(|name| name.as_str().into()).collect();
-    let is_read_only =
-        |topic: &str| view.state_of(topic).is_some_and(chronik_config::MirrorState::is_read_only);
+    let is_read_only = |topic: &str| view.state_of(topic).is_some_and(MirrorState::is_read_only);
     for shard in mirror.coordinators.engine.shards::<Groups>().all() {
         shard.inspect(|groups| {
             for (name, offsets) in groups.state().groups_with_offsets() {
@@ -360,13 +361,22 @@ fn reset(group: &Name, starts: &Changes) -> CopyShareOffsets {
     CopyShareOffsets(AlterShareGroupOffsetsRequest { group_id: group.clone(), topics: topics.collect() })
 }
 
-/// The last step of a recovery: no offset that this broker coordinates stays beyond the ends of `topics`.
-pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name]) -> Result<(), Error> {
+/// The last step of a recovery: no offset that this broker coordinates stays beyond the ends of `topics`. They must
+/// be in `state`: recovering, or stopped meanwhile.
+pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name], state: MirrorState) -> Result<(), Error> {
+    // A group coordinator that has not yet learned of a failback would leave the offsets as they are.
+    let known = |topic: &Name| mirror.cluster().image().state.mirrored(topic).map(|of| of.state);
+    if let Some(topic) = topics.iter().find(|topic| known(topic) != Some(state)) {
+        return Err(Error::NotInState(topic.clone(), state));
+    }
     let mut ends = Ends::new();
     for (topic, all) in mirror.partitions(topics).await? {
         for (index, status) in (0..).zip(all) {
             let partition = TopicPartition::new(topic.clone(), index);
-            let status = status.filter(|status| status.is_compared);
+            let status =
+                status.filter(
+                    |status| if state.is_read_only() { has_recovered(status) } else { status.is_compared },
+                );
             let end = status.ok_or_else(|| Error::StillRecovering(partition.clone()))?.end;
             ends.insert(partition, Offset(end));
         }

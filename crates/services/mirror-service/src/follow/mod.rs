@@ -95,7 +95,7 @@ async fn end_stopped_recoveries(mirror: &Mirror) {
         let mut ended = std::mem::replace(&mut recovering, next);
         loop {
             ended.retain(|topic| mirror.view().state_of(topic) == Some(MirrorState::Stopped));
-            if ended.is_empty() || rewind(mirror, &ended).await.is_ok() {
+            if ended.is_empty() || rewind(mirror, &ended, MirrorState::Stopped).await.is_ok() {
                 break;
             }
             mirror.env().sleep(4 * RETRY_PAUSE).await;
