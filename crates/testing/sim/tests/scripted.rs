@@ -31,6 +31,15 @@ fn a_seed_is_one_run() {
     assert_ne!(runs[0].trace, runs[2].trace);
 }
 
+/// No script can time these races. A change of the product may lead the seeds past them, which the long run makes up for.
+#[test]
+fn the_seeds_that_have_found_races_pass() {
+    // A follower's leader gets a new epoch during a truncation.
+    run(scenarios::share::run, 795);
+    // A leader learns of a failback after the mirror coordinator has asked it.
+    run(scenarios::mirror::run, 947);
+}
+
 const ONE_NODE: &str = "voter+broker";
 const TWO_BROKERS: &str = "voter broker broker";
 

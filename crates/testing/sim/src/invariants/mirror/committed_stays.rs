@@ -15,8 +15,7 @@ pub(super) fn check(
     now: Duration,
 ) -> Result<bool, Violation> {
     let view = &log.view;
-    let committed =
-        log.batches.iter().rev().copied().find(|id| history.lineages[*id].next <= view.high_watermark);
+    let committed = log.last_below(view.high_watermark, &history.lineages);
     history.lineages.commit(committed, key.0, now);
     let at_source = history.tip(1 - key.0, key.2);
     let lineages = &history.lineages;

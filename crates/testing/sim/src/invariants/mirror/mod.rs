@@ -139,6 +139,12 @@ struct Tip {
     stale_at: Option<Duration>,
 }
 
+impl Log {
+    fn last_below(&self, end: Offset, lineages: &Lineages) -> Option<BatchId> {
+        self.batches.iter().rev().copied().find(|id| lineages[*id].next <= end)
+    }
+}
+
 impl Shared {
     /// Returns the history.
     pub fn lock(&self) -> MutexGuard<'_, History> {
@@ -233,6 +239,10 @@ impl History {
                     let is_copy = self.term(key, &view).is_some_and(|term| term.is_read_only);
                     let has_offloaded = view.local_start > log.view.local_start.max(view.log_start);
                     self.cases.count(Case::Offloaded, usize::from(is_copy && has_offloaded));
+                    // One image can end the wait for syncs, which commits batches, and depose their leader.
+                    if log.view.leads && !view.leads {
+                        self.lineages.commit(log.last_below(view.high_watermark, &self.lineages), side, now);
+                    }
                     Log { view, ..log }
                 }
                 _ => Log { life, view, read: Offset::ZERO, batches: Vec::new() },
