@@ -338,6 +338,7 @@ impl<'a> Judge<'a> {
         // A table begins at the start of the log, and records no gap for what was deleted before.
         let is_before_first = self.firsts.get(&due.partition).is_none_or(|first| due.offset < *first);
         self.is_in_gap(due.partition, due.offset, false)
+            || self.is_in_hidden_divergence(view, due)
             || view.warns_of_loss
                 && self.logs.iter().all(|log| log.partition != due.partition || due.offset < log.start)
             || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round)
@@ -345,6 +346,26 @@ impl<'a> Judge<'a> {
             || covers(Excuse::Outdate) && self.table.entry.mode == "append"
             || self.is_key_erased(due.key)
             || self.ever(Excuse::Skip) && view.bad_records > 0
+    }
+
+    /// Whether the table has only rows of lost records from this offset up to a gap that it reports. A failback cannot
+    /// find a divergence that retention has passed at both sites, so the gap seems to begin later.
+    fn is_in_hidden_divergence(&self, view: &View, due: &Due<'_>) -> bool {
+        let is_lost = |sent: &Sent| {
+            sent.topic == self.topic
+                && sent.partition == due.partition
+                && sent.excuses.contains(&Excuse::Lose)
+                && sent.offset.is_some_and(|offset| offset <= due.offset)
+        };
+        let follows =
+            |gap: &&Gap| gap.partition == due.partition && !gap.is_divergence && due.offset < gap.first;
+        let Some(gap) = self.gaps.iter().find(follows) else { return false };
+        let mut between = view
+            .rows
+            .iter()
+            .filter(|row| row.partition == due.partition && (due.offset..gap.first).contains(&row.offset));
+        self.ledger.records.iter().any(is_lost)
+            && !between.any(|row| self.committed.iter().any(|one| one.is(row)))
     }
 
     fn place(&self, row: &Row) -> String {
