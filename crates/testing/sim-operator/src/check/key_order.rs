@@ -30,8 +30,13 @@ impl Operator {
             // A response may be under way for longer than its locks last.
             let is_valid = next.held_until >= next.received;
             if let Some(before) = earlier.last().filter(|_| is_valid) {
-                // A leader also ends a lock when it loses the member's connection.
-                let was_kept = before.acknowledged.is_some() || before.leader != next.leader;
+                let was_kept = if before.leader == next.leader {
+                    // A leader also ends a lock when it loses the member's connection.
+                    before.acknowledged.is_some()
+                } else {
+                    // A new leader pauses only the keys of records that are in the log.
+                    before.place.offset >= self.excuses.floor(&job.topic, before.place.partition)
+                };
                 ensure!(
                     !was_kept || before.held_until < next.received,
                     "two locks: {job} holds {before:?} and {next:?}"
