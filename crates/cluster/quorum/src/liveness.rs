@@ -6,26 +6,45 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use chronik_metadata::cluster::FenceBrokers;
 use chronik_runtime::backoff::Backoff;
-use chronik_runtime::env::{Destination, Link, Task};
+use chronik_runtime::env::{Connecting, ConnectionError, Destination, Task};
+use chronik_runtime::wait::unless;
 use chronik_types::{BrokerEpoch, NodeId, Offset};
 
 use super::{Answer, Quorum, State};
 
-/// The pause before probing again after a connection reset.
+/// The pause between two probes.
 const PROBE_BACKOFF: Backoff = Backoff::from_millis(2, 200);
+/// How long a probe waits to be refused or reset. It grows, so that a distant host can answer too.
+const PROBE_TIMEOUT: Backoff = Backoff::from_millis(100, 10_000);
 
-/// Whether an idle connection is reset before `timeout` completes.
-async fn is_reset(mut link: Box<dyn Link>, mut timeout: Task) -> bool {
-    poll_fn(|cx| match link.poll_receive(cx) {
-        Poll::Ready(received) => Poll::Ready(received.is_err_and(|broken| broken.gone)),
-        Poll::Pending => timeout.as_mut().poll(cx).map(|()| false),
-    })
-    .await
+/// Connects to a listener while its process `may_be_dead`, and returns the error if the connection is refused.
+///
+/// An exiting process still accepts connections, and resets them when its sockets are closed. A handshake that meets
+/// the closing of the listener may get no reset at all, so silence does not show that the process is alive.
+async fn refusal(
+    mut connect: impl FnMut() -> Connecting,
+    sleep: impl Fn(Duration) -> Task,
+    may_be_dead: impl Fn() -> bool,
+) -> Option<ConnectionError> {
+    let (mut backoff, mut timeout) = (PROBE_BACKOFF, PROBE_TIMEOUT);
+    loop {
+        let connecting = connect();
+        let probe = async {
+            let mut link = connecting.await?;
+            Ok::<_, ConnectionError>(poll_fn(|cx| link.poll_receive(cx)).await)
+        };
+        if let Some(Err(broken)) = unless(probe, sleep(timeout.fail())).await {
+            return broken.gone.then_some(broken);
+        }
+        sleep(backoff.fail()).await;
+        if !may_be_dead() {
+            return None;
+        }
+    }
 }
 
 impl Quorum {
@@ -51,28 +70,20 @@ impl Quorum {
         let Some(at) = at else { return };
         let env = Arc::clone(&self.env);
         let this = self.this.clone();
-        let timeout = Duration::from_millis(state.controller_options.session_timeout_ms);
         self.tasks.spawn(async move {
-            let mut backoff = PROBE_BACKOFF;
-            let broken = loop {
-                // An exiting process still accepts connections, and resets them when its sockets are closed.
-                let link = match env.connect(&at.host, at.port, Destination::Port).await {
-                    Err(broken) => break broken,
-                    Ok(link) => link,
-                };
-                if !is_reset(link, env.sleep(timeout)).await {
-                    return;
-                }
-                backoff.sleep(&*env).await;
-                let in_doubt = |this: Arc<Quorum>| {
-                    let state = this.state.lock();
-                    state.controlling.as_ref().is_some_and(|controlling| controlling.may_be_dead(id, epoch))
-                };
-                if !this.upgrade().is_some_and(in_doubt) {
-                    return;
-                }
+            let in_doubt = |this: Arc<Quorum>| {
+                let state = this.state.lock();
+                state.controlling.as_ref().is_some_and(|controlling| {
+                    controlling.sessions.is_valid(id, epoch, this.millis())
+                        && controlling.may_be_dead(id, epoch)
+                })
             };
-            let Some(this) = this.upgrade().filter(|_| broken.gone) else { return };
+            let refused = refusal(
+                || env.connect(&at.host, at.port, Destination::Port),
+                |duration| env.sleep(duration),
+                || this.upgrade().is_some_and(in_doubt),
+            );
+            let Some((broken, this)) = refused.await.zip(this.upgrade()) else { return };
             let mut state = this.state.lock();
             let Some(controlling) = &mut state.controlling else { return };
             // A broker that has sent a heartbeat meanwhile is alive, so fence this one only if it is still in doubt.
@@ -124,5 +135,41 @@ impl Quorum {
         // A failure during this node's own shutdown is expected: when all nodes stop at once, the last brokers cannot
         // complete a controlled shutdown.
         served && (was_heard || !is_new) && !state.is_leaving
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::task::{Context, Poll};
+
+    use bytes::Bytes;
+    use chronik_runtime::env::{Link, Stage};
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    struct HalfOpen;
+
+    impl Link for HalfOpen {
+        fn send(&mut self, _: Bytes) {}
+
+        fn poll_receive(&mut self, _: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
+            Poll::Pending
+        }
+    }
+
+    #[test]
+    fn a_probe_without_an_answer_is_repeated_until_the_broker_is_heard() {
+        for may_be_dead in [true, false] {
+            let attempts: [Connecting; 3] = [
+                Box::pin(pending()),
+                Box::pin(ready(Ok(Box::new(HalfOpen) as Box<dyn Link>))),
+                Box::pin(ready(Err(ConnectionError::gone(Stage::Connect, "refused")))),
+            ];
+            let mut attempts = attempts.into_iter();
+            let refused = refusal(|| attempts.next().unwrap(), |_| Box::pin(ready(())), || may_be_dead);
+            assert_eq!(refused.now_or_never().unwrap().is_some(), may_be_dead);
+        }
     }
 }
