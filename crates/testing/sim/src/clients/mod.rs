@@ -46,8 +46,6 @@ pub struct Clients {
     pub host: Host,
     /// The maximum extra think time between a client's requests.
     pub think_time: Duration,
-    /// Whether nodes may shut down cleanly, after which they remember only each producer's last batch.
-    pub may_stop_cleanly: bool,
     /// Whether transactional records have keys, which a compacted topic requires.
     pub has_keys: bool,
     /// The topic that producers write to.
@@ -74,7 +72,6 @@ impl Clients {
             controllers: Arc::new(controllers),
             host: "c".into(),
             think_time: Duration::ZERO,
-            may_stop_cleanly: false,
             has_keys: false,
             topic: produce::topic(),
             style: None,
@@ -84,9 +81,9 @@ impl Clients {
         }
     }
 
-    /// Adds up to `think_time` of think time, and allows for clean shutdowns of nodes.
+    /// Adds up to `think_time` of think time.
     pub fn with_pauses(self, think_time: Duration) -> Clients {
-        Clients { think_time, may_stop_cleanly: true, ..self }
+        Clients { think_time, ..self }
     }
 
     /// Gives transactional records keys.

@@ -120,29 +120,16 @@ impl Clients {
 
     /// Produces to one partition until stopped, then until everything is acknowledged.
     pub async fn produce(self, oracle: Oracle, partition: Partition) {
-        while self.produce_as_one(&oracle, partition).await.is_err() {}
-    }
-
-    async fn produce_as_one(&self, oracle: &Oracle, partition: Partition) -> Result<(), GaveUp> {
         self.does("get a producer id");
         let id = self.producer_id().await;
-        let oracle = oracle.clone();
-        let mut producer = Producer {
-            oracle,
-            partition,
-            id,
-            unanswered: VecDeque::new(),
-            next: 0,
-            in_flight_max: 1,
-            has_given_up: false,
-        };
+        let mut producer =
+            Producer { oracle, partition, id, unanswered: VecDeque::new(), next: 0, in_flight_max: 1 };
         loop {
             self.does("find the leader, to produce");
             let mut session = self.open_leader(partition).await;
             self.does("produce");
-            match producer.run_session(self, &mut session).await {
-                Ok(()) => return Ok(()),
-                Err(Lost) if producer.has_given_up => return Err(GaveUp),
+            match producer.run_session(&self, &mut session).await {
+                Ok(()) => return,
                 Err(Lost) => self.pause().await,
             }
         }
@@ -171,9 +158,6 @@ pub(super) async fn find_leader(
     Some((broker.node_id, Address { host: broker.host.clone(), port: u16::try_from(broker.port).ok()? }))
 }
 
-/// The producer got a fatal error and must be replaced.
-struct GaveUp;
-
 struct Producer {
     oracle: Oracle,
     partition: Partition,
@@ -182,7 +166,6 @@ struct Producer {
     unanswered: VecDeque<(u64, u64)>,
     next: u64,
     in_flight_max: usize,
-    has_given_up: bool,
 }
 
 impl Producer {
@@ -209,7 +192,7 @@ impl Producer {
                 return Ok(());
             }
             if sent > 0 {
-                self.answer(clients, session).await?;
+                self.answer(session).await?;
                 sent -= 1;
                 if !clients.think_time.is_zero() {
                     clients.pause_briefly().await;
@@ -219,7 +202,7 @@ impl Producer {
     }
 
     /// Receives the response to the oldest batch.
-    async fn answer(&mut self, clients: &Clients, session: &mut Session) -> Result<(), Lost> {
+    async fn answer(&mut self, session: &mut Session) -> Result<(), Lost> {
         let (first, count) = self.unanswered[0];
         let response = session.receive::<ProduceRequest>(PRODUCE).await?;
         let answer = &response.responses[0].partition_responses[0];
@@ -232,10 +215,6 @@ impl Producer {
                 Ok(())
             }
             code if code.is_retriable() => Err(Lost),
-            ErrorCode::OutOfOrderSequenceNumber if clients.may_stop_cleanly => {
-                self.has_given_up = true;
-                Err(Lost)
-            }
             code => {
                 self.oracle.violated(format!("producer {} batch {first}: {code}", self.id));
                 Err(Lost)
