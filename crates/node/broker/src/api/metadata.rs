@@ -103,7 +103,9 @@ async fn handle(context: RequestContext, request: Request) -> Reply {
     let brokers = |is_listed: &dyn Fn(&Broker) -> bool| brokers(&context, &image.state, is_listed);
     let now = cluster.env.elapsed();
     let active = brokers(&Broker::is_active);
-    let brokers = brokers(&|broker| context.replicas().recently_fenced.is_listed(broker, now));
+    let live = brokers(&|broker| context.replicas().recently_fenced.is_listed(broker, now));
+    // Clients replace their addresses with these, so the last broker of a stopping cluster leaves them its own.
+    let brokers = if live.is_empty() { brokers(&|broker| broker.id == cluster.node_id()) } else { live };
     let controller_id = active.first().map_or(NodeId::NONE, |broker| broker.node_id);
     let cluster_id = Some(cluster.cluster_id.clone());
     let mut response = Response { brokers, cluster_id, controller_id, ..Default::default() };

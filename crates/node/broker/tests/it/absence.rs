@@ -116,6 +116,17 @@ fn a_client_that_learns_of_a_death_first_is_not_sent_to_the_dead_leader() {
 }
 
 #[test]
+fn the_last_broker_lists_itself_after_it_has_left() {
+    let (node, tasks) = node_and_tasks(&MemoryDisk::new(1), &[]);
+    let mut client = Client::new(&node, Listener::Broker);
+    tasks.finish(node.leave());
+    tasks.pass(3_000);
+    let answer = client.call(VERSION, &MetadataRequest::default());
+    let brokers: Vec<_> = answer.brokers.iter().map(|broker| broker.node_id).collect();
+    assert_eq!((brokers, answer.controller_id), (vec![NodeId(1)], NodeId::NONE));
+}
+
+#[test]
 fn a_leader_that_does_not_answer_is_waited_for_only_for_a_while() {
     let (node, tasks) = node_and_tasks(&MemoryDisk::new(1), &[]);
     drop(led_by_other(&tasks, &node));
