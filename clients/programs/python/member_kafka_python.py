@@ -36,6 +36,9 @@ def main():
     known = set()
     while not stopped:
         batches = consumer.poll(timeout_ms=50)
+        if consumer._coordinator.rejoining:
+            # kafka-python 3.0.12 can leave a rebalance unfinished.
+            consumer._coordinator.request_rejoin()
         assigned = {f"{p.topic}:{p.partition}" for p in consumer.assignment()}
         if listener.changed or assigned != known:
             listener.changed = False
