@@ -114,15 +114,18 @@ def _no_leftovers():
     gc.collect()
 
 
-def _servers():
+def _servers(request):
     """Makes brokers and clusters. At the end it kills them, and fails if Chronik logged an ERROR or a panic."""
     # This module's constants depend on the form, so it must not be imported before pytest_configure.
     from harness.brokers import Servers
 
     with contextlib.closing(Servers()) as made:
+        failures = request.session.testsfailed
         yield made
         made.kill()
         errors = made.errors()
+        # What a long run has found may not happen again.
+        made.keep |= options.long and (request.session.testsfailed > failures or bool(errors))
         if not options.long:
             # pytest shows this only if the test has failed.
             for log in sorted(made.directory.glob("node-*/*.log")):

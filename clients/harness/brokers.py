@@ -243,6 +243,7 @@ class Servers:
 
     def __init__(self):
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="chronik-clients-"))
+        self.keep = options.keep
         self._brokers, self._cleanup = [], contextlib.ExitStack()
 
     def defer(self, action):
@@ -305,7 +306,7 @@ class Servers:
 
     def close(self):
         self.kill()
-        if options.keep and any(self.directory.iterdir()):
+        if self.keep and any(self.directory.iterdir()):
             print(f"kept {self.directory}")
         else:
             shutil.rmtree(self.directory, ignore_errors=True)

@@ -239,17 +239,19 @@ def verify(bootstrap, topic, writers, **config):
     """
     reported = {(writer.number, index): column for writer in writers for (_, index), column in writer.offsets.items()}
     found = {key: bytearray(len(column)) for key, column in reported.items()}
-    last, ends = dict.fromkeys(reported, -1), collections.Counter()
+    last, ends, moved = dict.fromkeys(reported, -1), collections.Counter(), []
     for message in read_messages(bootstrap, topic, **config):
         number, index, sequence = parse(message.value())
         key, offset = (number, index), message.offset()
         assert (message.partition(), offset) == (index, ends[index])
         assert sequence > last[key], f"writer {number}, partition {index}, offset {offset}: duplicated or reordered"
-        assert reported[key][sequence] in (UNKNOWN, UNACKED, offset)
+        if reported[key][sequence] not in (UNKNOWN, UNACKED, offset):
+            moved.append((*key, sequence, reported[key][sequence], offset))
         found[key][sequence], last[key], ends[index] = 1, sequence, offset + 1
     lost = [(*key, sequence) for key, column in reported.items()
             for sequence, offset in enumerate(column) if offset != UNACKED and not found[key][sequence]]
     assert not lost, f"{len(lost)} acknowledged records are lost; (writer, partition, sequence): {lost[:5]}"
+    assert not moved, f"(writer, partition, sequence, reported offset, offset): {moved[:5]}"
     print(f"{ends.total():,} records in the log, {sum(writer.acked for writer in writers):,} acknowledged")
     return ends
 
