@@ -301,7 +301,7 @@ def test_groups_survive_when_kafka_and_chronik_take_turns_on_a_directory(servers
                   "--execute")
             committed["group-reset"] = 1
             logs = [log for log in broker.data.glob("__consumer_offsets-*/*.log") if log.stat().st_size]
-            out = dump_log(logs, "--offsets-decoder", "--deep-iteration", allowed="is followed by|non-consecutive")
+            out = dump_log(logs, "--offsets-decoder", "--deep-iteration", allowed="is followed by")
             assert all(text in out for text in (*committed, '"offset"'))
             assert not re.search("could not|exception|error|corrupt|unknown", out, re.I)
         compare()

@@ -17,9 +17,9 @@ from .options import options
 
 # These tools read stdin, keep static state or install shutdown hooks, so they always get a JVM of their own.
 OWN_JVM = re.compile("producer$|consumer$|perf-test|server-start")
-# What kafka-dump-log prints about a damaged file.
-DUMP_PROBLEMS = re.compile(r"mismatch|out of order|non-?consecutive|invalid bytes|isvalid: false|not found in the log|"
-                           r"unknown file|ignoring|exception|corrupt|could not|is followed by", re.I)
+# What kafka-dump-log prints about a damaged file. A gap after -1 is none (findings/kafka-dump-log-false-gap.sh).
+DUMP_PROBLEMS = re.compile(r"mismatch|out of order|invalid bytes|isvalid: false|not found in the log|"
+                           r"unknown file|ignoring|exception|corrupt|could not|(?<!-1) is followed by", re.I)
 
 _server = None
 

@@ -65,7 +65,7 @@ def test_files_are_valid_and_survive_restarts(broker, topic):
     broker.stop()
     # Compaction leaves gaps between offsets.
     assert "| offset: " in dump_log(topic.folder.glob("*.log"), "--deep-iteration", "--print-data-log",
-                                    allowed="is followed by|non-consecutive")
+                                    allowed="is followed by")
     dump_log([*topic.folder.glob("*.index"), *topic.folder.glob("*.timeindex")], "--index-sanity-check")
     assert (broker.data / "cleaner-offset-checkpoint").read_text().startswith("0\n")
     assert [path for path in topic.folder.iterdir() if path.suffix in (".cleaned", ".swap")] == []

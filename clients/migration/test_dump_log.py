@@ -46,7 +46,7 @@ def test_partition_files(written):
     logs, offsets, times, snapshots, aborted = (list(broker.data.glob(f"{topic}-*/*{end}")) for end in SUFFIXES)
     assert len(logs) >= sized(2, 4) and offsets and times and snapshots
     out = dump_log(logs, "--deep-iteration", "--print-data-log")
-    assert out.count("| offset: ") == count
+    assert re.findall(r"\| offset: (\d+)", out) == [*map(str, range(count // 2))] * 2
     assert set(re.findall(r"compresscodec: (\w+)", out)) == set(CODECS)
     out = dump_log(offsets + times)
     assert re.search(r"offset: \d+ position: \d+", out) and re.search(r"timestamp: \d+ offset: \d+", out)
