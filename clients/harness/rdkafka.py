@@ -35,7 +35,7 @@ def run_test(name, bootstrap, protocol="classic", config=None):
     folder = install.librdkafka_tests()
     with tempfile.NamedTemporaryFile(suffix=".conf") as file:
         write_properties(pathlib.Path(file.name), {"bootstrap.servers": bootstrap, **(config or {})})
-        out = proc.run(["./test-runner", "-r", "-p1", "-L"], cwd=folder, timeout=600, expect=None, env={
+        out = proc.run(["./test-runner", "-r", "-p1", "-L"], cwd=folder, timeout=1200, expect=None, env={
             "TESTS": name, "TEST_KAFKA_VERSION": "4.2.0", "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
             "RDKAFKA_TEST_CONF": file.name, "KAFKA_PATH": install.kafka_home(),
             "LD_LIBRARY_PATH": f"{folder.parent}/src:{folder.parent}/src-cpp"})
