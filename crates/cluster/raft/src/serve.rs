@@ -92,7 +92,7 @@ impl Raft {
             FetchPosition::InSnapshot(id) => response.snapshot = Some(id),
             FetchPosition::Agrees => {
                 let end = self.log.end().offset;
-                let news = self.high_watermark.is_some_and(|mark| mark > request.high_watermark);
+                let news = self.announced_high_watermark().is_some_and(|mark| mark > request.high_watermark);
                 if request.fetch_offset >= end && !news {
                     return None;
                 }
@@ -163,11 +163,17 @@ impl Raft {
         }
     }
 
+    /// The high watermark for followers. A new leader has none until it commits in its own epoch, since a follower may
+    /// have learned more from the previous leader.
+    fn announced_high_watermark(&self) -> Option<Offset> {
+        self.high_watermark.filter(|_| self.is_established())
+    }
+
     fn empty_fetch(&self, error: ErrorCode) -> FetchResponse {
         FetchResponse {
             error,
             hint: self.hint(),
-            high_watermark: self.high_watermark.unwrap_or(Offset::NONE),
+            high_watermark: self.announced_high_watermark().unwrap_or(Offset::NONE),
             log_start: self.log.start(),
             diverging: None,
             snapshot: None,

@@ -16,6 +16,18 @@ fn a_request_that_a_silent_voter_holds_up_hides_no_deadline() {
 }
 
 #[test]
+fn a_new_leader_announces_no_high_watermark_of_an_earlier_epoch() {
+    let (mut raft, sent) = following();
+    answer(&mut raft, 4, &sent, 2, RaftResponse::Fetch(fetched(1, 2, 3, Records::Empty)));
+    let sent = raft.step(ms(10_000), Event::Tick);
+    let sent = answer(&mut raft, 10_001, &sent, 3, granted(1));
+    answer(&mut raft, 10_002, &sent, 3, granted(2));
+    assert_eq!((raft.role(), raft.high_watermark()), (Role::Leader, Some(Offset(3))));
+    let response = transcript(&request(&mut raft, 10_003, 7, fetch(2, 2, 6, 1)));
+    assert!(response.contains("error: NONE") && response.contains("high_watermark: -1"), "{response}");
+}
+
+#[test]
 fn a_leader_that_moved_takes_its_own_address_into_the_log() {
     let mut options = options(1);
     options.endpoints = Endpoints::one("CONTROLLER", "elsewhere", 9093);
