@@ -69,11 +69,27 @@ mod tests {
     use chronik_records::batch::{BatchBuilder, Codec, Compression, NewRecord, Origin};
 
     fn send(log: &mut Log, producer: i64, sequence: i32) -> Result<i64, ErrorCode> {
+        send_in(log, LeaderEpoch(0), producer, sequence)
+    }
+
+    fn send_in(log: &mut Log, epoch: LeaderEpoch, producer: i64, sequence: i32) -> Result<i64, ErrorCode> {
         let builder = BatchBuilder::new(Compression::of(Codec::None));
         let mut builder = builder.producer(ProducerId(producer), ProducerEpoch(0), sequence);
         builder.push(NewRecord { timestamp: Millis(5), key: None, value: Some(&[1; 90]), headers: &[] });
-        let appended = log.append(&mut builder.build_validated(), LeaderEpoch(0), Origin::Client, Millis(5));
+        let appended = log.append(&mut builder.build_validated(), epoch, Origin::Client, Millis(5));
         appended.map(|appended| appended.first_offset.0).map_err(|error| error.code())
+    }
+
+    #[test]
+    fn the_last_five_batches_of_the_previous_leader_can_be_retried_after_newer_ones() {
+        let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
+        let mut log = Log::open(&files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
+        for sequence in 0..30 {
+            assert_eq!(send_in(&mut log, LeaderEpoch(sequence / 10), 0, sequence), Ok(sequence.into()));
+        }
+        let known: Vec<_> =
+            (0..30).flat_map(|sequence| send_in(&mut log, LeaderEpoch(2), 0, sequence)).collect();
+        assert_eq!(known, [15, 16, 17, 18, 19, 25, 26, 27, 28, 29]);
     }
 
     #[test]

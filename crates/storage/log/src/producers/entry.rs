@@ -2,7 +2,8 @@
 //! `ProducerAppendInfo`.
 //!
 //! Sequence numbers count records from 0 to `i32::MAX` and then from 0 again. The last five batches are remembered, as
-//! many as an idempotent producer may have in flight.
+//! many as an idempotent producer may have in flight on one connection. So are the last five before the current leader
+//! epoch: Java's producer goes on with a new leader while those still wait for the old one's response.
 
 use std::collections::VecDeque;
 
@@ -139,11 +140,13 @@ impl Producer {
     }
 
     /// Records an appended batch. Returns whether it begins a transaction.
-    pub(super) fn add_batch(&mut self, header: Header<'_>) -> bool {
+    pub(super) fn add_batch(&mut self, header: Header<'_>, leader_epoch_start: Offset) -> bool {
         self.enter_epoch(header.producer_epoch());
-        if self.batches.len() == BATCHES_MAX {
-            self.batches.pop_front();
+        let earlier = self.batches.partition_point(|batch| batch.last_offset < leader_epoch_start);
+        while self.batches.len() - earlier >= BATCHES_MAX {
+            self.batches.remove(earlier);
         }
+        self.batches.drain(..earlier.saturating_sub(BATCHES_MAX));
         self.batches.reserve_exact(1);
         self.batches.push_back(AppendedBatch::of(header));
         self.last_timestamp = header.max_timestamp();
