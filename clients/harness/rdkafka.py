@@ -39,4 +39,5 @@ def run_test(name, bootstrap, protocol="classic", config=None):
             "TESTS": name, "TEST_KAFKA_VERSION": "4.2.0", "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
             "RDKAFKA_TEST_CONF": file.name, "KAFKA_PATH": install.kafka_home(),
             "LD_LIBRARY_PATH": f"{folder.parent}/src:{folder.parent}/src-cpp"})
-    assert re.search(rf"{name} .*PASSED", out) and "FAILED" not in out, out[-1500:]
+    fatal = [line for line in out.splitlines() if "fatal" in line.lower()][:5]
+    assert re.search(rf"{name} .*PASSED", out) and "FAILED" not in out, "\n".join([*fatal, out[-1500:]])
