@@ -30,7 +30,8 @@ async fn refusal(
     sleep: impl Fn(Duration) -> Task,
     may_be_dead: impl Fn() -> bool,
 ) -> Option<ConnectionError> {
-    let (mut backoff, mut timeout) = (PROBE_BACKOFF, PROBE_TIMEOUT);
+    let mut backoff = PROBE_BACKOFF;
+    let mut timeout = PROBE_TIMEOUT;
     loop {
         let connecting = connect();
         let probe = async {
