@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 use chronik_broker::Node;
 use chronik_fakes::disk::MemoryDisk;
 use chronik_metadata::cluster::SUPPORTED_FEATURES;
-use chronik_types::{ErrorCode, NodeId, Offset, TopicId};
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId, Offset, TopicId};
 use chronik_wire::Listener;
 use chronik_wire::client::decode_response;
 use chronik_wire::messages::broker_registration_request::{Feature, Listener as Advertised};
@@ -116,10 +116,17 @@ fn a_client_that_learns_of_a_death_first_is_not_sent_to_the_dead_leader() {
 }
 
 #[test]
-fn the_last_broker_lists_itself_after_it_has_left() {
+fn the_last_broker_lists_itself_after_it_is_fenced() {
     let (node, tasks) = node_and_tasks(&MemoryDisk::new(1), &[]);
     let mut client = Client::new(&node, Listener::Broker);
-    tasks.finish(node.leave());
+    let mut controller = Client::new(&node, Listener::Controller);
+    // Otherwise its next heartbeat would unfence it.
+    tasks.end_spawned();
+    let fence = BrokerHeartbeatRequest { broker_id: NodeId(1), want_fence: true, ..Default::default() };
+    // No response tells the broker's epoch.
+    for broker_epoch in (0..50).map(BrokerEpoch) {
+        controller.call(1, &BrokerHeartbeatRequest { broker_epoch, ..fence.clone() });
+    }
     tasks.pass(3_000);
     let answer = client.call(VERSION, &MetadataRequest::default());
     let brokers: Vec<_> = answer.brokers.iter().map(|broker| broker.node_id).collect();
