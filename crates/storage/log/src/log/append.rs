@@ -235,8 +235,7 @@ impl Log {
         segment.note(header, segment.size, interval);
         self.end = header.next_offset();
         self.epochs_unwritten |= self.epochs.assign(header.leader_epoch(), header.base_offset());
-        let epoch_start = self.epochs.entries().last().map_or(Offset::ZERO, |&(_, start)| start);
-        if let Some(aborted) = self.producers.apply_in_leader_epoch(header, marker, epoch_start) {
+        if let Some(aborted) = self.producers.apply(header, marker) {
             self.active().txn_index.entries.push(aborted);
         }
         self.checkpoint.changed = true;

@@ -81,15 +81,15 @@ mod tests {
     }
 
     #[test]
-    fn the_last_five_batches_of_the_previous_leader_can_be_retried_after_newer_ones() {
+    fn the_last_five_batches_of_the_two_previous_leaders_can_be_retried_after_newer_ones() {
         let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
         let mut log = Log::open(&files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
-        for sequence in 0..30 {
+        for sequence in 0..40 {
             assert_eq!(send_in(&mut log, LeaderEpoch(sequence / 10), 0, sequence), Ok(sequence.into()));
         }
         let known: Vec<_> =
-            (0..30).flat_map(|sequence| send_in(&mut log, LeaderEpoch(2), 0, sequence)).collect();
-        assert_eq!(known, [15, 16, 17, 18, 19, 25, 26, 27, 28, 29]);
+            (0..40).flat_map(|sequence| send_in(&mut log, LeaderEpoch(3), 0, sequence)).collect();
+        assert_eq!(known, [15, 16, 17, 18, 19, 25, 26, 27, 28, 29, 35, 36, 37, 38, 39]);
     }
 
     #[test]

@@ -2,18 +2,20 @@
 //! `ProducerAppendInfo`.
 //!
 //! Sequence numbers count records from 0 to `i32::MAX` and then from 0 again. The last five batches are remembered, as
-//! many as an idempotent producer may have in flight on one connection. So are the last five before the current leader
-//! epoch: Java's producer goes on with a new leader while those still wait for the old one's response.
+//! many as an idempotent producer may have in flight on one connection. So are the last five of earlier leader epochs:
+//! Java's producer goes on with a new leader while those still wait for the old one's response.
 
 use std::collections::VecDeque;
 
-use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId};
+use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId};
 
 use super::{Duplicate, ProducerError, ProducerSummary};
 use chronik_records::batch::Header;
 
 /// How many batches are remembered (`NUM_BATCHES_TO_RETAIN`).
 const BATCHES_MAX: usize = 5;
+/// How many more are remembered from earlier leader epochs: enough for two failovers in a row.
+const INHERITED_MAX: usize = 2 * BATCHES_MAX;
 /// No sequence number.
 const NO_SEQUENCE: i32 = -1;
 
@@ -49,6 +51,10 @@ pub(super) struct Producer {
     pub(super) epoch: ProducerEpoch,
     /// The producer's last batches in the current epoch, oldest first.
     pub(super) batches: VecDeque<AppendedBatch>,
+    /// The leader epoch of the last batch that was appended since it was loaded.
+    pub(super) leader_epoch: LeaderEpoch,
+    /// How many of `batches`, at the front, are from earlier leader epochs.
+    pub(super) inherited: u8,
     /// Whether it was loaded from a file, and the log has not been searched for its earlier batches since.
     pub(super) may_lack_batches: bool,
     pub(super) last_timestamp: Millis,
@@ -65,6 +71,8 @@ impl Producer {
         Producer {
             epoch,
             batches: VecDeque::new(),
+            leader_epoch: LeaderEpoch::NONE,
+            inherited: 0,
             may_lack_batches: false,
             last_timestamp: Millis::NONE,
             coordinator_epoch: -1,
@@ -134,19 +142,24 @@ impl Producer {
     fn enter_epoch(&mut self, epoch: ProducerEpoch) {
         if epoch != self.epoch {
             self.batches.clear();
+            self.inherited = 0;
             self.may_lack_batches = false;
             self.epoch = epoch;
         }
     }
 
     /// Records an appended batch. Returns whether it begins a transaction.
-    pub(super) fn add_batch(&mut self, header: Header<'_>, leader_epoch_start: Offset) -> bool {
+    pub(super) fn add_batch(&mut self, header: Header<'_>) -> bool {
         self.enter_epoch(header.producer_epoch());
-        let earlier = self.batches.partition_point(|batch| batch.last_offset < leader_epoch_start);
-        while self.batches.len() - earlier >= BATCHES_MAX {
-            self.batches.remove(earlier);
+        let previous = std::mem::replace(&mut self.leader_epoch, header.leader_epoch());
+        if previous != LeaderEpoch::NONE && previous != self.leader_epoch {
+            self.batches.drain(..self.batches.len().saturating_sub(INHERITED_MAX));
+            self.inherited = self.batches.len() as u8;
         }
-        self.batches.drain(..earlier.saturating_sub(BATCHES_MAX));
+        let inherited = usize::from(self.inherited);
+        while self.batches.len() >= inherited + BATCHES_MAX {
+            self.batches.remove(inherited);
+        }
         self.batches.reserve_exact(1);
         self.batches.push_back(AppendedBatch::of(header));
         self.last_timestamp = header.max_timestamp();
@@ -181,6 +194,7 @@ impl Producer {
         if contiguous && header.producer_epoch() == self.epoch && self.batches.len() < BATCHES_MAX {
             self.batches.reserve_exact(1);
             self.batches.push_front(batch);
+            self.inherited += u8::from(self.inherited > 0);
         }
     }
 

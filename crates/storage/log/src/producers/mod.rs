@@ -110,23 +110,13 @@ impl Producers {
     /// Updates the state for an appended batch; `marker` is its content if it is a transaction marker. Returns the
     /// entry for the transaction index if the batch aborts a transaction.
     pub(crate) fn apply(&mut self, header: Header<'_>, marker: Option<EndTxnMarker>) -> Option<AbortedTxn> {
-        self.apply_in_leader_epoch(header, marker, Offset::ZERO)
-    }
-
-    /// As [`Producers::apply`], and keeps the producer's last batches before `start`, where the leader epoch begins.
-    pub(crate) fn apply_in_leader_epoch(
-        &mut self,
-        header: Header<'_>,
-        marker: Option<EndTxnMarker>,
-        start: Offset,
-    ) -> Option<AbortedTxn> {
         if !header.has_producer() || (header.is_control() && marker.is_none()) {
             return None;
         }
         let id = header.producer_id();
         let entry = self.entries.get_or_insert_with(id, || Producer::new(header.producer_epoch()));
         let Some(marker) = marker else {
-            if entry.add_batch(header, start) {
+            if entry.add_batch(header) {
                 self.transactions.begin(id, header.base_offset());
             }
             return None;

@@ -88,12 +88,12 @@ fn decode_entry(mut bytes: &[u8]) -> Option<(ProducerId, Producer)> {
     let batches = if last_offset.0 >= 0 { VecDeque::from([batch]) } else { VecDeque::new() };
     let txn_first_offset = (txn_first_offset.0 >= 0).then_some(txn_first_offset);
     let producer = Producer {
-        epoch,
         batches,
         may_lack_batches: true,
         last_timestamp,
         coordinator_epoch,
         txn_first_offset,
+        ..Producer::new(epoch)
     };
     Some((id, producer))
 }
