@@ -61,8 +61,8 @@ pub enum CopyError {
     /// The log has changed since the fetch, or this broker is no longer a follower in that epoch.
     #[error("the fetch is out of date")]
     Stale,
-    /// The log is empty and its start offset is inside the first fetched batch, which DeleteRecords on the leader can
-    /// cause. The log must restart at that batch's base offset.
+    /// The log has no record that the leader still has, and ends inside the first fetched batch, which DeleteRecords on
+    /// the leader can cause. The log must restart at that batch's base offset.
     #[error("the log starts inside a batch")]
     InsideBatch,
     /// The leader has compacted records that this follower never fetched. The follower must discard its log and copy it
@@ -224,8 +224,9 @@ impl State {
     fn check_continues(&mut self, epoch: LeaderEpoch, fetched: &Fetched) -> Result<(), CopyError> {
         let log = self.log.as_ref().filter(|log| log.end_offset() == fetched.from).ok_or(CopyError::Stale)?;
         let is_empty = log.local_start_offset() == fetched.from;
-        // Starting over inside a batch sets the start there, which would delete a remote part.
-        let is_at_start = log.start_offset() == fetched.from;
+        // Starting over inside a batch sets the start there, which would delete a remote part. A log that diverged
+        // before the leader's start is only truncated to that start, since the leader has forgotten the earlier epochs.
+        let is_at_start = log.start_offset() == fetched.from || fetched.log_start == fetched.from;
         let initial_copy = match self.rare.get_mut().and_then(|rare| rare.initial_copy.take()) {
             _ if fetched.from >= fetched.high_watermark => None,
             _ if is_empty => Some(Box::new(InitialCopy::begin(epoch, fetched.received))),

@@ -119,6 +119,19 @@ fn an_empty_follower_takes_the_batch_that_holds_the_leaders_start() {
 }
 
 #[test]
+fn a_follower_that_diverged_before_the_leaders_start_takes_the_batch_that_holds_it() {
+    let follower = fresh();
+    follow(&follower, 1);
+    follower.copy(LeaderEpoch(1), &copied(0, 0, &["a", "lost"], 2), Millis(0)).unwrap();
+    let fetched = Fetched { from: Offset(2), log_start: Offset(2), ..copied(1, 1, &["b", "c"], 3) };
+    assert!(matches!(follower.copy(LeaderEpoch(1), &fetched, Millis(0)), Err(CopyError::InsideBatch)));
+    follower.prepare_start_over(LeaderEpoch(1), Offset(1)).unwrap();
+    follower.start_over(LeaderEpoch(1), Offset(2), fetched.records.as_ref(), Millis(0)).unwrap();
+    let position = follower.position(LeaderEpoch(1)).unwrap();
+    assert_eq!((position.start, position.end), (Offset(2), Offset(3)));
+}
+
+#[test]
 fn a_follower_that_missed_compacted_records_starts_over() {
     const DAY: Duration = Duration::from_hours(24);
     // A follower has offset 0, and gets offset 5 next. Returns whether it refuses that.
