@@ -35,7 +35,10 @@ impl Operator {
                     before.acknowledged.is_some()
                 } else {
                     // A new leader pauses only the keys of records that are in the log.
-                    before.place.offset >= self.excuses.floor(&job.topic, before.place.partition)
+                    let is_replaced = before.place.offset < next.place.offset
+                        && self.excuses.covers(Excuse::Compact, &job.topic, before.round);
+                    !is_replaced
+                        && before.place.offset >= self.excuses.floor(&job.topic, before.place.partition)
                 };
                 ensure!(
                     !was_kept || before.held_until < next.received,

@@ -309,7 +309,7 @@ impl<'a> Judge<'a> {
     /// next commit makes such a record visible to consumers.
     fn has_lost_abort(&self, sent: &Sent, partition: i32, offset: i64) -> bool {
         sent.transaction.is_some()
-            && self.ledger.ending(sent) == Ending::Uncommitted
+            && self.ledger.ending(sent) != Ending::Committed
             && self
                 .gaps
                 .iter()

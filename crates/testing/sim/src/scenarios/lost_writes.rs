@@ -97,6 +97,8 @@ fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {
         let file = disk.open(&path, Mode::Write)?;
         let at = world.below(used as u64);
         match how {
+            // A node does not start with the journal of another owner. The operator does what its error says.
+            _ if path.ends_with("owner") => disk.remove_file(&path)?,
             0 => disk.remove_file(&path)?,
             1 => file.set_len(at)?,
             2 => disk.flip(&path, at as usize, world.below(8) as u8),
