@@ -37,7 +37,10 @@ pub(super) fn reconcile<P: Policy>(
     let member = &group.members[id];
     let stays = match member.state {
         MemberState::Stable => member.epoch == group.target_epoch,
-        MemberState::UnrevokedPartitions => owns_any(input.owned, &member.pending_revocation),
+        MemberState::UnrevokedPartitions => {
+            let may_keep = |key: &_, at| member.assigned.get(key).is_some_and(|of| of.contains_key(&at));
+            owns_any::<P>(input.owned, &member.pending_revocation, may_keep)
+        }
         MemberState::UnreleasedPartitions | MemberState::Unknown => false,
     };
     match (stays, input.resubscribed) {
@@ -48,10 +51,18 @@ pub(super) fn reconcile<P: Policy>(
 }
 
 /// Whether the member reports owning any of these partitions. Without a report, assume that it does.
-fn owns_any<K: Ord>(owned: Owned<'_, K>, partitions: &Epochs<K>) -> bool {
+///
+/// A member that has missed its promotion reports the lesser role. That counts too, unless it `may_keep` this role.
+fn owns_any<P: Policy>(
+    owned: Owned<'_, P::Key>,
+    partitions: &Epochs<P::Key>,
+    may_keep: impl Fn(&P::Key, PartitionIndex) -> bool,
+) -> bool {
     let Some(owned) = owned else { return true };
-    owned.iter().any(|(key, owned)| {
-        partitions.get(key).is_some_and(|of| owned.iter().any(|partition| of.contains_key(partition)))
+    partitions.iter().any(|(key, of)| {
+        let reported = |key: &P::Key| owned.get(key).into_iter().flatten().filter(|at| of.contains_key(at));
+        reported(key).next().is_some()
+            || P::stand_in(key).is_some_and(|lesser| reported(&lesser).any(|at| !may_keep(&lesser, *at)))
     })
 }
 
@@ -83,11 +94,12 @@ fn next<P: Policy>(
     }
     revoked.retain(|_, partitions| !partitions.is_empty());
     let mut updated = member.clone();
-    if !revoked.is_empty() && owns_any(input.owned, &revoked) {
+    let wanted = |key: &P::Key| group.target.get(id).and_then(|target| target.get(key)).into_iter().flatten();
+    if !revoked.is_empty() && owns_any::<P>(input.owned, &revoked, |key, at| wanted(key).any(|it| *it == at))
+    {
         for (key, partitions) in &revoked {
             let Some(lesser) = P::stand_in(key) else { continue };
-            let wanted = group.target.get(id).and_then(|target| target.get(&lesser)).into_iter().flatten();
-            for partition in wanted.filter(|partition| partitions.contains_key(partition)) {
+            for partition in wanted(&lesser).filter(|partition| partitions.contains_key(partition)) {
                 kept.entry(lesser.clone()).or_default().insert(*partition, group.target_epoch);
             }
         }
@@ -136,7 +148,7 @@ fn without_unsubscribed<P: Policy>(
         revoked.entry(key.clone()).or_default().extend(partitions);
     }
     // If the member has already dropped the partitions, do not wait for a revocation: it would not report them again.
-    if updated.assigned != member.assigned && owns_any(input.owned, &revoked) {
+    if updated.assigned != member.assigned && owns_any::<P>(input.owned, &revoked, |_, _| true) {
         updated.pending_revocation = revoked;
         updated.state = MemberState::UnrevokedPartitions;
     }

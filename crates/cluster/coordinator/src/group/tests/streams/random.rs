@@ -79,36 +79,47 @@ fn check(world: &World, threads: &[Thread]) {
     assert!(world.shard.streams.is_empty() || !group.members.is_empty());
 }
 
+fn run(steps: &[Step]) {
+    let mut world = world(5);
+    let mut threads = ["a1", "a2", "b1", "b2", "c1", "c2"].map(Thread::new);
+    for thread in threads.iter_mut().step_by(2) {
+        thread.instance = Some(thread.id.as_str().into());
+    }
+    for step in steps {
+        act(&mut world, &mut threads, step);
+        check(&world, &threads);
+    }
+    world.fail_over();
+    world.cluster.create("counts", 5);
+    configure(&mut world, "num.standby.replicas", "1");
+    // The threads go on while the sessions of crashed ones expire.
+    for _ in 0..4 {
+        world.pass(15_000);
+        for at in 0..threads.len() {
+            act(&mut world, &mut threads, &Step::Beat(at));
+            check(&world, &threads);
+        }
+    }
+    converge(&mut world, &mut threads);
+    let count =
+        |of: fn(&Thread) -> &Tasks| threads.iter().map(|thread| each(of(thread)).count()).collect::<Vec<_>>();
+    let active = count(|thread| &thread.active);
+    let standby = count(|thread| &thread.standby);
+    assert_eq!((active.iter().sum::<usize>(), standby.iter().sum::<usize>()), (10, 5));
+    assert!(active.iter().all(|count| (1..=2).contains(count)), "{active:?}");
+}
+
+#[test]
+fn a_thread_that_missed_its_promotion_closes_the_standby_before_a_sibling_gets_the_task() {
+    use Step::{Beat, BeatWithLostReply as Lost, Leave};
+    run(&[Beat(5), Beat(0), Leave(5), Lost(0), Beat(1), Beat(2), Lost(0), Beat(1)]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn a_task_is_active_once_and_once_in_each_process(steps in steps()) {
-        let mut world = world(5);
-        let mut threads = ["a1", "a2", "b1", "b2", "c1", "c2"].map(Thread::new);
-        for thread in threads.iter_mut().step_by(2) {
-            thread.instance = Some(thread.id.as_str().into());
-        }
-        for step in &steps {
-            act(&mut world, &mut threads, step);
-            check(&world, &threads);
-        }
-        world.fail_over();
-        world.cluster.create("counts", 5);
-        configure(&mut world, "num.standby.replicas", "1");
-        // The threads go on while the sessions of crashed ones expire.
-        for _ in 0..4 {
-            world.pass(15_000);
-            for at in 0..threads.len() {
-                act(&mut world, &mut threads, &Step::Beat(at));
-                check(&world, &threads);
-            }
-        }
-        converge(&mut world, &mut threads);
-        let count = |of: fn(&Thread) -> &Tasks| threads.iter().map(|thread| each(of(thread)).count()).collect::<Vec<_>>();
-let active = count(|thread| &thread.active);
-let standby = count(|thread| &thread.standby);
-        prop_assert_eq!((active.iter().sum::<usize>(), standby.iter().sum::<usize>()), (10, 5));
-        prop_assert!(active.iter().all(|count| (1..=2).contains(count)), "{:?}", active);
+        run(&steps);
     }
 }
