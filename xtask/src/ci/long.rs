@@ -62,7 +62,7 @@ const MEASURING: &str = "faults scale volumes helm zones dev-chaos mirror-cutove
 fn properties() -> [Step; 2] {
     let seed = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
     let step = |name, packages: &str, cases| {
-        Step::new(name, &format!("cargo test --config .cargo/optimized.toml {packages}"))
+        Step::new(name, &format!("cargo test --no-fail-fast --config .cargo/optimized.toml {packages}"))
             .env("PROPTEST_RNG_SEED", &seed)
             .env("PROPTEST_CASES", cases)
             .env("PROPTEST_MAX_GLOBAL_REJECTS", "100000")

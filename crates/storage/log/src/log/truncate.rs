@@ -38,7 +38,7 @@ impl Log {
     /// truncation without verifying them.
     ///
     /// # Errors
-    /// `Io`; the log is poisoned.
+    /// `Io`; the log is poisoned, or else unchanged.
     pub fn truncate_to(&mut self, end: Offset, now: Millis) -> Result<Option<Truncation>, LogError> {
         let Some((truncation, flush)) = self.begin_truncation(end, now)? else { return Ok(None) };
         self.finish_truncation(flush.run())?;

@@ -402,7 +402,7 @@ impl World {
         if cut.is_ok() {
             let end = self.log().end_offset();
             drop(self.written.split_off(&end.0));
-        } else {
+        } else if self.log().is_poisoned() {
             let from = self.written.get(&to.0).map_or(to.0, |written| written.batch);
             drop(self.written.split_off(&from));
         }

@@ -615,7 +615,9 @@ impl World {
             assert!(found.iter().any(is_it), "{begin} {marker} {found:?}");
         }
         let stable = self.log().last_stable_offset(end);
-        assert!(stable == open.unwrap_or(end) || stable < first, "{stable} {open:?}");
+        let began_earlier =
+            self.log().producers().any(|one| one.current_txn_start_offset.is_some_and(|at| at < first));
+        assert_eq!(stable, if began_earlier { start } else { open.unwrap_or(end).max(start) });
     }
 }
 
