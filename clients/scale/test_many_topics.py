@@ -17,8 +17,9 @@ BATCH, SECONDS_MAX = 500, 600
 TIMEOUTS = {"operation_timeout": SECONDS_MAX, "request_timeout": SECONDS_MAX}
 
 
-@pytest.mark.parametrize("count", sized([200], [2000, 10_000] if options.kind == "chronik" else [2000]))
-@pytest.mark.parametrize("kind", dict.fromkeys((options.kind, sized(options.kind, "kafka"))))
+# Kafka keeps a file open for each log, so 10,000 topics exceed a common limit.
+@pytest.mark.parametrize(("kind", "count"), sized([(options.kind, 200)], [
+    *(("chronik", count) for count in (2000, 10_000) if options.kind == "chronik"), ("kafka", 2000)]))
 def test_create_and_delete(servers, kind, count):
     cluster = servers.cluster({"min.insync.replicas": 2, "auto.create.topics.enable": "false"}, kinds=kind).start()
     other, admin = client.create_topic(cluster.bootstrap, "other", 3, 3), client.admin_client(cluster.bootstrap)
