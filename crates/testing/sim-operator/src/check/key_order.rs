@@ -35,9 +35,10 @@ impl Operator {
                     before.acknowledged.is_some()
                 } else {
                     // A new leader pauses only the keys of records that are in the log.
-                    let is_replaced = before.place.offset < next.place.offset
-                        && self.excuses.covers(Excuse::Compact, &job.topic, before.round);
-                    !is_replaced
+                    let covers = |excuse| self.excuses.covers(excuse, &job.topic, before.round);
+                    let may_be_gone = before.place.offset < next.place.offset
+                        && (covers(Excuse::Compact) || covers(Excuse::Expire));
+                    !may_be_gone
                         && before.place.offset >= self.excuses.floor(&job.topic, before.place.partition)
                 };
                 ensure!(
