@@ -444,8 +444,16 @@ impl World {
         );
         drop(self.written.split_off(&end.0));
         self.start = self.log().start_offset();
-        for (offset, key, value) in self.scan().iter().flat_map(|batch| records(batch)) {
-            let is_it = |written: &Written| (&written.key, &written.value) == (&key, &value);
+        let batches = self.scan();
+        let found =
+            batches.iter().flat_map(|batch| records(batch).into_iter().map(|one| (header(batch), one)));
+        for (batch, (offset, key, value)) in found {
+            let base = batch.base_offset().0;
+            let producer = batch
+                .has_producer()
+                .then(|| (batch.producer_id().0, batch.base_sequence() + (offset - base) as i32));
+            let is_it =
+                |it: &Written| (&it.key, &it.value, it.producer, it.batch) == (&key, &value, producer, base);
             if !self.written.get(&offset).is_some_and(is_it) {
                 let known = self.history.iter().rfind(|(at, written)| *at == offset && is_it(written));
                 let (_, written) = known.unwrap_or_else(|| panic!("{key:?} was never at {offset}"));

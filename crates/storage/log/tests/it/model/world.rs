@@ -136,7 +136,8 @@ impl World {
             dir: dir.log_path(&name()),
             topic_id: TopicId(uuid::Uuid::from_u128(7)),
             options: self.options.clone(),
-            start_offset: log.as_ref().map_or(Offset::ZERO, |log| log.start_offset),
+            // A broker knows both bounds of a log that a full disk has left without a folder.
+            start_offset: log.as_ref().map_or(self.start_written.min(self.durable), |log| log.start_offset),
             recovery_point: log.as_ref().map_or(Offset::ZERO, |log| log.recovery_point),
             cleaned_to: None,
             known_durable: self.durable,
