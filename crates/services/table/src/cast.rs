@@ -118,11 +118,16 @@ fn cast_number(text: &str, to: Primitive) -> Option<Cast<'static>> {
             let mantissa = text.split(['e', 'E']).next()?.trim_matches(['-', '0', '.']);
             let digits = mantissa.bytes().filter(u8::is_ascii_digit).count();
             if !text.contains(['.', 'e', 'E']) {
-                if real.abs() < EXACT_MAX as f64 || format!("{real:.0}") == text {
+                if real.abs() < EXACT_MAX as f64 {
                     return Some(Cast::Exact(Value::Real(real)));
                 }
-                // JavaScript prints large doubles like this. Any other integer may be an id, and must not be rounded.
-                return (real.to_string() == text).then_some(Cast::Near(Value::Real(real)));
+                // JavaScript prints a double in its shortest spelling, and so does a cast to another type. An integer
+                // that is neither that nor the exact value may be an id, and must not be rounded.
+                return match (format!("{real:.0}") == text, real.to_string() == text) {
+                    (true, true) => Some(Cast::Exact(Value::Real(real))),
+                    (false, false) => None,
+                    _ => Some(Cast::Near(Value::Real(real))),
+                };
             }
             if digits > DOUBLE_DIGITS.into() || (digits > 0 && !real.is_normal()) {
                 return Some(Cast::Near(Value::Real(real)));

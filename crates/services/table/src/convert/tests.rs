@@ -333,6 +333,13 @@ fn verify_finds_any_value_that_differs() {
     }
 }
 
+#[test]
+fn a_rebuild_keeps_all_digits_of_a_large_integer_from_a_column_of_doubles() {
+    let mut topic = Topic::plain(&[], &[r#"{"a":-19.99}"#, r#"{"a":18446744073709551616}"#]);
+    topic.rebuild();
+    assert_eq!(topic.differences(), [""; 0]);
+}
+
 fn objects() -> impl Strategy<Value = Json> {
     let leaves = r#"null true 20 -19.99 2.0 1e3 1e400 9007199254740993 18446744073709551616
         0.12345678901234567890 "5" "a""#;
