@@ -30,14 +30,14 @@ def listed(name, protocol=None):
     return [row[0] for row in rows if protocol is None or row[1] in ("both", protocol)]
 
 
-def run_test(name, bootstrap, protocol="classic", config=None):
+def run_test(name, bootstrap, protocol="classic", config=None, subtests=""):
     """Runs one test in a process of its own. Never pass `-Q`: it skips subtests and still reports success."""
     folder = install.librdkafka_tests()
     with tempfile.NamedTemporaryFile(suffix=".conf") as file:
         write_properties(pathlib.Path(file.name), {"bootstrap.servers": bootstrap, **(config or {})})
         out = proc.run(["./test-runner", "-r", "-p1", "-L"], cwd=folder, timeout=1200, expect=None, env={
             "TESTS": name, "TEST_KAFKA_VERSION": "4.2.0", "TEST_CONSUMER_GROUP_PROTOCOL": protocol,
-            "RDKAFKA_TEST_CONF": file.name, "KAFKA_PATH": install.kafka_home(),
+            "SUBTESTS": subtests, "RDKAFKA_TEST_CONF": file.name, "KAFKA_PATH": install.kafka_home(),
             "LD_LIBRARY_PATH": f"{folder.parent}/src:{folder.parent}/src-cpp"})
     fatal = [line for line in out.splitlines() if "fatal" in line.lower()][:5]
     assert re.search(rf"{name} .*PASSED", out) and "FAILED" not in out, "\n".join([*fatal, out[-1500:]])
