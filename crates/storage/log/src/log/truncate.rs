@@ -34,8 +34,8 @@ impl Log {
     /// indexes are rolled back with it. Returns `None` if the log already ended at or before `end`.
     ///
     /// Before calling this, the caller must write the recovery points ([`crate::LogDir::write_checkpoint`]) with
-    /// this log's capped at `end`. Otherwise recovery after a crash would trust the batches appended after the
-    /// truncation without verifying them.
+    /// this log's capped at [`Log::truncation_point`]. Otherwise recovery after a crash would trust the batches
+    /// appended after the truncation without verifying them.
     ///
     /// # Errors
     /// `Io`; the log is poisoned, or else unchanged.

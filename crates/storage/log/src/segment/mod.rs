@@ -388,8 +388,13 @@ impl Segment {
     /// Forgets aborted transactions whose markers are at `end` or beyond, in the file too.
     pub(crate) fn forget_aborted_from(&mut self, files: &Files, end: Offset) -> io::Result<()> {
         self.load_aborted(files)?;
-        let in_file = self.take_aborted_from(end);
-        self.confirm_aborted(files, &in_file)
+        // An entry that does not count as written may be in the file too, if a write has failed half-way.
+        if self.txn_index.entries.last().is_some_and(|last| last.last_offset >= end) {
+            self.take_aborted_from(end);
+            unless_missing(self.truncate_txn_index(files))?;
+        }
+        self.txn_index.shrink();
+        Ok(())
     }
 
     /// Removes from memory the aborted transactions with markers at or after `end`, for a scan to rediscover. Returns
@@ -418,11 +423,12 @@ impl Segment {
         let same = in_file.iter().zip(found).take_while(|(written, found)| written == found).count();
         self.txn_index.written += same;
         self.txn_index.shrink();
-        if same < in_file.len() {
-            let file = files.disk().open(&self.files.path(Kind::TxnIndex), Mode::Write)?;
-            file.set_len((self.txn_index.written * index::txn::ENTRY_LEN) as u64)?;
-        }
-        Ok(())
+        if same < in_file.len() { self.truncate_txn_index(files) } else { Ok(()) }
+    }
+
+    fn truncate_txn_index(&self, files: &Files) -> io::Result<()> {
+        let file = files.disk().open(&self.files.path(Kind::TxnIndex), Mode::Write)?;
+        file.set_len((self.txn_index.written * index::txn::ENTRY_LEN) as u64)
     }
 
     /// Drops the index entries for batches at or beyond `size`. Returns the position of the last indexed batch, from

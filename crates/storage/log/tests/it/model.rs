@@ -76,6 +76,23 @@ proptest! {
     }
 }
 
+fn fail_each_operation(script: &[Op], seed: u64, full: bool) {
+    let mut baseline = World::new(seed);
+    let before = baseline.disk.operations();
+    run(&mut baseline, script);
+    let operations = baseline.disk.operations() - before;
+    for at in 0..operations {
+        let mut world = World::new(seed.wrapping_add(at));
+        let kind = if full { std::io::ErrorKind::StorageFull } else { std::io::ErrorKind::Other };
+        let failure = Failure::Error(kind);
+        world.disk.inject(Fault { operation: None, path: String::new(), after: at, times: 1, failure });
+        run(&mut world, script);
+        world.check();
+        world.crash();
+        world.check();
+    }
+}
+
 proptest! {
     #![proptest_config(config(8))]
 
@@ -83,20 +100,7 @@ proptest! {
     fn an_error_anywhere_leaves_a_log_that_works_or_says_that_it_does_not(
         script in script(), seed: u64, full: bool,
     ) {
-        let mut baseline = World::new(seed);
-        let before = baseline.disk.operations();
-        run(&mut baseline, &script);
-        let operations = baseline.disk.operations() - before;
-        for at in 0..operations {
-            let mut world = World::new(seed.wrapping_add(at));
-            let kind = if full { std::io::ErrorKind::StorageFull } else { std::io::ErrorKind::Other };
-            let failure = Failure::Error(kind);
-            world.disk.inject(Fault { operation: None, path: String::new(), after: at, times: 1, failure });
-            run(&mut world, &script);
-            world.check();
-            world.crash();
-            world.check();
-        }
+        fail_each_operation(&script, seed, full);
     }
 
     #[test]
@@ -130,13 +134,19 @@ fn an_error_while_a_log_starts_over_leaves_no_old_producers() {
         Op::Append { producer: 0, records: 1 },
         Op::CloseAndOpen,
     ];
-    for at in 0..60 {
-        let mut world = World::new(9_913_628_325_960_u64.wrapping_add(at));
-        let failure = Failure::Error(std::io::ErrorKind::Other);
-        world.disk.inject(Fault { operation: None, path: String::new(), after: at, times: 1, failure });
-        run(&mut world, &script);
-        world.check();
-        world.crash();
-        world.check();
-    }
+    fail_each_operation(&script, 9_913_628_325_960, false);
+}
+
+#[test]
+fn a_truncation_removes_what_a_failed_write_has_left_in_the_transaction_index() {
+    let script = [
+        Op::Append { producer: 0, records: 2 },
+        Op::Sync,
+        Op::Transaction { commit: false },
+        Op::Checkpoint,
+        Op::Truncate { percent: 50 },
+        Op::Append { producer: 0, records: 2 },
+        Op::CloseAndOpen,
+    ];
+    fail_each_operation(&script, 0, false);
 }

@@ -382,6 +382,7 @@ impl World {
 
     fn truncate(&mut self, percent: u8) {
         let to = self.offset_at(percent).max(self.settled);
+        let Ok(to) = self.log().truncation_point(to) else { return };
         let now = Millis(self.clock);
         let point = self.log().recovery_point().min(to);
         self.log().hold_recovery_point(Some(to));
