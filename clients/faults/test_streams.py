@@ -151,8 +151,8 @@ def test_kafkas_own_eos_test(servers, cluster):
             "bootstrap.servers": cluster.bootstrap, "state.dir": servers.directory / f"{role}-{number}",
             "processing.guarantee": "exactly_once_v2", "session.timeout.ms": 10_000,
             "acceptable.recovery.lag": 2**63 - 1})
-        # The 4.2 test jar must come before that of Kafka's own version.
-        path = f"{install.streams_tests()}:{install.kafka_home()}/libs/*"
+        # The jars of 4.2 must come before those of Kafka's own version.
+        path = f"{install.streams_tests()}/*:{install.kafka_home()}/libs/*"
         return servers.program(f"{role}-{number}", ["java", "-Xmx256m", *install.LIGHT_JVM, "-cp", path,
                                                     "org.apache.kafka.streams.tests.StreamsEosTest", config, role])
 

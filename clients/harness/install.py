@@ -263,10 +263,15 @@ def java_with(libs, main, *args):
 
 
 def streams_tests():
-    """Returns the test jar of the newest Kafka Streams that still has StreamsEosTest."""
-    artifact = f"-Dartifact=org.apache.kafka:kafka-streams:{STREAMS_TESTS_VERSION}:jar:test"
-    folder = once("streams-tests", [artifact], lambda to: maven("dependency:copy", artifact, f"-DoutputDirectory={to}"))
-    return folder / f"kafka-streams-{STREAMS_TESTS_VERSION}-test.jar"
+    """Returns the folder with the jars of the newest Kafka Streams that still has StreamsEosTest, and of its client."""
+    artifacts = [f"-Dartifact=org.apache.kafka:kafka-{name}:{STREAMS_TESTS_VERSION}{kind}"
+                 for name, kind in (("streams", ":jar:test"), ("streams", ""), ("clients", ""))]
+
+    def build(folder):
+        for artifact in artifacts:
+            maven("dependency:copy", artifact, f"-DoutputDirectory={folder}")
+
+    return once("streams-tests", artifacts, build)
 
 
 def local_tiered_storage():
