@@ -93,6 +93,23 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_that_has_just_started_recognizes_the_last_five_batches_of_the_previous_one() {
+        let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
+        let mut log = Log::open(&files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
+        for sequence in 0..10 {
+            send(&mut log, 0, sequence).unwrap();
+        }
+        log.close().unwrap();
+        let mut log = Log::open(&files, opening(LogOptions::default(), 0, 10, true)).unwrap().0;
+        for sequence in 10..20 {
+            send_in(&mut log, LeaderEpoch(1), 0, sequence).unwrap();
+        }
+        let known: Vec<_> =
+            (0..20).flat_map(|sequence| send_in(&mut log, LeaderEpoch(1), 0, sequence)).collect();
+        assert_eq!(known, [5, 6, 7, 8, 9, 15, 16, 17, 18, 19]);
+    }
+
+    #[test]
     fn the_last_five_batches_can_be_retried_after_a_restart_and_after_a_truncation() {
         let options = LogOptions { segment_bytes: 1000, index_interval_bytes: 100, ..LogOptions::default() };
         for is_clean in [true, false] {

@@ -53,7 +53,7 @@ pub(super) struct Producer {
     pub(super) batches: VecDeque<AppendedBatch>,
     /// The leader epoch of the last batch that was appended since it was loaded.
     pub(super) leader_epoch: LeaderEpoch,
-    /// How many of `batches`, at the front, are from earlier leader epochs.
+    /// How many of `batches`, at the front, are from earlier leader epochs, or from a file, which names none.
     pub(super) inherited: u8,
     /// Whether it was loaded from a file, and the log has not been searched for its earlier batches since.
     pub(super) may_lack_batches: bool,
@@ -151,8 +151,8 @@ impl Producer {
     /// Records an appended batch. Returns whether it begins a transaction.
     pub(super) fn add_batch(&mut self, header: Header<'_>) -> bool {
         self.enter_epoch(header.producer_epoch());
-        let previous = std::mem::replace(&mut self.leader_epoch, header.leader_epoch());
-        if previous != LeaderEpoch::NONE && previous != self.leader_epoch {
+        if self.leader_epoch != header.leader_epoch() {
+            self.leader_epoch = header.leader_epoch();
             self.batches.drain(..self.batches.len().saturating_sub(INHERITED_MAX));
             self.inherited = self.batches.len() as u8;
         }
@@ -178,10 +178,15 @@ impl Producer {
         self.txn_first_offset.take()
     }
 
+    fn has_room_for_older(&self) -> bool {
+        let oldest = if self.inherited > 0 { self.inherited.into() } else { self.batches.len() };
+        oldest < BATCHES_MAX
+    }
+
     /// Returns the first offset of the oldest known batch, if `header` may repeat an earlier one that is to be known.
     pub(super) fn omitted_before(&self, header: Header<'_>) -> Option<Offset> {
         let oldest = self.batches.front()?;
-        let has_room = self.may_lack_batches && self.batches.len() < BATCHES_MAX;
+        let has_room = self.may_lack_batches && self.has_room_for_older();
         let is_earlier = oldest.first_sequence().wrapping_sub(header.base_sequence()) & i32::MAX < 1 << 30;
         (has_room && is_earlier && header.producer_epoch() == self.epoch).then(|| oldest.first_offset())
     }
@@ -191,7 +196,7 @@ impl Producer {
         let contiguous = self.batches.front().is_some_and(|front| {
             follows(batch.last_sequence, front.first_sequence()) && batch.last_offset < front.last_offset
         });
-        if contiguous && header.producer_epoch() == self.epoch && self.batches.len() < BATCHES_MAX {
+        if contiguous && header.producer_epoch() == self.epoch && self.has_room_for_older() {
             self.batches.reserve_exact(1);
             self.batches.push_front(batch);
             self.inherited += u8::from(self.inherited > 0);
