@@ -12,6 +12,7 @@ const ACTIONS: &[(usize, &str)] = &[
     (1, "chronik topic alter {topic} --replication-factor {1|2|3}"),
     (2, "chronik topic trim {topic} --before {offset} --partition {partition} --execute"),
     (1, "chronik topic delete {topic} --execute"),
+    (1, "chronik topic delete __remote_log_metadata --execute"),
     (2, "chronik topic delete {topic} --execute; chronik topic create {topic} {features}"),
     (
         2,
