@@ -143,8 +143,14 @@ impl Producers {
         }
     }
 
-    pub(crate) fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
-        self.transactions.last_stable_offset(high_watermark)
+    /// Returns the last stable offset, and forgets the transactions that `high_watermark` has passed, except those for
+    /// whose first offset and marker offset `keep` is true.
+    pub(crate) fn last_stable_offset(
+        &mut self,
+        high_watermark: Offset,
+        keep: impl Fn(Offset, Offset) -> bool,
+    ) -> Offset {
+        self.transactions.last_stable_offset(high_watermark, keep)
     }
 
     /// Whether a transaction may hold back the last stable offset.

@@ -144,16 +144,16 @@ fn an_unknown_producer_may_begin_anywhere() {
 fn transactions_hold_the_last_stable_offset_until_their_marker_is_committed() {
     let mut producers = Producers::default();
     append(&mut producers, &spec(0, 1, 0, 0));
-    assert_eq!(producers.last_stable_offset(Offset(1)), Offset(1));
+    assert_eq!(producers.last_stable_offset(Offset(1), |_, _| false), Offset(1));
     append(&mut producers, &spec(1, 2, 0, 1).txn());
     append(&mut producers, &spec(3, 1, 0, 0).txn().of(8));
     assert_eq!(check(&producers, &spec(4, 1, 0, 3)), Err(ErrorCode::InvalidTxnState));
-    assert_eq!(producers.last_stable_offset(Offset(4)), Offset(1));
-    assert_eq!(producers.last_stable_offset(Offset(1)), Offset(1));
+    assert_eq!(producers.last_stable_offset(Offset(4), |_, _| false), Offset(1));
+    assert_eq!(producers.last_stable_offset(Offset(1), |_, _| false), Offset(1));
     assert_eq!(mark(&mut producers, spec(4, 1, 0, -1), true, 5), None);
     // The marker is at offset 4, so it takes effect only when the high watermark reaches 5.
-    assert_eq!(producers.last_stable_offset(Offset(4)), Offset(1));
-    assert_eq!(producers.last_stable_offset(Offset(5)), Offset(3));
+    assert_eq!(producers.last_stable_offset(Offset(4), |_, _| false), Offset(1));
+    assert_eq!(producers.last_stable_offset(Offset(5), |_, _| false), Offset(3));
     let aborted = mark(&mut producers, spec(5, 1, 0, -1).of(8), false, 5).unwrap();
     let expected = AbortedTxn {
         producer_id: ProducerId(8),
@@ -162,7 +162,7 @@ fn transactions_hold_the_last_stable_offset_until_their_marker_is_committed() {
         last_stable_offset: Offset(6),
     };
     assert_eq!(aborted, expected);
-    assert_eq!(producers.last_stable_offset(Offset(6)), Offset(6));
+    assert_eq!(producers.last_stable_offset(Offset(6), |_, _| false), Offset(6));
 }
 
 #[test]
@@ -193,7 +193,7 @@ fn a_snapshot_keeps_everything_but_older_batches() {
     let mut restored = Producers::from_snapshot(&bytes, Millis(1000), 500).unwrap();
     assert_eq!(restored.to_snapshot(), bytes);
     assert!(restored.iter().eq(producers.iter()));
-    assert_eq!(restored.last_stable_offset(Offset(7)), Offset(3));
+    assert_eq!(restored.last_stable_offset(Offset(7), |_, _| false), Offset(3));
     assert!(check(&restored, &spec(7, 2, 2, 3).txn()).unwrap().is_some());
     // The batch before can be learned again from the log.
     assert_eq!(check(&restored, &spec(7, 3, 2, 0)), Err(ErrorCode::OutOfOrderSequenceNumber));

@@ -38,15 +38,16 @@ impl Transactions {
         other.map_or(marker.next(), |(&first, _)| first)
     }
 
-    pub(super) fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
+    pub(super) fn last_stable_offset(
+        &mut self,
+        high_watermark: Offset,
+        keep: impl Fn(Offset, Offset) -> bool,
+    ) -> Offset {
         let Some(unstable) = &mut self.0 else { return high_watermark };
-        while let Some(entry) = unstable.completed.first_entry()
-            && *entry.get() < high_watermark
-        {
-            entry.remove();
-        }
-        let firsts = unstable.open.keys().next().into_iter().chain(unstable.completed.keys().next());
-        let stable = firsts.copied().fold(high_watermark, Offset::min);
+        let pending = unstable.completed.iter().find(|&(_, &marker)| marker >= high_watermark);
+        let passed = pending.map_or(high_watermark, |(&first, _)| first.min(high_watermark));
+        unstable.completed.extract_if(..passed, |&first, &mut marker| !keep(first, marker)).for_each(drop);
+        let stable = unstable.open.keys().next().map_or(passed, |&first| first.min(passed));
         self.free_if_empty();
         stable
     }

@@ -60,6 +60,23 @@ fn operations(script: &[Op], seed: u64) -> u64 {
     baseline.disk.operations() - before
 }
 
+#[test]
+fn a_transaction_replaces_no_value_until_its_marker_is_durable() {
+    let mut world = World::new(0);
+    for op in [
+        Op::Put { key: 0, tombstone: false, codec: 0 },
+        Op::Begin { producer: 0, key: 0 },
+        Op::Roll,
+        Op::CloseAndOpen,
+        Op::End { producer: 0, commit: true },
+        Op::Clean { keys: 10, whole: true },
+        Op::Truncate { percent: 50 },
+    ] {
+        world.run(op);
+        world.check();
+    }
+}
+
 proptest! {
     #![proptest_config(config(30))]
 
