@@ -318,7 +318,9 @@ impl Log {
         now: Millis,
     ) -> Result<(), LogError> {
         let expiration_ms = self.options.producers.expiration_ms;
-        let mut snapshots: Vec<Offset> = snapshots.iter().copied().filter(|&offset| offset <= end).collect();
+        // A crash can bring back the snapshot of a deleted segment, without the batches that followed it.
+        let usable = self.segments.first().map_or(end, |first| first.base())..=end;
+        let mut snapshots: Vec<Offset> = snapshots.iter().copied().filter(|at| usable.contains(at)).collect();
         snapshots.sort_unstable();
         self.producers = Producers::default();
         let mut from = Offset::ZERO;

@@ -110,6 +110,22 @@ mod tests {
     }
 
     #[test]
+    fn the_snapshot_of_a_deleted_segment_is_not_loaded() {
+        let files = Files::new(Arc::new(MemoryDisk::new(1)), 8);
+        let mut log = Log::open(&files, opening(LogOptions::default(), 0, 0, false)).unwrap().0;
+        for sequence in 0..2 {
+            send(&mut log, 0, sequence).unwrap();
+            log.roll(Millis(5)).unwrap();
+        }
+        for (kind, base) in [(Kind::Log, 0), (Kind::Log, 1), (Kind::Snapshot, 2)] {
+            log.remove_if_there(&kind.name(Offset(base))).unwrap();
+        }
+        drop(log);
+        let mut log = Log::open(&files, opening(LogOptions::default(), 2, 0, false)).unwrap().0;
+        assert_eq!(send(&mut log, 0, 2), Ok(2));
+    }
+
+    #[test]
     fn the_last_five_batches_can_be_retried_after_a_restart_and_after_a_truncation() {
         let options = LogOptions { segment_bytes: 1000, index_interval_bytes: 100, ..LogOptions::default() };
         for is_clean in [true, false] {
