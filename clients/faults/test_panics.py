@@ -70,7 +70,7 @@ def started_kinds(node):
 def test_no_panic_goes_unnoticed(servers, monkeypatch):
     # In the long form, CHRONIK_BIN names a release, which cannot plant a panic. Without it, the dev profile is built.
     if options.long and b"a planted panic" not in install.chronik_binary().read_bytes():
-        monkeypatch.delenv("CHRONIK_BIN")
+        monkeypatch.delenv("CHRONIK_BIN", raising=False)
     source = servers.broker().start()
     chronik("topic", "create", "copied", "-b", source.bootstrap)
     chronik("produce", "copied", "-b", source.bootstrap, stdin="job\n")

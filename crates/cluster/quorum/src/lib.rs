@@ -293,6 +293,11 @@ impl Quorum {
         self.state.lock().raft.is_voter()
     }
 
+    /// Whether the quorum consists of this node alone.
+    pub fn is_only_voter(&self) -> bool {
+        self.state.lock().raft.is_only_voter()
+    }
+
     /// Whether the image has all records that this node knows the current leader to have committed.
     pub fn is_up_to_date(&self) -> bool {
         let state = self.state.lock();

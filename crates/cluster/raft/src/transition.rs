@@ -47,7 +47,8 @@ impl Raft {
         (next < LAST_EPOCH).then_some(next)
     }
 
-    pub(crate) fn is_only_voter(&self) -> bool {
+    /// Whether the quorum consists of this replica alone.
+    pub fn is_only_voter(&self) -> bool {
         self.options.can_vote && self.voters().is_only(self.key())
     }
 

@@ -66,6 +66,8 @@ enum DesiredState {
     Leave,
     /// Like `Leave`, and the next heartbeat may take longer than the failure timeout.
     Linger,
+    /// Like `Leave`, with nothing to hand over: the broker is fenced at once.
+    Stop,
 }
 
 impl Lifecycle {
@@ -270,9 +272,12 @@ impl Lifecycle {
             broker_id: self.cluster.node_id(),
             broker_epoch: self.cluster.broker_epoch(),
             current_metadata_offset: Offset(self.cluster.images.end().0 - 1),
-            want_fence: desired == DesiredState::StayFenced
+            want_fence: matches!(desired, DesiredState::StayFenced | DesiredState::Stop)
                 || (desired == DesiredState::Serve && cannot_serve),
-            want_shut_down: matches!(desired, DesiredState::Leave | DesiredState::Linger),
+            want_shut_down: matches!(
+                desired,
+                DesiredState::Leave | DesiredState::Linger | DesiredState::Stop
+            ),
             offline_log_dirs: failed,
             cordoned_log_dirs: self.replicas.unreported_cordons(&image),
             clock_ms: self.cluster.env.now().0,
@@ -449,8 +454,8 @@ impl Lifecycle {
     pub(crate) async fn leave(&self, lingers: bool) {
         self.readiness.reached(Stage::Leaving);
         self.cluster.quorum.leave();
-        let others = self.cluster.has_other_active_broker();
-        if self.cluster.options.is_broker && self.cluster.options.controlled_shutdown && others {
+        let is_controlled = self.cluster.options.is_broker && self.cluster.options.controlled_shutdown;
+        if is_controlled && self.cluster.has_other_active_broker() {
             let deadline = self.cluster.env.elapsed() + LEAVE_MAX;
             tracing::info!("stopping: handing over partitions");
             if lingers
@@ -472,6 +477,10 @@ impl Lifecycle {
                 }
                 self.cluster.env.sleep(BACKOFF).await;
             }
+        } else if is_controlled && self.cluster.quorum.is_only_voter() {
+            // No controller remains to fence this broker. Kafka, started next, would lead its partitions until the
+            // session expires, and may then complete a transaction without writing its markers.
+            self.send_heartbeat(DesiredState::Stop).await;
         }
         self.cluster.quorum.resign().await;
     }

@@ -8,7 +8,9 @@ use crate::support::records::{batch, create, delete_records, fetch, produce};
 use crate::support::{Client, TestEnv, node_and_tasks, options};
 use chronik_broker::Node;
 use chronik_fakes::disk::MemoryDisk;
+use chronik_types::NodeId;
 use chronik_wire::Listener;
+use chronik_wire::messages::MetadataRequest;
 
 const TOPICS: [&str; 3] = ["one", "three", "two"];
 
@@ -24,6 +26,17 @@ fn checkpoint(disk: &MemoryDisk, name: &str) -> Vec<(String, i64)> {
     let mut lines: Vec<(String, i64)> = lines.collect();
     lines.sort_unstable();
     lines
+}
+
+#[test]
+fn a_single_node_gives_up_its_partitions_before_it_stops() {
+    let (node, tasks) = node_and_tasks(&MemoryDisk::new(1), &[]);
+    let mut client = Client::new(&node, Listener::Broker);
+    create(&mut client, "one", &[]);
+    tasks.finish(node.leave());
+    let topics = client.call(12, &MetadataRequest { topics: None, ..Default::default() }).topics;
+    let topic = topics.iter().find(|topic| topic.name.as_deref() == Some("one")).expect("it is listed");
+    assert_eq!(topic.partitions[0].leader_id, NodeId::NONE);
 }
 
 #[test]
