@@ -478,8 +478,8 @@ impl Lifecycle {
                 self.cluster.env.sleep(BACKOFF).await;
             }
         } else if is_controlled && self.cluster.quorum.is_only_voter() {
-            // No controller remains to fence this broker. Kafka, started next, would lead its partitions until the
-            // session expires, and may then complete a transaction without writing its markers.
+            // No controller remains to fence this broker. Kafka, started next, would take this stop for a crash, and
+            // wait for the session to expire.
             self.send_heartbeat(DesiredState::Stop).await;
         }
         self.cluster.quorum.resign().await;
