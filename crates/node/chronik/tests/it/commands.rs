@@ -174,7 +174,8 @@ fn status_and_why_report_state_and_history() {
     assert!(String::from_utf8_lossy(&missing.stderr).contains("has no records for orders-7"));
     let online = node.run(&["cluster", "why", "orders-1", "-o", "json"], "");
     let dumped = node.run(&["metadata", "dump", "-o", "json"], "");
-    assert_eq!(node.stop().0, Some(0));
+    // A clean stop would add a step to the history.
+    node.kill();
     let history: Value = serde_json::from_str(&online).unwrap();
     assert_eq!((&history["because"], &history["now"]["leader"]), (&"created".into(), &1.into()));
     let dir = ["--dir", data.to_str().unwrap(), "-o", "json"];
