@@ -264,9 +264,8 @@ impl Log {
     /// offset.
     pub fn last_stable_offset(&mut self, high_watermark: Offset) -> Offset {
         // Compaction asks with the durable offset, which may be lower, and only about closed segments.
-        let (durable, segments) = (self.sync.durable, &self.segments);
         let stable = self.producers.last_stable_offset(high_watermark, |first, marker| {
-            marker >= durable && segments.last().is_some_and(|active| first < active.base())
+            marker >= self.sync.durable && self.segments.last().is_some_and(|active| first < active.base())
         });
         assert!(stable <= high_watermark, "the last stable offset is never above the high watermark");
         // An open transaction may have started below the log start offset.
