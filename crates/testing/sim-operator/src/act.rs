@@ -170,7 +170,11 @@ impl Operator {
                 !outcome.output.contains(&format!("of {SECRET}.")),
                 "rights: alice reads records of {SECRET}"
             );
-            if is_forbidden(words) {
+            // The cluster may have no ACL, so this setting opens it. The secret topic always has one.
+            let mut allows =
+                self.round.files.values().filter_map(|it| it.get("allow.everyone.if.no.acl.found"));
+            let is_open = allows.any(|value| value == "true") && !words.iter().any(|it| it.contains(SECRET));
+            if is_forbidden(words) && !is_open {
                 ensure!(outcome.result.is_err(), "rights: alice may `{}`", words.join(" "));
                 return Ok(false);
             }
@@ -276,6 +280,7 @@ impl Operator {
             | ["delete-share-offsets", group, ..] => {
                 self.excuses.give(Excuse::Move, group, word);
             }
+            ["tier", "restore", "--url", _] => self.excuses.extend_to_deleted(Excuse::Restore, word),
             ["group", "redrive", group, ..] => self.excuse_redriven(group, word),
             ["elect", "unclean", topic] if !requests::was_not_needed(&outcome.result) => {
                 // A second one may bring back records at offsets that a queue has passed in the meantime.

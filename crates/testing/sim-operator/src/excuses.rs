@@ -87,6 +87,14 @@ impl Excuses {
         }
     }
 
+    /// Gives an excuse for each topic that may have been deleted.
+    pub(crate) fn extend_to_deleted(&mut self, excuse: Excuse, word: &str) {
+        let deleted = self.last.keys().filter(|(given, _)| *given == Excuse::Delete);
+        for topic in deleted.map(|(_, topic)| topic.clone()).collect::<Vec<_>>() {
+            self.give(excuse, &topic, word);
+        }
+    }
+
     /// Gives an excuse for one record.
     pub(crate) fn name(&mut self, excuse: Excuse, record: &mut Sent, word: &str) {
         if record.excuses.insert(excuse) {

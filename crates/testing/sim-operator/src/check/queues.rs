@@ -16,6 +16,15 @@ use crate::settings::Level;
 const ATTEMPTS: usize = 5;
 const ATTEMPTS_MIN: usize = 2;
 
+/// Keeps the records that each of `others` has in the same partition.
+fn retain_common(logs: &mut [Log], others: &[Log]) {
+    for log in logs {
+        for other in others.iter().filter(|other| other.partition == log.partition) {
+            log.records.retain(|record| other.records.iter().any(|it| it.offset == record.offset));
+        }
+    }
+}
+
 impl Operator {
     pub(super) fn check_queues(&mut self) -> Result<()> {
         let mut jobs = self.ledger.lock().jobs(Job::is_queue);
@@ -31,13 +40,14 @@ impl Operator {
                 |operator: &mut Operator| operator.within(BOUND / 12, |it| it.check_finished(job, &logs));
             self.within(BOUND * 11 / 12, often)?;
             // The cleaner or retention may have removed a record before the queue got to it.
-            let (_, later) = self.read(&job.topic)?;
-            for (log, later) in logs.iter_mut().zip(later) {
-                log.records.retain(|record| later.records.iter().any(|it| it.offset == record.offset));
-            }
+            retain_common(&mut logs, &self.read(&job.topic)?.1);
             self.check_pauses(job)?;
             self.check_key_order(job)?;
-            self.check_delivered(job, &logs)?;
+            if self.check_delivered(job, &logs).is_err() {
+                // Each replica compacts by itself, and the queue may have read from another.
+                retain_common(&mut logs, &self.within(BOUND, |it| it.read_topic(&job.topic, true))?.1);
+                self.check_delivered(job, &logs)?;
+            }
             self.check_isolation(job)?;
             if self.excuses.has(Excuse::Compact, &job.topic) {
                 // A record that is compacted away while its letter waits gets none.

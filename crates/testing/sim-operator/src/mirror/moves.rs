@@ -18,8 +18,9 @@ use crate::load::tables::Seen;
 use crate::operator::{BOUND, Operator};
 use crate::settings::{Level, Overrides, Settings, TARGET, TIERING};
 
-/// How long it takes until settings and offsets have followed.
-const FOLLOWING_TIME: Duration = Duration::from_secs(6);
+/// How long it takes until settings and offsets have followed. A change may just miss one of the mirror's rounds. They
+/// are 2 s apart, and each waits up to 2 s for markers, and then for the copy.
+const FOLLOWING_TIME: Duration = Duration::from_secs(8);
 /// The settings of a topic that its applications depend on.
 pub(super) const PROMISED: [&str; 4] =
     ["cleanup.policy", "retention.ms", TARGET, "errors.deadletterqueue.group.enable"];
@@ -86,7 +87,8 @@ impl Operator {
             next.order(&format!("mirror cutover {name} --yes{option}{excluded}"))
         })?;
         self.stop_clients(|_| true)?;
-        self.within(BOUND, |home| home.verify(next, mirror, " --batches"))?;
+        // A member that could not leave stays for its session, which begins again if its coordinator moves.
+        self.within(2 * BOUND, |home| home.verify(next, mirror, " --batches"))?;
         next.insist(&format!("mirror delete {name}"))?;
         self.coverage.cutovers += 1;
         Ok(finished)
@@ -172,6 +174,9 @@ impl Operator {
             if next.topic_id(TABLES).is_some() {
                 self.excuses.give(Excuse::Truncate, &topic.name, "mirror start --failback");
             }
+        }
+        if next.topic_id(TABLES).is_some() {
+            self.excuses.extend_to_deleted(Excuse::Truncate, "mirror start --failback");
         }
         std::mem::replace(&mut self.table_reader, Tasks::new(self.wire.env.clone())).cancel();
         self.ledger.lock().tables = Seen::default();
