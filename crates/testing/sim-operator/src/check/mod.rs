@@ -146,7 +146,12 @@ impl Operator {
             self.layout.brokers().len() > 1 && (self.round.has_outage || self.round.gives_up_replicas);
         let settings = &self.settings;
         let excuses = &mut self.excuses;
-        for topic in self.topics.iter().map(|topic| &*topic.name) {
+        // The table of a deleted topic stays, and lacks what the topic had removed before it began.
+        let deleted = settings.cleared.iter().filter_map(|level| match level {
+            Level::Topic(topic) => Some(topic.as_str()),
+            _ => None,
+        });
+        for topic in self.topics.iter().map(|topic| &*topic.name).chain(deleted) {
             let limits = |prefix: &str| {
                 let may = |unit, is_so| {
                     settings.may(
