@@ -17,6 +17,7 @@ use chronik_types::{
 };
 
 use super::mirror::Appender;
+use super::sequence_gaps::SequenceGaps;
 use super::{AppendOptions, Fence, Partition, Refusal, Role, State};
 use crate::watch::{LastFetch, PartitionEvent};
 
@@ -44,6 +45,7 @@ pub(super) struct Leading {
     pub(super) others: Vec<Replica>,
     /// See [`LeaderAssignment`]. Such a copy does not make the partition under-replicated.
     pub(super) has_unfinished_copy: bool,
+    pub(super) sequence_gaps: SequenceGaps,
 }
 
 /// The leader's view of a follower (`Replica`).
@@ -179,6 +181,7 @@ impl Partition {
             proposed: None,
             others,
             has_unfinished_copy: assignment.has_unfinished_copy,
+            sequence_gaps: SequenceGaps::after(&mut state.role),
         };
         state.role = Role::Leader(Box::new(leading));
         state.raise_leader_epoch(assignment.leader_epoch);
@@ -208,9 +211,9 @@ impl Partition {
     /// Appends a batch as the leader. The conditions in the options are checked under the same lock.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match; `NOT_ENOUGH_REPLICAS`;
-    /// `KAFKA_STORAGE_ERROR`; `INVALID_TXN_STATE` for an unverified transaction; `INVALID_PRODUCER_EPOCH` for a late
-    /// marker; `OUT_OF_ORDER_SEQUENCE_NUMBER`; and the log's append errors.
+    /// `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match, and at first for a gap in
+    /// the sequence; `NOT_ENOUGH_REPLICAS`; `KAFKA_STORAGE_ERROR`; `INVALID_TXN_STATE` for an unverified transaction;
+    /// `INVALID_PRODUCER_EPOCH` for a late marker; `OUT_OF_ORDER_SEQUENCE_NUMBER`; and the log's append errors.
     pub fn append(
         &self,
         batch: &mut Validated,
@@ -243,6 +246,13 @@ impl Partition {
         let is_transactional = header.is_transactional();
         let producer = header.producer_id();
         let producer_epoch = header.producer_epoch();
+        let sequence = header.base_sequence();
+        if header.has_producer()
+            && sequence > 0
+            && state.log.as_ref().is_some_and(|log| !log.has_producer(producer))
+        {
+            state.check_gap(producer, sequence, now)?;
+        }
         if is_transactional {
             let is_open = state.log.as_ref().is_some_and(|log| log.has_transaction(producer, producer_epoch));
             if header.is_control() && is_open && is_of_former_epoch {
@@ -251,10 +261,7 @@ impl Partition {
             if !header.is_control() && !is_open {
                 state.check_begin(producer, verified).map_err(Refusal::Code)?;
             }
-            if origin == Origin::Client
-                && !is_open
-                && state.overtakes_first_batch(producer, header.base_sequence())
-            {
+            if origin == Origin::Client && !is_open && state.overtakes_first_batch(producer, sequence) {
                 return Err(Refusal::Code(ErrorCode::OutOfOrderSequenceNumber));
             }
         }
@@ -269,6 +276,9 @@ impl Partition {
                 if let AppendError::Log(fault) = &error {
                     self.dir().failed(fault);
                 }
+                if error.code() == ErrorCode::OutOfOrderSequenceNumber {
+                    state.check_gap(producer, sequence, now)?;
+                }
                 return Err(error.into());
             }
         };
@@ -277,6 +287,7 @@ impl Partition {
         if !appended.duplicate {
             state.dirty_bytes += batch.size() as u64;
             self.count_appended(batch.header());
+            state.close_gap(producer);
             if is_transactional {
                 // Keep a verification that the next transaction may already have started in the marker's own epoch.
                 let next = ProducerEpoch(producer_epoch.0.saturating_add(1));

@@ -19,6 +19,7 @@ mod mirror;
 mod nearest;
 mod read;
 mod rounds;
+mod sequence_gaps;
 mod sparse;
 mod stable;
 mod starts;

@@ -2,6 +2,7 @@
 
 mod joining;
 mod marks;
+mod sequence_gaps;
 mod syncs;
 mod tiered;
 mod truncation;
