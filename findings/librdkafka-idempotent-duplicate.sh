@@ -7,12 +7,17 @@
 # librdkafka then raises its epoch and renumbers all three. Kafka can no longer recognize the first one, and the
 # application sees no error. With max.in.flight=1 no gap arises. A proxy loses the answer and gives the two refusals.
 #
+# If the refused request is a producer's first one, Kafka finds no gap, since it accepts any sequence number from a
+# producer that it does not know. librdkafka takes the second request's success for proof of the first, and reports a
+# record as delivered that was never written.
+#
 # Needs Python 3 with pip, Java 17 and Maven. Run by hand; works in a temporary folder; exits 1 if the behaviour has changed.
 #
-# Seen on 2026-12-26:
+# Seen on 2027-01-01:
 #   librdkafka 2.16.0, Kafka 4.4.0
 #   max.in.flight=5: the log has a a b c
 #   max.in.flight=1: the log has a b c
+#   a new producer: delivered x y, and the log has y
 set -euo pipefail
 
 work=$(mktemp -d)
@@ -58,6 +63,7 @@ quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 subprocess.run([*java, "kafka.tools.StorageTool", "format", "-t", "A" * 21 + "g", "-c", "server.properties"],
                check=True, **quiet)
 kafka = subprocess.Popen([*java, "kafka.Kafka", "server.properties"], **quiet)
+common = {"bootstrap.servers": public, "log_level": 0}
 script, lost, queued, answer = [], threading.Event(), threading.Event(), None
 
 
@@ -93,10 +99,22 @@ def serve():
         threading.Thread(target=relay, args=[proxy.accept()[0]], daemon=True).start()
 
 
+def new_producer(in_flight):
+    return confluent_kafka.Producer({**common, "enable.idempotence": True, "max.in.flight": in_flight,
+                                     "linger.ms": 0, "batch.num.messages": 1})
+
+
+def read(topic, offset):
+    consumer = confluent_kafka.Consumer({**common, "group.id": "reader", "enable.partition.eof": True})
+    consumer.assign([confluent_kafka.TopicPartition(topic, 0, offset)])
+    log = []
+    while not (message := consumer.poll(60)).error():
+        log.append(message.value().decode())
+    return log
+
+
 def run(in_flight):
-    topic, common = f"t{in_flight}", {"bootstrap.servers": public, "log_level": 0}
-    producer = confluent_kafka.Producer({**common, "enable.idempotence": True, "max.in.flight": in_flight,
-                                         "linger.ms": 0, "batch.num.messages": 1})
+    topic, producer = f"t{in_flight}", new_producer(in_flight)
     producer.produce(topic, b"before")
     assert producer.flush(120) == 0
     script.extend(["lose", "refuse", "refuse"])
@@ -108,20 +126,26 @@ def run(in_flight):
     producer.produce(topic, b"c")
     queued.set()
     assert producer.flush(120) == 0
-
-    consumer = confluent_kafka.Consumer({**common, "group.id": "reader", "enable.partition.eof": True})
-    consumer.assign([confluent_kafka.TopicPartition(topic, 0, 1)])
-    log = []
-    while not (message := consumer.poll(60)).error():
-        log.append(message.value().decode())
+    log = read(topic, 1)
     print(f"max.in.flight={in_flight}: the log has {' '.join(log)}", flush=True)
     return log
+
+
+def refuse_first():
+    producer, delivered = new_producer(5), []
+    script.append("refuse")
+    for value in "xy":
+        producer.produce("t1", value, on_delivery=lambda error, sent: error or delivered.append(sent.value().decode()))
+    assert producer.flush(120) == 0
+    log = read("t1", 4)
+    print(f"a new producer: delivered {' '.join(delivered)}, and the log has {' '.join(log)}", flush=True)
+    return delivered, log
 
 
 threading.Thread(target=serve, daemon=True).start()
 print(f"librdkafka {confluent_kafka.libversion()[0]}, Kafka 4.4.0")
 try:
-    same = (run(5), run(1)) == (list("aabc"), list("abc"))
+    same = (run(5), run(1), refuse_first()) == (list("aabc"), list("abc"), (["x", "y"], ["y"]))
 finally:
     kafka.kill()
     kafka.wait()
