@@ -181,7 +181,7 @@ impl Partition {
             proposed: None,
             others,
             has_unfinished_copy: assignment.has_unfinished_copy,
-            sequence_gaps: SequenceGaps::after(&mut state.role),
+            sequence_gaps: SequenceGaps::after(&mut state.role, !assignment.others.is_empty()),
         };
         state.role = Role::Leader(Box::new(leading));
         state.raise_leader_epoch(assignment.leader_epoch);
@@ -211,7 +211,7 @@ impl Partition {
     /// Appends a batch as the leader. The conditions in the options are checked under the same lock.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match, and at first for a gap in
+    /// `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match, and once for a gap in
     /// the sequence; `NOT_ENOUGH_REPLICAS`; `KAFKA_STORAGE_ERROR`; `INVALID_TXN_STATE` for an unverified transaction;
     /// `INVALID_PRODUCER_EPOCH` for a late marker; `OUT_OF_ORDER_SEQUENCE_NUMBER`; and the log's append errors.
     pub fn append(
@@ -251,7 +251,7 @@ impl Partition {
             && sequence > 0
             && state.log.as_ref().is_some_and(|log| !log.has_producer(producer))
         {
-            state.check_gap(producer, sequence, now)?;
+            state.check_gap(producer, sequence)?;
         }
         if is_transactional {
             let is_open = state.log.as_ref().is_some_and(|log| log.has_transaction(producer, producer_epoch));
@@ -277,7 +277,7 @@ impl Partition {
                     self.dir().failed(fault);
                 }
                 if error.code() == ErrorCode::OutOfOrderSequenceNumber {
-                    state.check_gap(producer, sequence, now)?;
+                    state.check_gap(producer, sequence)?;
                 }
                 return Err(error.into());
             }
