@@ -653,7 +653,15 @@ impl Append<'_> {
         };
         let placed = partition
             .append(&mut batch, AppendOptions { verified, ..AppendOptions::of_client(self.all) }, self.now)
-            .map_err(Failure::Refused)?;
+            .map_err(|refusal| match refusal.code() {
+                // Another leader may have the batches in between, and librdkafka does not recover from this error.
+                ErrorCode::OutOfOrderSequenceNumber
+                    if self.context.cluster().may_be_fenced() || partition.dir().is_handing_over() =>
+                {
+                    Failure::Code(ErrorCode::NotLeaderOrFollower)
+                }
+                _ => Failure::Refused(refusal),
+            })?;
         if placed.wants_sync {
             self.context.client.writes.appended_to(&partition);
         }
