@@ -23,6 +23,7 @@ EXPECTED = [
     (r"most other brokers cannot reach this one|cannot reach a leader that others can",
      AWAY | {"NoDescriptors", "FlippedBit", "Rolling"}),
     (r"replicas have not fetched from their leader", AWAY | FULL | {"SlowDisk", "NoDescriptors", "FlippedBit"}),
+    (r"the node was ended while these tasks ran", KILLED),
     (r"the journal's last write is incomplete", KILLED | {"FlippedBit"}),
     (r"resigned as controller: a majority of the voters does not answer", AWAY | FULL | {"SlowDisk"}),
     (r"the node does not serve yet", AWAY | {"Rolling", "FlippedBit"}),

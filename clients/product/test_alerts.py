@@ -120,6 +120,7 @@ def test_every_rule_fires_for_the_cluster_that_has_its_cause(tmp_path):
              "chronik_table_interval_seconds": 60}
     series = [{"series": 'up{job="chronik",namespace="lost",instance="a"}', "values": "0x70"}]
     for labelled in ['chronik_task_problems{task="mirror",area="writes"', 'chronik_task_problems{task="mirror"',
+                     'chronik_task_problems{task="share-group",area="suspended"',
                      'chronik_task_problems{task="tier-store"', 'chronik_mirror_partitions_failed{state="paused"']:
         series.append({"series": labelled + ',job="chronik",namespace="prod",instance="a"}', "values": "1x70"})
     for name in named:

@@ -46,6 +46,8 @@ settings! { FileReader, Broker;
         /// The schema registry; `None` without `chronik.registry.listener`.
         pub registry: Option<RegistryConfig> = RegistryConfig::resolve(read.0)?,
         pub has_kafka_metrics: bool = "chronik.metrics.kafka.names",
+        /// The services whose tasks do not run.
+        pub paused_services: Vec<Arc<str>> = "chronik.services.paused",
         /// The path of the audit log; `None` disables it.
         pub audit_log: Option<Arc<str>> = "chronik.audit.log",
         /// Patterns of the topics whose readers are audited.

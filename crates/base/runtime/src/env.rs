@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_types::Millis;
+use chronik_types::{Millis, Name};
 
 use crate::audit::AuditEvent;
 use crate::owner::Owner;
@@ -241,7 +241,13 @@ pub trait Env: Send + Sync + 'static {
         None
     }
 
-    /// Whether the panics of supervised tasks and of connections are caught. In a test, they fail the test.
+    /// Records that a service's task runs, for as long as the result is kept. If the process is ended meanwhile, its
+    /// next start names the task.
+    fn note_running(&self, _task: &Name) -> Box<dyn Send> {
+        Box::new(())
+    }
+
+    /// Whether the panics of supervised tasks, coordinators and connections are caught. In a test, they fail the test.
     fn survives_panics(&self) -> bool {
         false
     }

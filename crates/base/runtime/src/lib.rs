@@ -7,6 +7,7 @@ pub mod blocking;
 pub mod budget;
 pub mod clocks;
 pub mod critical;
+pub mod current_task;
 pub mod env;
 pub mod fair_queue;
 pub mod health;
@@ -22,6 +23,7 @@ pub mod requests;
 pub mod share_state;
 pub mod shares;
 pub mod store;
+pub mod suspensions;
 pub mod tasks;
 #[cfg(test)]
 mod test_env;

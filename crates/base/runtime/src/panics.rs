@@ -1,9 +1,10 @@
 //! Which panics a node survives.
 //!
 //! A panic ends the process, unless the code runs inside [`catch`] and holds no [`crate::critical::Critical`] lock. So a
-//! task or a thread cannot die unnoticed: whoever catches its panic must restart it, or close its connection.
+//! task or a thread cannot die unnoticed: whoever catches its panic must restart it, close its connection, or drop
+//! the state that it has spoiled. [`attribute`] tells the catcher whose work has panicked.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::poll_fn;
@@ -12,22 +13,44 @@ use std::pin::pin;
 use std::sync::OnceLock;
 use std::task::Poll;
 
-use parking_lot::Mutex;
+use chronik_types::Name;
+use parking_lot::{Mutex, RwLock};
 
 use crate::critical;
 use crate::env::Env;
 
 thread_local! {
     static IS_CAUGHT: Cell<bool> = const { Cell::new(false) };
+    /// The innermost subject that the panic which is unwinding has passed.
+    static SUBJECT: RefCell<Option<Name>> = const { RefCell::new(None) };
 }
 
 /// The kind of task that is to panic, and the kinds that have started.
 static PLANTED: OnceLock<(String, Mutex<BTreeSet<String>>)> = OnceLock::new();
 
-/// A panic that was caught, with its message.
+/// Tells whether work of a kind, for a subject, is to panic.
+type Condition = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
+static PLANTED_FOR: RwLock<Vec<Condition>> = RwLock::new(Vec::new());
+
+/// A panic that was caught.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it has panicked: {0}")]
-pub struct Panic(String);
+#[error("it has panicked: {message}")]
+pub struct Panic {
+    pub message: String,
+    /// The group or transactional id whose work it was, if [`attribute`] has named one.
+    pub subject: Option<Name>,
+}
+
+/// Notes its subject if a panic drops it.
+struct Attribution<'a>(&'a Name);
+
+impl Drop for Attribution<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            SUBJECT.with_borrow_mut(|subject| _ = subject.get_or_insert_with(|| self.0.clone()));
+        }
+    }
+}
 
 /// Whether the node can go on after a panic of this thread. Called by the panic hook.
 pub fn is_survivable() -> bool {
@@ -44,20 +67,32 @@ pub fn catch<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
     IS_CAUGHT.set(was_caught);
     result.map_err(|payload| {
         let formatted = payload.downcast_ref::<String>().map(String::as_str);
-        Panic(formatted.or(payload.downcast_ref::<&str>().copied()).unwrap_or("no message").to_owned())
+        let message = formatted.or(payload.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        Panic { message: message.to_owned(), subject: SUBJECT.take() }
     })
 }
 
-/// Like [`catch`], for a future. Catches nothing unless [`Env::survives_panics`].
+/// Like [`catch`], but catches nothing unless [`Env::survives_panics`].
+///
+/// # Errors
+/// The work has panicked.
+pub fn catch_in<T>(env: &dyn Env, work: impl FnOnce() -> T) -> Result<T, Panic> {
+    if env.survives_panics() { catch(work) } else { Ok(work()) }
+}
+
+/// Runs work that is done for one subject, and names that in its [`Panic`].
+pub fn attribute<T>(subject: &Name, work: impl FnOnce() -> T) -> T {
+    let _attribution = Attribution(subject);
+    work()
+}
+
+/// Like [`catch_in`], for a future.
 ///
 /// # Errors
 /// The work has panicked.
 pub async fn catch_async<T>(env: &dyn Env, work: impl Future<Output = T>) -> Result<T, Panic> {
     let mut work = pin!(work);
-    if !env.survives_panics() {
-        return Ok(work.await);
-    }
-    poll_fn(|cx| match catch(|| work.as_mut().poll(cx)) {
+    poll_fn(|cx| match catch_in(env, || work.as_mut().poll(cx)) {
         Ok(polled) => polled.map(Ok),
         Err(panic) => Poll::Ready(Err(panic)),
     })
@@ -81,6 +116,17 @@ pub fn task_starts(kind: &dyn Display) {
     }
 }
 
+/// For tests: makes work panic whenever `condition` holds for its kind and its group, transactional id or topic. Has no
+/// effect without debug assertions.
+pub fn plant_for(condition: impl Fn(&str, &str) -> bool + Send + Sync + 'static) {
+    PLANTED_FOR.write().push(Box::new(condition));
+}
+
+/// Marks work for a subject, for [`plant_for`].
+pub fn works_for(kind: &str, subject: &str) {
+    debug_assert!(!PLANTED_FOR.read().iter().any(|condition| condition(kind, subject)), "a planted panic");
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -92,7 +138,15 @@ mod tests {
         assert!(!is_survivable());
         assert_eq!(catch(is_survivable), Ok(true));
         assert_eq!(catch(|| (state.lock(), is_survivable()).1), Ok(false));
-        assert_eq!(catch(|| assert!(!is_survivable(), "why")), Err(Panic("why".to_owned())));
+        let fail = || assert!(!is_survivable(), "why");
+        let why = |subject: Option<&str>| {
+            Err(Panic { message: "why".to_owned(), subject: subject.map(Name::from) })
+        };
+        assert_eq!(
+            catch(|| attribute(&"outer".into(), || attribute(&"inner".into(), fail))),
+            why(Some("inner"))
+        );
+        assert_eq!(catch(fail), why(None));
         assert!(!is_survivable());
     }
 }

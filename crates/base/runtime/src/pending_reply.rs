@@ -15,6 +15,15 @@ pub struct PendingReply<R> {
     reply: Mutex<Option<R>>,
 }
 
+/// The responder's hold on a [`PendingReply`]. If a panic drops it unanswered, the caller is told to try again.
+pub struct Responder<R>(pub Arc<PendingReply<R>>);
+
+impl<R> Drop for Responder<R> {
+    fn drop(&mut self) {
+        self.0.refuse(ErrorCode::CoordinatorNotAvailable);
+    }
+}
+
 impl<R> PendingReply<R> {
     /// Creates an empty slot.
     pub fn new() -> Arc<Self> {

@@ -12,9 +12,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use chronik_types::ErrorCode;
+use chronik_types::{ErrorCode, Name};
 use parking_lot::Mutex;
 
+use crate::current_task;
 use crate::env::{Env, OwnedTask, Task};
 use crate::panics::{self, Panic};
 use crate::wait::{Changes, Wait};
@@ -23,6 +24,8 @@ use crate::wait::{Changes, Wait};
 pub struct Tasks {
     parent: Parent,
     on_panic: Option<OnPanic>,
+    /// The name under which its tasks run, for [`current_task`].
+    name: Option<Name>,
     state: Mutex<State>,
     ended: Changes,
 }
@@ -45,17 +48,23 @@ struct State {
 impl Tasks {
     /// Creates the root of a tree of owners.
     pub fn new(env: Arc<dyn Env>) -> Arc<Tasks> {
-        Tasks::below(Parent::Env(env), None)
+        Tasks::below(Parent::Env(env), None, None)
     }
 
     /// Creates an owner that can be ended by itself. Its tasks also count as tasks of this one.
     pub fn child(self: &Arc<Self>) -> Arc<Tasks> {
-        Tasks::below(Parent::Tasks(Arc::clone(self)), None)
+        Tasks::below(Parent::Tasks(Arc::clone(self)), None, None)
     }
 
-    /// Like [`Tasks::child`], but a panic of its tasks, or of its children's, is passed to `on_panic`.
-    pub fn catching_child(self: &Arc<Self>, on_panic: impl Fn(Panic) + Send + Sync + 'static) -> Arc<Tasks> {
-        Tasks::below(Parent::Tasks(Arc::clone(self)), self.survives_panics().then(|| Arc::new(on_panic) as _))
+    /// Like [`Tasks::child`], but a panic of its tasks, or of its children's, is passed to `on_panic`. They run as the
+    /// [`current_task`] of that `name`, if there is one.
+    pub fn catching_child(
+        self: &Arc<Self>,
+        name: Option<Name>,
+        on_panic: impl Fn(Panic) + Send + Sync + 'static,
+    ) -> Arc<Tasks> {
+        let on_panic = self.survives_panics().then(|| Arc::new(on_panic) as _);
+        Tasks::below(Parent::Tasks(Arc::clone(self)), on_panic, name)
     }
 
     fn survives_panics(&self) -> bool {
@@ -65,8 +74,8 @@ impl Tasks {
         }
     }
 
-    fn below(parent: Parent, on_panic: Option<OnPanic>) -> Arc<Tasks> {
-        Arc::new(Tasks { parent, on_panic, state: Mutex::default(), ended: Changes::default() })
+    fn below(parent: Parent, on_panic: Option<OnPanic>, name: Option<Name>) -> Arc<Tasks> {
+        Arc::new(Tasks { parent, on_panic, name, state: Mutex::default(), ended: Changes::default() })
     }
 
     /// Runs a task until it completes or is cancelled. After [`Tasks::cancel`], the task is dropped without being
@@ -148,7 +157,10 @@ impl Future for Running {
             if let Some(origin) = origin.take() {
                 panics::task_starts(origin);
             }
-            task.as_mut().poll(cx)
+            match &entry.owner.name {
+                Some(name) => current_task::enter(name, || task.as_mut().poll(cx)),
+                None => task.as_mut().poll(cx),
+            }
         };
         if !*catches {
             return poll();

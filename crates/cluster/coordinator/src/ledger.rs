@@ -86,7 +86,7 @@ pub struct Ledger<S: State, T, R> {
     committed: Offset,
     waiting: VecDeque<Waiting<T, R>>,
     /// An undo entry for each record that is not appended yet, oldest first.
-    unwritten: VecDeque<Undo<S::Change>>,
+    unwritten: VecDeque<Undo<S>>,
     appends: Vec<Append>,
     /// Whether a decision was refused for its size, since the engine last asked.
     was_too_large: Cell<bool>,
@@ -258,6 +258,7 @@ mod tests {
 
     impl State for Letters {
         type Change = (u8, Option<u8>);
+        type Key = u8;
 
         fn apply(&mut self, (key, value): &Self::Change) {
             match value {
@@ -268,8 +269,11 @@ mod tests {
         fn inverse(&self, (key, _): &Self::Change) -> Self::Change {
             (*key, self.0.get(key).copied())
         }
-        fn discards(change: &Self::Change) -> Option<impl Fn(&Self::Change) -> bool> {
-            change.1.is_none().then_some(move |pending: &Self::Change| pending.0 == change.0)
+        fn pending_key((key, _): &Self::Change) -> Option<&u8> {
+            Some(key)
+        }
+        fn discards((key, value): &Self::Change) -> Option<&u8> {
+            value.is_none().then_some(key)
         }
         fn encode((key, value): &Self::Change) -> Encoded {
             let value = value.map(|value| Bytes::copy_from_slice(&[value]));

@@ -26,6 +26,8 @@ pub struct Producer {
 pub trait State: Default + Send + 'static {
     /// A record: a key with its new value, or a tombstone.
     type Change: Clone + Debug + Send;
+    /// The key of a change that a transaction can make.
+    type Key: Clone + Debug + Ord + Send;
 
     /// Applies a change, which is the only way that the state changes. Must accept any record, because compaction may
     /// have removed its predecessors.
@@ -34,10 +36,15 @@ pub trait State: Default + Send + 'static {
     /// Returns the change that undoes `change`, which is about to be applied: its key with the current value.
     fn inverse(&self, change: &Self::Change) -> Self::Change;
 
-    /// If `change` is a deletion, returns a predicate for the pending transactional changes that it discards, so that
-    /// their commit cannot bring the key back.
-    fn discards(_change: &Self::Change) -> Option<impl Fn(&Self::Change) -> bool> {
-        None::<fn(&Self::Change) -> bool>
+    /// Returns the key of a change that a transaction can make. Any other change takes effect at once.
+    fn pending_key(_change: &Self::Change) -> Option<&Self::Key> {
+        None
+    }
+
+    /// If `change` is a deletion, returns the key of the pending transactional changes that it discards, so that their
+    /// commit cannot bring the key back.
+    fn discards(_change: &Self::Change) -> Option<&Self::Key> {
+        None
     }
 
     /// The record of a change.
@@ -64,11 +71,11 @@ pub enum Replayed {
 pub struct Machine<S: State> {
     state: S,
     /// The open transactions.
-    pending: BTreeMap<ProducerId, Transaction<S::Change>>,
+    pending: BTreeMap<ProducerId, Transaction<S::Key, S::Change>>,
 }
 
-/// An open transaction: its producer's epoch, and its changes in order.
-type Transaction<C> = (ProducerEpoch, Vec<C>);
+/// An open transaction: its producer's epoch, and its last change of each key.
+type Transaction<K, C> = (ProducerEpoch, BTreeMap<K, C>);
 
 impl<S: State> Default for Machine<S> {
     fn default() -> Self {
@@ -87,20 +94,13 @@ pub(crate) enum Entry<'a, C> {
 }
 
 /// How to undo an [`Entry`].
-pub(crate) enum Undo<C> {
+pub(crate) enum Undo<S: State> {
     /// Apply this inverse change, and restore the discarded changes to their transactions.
-    Change(C, Vec<Discarded<C>>),
-    /// Drop the transaction's latest change, and the transaction itself if that change `opened` it.
-    Pending { producer: ProducerId, opened: bool },
+    Change(S::Change, Vec<(ProducerId, S::Change)>),
+    /// Restore the change of the key that was `replaced`, and drop the transaction if the entry `opened` it.
+    Pending { producer: ProducerId, key: S::Key, replaced: Option<S::Change>, opened: bool },
     /// Reopen the transaction with its changes, and apply the inverse changes in reverse order.
-    End(ProducerId, Option<Transaction<C>>, Vec<C>),
-}
-
-/// A change that was removed from an open transaction, and its position there.
-pub(crate) struct Discarded<C> {
-    producer: ProducerId,
-    position: usize,
-    change: C,
+    End(ProducerId, Option<Transaction<S::Key, S::Change>>, Vec<S::Change>),
 }
 
 impl<S: State> Machine<S> {
@@ -111,7 +111,17 @@ impl<S: State> Machine<S> {
 
     /// What open transactions have written.
     pub fn pending(&self) -> impl Iterator<Item = &S::Change> {
-        self.pending.values().flat_map(|(_, changes)| changes)
+        self.pending.values().flat_map(|(_, changes)| changes.values())
+    }
+
+    /// The keys that open transactions have written, from `first` on and while they are `within` a range.
+    pub fn pending_keys<'a>(
+        &'a self,
+        first: S::Key,
+        within: impl Fn(&&S::Key) -> bool + Copy + 'a,
+    ) -> impl Iterator<Item = &'a S::Key> {
+        let ranges = self.pending.values().map(move |(_, changes)| changes.range(first.clone()..));
+        ranges.flat_map(move |range| range.map(|(key, _)| key).take_while(within))
     }
 
     /// Whether the producer has a transaction open, in this epoch.
@@ -130,12 +140,11 @@ impl<S: State> Machine<S> {
         value: Option<&Bytes>,
     ) -> Result<Replayed, DecodeError> {
         let Some(change) = S::decode(key, value)? else { return Ok(Replayed::Skipped) };
-        match transaction {
-            None => {
-                self.discard_pending(&change);
-                self.state.apply(&change);
-            }
-            Some(producer) => self.write(producer, change),
+        if let Some((producer, key)) = transaction.zip(S::pending_key(&change).cloned()) {
+            self.write(producer, key, change);
+        } else {
+            self.discard_pending(&change);
+            self.state.apply(&change);
         }
         Ok(Replayed::Applied)
     }
@@ -143,38 +152,41 @@ impl<S: State> Machine<S> {
     /// Applies a transaction marker of the log.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
         let (_, changes) = self.pending.remove(&producer).unwrap_or_default();
-        changes.iter().filter(|_| committed).for_each(|change| self.state.apply(change));
+        changes.values().filter(|_| committed).for_each(|change| self.state.apply(change));
     }
 
-    fn write(&mut self, producer: Producer, change: S::Change) {
+    /// Returns the transaction's former change of the key.
+    fn write(&mut self, producer: Producer, key: S::Key, change: S::Change) -> Option<S::Change> {
         let (epoch, changes) = self.pending.entry(producer.id).or_default();
         *epoch = producer.epoch;
-        changes.push(change);
+        changes.insert(key, change)
     }
 
-    fn discard_pending(&mut self, change: &S::Change) -> Vec<Discarded<S::Change>> {
-        let mut discarded = Vec::new();
-        let Some(is_discarded) = S::discards(change) else { return discarded };
-        for (&producer, (_, changes)) in &mut self.pending {
-            while let Some(position) = changes.iter().position(&is_discarded) {
-                discarded.push(Discarded { producer, position, change: changes.remove(position) });
-            }
-        }
-        discarded
+    fn discard_pending(&mut self, change: &S::Change) -> Vec<(ProducerId, S::Change)> {
+        let Some(key) = S::discards(change) else { return Vec::new() };
+        self.pending.iter_mut().filter_map(|(id, (_, changes))| Some((*id, changes.remove(key)?))).collect()
+    }
+
+    fn key(change: &S::Change) -> S::Key {
+        S::pending_key(change).expect("a transaction makes only changes that can be pending").clone()
+    }
+
+    fn pending_of(&mut self, producer: ProducerId) -> &mut BTreeMap<S::Key, S::Change> {
+        &mut self.pending.get_mut(&producer).expect("later entries were undone first").1
     }
 
     /// Applies an entry. Returns how to take it back.
-    pub(crate) fn apply(&mut self, entry: &Entry<'_, S::Change>) -> Undo<S::Change> {
+    pub(crate) fn apply(&mut self, entry: &Entry<'_, S::Change>) -> Undo<S> {
         match entry {
             Entry::Change(change) => Undo::Change(self.change(change), self.discard_pending(change)),
             Entry::Pending(producer, change) => {
                 let opened = !self.pending.contains_key(&producer.id);
-                self.write(*producer, (*change).clone());
-                Undo::Pending { producer: producer.id, opened }
+                let replaced = self.write(*producer, Self::key(change), (*change).clone());
+                Undo::Pending { producer: producer.id, key: Self::key(change), replaced, opened }
             }
             Entry::End(producer, committed) => {
                 let pending = self.pending.remove(producer);
-                let changes = pending.iter().filter(|_| *committed).flat_map(|(_, changes)| changes);
+                let changes = pending.iter().filter(|_| *committed).flat_map(|(_, changes)| changes.values());
                 let undo = changes.map(|change| self.change(change)).collect();
                 Undo::End(*producer, pending, undo)
             }
@@ -188,20 +200,21 @@ impl<S: State> Machine<S> {
     }
 
     /// Undoes the latest entry. Returns the inverse changes that were applied, which identify the affected keys.
-    pub(crate) fn undo(&mut self, undo: Undo<S::Change>) -> Vec<S::Change> {
+    pub(crate) fn undo(&mut self, undo: Undo<S>) -> Vec<S::Change> {
         match undo {
             Undo::Change(change, discarded) => {
                 self.state.apply(&change);
-                for Discarded { producer, position, change } in discarded.into_iter().rev() {
-                    let (_, changes) =
-                        self.pending.get_mut(&producer).expect("later entries were undone first");
-                    changes.insert(position, change);
+                for (producer, change) in discarded {
+                    self.pending_of(producer).insert(Self::key(&change), change);
                 }
                 vec![change]
             }
-            Undo::Pending { producer, opened } => {
-                let (_, changes) = self.pending.get_mut(&producer).expect("later entries were undone first");
-                changes.pop();
+            Undo::Pending { producer, key, replaced, opened } => {
+                let changes = self.pending_of(producer);
+                match replaced {
+                    Some(replaced) => changes.insert(key, replaced),
+                    None => changes.remove(&key),
+                };
                 if opened {
                     debug_assert!(changes.is_empty(), "a transaction ends with the change that opened it");
                     self.pending.remove(&producer);

@@ -7,6 +7,9 @@ use chronik_metadata::image::MetadataImage;
 use chronik_types::Name;
 use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 
+/// How many more topics and partitions a request may name than the cluster has.
+const ENTRIES_SPARE: usize = 20_000;
+
 /// The time and cluster view for one event. The engine supplies both clocks. Wall-clock time goes into records; the
 /// monotonic clock drives timers and is never compared with another node's.
 #[derive(Clone, Copy)]
@@ -53,6 +56,8 @@ pub trait View {
     fn has_listing_changed_since(&self, version: i64) -> bool {
         version < self.version()
     }
+    /// The number of partitions in the cluster.
+    fn partition_count(&self) -> usize;
     /// The level of the feature `transaction.version`.
     fn transaction_version(&self) -> i16;
     /// A topic by its name.
@@ -65,6 +70,12 @@ pub trait View {
     fn topic_names(&self) -> Vec<Name>;
     /// A configuration key of the group itself (`consumer.session.timeout.ms`, ...), if it is set.
     fn group_config(&self, group: &str, key: &str) -> Option<Name>;
+
+    /// Returns the most list entries that one request may have, or one group may subscribe to. That is enough to name
+    /// every topic and partition, so that work under a shard's lock grows only with the cluster.
+    fn entries_max(&self) -> usize {
+        2 * self.partition_count() + ENTRIES_SPARE
+    }
 
     /// What a topic's keys say of its mirror, if it ever had one.
     fn mirrored(&self, _topic: &str) -> Option<MirroredTopic> {
@@ -94,6 +105,10 @@ impl View for MetadataImage {
 
     fn transaction_version(&self) -> i16 {
         self.state.feature_level(TRANSACTION_VERSION)
+    }
+
+    fn partition_count(&self) -> usize {
+        self.state.partition_count()
     }
 
     fn topic(&self, name: &str) -> Option<TopicView> {

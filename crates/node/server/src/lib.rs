@@ -184,7 +184,10 @@ async fn start(
         busy_appends: chronik_log::JournalOptions::BUSY_APPENDS,
         reserve_bytes: RESERVE_BYTES,
     };
+    let running_tasks = Arc::clone(&env.running_tasks);
     let node = Node::boot(env, options)?;
+    running_tasks.report_previous();
+    node.tasks().spawn(running_tasks.close_at_stop());
     if let Some(page) = page {
         tracing::info!(address = %page.local_addr()?, "console at /, metrics page at /metrics");
         let page = TcpListener::from_std(page)?;

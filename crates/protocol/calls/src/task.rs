@@ -4,7 +4,7 @@ crate::field::messages! {
     /// The tasks of one kind and subject on one broker.
     pub struct Status {
         pub kind: String,
-        /// The topic or the mirror. Empty for the only task of its kind.
+        /// The topic, mirror, group, transactional id or user. Empty for the only task of its kind.
         pub subject: String,
         /// How many there are, such as one for each partition.
         pub count: u64,
@@ -25,3 +25,5 @@ crate::field::messages! {
 
 /// The area of a panic in the last ten minutes.
 pub const PANIC: &str = "panic";
+/// The area of a group, a transactional id or a user that is not served for now, because of its panics.
+pub const SUSPENDED: &str = "suspended";

@@ -30,7 +30,7 @@ use chronik_replica::share::{Counts, Refusal, Rules};
 use chronik_runtime::metrics::Page;
 use chronik_runtime::shares::SharePartitionUsage;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 
 use dead_letters::DeadLetters;
@@ -117,7 +117,7 @@ impl Shares {
     /// Returns a share partition, and begins to load it if it is not in memory.
     ///
     /// Errors: this broker does not lead the partition, or has too many share partitions.
-    fn open(self: &Arc<Self>, key: SharePartitionKey) -> Result<Arc<Queue>, Refusal> {
+    fn open(self: &Arc<Self>, key: SharePartitionKey, principal: &Name) -> Result<Arc<Queue>, Refusal> {
         let replicas = &self.coordinators.replicas;
         let source =
             replicas.led_by_id(&self.cluster().image(), key.topic, key.partition).map_err(refusal)?;
@@ -134,7 +134,7 @@ impl Shares {
         let queue = Queue::new(key.clone(), source, epoch, &self.coordinators);
         queues.insert(key, Arc::clone(&queue));
         drop(queues);
-        self.cluster().tasks.spawn(task::run(Arc::clone(self), Arc::clone(&queue)));
+        self.cluster().tasks.spawn(task::run(Arc::clone(self), Arc::clone(&queue), principal.clone()));
         Ok(queue)
     }
 

@@ -1,25 +1,27 @@
 //! The shell of one share partition: its lock, and what follows from a change under that lock.
 //!
 //! Requests change the machine directly. Every change ends in [`State::settle`], which offers records to a waiting
-//! session and wakes the share partition's [`super::task`] if there is work for it.
+//! session and wakes the share partition's [`super::task`] if there is work for it. A panic under the lock closes
+//! the share partition, and the next fetch loads it again.
 //!
 //! An administrator may alter or delete a group's offsets while it has no members, and nobody tells the leader. So
 //! whenever a session adds the partition, nothing is delivered until the stored state has been checked again.
 
 use std::future::poll_fn;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use chronik_broker_core::coordinators::Coordinators;
 use chronik_replica::partition::Partition;
 use chronik_replica::share::{Clocks, Counts, LogOffsets, Refusal, SharePartition, Tally};
-use chronik_runtime::critical::Critical;
 use chronik_runtime::env::Env;
+use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::wait::Wait;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch};
+use parking_lot::Mutex;
 
 use super::session::{Locks, Session};
 use super::waiters::Waiters;
@@ -46,7 +48,10 @@ pub struct Queue {
     epoch: AtomicI32,
     /// Whether `State::closure` is set.
     is_closed: AtomicBool,
-    state: Critical<State>,
+    state: Mutex<State>,
+    /// The panic that has spoiled the state, and a wait that ends with it.
+    panic: OnceLock<Panic>,
+    spoiled: Wait,
 }
 
 pub(super) struct State {
@@ -115,19 +120,23 @@ impl Queue {
             coordinators: Arc::clone(coordinators),
             epoch: AtomicI32::new(epoch.0),
             is_closed: AtomicBool::new(false),
-            state: Critical::new(state),
+            state: Mutex::new(state),
+            panic: OnceLock::new(),
+            spoiled: Wait::default(),
         })
     }
 
     pub(super) fn subscribe(&self, session: &Session) {
-        self.change(|state, _| {
-            if state.closure.is_some() {
-                session.inbox.notify((self.key.topic, self.key.partition));
-                return;
+        let is_open = self.change(|state, _| {
+            if state.closure.is_none() {
+                state.waiters.add(session.number, &session.inbox);
+                (state.unused, state.wants_check) = (None, true);
             }
-            state.waiters.add(session.number, &session.inbox);
-            (state.unused, state.wants_check) = (None, true);
+            state.closure.is_none()
         });
+        if !is_open {
+            session.inbox.notify((self.key.topic, self.key.partition));
+        }
     }
 
     pub(super) fn unsubscribe(&self, session: &Session, locks: Locks) {
@@ -154,7 +163,7 @@ impl Queue {
 
     /// Returns what the sessions of a closed share partition tell their clients.
     pub(super) fn refusal(&self) -> Option<Refusal> {
-        match self.state.lock().closure? {
+        match self.with_state(|state| state.closure)? {
             Closure::Refused(refusal) => Some(refusal),
             Closure::Dropped => None,
         }
@@ -224,34 +233,70 @@ impl Queue {
         Ok(LogOffsets { start, last_stable: offsets.last_stable, high_watermark: offsets.high_watermark })
     }
 
-    /// Calls `change` under the lock, with the monotonic time, and then does what follows from it.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> T {
+    /// Calls `work` under the lock. `None` if it panics, or if earlier work has.
+    fn locked<T>(&self, work: impl FnOnce(&mut State) -> T) -> Option<T> {
         let mut state = self.state.lock();
-        let now = self.env().elapsed();
-        let result = change(&mut state, now);
-        let tally = state.machine.as_mut().map(SharePartition::take_tally);
-        let task = state.settle(now);
-        drop(state);
+        if self.panic.get().is_some() {
+            return None;
+        }
+        let result = panics::catch_in(self.env(), || work(&mut state));
+        let spoil = |panic| {
+            self.panic.get_or_init(|| panic);
+            self.close_locked(&mut state, Closure::Dropped);
+            self.spoiled.complete(ErrorCode::None);
+        };
+        result.map_err(spoil).ok()
+    }
+
+    /// Waits for a panic under the lock.
+    pub(super) async fn spoiled(&self) {
+        self.spoiled.over().await;
+    }
+
+    /// Returns the panic under the lock, if there was one.
+    pub(super) fn panic(&self) -> Option<&Panic> {
+        self.panic.get()
+    }
+
+    /// Like [`Queue::try_change`], for a result whose default is what a closed share partition gives.
+    pub(super) fn change<T: Default>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> T {
+        self.try_change(change).unwrap_or_default()
+    }
+
+    /// Calls `change` under the lock, with the monotonic time, and then does what follows from it. `None` if a panic
+    /// has closed the share partition.
+    pub(super) fn try_change<T>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> Option<T> {
+        let (result, tally, task) = self.locked(|state| {
+            let now = self.env().elapsed();
+            let result = change(state, now);
+            let tally = state.machine.as_mut().map(SharePartition::take_tally);
+            if tally.is_some() {
+                panics::works_for(super::task::QUEUE.name, &self.key.group);
+            }
+            (result, tally, state.settle(now))
+        })?;
         if let Some(task) = task {
             task.wake();
         }
         if let Some(tally) = tally.filter(|tally| *tally != Tally::default()) {
             self.count(tally);
         }
-        result
+        Some(result)
     }
 
     /// Calls `work` under the lock. It must not change what others wait for.
-    pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
-        work(&mut self.state.lock())
+    pub(super) fn with_state<T: Default>(&self, work: impl FnOnce(&mut State) -> T) -> T {
+        self.locked(work).unwrap_or_default()
     }
 
     /// Lets the task wait until `take` finds work. [`State::settle`] must know the condition.
     pub(super) async fn until<T>(&self, mut take: impl FnMut(&mut State) -> Option<T>) -> T {
         poll_fn(|cx| {
-            let mut state = self.state.lock();
-            state.task.get_or_insert_with(|| cx.waker().clone());
-            take(&mut state).map_or(Poll::Pending, Poll::Ready)
+            let taken = self.with_state(|state| {
+                state.task.get_or_insert_with(|| cx.waker().clone());
+                take(state)
+            });
+            taken.map_or(Poll::Pending, Poll::Ready)
         })
         .await
     }

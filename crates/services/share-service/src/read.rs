@@ -88,7 +88,7 @@ impl Queue {
             };
             let may_need =
                 if has_memory { rounds <= ROUNDS_MAX } else { rounds <= ROUNDS_MIN && !has_unpacked };
-            let outcome = self.change(|state, now| {
+            let outcome = self.try_change(|state, now| {
                 state.is_reading &= !std::mem::take(&mut reading.is_active);
                 state.last_fetch = now;
                 state.waiters.resume();
@@ -131,7 +131,7 @@ impl Queue {
                 }
                 Ok(delivery)
             });
-            supply = match outcome {
+            supply = match outcome.unwrap_or_else(|| Ok(Delivery::default())) {
                 Ok(delivery) => {
                     let failure = later.and_then(|later| later.failure).filter(|_| delivery.records == 0);
                     return failure.map_or(Ok(delivery), |code| Err(refusal(code)));

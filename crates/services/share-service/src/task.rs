@@ -2,6 +2,8 @@
 //!
 //! It follows the log, finishes writes, checks the stored state, writes dead letters, and has the one timer. Each of
 //! these is a loop of its own, and the first that ends closes the share partition.
+//!
+//! While the group is suspended for its panics, or the service is paused, nothing is loaded and fetches come back empty.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -12,23 +14,43 @@ use std::time::Duration;
 use chronik_broker_core::supervisor::{Kind, Part};
 use chronik_replica::watch::Watch;
 use chronik_runtime::env::Task;
-use chronik_runtime::wait::Wait;
-use chronik_types::ErrorCode;
+use chronik_runtime::owner::Party;
+use chronik_runtime::wait::{Wait, unless};
+use chronik_types::{ErrorCode, Name};
 
 use super::load::RETRY_PAUSE;
 use super::queue::{Closure, Queue};
 use super::{Shares, rules};
 
 const KIND: Kind = Kind::per_topic("share-partition");
+/// All share partitions of a group, which are suspended together.
+pub(super) const QUEUE: Kind = Kind { name: "share-group", subject: "group" };
 /// How long a share partition without sessions is kept, so that its metrics show what piles up.
 const UNUSED_KEPT: Duration = Duration::from_mins(15);
 /// How often the stored state of such a share partition is checked.
 const UNUSED_REVIEW: Duration = Duration::from_mins(1);
 
-pub(super) async fn run(shares: Arc<Shares>, queue: Arc<Queue>) {
+/// `principal` is the user whose fetch has opened the share partition.
+pub(super) async fn run(shares: Arc<Shares>, queue: Arc<Queue>, principal: Name) {
+    let supervisor = &shares.cluster().supervisor;
+    let group = &queue.key.group;
+    // Without logins, all clients have one principal.
+    let user = (*principal != *"User:ANONYMOUS").then_some(Party::User(principal));
+    let is_suspended = || {
+        supervisor.with_suspensions(QUEUE, |suspensions| {
+            suspensions.end_due(queue.env().elapsed());
+            !suspensions.in_force(Some(group), user.as_ref()).is_empty()
+        })
+    };
     let watch = Watch::new(None);
     queue.source.watch(&watch, 0);
     let serve = async {
+        while supervisor.is_paused(KIND) || is_suspended() {
+            queue.env().sleep(RETRY_PAUSE).await;
+            if queue.with_state(|state| state.waiters.is_empty()) {
+                return Closure::Dropped;
+            }
+        }
         if let Err(closure) = queue.load().await {
             return closure;
         }
@@ -42,8 +64,14 @@ pub(super) async fn run(shares: Arc<Shares>, queue: Arc<Queue>) {
     };
     let work = async { first([pin!(follow_log(&queue, &watch)), pin!(serve)]).await };
     let id = KIND.of(&queue.source.name.topic, Part::Partition(queue.key.partition));
-    // After a panic, the next fetch loads the share partition again.
-    let closure = shares.cluster().supervisor.catch(id, work).await.unwrap_or(Closure::Dropped);
+    let ended = supervisor.catch(id, unless(work, queue.spoiled())).await;
+    if let Some(panic) = ended.as_ref().err().or(queue.panic()) {
+        tracing::warn!(share_partition = %queue.key, "it is loaded again after a panic; see `chronik cluster tasks`");
+        let now = queue.env().elapsed();
+        supervisor
+            .with_suspensions(QUEUE, |it| it.note_panic(now, Some(group), user.as_ref(), KIND.name, panic));
+    }
+    let closure = ended.ok().flatten().unwrap_or(Closure::Dropped);
     tracing::debug!(share_partition = %queue.key, ?closure, "closed");
     queue.close(closure);
     queue.source.unwatch(&watch);

@@ -100,7 +100,7 @@ impl Queue {
         acknowledgements: &Acknowledgements,
         rules: Rules,
     ) -> Result<Option<Pending>, Refusal> {
-        let applied = self.change(|state, now| {
+        let applied = self.try_change(|state, now| {
             let machine = state.machine.as_mut().ok_or(Refusal::NOT_HELD)?;
             machine.set_rules(rules);
             Ok(machine.acknowledge(&session.member, acknowledgements, now)?.then(|| {
@@ -108,7 +108,8 @@ impl Queue {
                 state.in_next_write.push(Arc::clone(&wait));
                 (wait, state.begin_write(self.clocks()))
             }))
-        })?;
+        });
+        let applied = applied.unwrap_or(Err(super::refusal(ErrorCode::NotLeaderOrFollower)))?;
         let Some((wait, write)) = applied else { return Ok(None) };
         let has_begun_write = write.is_some();
         if let Some((state_epoch, change)) = write {

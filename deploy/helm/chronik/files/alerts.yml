@@ -191,6 +191,15 @@ groups:
         annotations:
           summary: "A bug has closed a connection or restarted a task on {{ $labels.instance }}"
           todo: "chronik cluster tasks; report it with chronik debug bundle"
+      - alert: ChronikSuspended
+        # A suspension pauses for a new try, which must not end the alert.
+        expr: max_over_time(chronik_task_problems{area="suspended"}[2m]) > 0
+        labels: { severity: page }
+        annotations:
+          summary: >-
+            {{ $labels.group }}{{ $labels.transactional_id }}{{ $labels.user }} is suspended on {{ $labels.instance }}
+            because it causes panics
+          todo: "chronik cluster tasks; stop the client or undo the setting that causes them, or delete the group"
       - alert: ChronikTableBehind
         expr: max by (cluster, namespace, job, topic) (chronik_table_behind_seconds - chronik_table_interval_seconds) > 900
         for: 2m

@@ -13,6 +13,11 @@ keys! { OWN, Broker;
         "Whether /metrics also exports the names of the Prometheus JMX exporter, which Kafka dashboards use.";
     "chronik.services.memory.bytes", Long = "536870912", Min(16_777_216), Medium, ReadOnly, public, Acts,
         "Memory that schedules, tables, share groups, schema validation, the console and the HTTP API share.";
+    "chronik.services.paused", List = "",
+        ListOfOrEmpty(&["all", "mirror", "registry", "schedule", "share", "table", "tier"]), Medium, ReadOnly, public, Acts,
+        "Services whose tasks this broker does not run, so that you can remove whatever makes them end the node.";
+    "chronik.group.inline.assignment.max", Int = "2000", Min(0), Low, ReadOnly, public, Acts,
+        "Size of the largest group whose assignment is computed within a heartbeat: members x topics + partitions.";
     "chronik.console.connect.url", String = null, Any, Low, ReadOnly, public, Acts,
         "URL of a Kafka Connect worker whose connectors the console shows, such as http://connect.example:8083.";
     "chronik.console.connect.basic.auth.user.info", Password = null, Any, Low, ReadOnly, public, Acts,

@@ -154,7 +154,7 @@ impl BrokerCore {
         );
         let limits = config.load_full();
         let cluster = Arc::new(Cluster {
-            supervisor: Supervisor::new(&env, &tasks),
+            supervisor: Supervisor::new(&env, &tasks, &engine, &options.config.paused_services),
             incarnation: uuid::Builder::from_random_bytes(env.random().to_be_bytes()).into_uuid(),
             env,
             tasks,

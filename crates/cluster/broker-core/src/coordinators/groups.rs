@@ -8,8 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_coordinator::engine::Shard;
-use chronik_coordinator::group::{GroupReply, GroupRequest, Groups, ShareJob};
+use chronik_coordinator::group::{Assigned, AssignmentJob, GroupAction, GroupReply, GroupRequest, Groups};
 use chronik_metadata::cluster::{GROUP_VERSION, SHARE_VERSION, STREAMS_VERSION};
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::heavy;
+use chronik_runtime::owner::{Owner, Party};
+use chronik_runtime::panics::{self, Panic};
 use chronik_types::{ErrorCode, Name};
 
 use super::{Coordinators, Hosted, share_jobs};
@@ -17,14 +21,39 @@ use crate::cluster::Cluster;
 use crate::coordinators::topics::CoordinatorTopic;
 use crate::coordinators::writes::Writes;
 
+const BACKOFF: Backoff = Backoff::from_millis(5, 1000);
+
 impl Hosted for Groups {
     const TOPIC: CoordinatorTopic = CoordinatorTopic::GROUPS;
 
-    fn act(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Groups>>, job: ShareJob) {
+    fn act(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Groups>>, action: GroupAction) {
         let coordinators = Arc::clone(coordinators);
         let of = Arc::clone(shard);
-        shard.tasks().spawn(async move { share_jobs::run(&coordinators, &of, job).await });
+        shard.tasks().spawn(async move {
+            let result: GroupRequest = match action {
+                GroupAction::Share(job) => share_jobs::run(&coordinators, job).await.into(),
+                GroupAction::Assign(job) => match assign(&coordinators.cluster, job).await {
+                    Ok(assigned) => assigned.into(),
+                    Err(panic) => return of.fail(&panic),
+                },
+            };
+            let mut backoff = BACKOFF;
+            while let Err(code) = of.ask(&*coordinators, result.clone()).await {
+                tracing::debug!(group = ?result.group_id(), %code, "recording a job's result failed and will be retried");
+                backoff.sleep(&*coordinators.cluster.env).await;
+            }
+        });
     }
+}
+
+/// Computes a large group's assignment when it is that group's turn.
+async fn assign(cluster: &Arc<Cluster>, job: AssignmentJob) -> Result<Assigned, Panic> {
+    let group = job.group.clone();
+    let owner = Owner::service("assignors", &group);
+    let here = Arc::clone(cluster);
+    let compute =
+        move || panics::catch_in(&*here.env, || panics::attribute(&group, || job.run(&*here.image())));
+    heavy::run(&cluster.env, &owner, Duration::MAX, |_| compute()).await
 }
 
 /// Checks that both `group.version` and `group.coordinator.rebalance.protocols` enable the
@@ -66,24 +95,26 @@ impl Coordinators {
     pub fn ask_group(
         self: &Arc<Coordinators>,
         writes: &Writes,
+        user: &Party,
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
         let group = request.group_id().expect("a request of one group").clone();
         let shard = self.shard_of(&group);
-        self.ask_groups(writes, shard, request)
+        self.ask_groups(writes, user, shard, request)
     }
 
     /// Submits the request to every group shard on this broker.
     pub fn ask_every_shard(
         self: &Arc<Coordinators>,
         writes: &Writes,
+        user: &Party,
         request: &GroupRequest,
     ) -> Vec<impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<>> {
         self.engine
             .shards()
             .all()
             .into_iter()
-            .map(|shard| self.ask_groups(writes, Ok(shard), request.clone()))
+            .map(|shard| self.ask_groups(writes, user, Ok(shard), request.clone()))
             .collect()
     }
 
@@ -107,13 +138,14 @@ impl Coordinators {
     fn ask_groups(
         &self,
         writes: &Writes,
+        user: &Party,
         shard: Result<Arc<Shard<Groups>>, ErrorCode>,
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupReply, ErrorCode>> + Send + use<> {
         let waits_for_others = matches!(request, GroupRequest::JoinGroup(_) | GroupRequest::SyncGroup(_));
         let timeout = Duration::from_millis(self.cluster.config.load().groups.commit_timeout_ms);
         let timeout = (!waits_for_others).then_some(timeout);
-        let asked = shard.and_then(|shard| self.ask_shard(writes, &shard, request, timeout));
+        let asked = shard.and_then(|shard| self.ask_shard(writes, Some(user), &shard, request, timeout));
         async move { asked?.get().await }
     }
 }

@@ -19,12 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::BrokerConfig;
-use chronik_coordinator::engine::{Broker, Coordinator, Engine, Host, Shard, Shards, Submission, Token};
+use chronik_coordinator::engine::{Broker, Coordinator, Engine, Host, Pending, Shard, Shards, Submission};
 use chronik_coordinator::group::Groups;
 use chronik_coordinator::transaction::TransactionShard;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
 use chronik_runtime::env::Env;
+use chronik_runtime::owner::Party;
 use chronik_types::{ErrorCode, Millis, PartitionIndex, TopicId};
 
 use crate::cluster::Cluster;
@@ -134,18 +135,19 @@ impl Coordinators {
         self.shard_of(id)
     }
 
-    /// Submits a client's request to a shard at once. The returned token resolves when the result is committed, or
+    /// Submits a request to a shard at once; `user` is the client, unless that is a broker. The returned token resolves when the result is committed, or
     /// after `timeout`.
     ///
     /// Errors: as [`Shard::handle`].
     pub(crate) fn ask_shard<C: Coordinator>(
         &self,
         writes: &Writes,
+        user: Option<&Party>,
         shard: &Arc<Shard<C>>,
         request: C::Request,
         timeout: Option<Duration>,
-    ) -> Result<Token<C>, ErrorCode> {
-        let Submission { pending, wants_sync } = shard.handle(self, request, timeout)?;
+    ) -> Result<Pending<C>, ErrorCode> {
+        let Submission { pending, wants_sync } = shard.handle(self, user, request, timeout)?;
         if wants_sync {
             writes.changed(shard);
         }

@@ -1,4 +1,4 @@
-//! Carries out the group coordinator's [`ShareJob`]s at the share coordinator, and reports their results to the shard.
+//! Carries out the group coordinator's [`ShareJob`]s at the share coordinator.
 //!
 //! A group with `share.auto.offset.reset=latest` is initialized with each partition's end offset, so that it keeps its
 //! place from its first join. With the other settings, or if the leader cannot be asked, the start offset is -1 and the
@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::OffsetReset;
-use chronik_coordinator::engine::Shard;
-use chronik_coordinator::group::{Groups, JobKind, JobPartition, ShareJob, Start};
+use chronik_coordinator::group::{JobKind, JobPartition, ShareJob, Start};
 use chronik_coordinator::share_state::{Delete, Initialize, Summarize};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::unless;
@@ -23,8 +22,8 @@ const BACKOFF: Backoff = Backoff::from_millis(5, 1000);
 /// How long leaders are asked for end offsets. Those of a new topic need a moment to open their partitions.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// Runs a job to its end. The task is cancelled with the shard.
-pub(super) async fn run(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Groups>>, mut job: ShareJob) {
+/// Runs a job to its end, and returns it with its results.
+pub(super) async fn run(coordinators: &Arc<Coordinators>, mut job: ShareJob) -> ShareJob {
     let env = &coordinators.cluster.env;
     if let JobKind::Initialize { .. } = job.kind {
         look_up_ends(coordinators, &mut job).await;
@@ -42,11 +41,7 @@ pub(super) async fn run(coordinators: &Arc<Coordinators>, shard: &Arc<Shard<Grou
             "the share coordinator did not change the state of a share group; check __share_group_state"
         );
     }
-    let mut backoff = BACKOFF;
-    while let Err(code) = shard.ask(&**coordinators, job.clone().into()).await {
-        tracing::debug!(group = %job.group, %code, "recording the state of a share group failed and will be retried");
-        backoff.sleep(&**env).await;
-    }
+    job
 }
 
 /// Fills in the end offsets that a group with `latest` starts at.

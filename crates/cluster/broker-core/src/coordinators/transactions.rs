@@ -10,6 +10,7 @@ use chronik_coordinator::engine::Shard;
 use chronik_coordinator::transaction::{
     Inclusion, List, Listed, Markers, Partitions, TransactionCall, TransactionRequest, TransactionShard,
 };
+use chronik_runtime::owner::Party;
 use chronik_types::{ErrorCode, ProducerId};
 
 use super::{Coordinators, Hosted, markers};
@@ -31,13 +32,14 @@ impl Hosted for TransactionShard {
 
 impl Coordinators {
     /// Submits a request to the local shard of a transactional id. That happens on the first poll, which keeps requests
-    /// in order.
+    /// in order. `user` is the client, unless that is a broker.
     ///
     /// # Errors
     /// `NOT_COORDINATOR`, `COORDINATOR_LOAD_IN_PROGRESS`, `COORDINATOR_NOT_AVAILABLE`.
     pub async fn ask_transaction<C: TransactionCall>(
         &self,
         writes: &Writes,
+        user: Option<&Party>,
         id: &str,
         call: C,
     ) -> Result<C::Reply, ErrorCode> {
@@ -46,17 +48,18 @@ impl Coordinators {
         if let TransactionRequest::Partitions(Partitions { inclusion: Inclusion::Add, .. }) = request {
             self.producer_connections.record(id, writes.connection, self.cluster.env.elapsed());
         }
-        self.ask_shard(writes, &shard, request, Some(COMMIT_MAX))?.get().await.and_then(C::reply)
+        self.ask_shard(writes, user, &shard, request, Some(COMMIT_MAX))?.get().await.and_then(C::reply)
     }
 
     /// Lists the transactions of every shard on this broker.
     pub fn list_transactions(
         &self,
         writes: &Writes,
+        user: &Party,
         request: &List,
     ) -> Vec<impl Future<Output = Result<Vec<Listed>, ErrorCode>> + Send + use<>> {
         let ask = |shard: Arc<Shard<TransactionShard>>| {
-            let asked = self.ask_shard(writes, &shard, request.clone().into(), Some(COMMIT_MAX));
+            let asked = self.ask_shard(writes, Some(user), &shard, request.clone().into(), Some(COMMIT_MAX));
             async move { asked?.get().await.and_then(List::reply) }
         };
         self.engine.shards().all().into_iter().map(ask).collect()
@@ -70,6 +73,7 @@ impl Coordinators {
     pub async fn ask_producer<C: TransactionCall<Reply = Option<Producer>>>(
         self: &Arc<Coordinators>,
         writes: &Writes,
+        user: &Party,
         id: &str,
         request: impl Fn(Option<ProducerId>) -> C,
     ) -> Result<Producer, ErrorCode> {
@@ -78,7 +82,7 @@ impl Coordinators {
         }
         let mut fresh = None;
         loop {
-            match self.ask_transaction(writes, id, request(fresh)).await? {
+            match self.ask_transaction(writes, Some(user), id, request(fresh)).await? {
                 Some(producer) => return Ok(producer),
                 None => fresh = Some(self.next_producer_id().await?),
             }

@@ -17,7 +17,12 @@ impl Supervisor {
             let groups = statuses.chunk_by(|a, b| (a.id.kind, &a.id.subject) == (b.id.kind, &b.id.subject));
             let visible = groups.filter(|same| {
                 let id = &same[0].id;
-                id.kind.subject != "topic" || caller.lists(ResourceType::Topic, None, &id.subject)
+                match id.kind.subject {
+                    "topic" => caller.lists(ResourceType::Topic, None, &id.subject),
+                    "group" => caller.lists(ResourceType::Group, None, &id.subject),
+                    "transactional_id" => caller.lists(ResourceType::TransactionalId, None, &id.subject),
+                    _ => true,
+                }
             });
             Ok(visible.map(summarize).collect())
         });

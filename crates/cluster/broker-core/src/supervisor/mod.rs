@@ -3,11 +3,13 @@
 //! - A service says in a [`Plan`] which tasks this broker should run.
 //! - A task that replaces another starts only after the old one, and everything that it spawned, has ended.
 //! - A task that fails or panics runs again after a backoff. Its [`Monitor`] keeps the reason and the remedy.
+//! - The tasks of a service in `chronik.services.paused` are planned, but never run.
 
 mod describe;
 mod monitor;
 mod plan;
 mod restart;
+mod suspended;
 #[cfg(test)]
 mod tests;
 
@@ -15,12 +17,16 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt;
+use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_coordinator::engine::Engine;
+use chronik_runtime::current_task;
 use chronik_runtime::env::Env;
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::panics::{self, Panic};
+use chronik_runtime::suspensions::Suspensions;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Changes;
 use chronik_types::{Name, PartitionIndex, TopicId};
@@ -33,10 +39,13 @@ pub use plan::Plan;
 /// For how long a panic is reported, even if its task has recovered.
 const PANIC_REPORTED: Duration = Duration::from_mins(10);
 
+/// The service that `chronik.services.paused=all` leaves running: it only creates internal topics.
+const NEVER_PAUSED: &str = "topic";
+
 /// A kind of task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
-    /// Its name in logs, metrics and commands, such as `schedule`.
+    /// Its name in logs, metrics and commands, such as `schedule`. Its first word names the service.
     pub name: &'static str,
     /// What each of its tasks is for, such as `topic`. This is also the label in metrics.
     pub subject: &'static str,
@@ -92,6 +101,11 @@ pub struct Supervisor {
     entries: Mutex<BTreeMap<TaskId, Entry>>,
     /// The latest panic of each task, with the elapsed time at which it happened.
     panics: Mutex<BTreeMap<TaskId, (Panic, Duration)>>,
+    suspensions: Mutex<BTreeMap<Kind, Suspensions>>,
+    /// Their shards keep their own suspensions.
+    coordinators: Arc<Engine>,
+    /// `chronik.services.paused`.
+    paused: Vec<Name>,
     pub(crate) replans: Changes,
 }
 
@@ -125,6 +139,13 @@ impl Kind {
     }
 }
 
+impl TaskId {
+    /// Returns the name that all tasks of its kind and subject have in common, such as `table orders`.
+    fn name(&self) -> Name {
+        TaskId { part: Part::Whole, ..self.clone() }.to_string().into()
+    }
+}
+
 impl fmt::Display for TaskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let TaskId { kind: Kind { name, .. }, subject, part } = self;
@@ -144,12 +165,20 @@ impl Entry {
 }
 
 impl Supervisor {
-    pub(crate) fn new(env: &Arc<dyn Env>, owner: &Arc<Tasks>) -> Arc<Supervisor> {
+    pub(crate) fn new(
+        env: &Arc<dyn Env>,
+        owner: &Arc<Tasks>,
+        coordinators: &Arc<Engine>,
+        paused: &[Name],
+    ) -> Arc<Supervisor> {
         Arc::new(Supervisor {
             env: Arc::clone(env),
             owner: Arc::clone(owner),
             entries: Mutex::default(),
             panics: Mutex::default(),
+            suspensions: Mutex::default(),
+            coordinators: Arc::clone(coordinators),
+            paused: paused.to_vec(),
             replans: Changes::default(),
         })
     }
@@ -176,12 +205,32 @@ impl Supervisor {
     /// # Errors
     /// The work has panicked.
     pub async fn catch<T>(&self, id: TaskId, work: impl Future<Output = T>) -> Result<T, Panic> {
-        let work = Box::pin(work);
+        let mut work = Box::pin(work);
+        let name = id.name();
+        let _noted =
+            (!id.subject.is_empty() && !self.is_paused(id.kind)).then(|| self.env.note_running(&name));
         let work = async {
             panics::task_starts(&id.kind.name);
-            work.await
+            poll_fn(|cx| {
+                panics::works_for(id.kind.name, &id.subject);
+                current_task::enter(&name, || work.as_mut().poll(cx))
+            })
+            .await
         };
         panics::catch_async(&*self.env, work).await.inspect_err(|panic| self.note_panic(&id, panic))
+    }
+
+    /// Whether the tasks of this kind must not run.
+    pub fn is_paused(&self, kind: Kind) -> bool {
+        let service = kind.name.split_once('-').map_or(kind.name, |(service, _)| service);
+        service != NEVER_PAUSED && self.paused.iter().any(|paused| [service, "all"].contains(&&**paused))
+    }
+
+    fn pause_problem(&self) -> Problem {
+        Problem::new(
+            format!("this broker was started with chronik.services.paused={}", self.paused.join(",")),
+            "once the cause is mended, start it without that setting",
+        )
     }
 
     fn note_panic(&self, id: &TaskId, panic: &Panic) {
@@ -195,7 +244,12 @@ impl Supervisor {
     pub fn statuses(&self) -> Vec<TaskStatus> {
         let mut all: BTreeMap<_, _> =
             self.entries.lock().iter().map(|(id, entry)| (id.clone(), entry.monitor.status())).collect();
-        for (id, reported) in self.recent_panics() {
+        let paused = (!self.paused.is_empty()).then(|| {
+            let reported =
+                Reported { area: "paused", problem: self.pause_problem(), age: self.env.elapsed() };
+            (Kind::single("services").only(), reported)
+        });
+        for (id, reported) in self.recent_panics().into_iter().chain(self.suspects()).chain(paused) {
             let ended = TaskStatus { id: id.clone(), restarts: 0, problems: Vec::new() };
             all.entry(id).or_insert(ended).problems.push(reported);
         }
@@ -203,7 +257,7 @@ impl Supervisor {
     }
 
     /// Returns the latest panic of each task, if it happened in the last ten minutes.
-    pub fn recent_panics(&self) -> Vec<(TaskId, Reported)> {
+    fn recent_panics(&self) -> Vec<(TaskId, Reported)> {
         let report = |(id, (panic, at)): (&TaskId, &(Panic, Duration))| {
             let age = Some(self.env.elapsed().saturating_sub(*at)).filter(|age| *age < PANIC_REPORTED)?;
             Some((id.clone(), Reported { area: Monitor::PANIC, problem: Problem::from(panic), age }))

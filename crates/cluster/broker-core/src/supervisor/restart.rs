@@ -37,7 +37,7 @@ impl Supervised {
         let signal = Arc::clone(&child_panicked);
         let supervisor = Arc::clone(&self.supervisor);
         let id = self.monitor.id.clone();
-        let children = self.owner.catching_child(move |panic: Panic| {
+        let children = self.owner.catching_child(Some(id.name()), move |panic: Panic| {
             supervisor.note_panic(&id, &panic);
             signal.complete(ErrorCode::None);
         });
@@ -47,6 +47,10 @@ impl Supervised {
 
     pub(super) async fn keep_running(self, mut attempt: Attempt) {
         let env = &*self.supervisor.env;
+        if self.supervisor.is_paused(self.monitor.id.kind) {
+            self.monitor.report(Monitor::RUN, Some(self.supervisor.pause_problem()));
+            return std::future::pending().await;
+        }
         let mut panic_backoff = PANIC_BACKOFF;
         loop {
             let began = env.elapsed();

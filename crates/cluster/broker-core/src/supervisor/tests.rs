@@ -59,10 +59,11 @@ impl Drop for Alive {
 }
 
 impl World {
-    fn with_supervisor() -> (Arc<World>, Arc<Supervisor>) {
+    fn with_supervisor(paused: &[Name]) -> (Arc<World>, Arc<Supervisor>) {
         let world = Arc::new(World::default());
         let env: Arc<dyn Env> = world.clone();
-        (world, Supervisor::new(&env, &Tasks::new(Arc::clone(&env))))
+        let tasks = Tasks::new(Arc::clone(&env));
+        (world, Supervisor::new(&env, &tasks, &Arc::new(Engine::new(&tasks)), paused))
     }
 
     fn alive(self: &Arc<Self>, name: &'static str) -> Alive {
@@ -97,7 +98,7 @@ fn areas(supervisor: &Supervisor) -> Vec<&'static str> {
 
 #[test]
 fn a_task_follows_its_predecessor_and_ends_only_under_review() {
-    let (world, supervisor) = World::with_supervisor();
+    let (world, supervisor) = World::with_supervisor(&[]);
     let revise = |topic: &str, epoch: Option<&'static str>| {
         world.plan(&supervisor, |plan| {
             plan.review_subject(KIND, &topic.into());
@@ -128,7 +129,7 @@ fn a_task_follows_its_predecessor_and_ends_only_under_review() {
 
 #[test]
 fn failures_back_off_and_are_reported_until_there_is_progress() {
-    let (world, supervisor) = World::with_supervisor();
+    let (world, supervisor) = World::with_supervisor(&[]);
     let run = async |world: Arc<World>, context: Context| {
         let _alive = world.alive("run");
         if world.elapsed() < Duration::from_millis(500) {
@@ -151,7 +152,7 @@ fn failures_back_off_and_are_reported_until_there_is_progress() {
 #[test]
 fn a_panic_of_a_task_or_of_what_it_spawns_restarts_it_and_is_reported() {
     for is_spawned in [false, true] {
-        let (world, supervisor) = World::with_supervisor();
+        let (world, supervisor) = World::with_supervisor(&[]);
         let run = move |world: Arc<World>, context: Context| async move {
             let _alive = world.alive("run");
             let work = async move { assert!(!world.elapsed().is_zero(), "a bug") };
@@ -168,4 +169,17 @@ fn a_panic_of_a_task_or_of_what_it_spawns_restarts_it_and_is_reported() {
         world.pass(PANIC_REPORTED.as_millis() as u64);
         assert!(areas(&supervisor).is_empty());
     }
+}
+
+#[test]
+fn the_tasks_of_a_paused_service_do_not_run_and_say_why() {
+    let (world, supervisor) = World::with_supervisor(&["table".into()]);
+    let run = |world: Arc<World>, _| async move {
+        let _alive = world.alive("run");
+        pending().await
+    };
+    let plan =
+        |name| world.plan(&supervisor, |plan| plan.want_fn(Kind::single(name).only(), (), &world, run));
+    assert_eq!(["table", "table-retention", "tablet"].map(plan), ["", "", "+run"]);
+    assert_eq!(areas(&supervisor), ["paused", Monitor::RUN, Monitor::RUN]);
 }

@@ -10,6 +10,7 @@ use chronik_records::batch::{Batch, BatchError, ControlType, Entries, Records, d
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
+use chronik_runtime::panics::{self, Panic};
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::{Broker, Coordinator, Shard};
@@ -35,6 +36,9 @@ pub(super) enum LoadError {
     /// The partition is closed, is no longer led here, or is being handed to a replica that can read it.
     #[error("the partition answers {0}")]
     Partition(ErrorCode),
+    /// Replaying a record has panicked.
+    #[error(transparent)]
+    Panic(#[from] Panic),
 }
 
 /// The progress of a replay.
@@ -64,7 +68,9 @@ pub(super) async fn load<C: Coordinator, B: Broker>(
     };
     let bytes = C::settings(&broker.config()).load_bytes;
     while loader.next < loader.end && !shard.is_closed() {
-        let replay_chunk = move || loader.replay_chunk(bytes).map(|()| loader);
+        let catcher = Arc::clone(env);
+        let replay_chunk =
+            move || panics::catch_in(&*catcher, || loader.replay_chunk(bytes).map(|()| loader))?;
         loader = blocking::run_as(&**env, Urgency::Maintenance, replay_chunk).await?;
     }
     let records = offsets.log_end.0 - offsets.log_start.0;

@@ -7,34 +7,39 @@
 //!
 //! A batch that the log refuses (a full disk, too few replicas) fails the requests decided since the last append: the
 //! state goes back to what was last written, and the shard continues. Only if leadership or written changes are lost
-//! does the shard end, to be loaded again.
+//! does the shard end, to be loaded again. The same happens after a panic, whose cause [`containment`] then keeps out.
 //!
 //! Nothing here knows what is coordinated: that is the [`Coordinator`]'s part, which is pure.
 
 mod append;
+mod containment;
 mod load;
 mod shard;
 mod shards;
 mod timeouts;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_config::BrokerConfig;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
 use chronik_runtime::env::Env;
-use chronik_runtime::pending_reply::PendingReply;
+use chronik_runtime::pending_reply::{PendingReply, Responder};
 use chronik_types::{ErrorCode, Millis, Name, PartitionIndex, TopicId};
 
 use crate::ledger::{Ledger, Log};
 use crate::machine::{Machine, State};
-use crate::view::EventContext;
+use crate::view::{EventContext, View};
 
+pub use containment::Work;
 pub use shard::{Shard, Submission};
-pub use shards::{Engine, Shards, start};
+pub use shards::{Engine, Incident, Shards, start};
 
 /// A caller that waits for a coordinator's answer.
-pub type Token<C> = Arc<PendingReply<<C as Coordinator>::Reply>>;
+pub type Token<C> = Responder<<C as Coordinator>::Reply>;
+/// What that caller waits on.
+pub type Pending<C> = Arc<PendingReply<<C as Coordinator>::Reply>>;
 
 /// The engine's part of the broker's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +55,11 @@ pub struct Settings {
 pub trait Coordinator: Send + Sized + 'static {
     /// The plural noun for the coordinated things, used in log messages.
     const WHAT: &'static str;
+    /// The coordinator's name among the broker's tasks, and the label of its subjects in metrics.
+    const NAME: &'static str;
+    const SUBJECT: &'static str;
+    /// Whether the timers of a suspended subject run, unless they are what has panicked.
+    const KEEPS_TIMERS_WHILE_SUSPENDED: bool = false;
     /// The state that replaying the partition's records builds.
     type State: State;
     /// A request to the coordinator.
@@ -62,13 +72,32 @@ pub trait Coordinator: Send + Sized + 'static {
     /// Extracts the engine's settings from the broker configuration.
     fn settings(config: &BrokerConfig) -> Settings;
     /// Creates the coordinator from a loaded machine. `batch_bytes_max` is the largest batch that the log accepts.
+    /// The `suspended` subjects get no timers.
     fn lead(
         config: &BrokerConfig,
         batch_bytes_max: usize,
         machine: Machine<Self::State>,
         log: Log,
+        suspended: BTreeSet<Name>,
         at: &EventContext<'_>,
     ) -> Self;
+    /// Resumes the subjects that are no longer `suspended`. A subject is only ever suspended by [`Coordinator::lead`].
+    fn resume(&mut self, _at: &EventContext<'_>, _suspended: BTreeSet<Name>) {}
+    /// Whether it has any state of the subject.
+    fn has(&self, subject: &Name) -> bool;
+    /// Says what kind of work a request is, and for whom.
+    fn work(request: &Self::Request) -> Work;
+    /// Checks a request's size before the shard's lock is taken, which bounds for how long it can hold that.
+    ///
+    /// # Errors
+    /// The reply with which it is refused.
+    fn screen(
+        _request: &mut Self::Request,
+        _view: &dyn View,
+        _batch_bytes_max: usize,
+    ) -> Result<(), Self::Reply> {
+        Ok(())
+    }
     /// Applies the dynamic settings of a new configuration.
     fn reconfigure(&mut self, config: &BrokerConfig, batch_bytes_max: usize);
     /// Whether the request may write. Such requests are refused while the partition cannot commit.

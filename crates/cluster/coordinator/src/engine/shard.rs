@@ -3,10 +3,12 @@
 //! At most one batch is in flight, and decisions made meanwhile go into the next. This gives group commit without a
 //! timer: a lone offset commit is appended and synced immediately, on the thread that read it, while a thousand
 //! concurrent ones share one append and one sync.
+//!
+//! The state is changed only within [`Shard::locked`], which drops it if that panics.
 
 use std::future::poll_fn;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,17 +16,19 @@ use chronik_config::BrokerConfig;
 use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::Codec;
 use chronik_replica::partition::{Partition, Refusal};
-use chronik_runtime::critical::Critical;
 use chronik_runtime::env::{Env, Task};
-use chronik_runtime::pending_reply::PendingReply;
+use chronik_runtime::owner::Party;
+use chronik_runtime::panics::{self, Panic};
+use chronik_runtime::pending_reply::{PendingReply, Responder};
 use chronik_runtime::tasks::Tasks;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, TopicId};
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use super::append::{self, InFlight, coordinator_error, is_lead_lost};
+use super::containment::{Containment, Work};
 use super::timeouts::Timeouts;
-use super::{Broker, Coordinator, Host, Token};
+use super::{Broker, Coordinator, Host, Pending};
 use crate::ledger::{Append, BatchKind, Log};
 use crate::machine::Machine;
 use crate::view::EventContext;
@@ -38,7 +42,12 @@ const BLOCKED_STEP_MS: i64 = 1000;
 pub struct Shard<C: Coordinator> {
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
-    state: Critical<State<C>>,
+    env: Arc<dyn Env>,
+    state: Mutex<State<C>>,
+    /// Shared with the shards that this broker has had of the partition before.
+    pub(super) containment: Arc<Containment>,
+    /// Whether a panic for which nobody can be suspended has closed it.
+    pub(super) has_unattributed_panic: AtomicBool,
     /// Topic deletions not yet passed to the coordinator, because the shard is loading or writes are blocked.
     deleted: Mutex<Vec<(TopicId, Name)>>,
     /// Wakes the task that runs [`Shard::drive`].
@@ -54,7 +63,7 @@ pub struct Shard<C: Coordinator> {
 enum State<C: Coordinator> {
     Loading,
     Serving(Box<Serving<C>>),
-    /// The shard serves no more requests, because leadership or appended records were lost.
+    /// The shard serves no more requests, because leadership or appended records were lost, or after a panic.
     Closed,
 }
 
@@ -77,34 +86,98 @@ struct Serving<C: Coordinator> {
     timeouts: Timeouts<C::Reply>,
     /// When the driver task will next wake up.
     alarm: Option<Millis>,
+    /// When the next suspension ends.
+    resume_at: Option<Millis>,
+}
+
+/// What the driver task does next.
+enum Next<A> {
+    Act(Vec<A>),
+    /// A batch is committed.
+    Progress,
+    Wait {
+        alarm: Option<Millis>,
+        wants_sync: bool,
+    },
 }
 
 /// A request that was decided or parked.
 pub struct Submission<C: Coordinator> {
     /// Receives the reply.
-    pub pending: Token<C>,
+    pub pending: Pending<C>,
     /// Whether records were appended. The caller must then sync the log and call [`Shard::after_sync`].
     pub wants_sync: bool,
 }
 
 impl<C: Coordinator> Shard<C> {
-    /// A shard that is being loaded.
-    pub(super) fn new(partition: &Arc<Partition>, epoch: LeaderEpoch, owner: &Arc<Tasks>) -> Arc<Self> {
-        Arc::new(Shard {
-            partition: Arc::clone(partition),
-            epoch,
-            state: Critical::new(State::Loading),
-            deleted: Mutex::default(),
-            driver: AtomicWaker::new(),
-            tasks: owner.child(),
-            is_unloadable: AtomicBool::new(false),
-            too_large_at: Mutex::default(),
+    /// A shard that is being loaded. It takes over the suspensions of the partition's `former` shard.
+    pub(super) fn new(
+        env: &Arc<dyn Env>,
+        partition: &Arc<Partition>,
+        epoch: LeaderEpoch,
+        owner: &Arc<Tasks>,
+        former: Option<&Self>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|this: &Weak<Self>| {
+            let this = Weak::clone(this);
+            Shard {
+                partition: Arc::clone(partition),
+                epoch,
+                env: Arc::clone(env),
+                state: Mutex::new(State::Loading),
+                containment: former
+                    .map_or_else(|| Arc::new(Containment::new()), |it| Arc::clone(&it.containment)),
+                has_unattributed_panic: AtomicBool::new(false),
+                deleted: Mutex::default(),
+                driver: AtomicWaker::new(),
+                tasks: owner
+                    .catching_child(None, move |panic| this.upgrade().iter().for_each(|it| it.fail(&panic))),
+                is_unloadable: AtomicBool::new(false),
+                too_large_at: Mutex::default(),
+            }
         })
     }
 
     /// Takes over the topic deletions that the previous shard of this partition had not processed.
     pub(super) fn inherit_from(&self, former: &Self) {
         self.deleted.lock().append(&mut former.deleted.lock());
+    }
+
+    /// Calls `change` under the lock. If it panics, the shard is closed and the result is `None`. `sender` is as for
+    /// [`Containment::note_panic`].
+    fn locked<R>(
+        &self,
+        work: &Work,
+        sender: (Option<&Party>, bool),
+        change: impl FnOnce(&mut State<C>) -> R,
+    ) -> Option<R> {
+        let mut state = self.state.lock();
+        let result = panics::catch_in(&*self.env, || change(&mut state));
+        result.inspect_err(|panic| self.discard(&mut state, work, sender, panic)).ok()
+    }
+
+    /// Like [`Shard::locked`], for work that is no request.
+    fn in_background<R>(&self, change: impl FnOnce(&mut State<C>) -> R) -> Option<R> {
+        self.locked(&Work::BACKGROUND, (None, false), change)
+    }
+
+    /// Closes the shard after a panic in one of its tasks.
+    pub fn fail(&self, panic: &Panic) {
+        self.discard(&mut self.state.lock(), &Work::BACKGROUND, (None, false), panic);
+    }
+
+    /// Drops the state without asking it anything. That fails its waiting callers, and the log is loaded again.
+    fn discard(&self, state: &mut State<C>, work: &Work, sender: (Option<&Party>, bool), panic: &Panic) {
+        let is_attributed = self.containment.note_panic(clock(&*self.env), work, sender, panic);
+        self.has_unattributed_panic.store(!is_attributed, Ordering::Relaxed);
+        let subject = panic.subject.as_ref().or(work.subject.as_ref());
+        tracing::warn!(
+            partition = %self.partition.name, subject = subject.map(|name| &**name), work = work.kind,
+            "{} are loaded again after a panic; see `chronik cluster tasks`", C::WHAT
+        );
+        *state = State::Closed;
+        self.tasks.cancel();
+        self.driver.wake();
     }
 
     /// The partition.
@@ -138,7 +211,13 @@ impl<C: Coordinator> Shard<C> {
         let image = broker.image();
         let log = Log { epoch: self.epoch, end, committed };
         let batch_bytes_max = self.batch_bytes_max();
-        let coordinator = C::lead(&config, batch_bytes_max, machine, log, &at(broker, &image));
+        let at = at(broker, &image);
+        let (suspended, resume_at) = self.containment.review::<C>(at.clock);
+        let lead = || C::lead(&config, batch_bytes_max, machine, log, suspended, &at);
+        let coordinator = match panics::catch_in(&*self.env, lead) {
+            Ok(coordinator) => coordinator,
+            Err(panic) => return self.fail(&panic),
+        };
         let serving = Serving {
             coordinator,
             pending: Vec::new(),
@@ -151,11 +230,19 @@ impl<C: Coordinator> Shard<C> {
             writes_blocked_since: None,
             timeouts: Timeouts::new(),
             alarm: None,
+            resume_at,
         };
         let mut state = self.state.lock();
         if matches!(*state, State::Loading) {
             *state = State::Serving(Box::new(serving));
         }
+    }
+
+    /// Resumes the subjects whose suspension has ended.
+    fn resume(&self, serving: &mut Serving<C>, at: &EventContext<'_>) {
+        let (suspended, resume_at) = self.containment.review::<C>(at.clock);
+        serving.resume_at = resume_at;
+        serving.coordinator.resume(at, suspended);
     }
 
     fn batch_bytes_max(&self) -> usize {
@@ -173,38 +260,60 @@ impl<C: Coordinator> Shard<C> {
         }
     }
 
-    /// Decides a request, or parks it. `timeout` limits the wait for the reply; all callers that set it must use the
-    /// same value.
+    /// Decides a request, or parks it. `user` has sent it, unless a broker has. `timeout` limits the wait for the
+    /// reply; all callers that set it must use the same value.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS`, `NOT_COORDINATOR`, `COORDINATOR_NOT_AVAILABLE` if the partition cannot commit,
-    /// or the error of [`Coordinator::admit`].
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, also during a suspension; `NOT_COORDINATOR`; `COORDINATOR_NOT_AVAILABLE` if the
+    /// partition cannot commit or the request has panicked; or the error of [`Coordinator::admit`].
     pub fn handle<B: Broker>(
         &self,
         broker: &B,
-        request: C::Request,
+        user: Option<&Party>,
+        mut request: C::Request,
         timeout: Option<Duration>,
     ) -> Result<Submission<C>, ErrorCode> {
         let image = broker.image();
-        let at = at(broker, &image);
-        let mut state = self.state.lock();
-        let serving = state.serving()?;
-        // Even a read waits for the writes in flight, so refuse it too if those cannot be committed.
-        let must_commit = C::may_write(&request) || serving.in_flight.is_some();
-        if must_commit || serving.writes_blocked_since.is_some() {
-            let can_commit = serving.check_can_commit(self, at.clock);
-            if must_commit {
-                can_commit.map_err(coordinator_error)?;
-            }
-        }
-        self.reconfigure(serving, broker);
-        C::admit(&self.partition, &request)?;
         let pending = PendingReply::new();
-        serving.coordinator.handle(&at, request, Arc::clone(&pending));
-        if let Some(timeout) = timeout {
-            serving.timeouts.add(Millis(at.clock.0 + timeout.as_millis() as i64), &pending);
+        if let Err(refusal) = C::screen(&mut request, &*image, self.batch_bytes_max()) {
+            pending.answer(refusal);
+            return Ok(Submission { pending, wants_sync: false });
         }
-        let wants_sync = self.step(&mut state, &at, broker.env().now());
+        let at = at(broker, &image);
+        let work = C::work(&request);
+        let may_write = C::may_write(&request);
+        let decide = |state: &mut State<C>| {
+            let serving = state.serving()?;
+            let is_suspended = self.containment.admit(&work, user)?;
+            // Even a read waits for the writes in flight, so refuse it too if those cannot be committed.
+            let must_commit = may_write || serving.in_flight.is_some();
+            if must_commit || serving.writes_blocked_since.is_some() {
+                let can_commit = serving.check_can_commit(self, at.clock);
+                if must_commit {
+                    can_commit.map_err(coordinator_error)?;
+                }
+            }
+            self.reconfigure(serving, broker);
+            C::admit(&self.partition, &request)?;
+            serving.coordinator.handle(&at, request, Responder(Arc::clone(&pending)));
+            match work.subject.as_ref().filter(|_| may_write) {
+                Some(subject) if is_suspended && !serving.coordinator.has(subject) => {
+                    self.containment.forget(subject);
+                    self.resume(serving, &at);
+                }
+                Some(subject) if !is_suspended => {
+                    panics::works_for(C::NAME, subject);
+                    user.inspect(|user| self.containment.note_writer(&serving.coordinator, subject, user));
+                }
+                _ => {}
+            }
+            if let Some(timeout) = timeout {
+                serving.timeouts.add(Millis(at.clock.0 + timeout.as_millis() as i64), &pending);
+            }
+            Ok(self.step(state, &at, broker.env().now()))
+        };
+        let decided = self.locked(&work, (user, may_write), decide);
+        let wants_sync = decided.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))?;
         Ok(Submission { pending, wants_sync })
     }
 
@@ -213,7 +322,7 @@ impl<C: Coordinator> Shard<C> {
     /// # Errors
     /// As [`Shard::handle`], or the error with which the pending reply was failed.
     pub async fn ask<B: Broker>(&self, broker: &B, request: C::Request) -> Result<C::Reply, ErrorCode> {
-        let Submission { pending, wants_sync } = self.handle(broker, request, None)?;
+        let Submission { pending, wants_sync } = self.handle(broker, None, request, None)?;
         if wants_sync {
             drop(self.partition.make_durable(broker.env(), true));
             self.after_sync(broker);
@@ -230,8 +339,8 @@ impl<C: Coordinator> Shard<C> {
         broker: &B,
         request: C::Request,
         timeout: Option<Duration>,
-    ) -> Result<Token<C>, ErrorCode> {
-        let Submission { pending, wants_sync } = self.handle(broker, request, timeout)?;
+    ) -> Result<Pending<C>, ErrorCode> {
+        let Submission { pending, wants_sync } = self.handle(broker, None, request, timeout)?;
         if wants_sync {
             self.driver.wake();
         }
@@ -251,15 +360,18 @@ impl<C: Coordinator> Shard<C> {
     fn progress<B: Broker + ?Sized>(&self, broker: &B) {
         let image = broker.image();
         let env = broker.env();
-        let wants_sync = self.step(&mut self.state.lock(), &at(broker, &image), env.now());
-        if wants_sync {
+        let wants_sync = self.in_background(|state| self.step(state, &at(broker, &image), env.now()));
+        if wants_sync == Some(true) {
             drop(self.partition.make_durable(env, false));
         }
     }
 
-    /// Calls the closure with the coordinator. Returns `None` unless the shard is serving.
+    /// Calls the closure with the coordinator. Returns `None` unless the shard is serving, or if the closure panics,
+    /// which spoils nothing.
     pub fn inspect<R>(&self, inspect: impl FnOnce(&C) -> R) -> Option<R> {
-        self.state.lock().serving().ok().map(|serving| inspect(&serving.coordinator))
+        let mut state = self.state.lock();
+        let serving = state.serving().ok()?;
+        panics::catch_in(&*self.env, || inspect(&serving.coordinator)).ok()
     }
 
     /// Queues a topic deletion, which is passed to the coordinator as soon as it can write.
@@ -270,13 +382,13 @@ impl<C: Coordinator> Shard<C> {
 
     /// Closes the shard and fails all waiting callers with `code`.
     pub(super) fn resign(&self, code: ErrorCode) {
-        self.end(&mut self.state.lock(), code);
+        self.in_background(|state| self.end(state, code));
     }
 
     fn end(&self, state: &mut State<C>, code: ErrorCode) {
         if let State::Serving(serving) = std::mem::replace(state, State::Closed) {
             for pending in serving.coordinator.resign() {
-                pending.refuse(code);
+                pending.0.refuse(code);
             }
         }
         self.tasks.cancel();
@@ -303,28 +415,22 @@ impl<C: Coordinator> Shard<C> {
         loop {
             self.progress(&**broker);
             let must_wait = self.tick(&**broker);
-            let mut state = self.state.lock();
-            let Ok(serving) = state.serving() else { return Poll::Ready(()) };
-            let actions = std::mem::take(&mut serving.actions);
-            if !actions.is_empty() {
-                drop(state);
-                for action in actions {
-                    broker.act(self, action);
+            let next = self.in_background(|state| Some(state.serving().ok()?.next(cx)));
+            let due = match next.flatten() {
+                None => return Poll::Ready(()),
+                Some(Next::Act(actions)) => {
+                    actions.into_iter().for_each(|action| broker.act(self, action));
+                    continue;
                 }
-                continue;
-            }
-            let is_committed =
-                serving.in_flight.as_ref().is_some_and(|written| written.wait.poll(cx).is_ready());
-            if is_committed {
-                continue;
-            }
-            serving.alarm = serving.next_deadline();
-            let due = if must_wait { Some(Millis(clock(&**env).0 + RETRY_MS)) } else { serving.alarm };
-            if serving.in_flight.is_some() {
-                drop(state);
-                // The batch may come from `submit`, which leaves the sync to this task.
-                self.partition.sync(env);
-            }
+                Some(Next::Progress) => continue,
+                Some(Next::Wait { alarm, wants_sync }) => {
+                    if wants_sync {
+                        // The batch may come from `submit`, which leaves the sync to this task.
+                        self.partition.sync(env);
+                    }
+                    if must_wait { Some(Millis(clock(&**env).0 + RETRY_MS)) } else { alarm }
+                }
+            };
             let Some(due) = due else {
                 *alarm = None;
                 return Poll::Pending;
@@ -341,26 +447,30 @@ impl<C: Coordinator> Shard<C> {
         }
     }
 
-    /// Processes due timers and topic deletions. Returns true if they must be retried because writes are blocked.
+    /// Processes due timers, ends of suspensions and topic deletions. Returns true if they must be retried because
+    /// writes are blocked.
     fn tick<B: Broker>(&self, broker: &B) -> bool {
         let image = broker.image();
-        let mut state = self.state.lock();
-        let Ok(serving) = state.serving() else { return false };
-        let now = at(broker, &image);
-        let mut deleted = self.deleted.lock();
-        if deleted.is_empty() && serving.coordinator.next_deadline().is_none_or(|due| due > now.clock) {
-            return false;
-        }
-        if serving.check_can_commit(self, now.clock).is_err() {
-            return true;
-        }
-        self.reconfigure(serving, broker);
-        serving.coordinator.topics_deleted(&std::mem::take(&mut *deleted));
-        drop(deleted);
-        serving.coordinator.tick(&now);
-        drop(state);
-        self.progress(broker);
-        false
+        let ticked = self.in_background(|state| {
+            let serving = state.serving().ok()?;
+            let now = at(broker, &image);
+            let is_due = |deadline: Option<Millis>| deadline.is_some_and(|due| due <= now.clock);
+            let resumes = is_due(serving.resume_at);
+            if self.deleted.lock().is_empty() && !resumes && !is_due(serving.coordinator.next_deadline()) {
+                return None;
+            }
+            Some(serving.check_can_commit(self, now.clock).map(|()| {
+                self.reconfigure(serving, broker);
+                if resumes {
+                    self.resume(serving, &now);
+                }
+                let deleted = std::mem::take(&mut *self.deleted.lock());
+                serving.coordinator.topics_deleted(&deleted);
+                serving.coordinator.tick(&now);
+            }))
+        });
+        let Some(ticked) = ticked.flatten() else { return false };
+        ticked.inspect(|()| self.progress(broker)).is_err()
     }
 
     /// Makes all possible progress: processes commits, appends pending records and sends replies. Returns whether the
@@ -409,7 +519,23 @@ impl<C: Coordinator> State<C> {
 
 impl<C: Coordinator> Serving<C> {
     fn next_deadline(&self) -> Option<Millis> {
-        self.coordinator.next_deadline().into_iter().chain(self.timeouts.next_check()).min()
+        self.coordinator
+            .next_deadline()
+            .into_iter()
+            .chain(self.timeouts.next_check())
+            .chain(self.resume_at)
+            .min()
+    }
+
+    fn next(&mut self, cx: &Context<'_>) -> Next<C::Action> {
+        if !self.actions.is_empty() {
+            return Next::Act(std::mem::take(&mut self.actions));
+        }
+        if self.in_flight.as_ref().is_some_and(|written| written.wait.poll(cx).is_ready()) {
+            return Next::Progress;
+        }
+        self.alarm = self.next_deadline();
+        Next::Wait { alarm: self.alarm, wants_sync: self.in_flight.is_some() }
     }
 
     /// Checks that the partition can commit. Heartbeats fail while it cannot, so members' sessions are extended by the
@@ -475,18 +601,19 @@ impl<C: Coordinator> Serving<C> {
             }
         }
         for (pending, reply) in self.coordinator.ledger().ready() {
-            pending.answer(reply);
+            pending.0.answer(reply);
         }
         self.actions.extend(self.coordinator.actions());
         Ok(wants_sync)
     }
 
-    /// Rolls back the decisions since the last append, after the log refused a batch. A transactional batch may be
-    /// refused for its producer's epoch. Only that producer gets the error: the other callers would conclude that they
-    /// are fenced and not retry.
+    /// Rolls back the decisions since the last append, after the log refused a batch. A batch may be refused for
+    /// its size or its producer's epoch. Only its sender gets that error, which the other callers would not retry.
     fn roll_back(&mut self, partition: &Partition, at: &EventContext<'_>, refusal: &Refusal) {
         let code = coordinator_error(refusal.code());
-        if matches!(refusal.code(), ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
+        let is_too_large =
+            matches!(refusal.code(), ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge);
+        if is_too_large {
             self.coordinator.ledger().note_too_large();
         }
         let is_senders_fault = !code.is_retriable() && self.pending[0].kind != BatchKind::Plain;
@@ -498,7 +625,7 @@ impl<C: Coordinator> Serving<C> {
         }
         self.pending.clear();
         for (place, pending) in self.coordinator.refused(at).into_iter().enumerate() {
-            pending.refuse(if is_senders_fault && place > 0 {
+            pending.0.refuse(if (is_senders_fault || is_too_large) && place > 0 {
                 ErrorCode::CoordinatorNotAvailable
             } else {
                 code

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 
 use chronik_runtime::backoff::Backoff;
+use chronik_runtime::suspensions::{Record, Suspect};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, PartitionIndex, TopicId, TopicPartition};
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, RwLock};
@@ -22,6 +23,16 @@ const RECENT_MS: u64 = 10_000;
 
 /// The pause before a shard is reloaded after a failed load or append.
 const BACKOFF: Backoff = Backoff::from_millis(100, 5000);
+
+/// The panics of one suspect in one shard.
+pub struct Incident {
+    /// [`Coordinator::NAME`].
+    pub coordinator: &'static str,
+    /// [`Coordinator::SUBJECT`].
+    pub subject: &'static str,
+    pub suspect: Suspect,
+    pub record: Record,
+}
 
 enum Order {
     /// This broker leads the partition in this epoch.
@@ -67,6 +78,7 @@ trait AnyShards: Any + Send + Sync {
     fn resign_all(&self);
     fn unloadable(&self) -> Vec<TopicPartition>;
     fn too_small(&self, now: Millis) -> Vec<TopicPartition>;
+    fn incidents(&self) -> Vec<Incident>;
 }
 
 impl Engine {
@@ -117,6 +129,11 @@ impl Engine {
         self.coordinators.iter().flat_map(|(_, shards)| shards.too_small(now)).collect()
     }
 
+    /// Returns the panics that the shards remember.
+    pub fn incidents(&self) -> Vec<Incident> {
+        self.coordinators.iter().flat_map(|(_, shards)| shards.incidents()).collect()
+    }
+
     /// Ends the tasks of all shards, then refuses the requests that still wait.
     pub async fn stop(&self) {
         self.tasks.end().await;
@@ -159,6 +176,13 @@ impl<C: Coordinator> AnyShards for Shards<C> {
         let refusing =
             self.all().into_iter().filter(|shard| shard.too_large_at.lock().is_some_and(is_recent));
         refusing.map(|shard| shard.partition().name.clone()).collect()
+    }
+
+    fn incidents(&self) -> Vec<Incident> {
+        let records = self.all().into_iter().flat_map(|shard| shard.containment.records());
+        records
+            .map(|(suspect, record)| Incident { coordinator: C::NAME, subject: C::SUBJECT, suspect, record })
+            .collect()
     }
 }
 
@@ -216,7 +240,7 @@ fn begin<C: Coordinator, B: Host<C>>(
     }
     let Some(partition) = broker.partition(topic, index) else { return };
     shards.resign(index);
-    let shard = Shard::new(&partition, epoch, &shards.tasks);
+    let shard = Shard::new(broker.env(), &partition, epoch, &shards.tasks, former.as_deref());
     if let Some(former) = former {
         shard.inherit_from(&former);
     }
@@ -226,17 +250,22 @@ fn begin<C: Coordinator, B: Host<C>>(
 }
 
 /// Runs a partition's shard for as long as this broker leads it. If the shard closes meanwhile (appended records were
-/// lost, or another broker wrote to the log), the log is loaded again. A repeated load error is logged only once.
+/// lost, another broker wrote to the log, or it has panicked), the log is loaded again. A repeated load error is logged
+/// only once.
 async fn lead<C: Coordinator, B: Host<C>>(broker: &Arc<B>, index: PartitionIndex, mut shard: Arc<Shard<C>>) {
     let mut backoff = BACKOFF;
     let mut last_error = String::new();
     loop {
         match load::load(broker, &shard).await {
             Ok(()) => {
-                backoff.reset();
                 last_error.clear();
                 shard.is_unloadable.store(false, Ordering::Relaxed);
                 shard.drive(broker).await;
+                if shard.has_unattributed_panic.load(Ordering::Relaxed) {
+                    backoff.fail();
+                } else {
+                    backoff.reset();
+                }
             }
             Err(load::LoadError::Partition(code)) => {
                 tracing::debug!(partition = %shard.partition().name, %code, "not loaded: leadership is lost");
@@ -257,7 +286,8 @@ async fn lead<C: Coordinator, B: Host<C>>(broker: &Arc<B>, index: PartitionIndex
             return;
         }
         broker.env().sleep(backoff.pause()).await;
-        let next = Shard::new(shard.partition(), shard.epoch(), &broker.shards().tasks);
+        let next =
+            Shard::new(broker.env(), shard.partition(), shard.epoch(), &broker.shards().tasks, Some(&shard));
         next.is_unloadable.store(shard.is_unloadable.load(Ordering::Relaxed), Ordering::Relaxed);
         let mut shards = broker.shards().shards.write();
         if !shards.get(&index).is_some_and(|current| Arc::ptr_eq(current, &shard)) {

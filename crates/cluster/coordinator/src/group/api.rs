@@ -16,6 +16,7 @@ use chronik_wire::messages::offset_fetch_response::OffsetFetchResponseTopics;
 use chronik_wire::messages::*;
 use uuid::Uuid;
 
+use super::Assigned;
 use crate::ledger::TransactionResult;
 use crate::machine::Producer;
 use crate::view::TopicView;
@@ -46,6 +47,14 @@ macro_rules! calls {
             $($variant($reply),)*
             /// The request was not processed.
             Refused(ErrorCode),
+        }
+
+        impl GroupRequest {
+            pub(super) fn name(&self) -> &'static str {
+                match self {
+                    $(GroupRequest::$variant(_) => stringify!($variant),)*
+                }
+            }
         }
 
         $(
@@ -100,6 +109,8 @@ calls! {
     DeleteShareOffsets(DeleteShareGroupOffsetsRequest) -> Result<DeleteShareGroupOffsetsResponse, GroupError>;
     /// A job that the broker has carried out.
     FinishShareJob(ShareJob) -> ();
+    /// An assignment that the broker has computed.
+    FinishAssignment(Assigned) -> ();
     StreamsHeartbeat(StreamsHeartbeat) -> Result<StreamsHeartbeatReply, GroupError>;
     DescribeStreamsGroup(DescribeStreamsGroup) -> Result<streams_group_describe_response::DescribedGroup, GroupError>;
     UpdateDescription(StreamsGroupTopologyDescriptionUpdateRequest) -> Result<(), GroupError>;
@@ -133,6 +144,7 @@ impl GroupRequest {
             GroupRequest::AlterShareOffsets(request) => &request.group_id,
             GroupRequest::DeleteShareOffsets(request) => &request.group_id,
             GroupRequest::FinishShareJob(job) => &job.group,
+            GroupRequest::FinishAssignment(assigned) => &assigned.group,
             GroupRequest::StreamsHeartbeat(request) => &request.group_id,
             GroupRequest::DescribeStreamsGroup(request) => &request.group_id,
             GroupRequest::UpdateDescription(request) => &request.group_id,

@@ -1,26 +1,41 @@
 //! Implements the engine's `Coordinator` trait for groups.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_config::{BrokerConfig, GroupConfig};
 use chronik_replica::partition::Partition;
+use chronik_runtime::pending_reply::Responder;
 use chronik_types::{ErrorCode, Millis, Name, TopicId};
 
-use super::{GroupReply, GroupRequest, GroupShard, GroupState, OffsetCommit, ShareJob};
-use crate::engine::{Coordinator, Settings, Token};
+use super::{
+    AssignmentJob, GroupReply, GroupRequest, GroupShard, GroupState, OffsetCommit, ShareJob, limits,
+};
+use crate::engine::{Coordinator, Settings, Token, Work};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
-use crate::view::EventContext;
+use crate::view::{EventContext, View};
 
 /// A group shard whose caller tokens are pending replies.
-pub type Groups = GroupShard<Arc<chronik_runtime::pending_reply::PendingReply<GroupReply>>>;
+pub type Groups = GroupShard<Responder<GroupReply>>;
+
+/// Work that the broker does for a group shard, and whose result it passes back.
+#[derive(Debug)]
+pub enum GroupAction {
+    Share(ShareJob),
+    Assign(AssignmentJob),
+}
+
+pub(super) const NAME: &str = "group-coordinator";
 
 impl Coordinator for Groups {
     const WHAT: &'static str = "groups";
+    const NAME: &'static str = NAME;
+    const SUBJECT: &'static str = "group";
     type State = GroupState;
     type Request = GroupRequest;
     type Reply = GroupReply;
-    type Action = ShareJob;
+    type Action = GroupAction;
 
     fn settings(config: &BrokerConfig) -> Settings {
         let groups = &config.groups;
@@ -32,9 +47,31 @@ impl Coordinator for Groups {
         batch_bytes_max: usize,
         machine: Machine<GroupState>,
         log: Log,
+        suspended: BTreeSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
-        GroupShard::new(options(config, batch_bytes_max), machine, log, at)
+        GroupShard::new(options(config, batch_bytes_max), machine, log, suspended, at)
+    }
+
+    fn resume(&mut self, at: &EventContext<'_>, suspended: BTreeSet<Name>) {
+        self.resume(at, suspended);
+    }
+
+    fn has(&self, group: &Name) -> bool {
+        self.has(group)
+    }
+
+    fn work(request: &GroupRequest) -> Work {
+        let is_served_while_suspended = match request {
+            GroupRequest::Heartbeat(_) => false,
+            GroupRequest::DeleteGroup(_) | GroupRequest::FinishShareJob(_) => true,
+            _ => !Self::may_write(request) || request.group_id().is_none(),
+        };
+        Work { kind: request.name(), subject: request.group_id().cloned(), is_served_while_suspended }
+    }
+
+    fn screen(request: &mut GroupRequest, view: &dyn View, batch_bytes_max: usize) -> Result<(), GroupReply> {
+        limits::screen(request, view, batch_bytes_max)
     }
 
     fn reconfigure(&mut self, config: &BrokerConfig, batch_bytes_max: usize) {
@@ -101,8 +138,9 @@ impl Coordinator for Groups {
         self.refused(at)
     }
 
-    fn actions(&mut self) -> Vec<ShareJob> {
-        self.share_jobs()
+    fn actions(&mut self) -> Vec<GroupAction> {
+        let shares = self.share_jobs().into_iter().map(GroupAction::Share);
+        shares.chain(self.assignments.due.drain(..).map(GroupAction::Assign)).collect()
     }
 
     fn resign(self) -> Vec<Token<Self>> {

@@ -110,6 +110,7 @@ impl<T> Existing<'_, T> {
 pub(in crate::group) trait AnyGroup {
     fn kind(&self) -> ModernKind;
     fn has_members(&self) -> bool;
+    fn size(&self) -> usize;
     fn state_name(&self) -> &'static str;
     fn subscriptions(&self) -> Subscriptions<'_>;
     fn check_commit(&self, request: &OffsetCommit) -> Result<(), ErrorCode>;
@@ -125,6 +126,10 @@ impl<P: Policy> AnyGroup for Group<P> {
 
     fn has_members(&self) -> bool {
         !self.members.is_empty()
+    }
+
+    fn size(&self) -> usize {
+        Group::size(self)
     }
 
     fn state_name(&self) -> &'static str {
@@ -189,6 +194,11 @@ impl<T> GroupShard<T> {
     pub(in crate::group) fn group_ids(&self) -> BTreeSet<Name> {
         let state = self.state();
         let modern = state.modern_groups().into_iter().map(|(name, _)| name);
-        modern.chain(self.classic.keys()).chain(state.offsets.keys()).cloned().collect()
+        modern
+            .chain(self.classic.keys())
+            .chain(state.classic.keys())
+            .chain(state.offsets.keys())
+            .cloned()
+            .collect()
     }
 }

@@ -16,6 +16,7 @@ mod commands;
 mod consumer;
 mod coordinator;
 mod kind;
+mod limits;
 mod modern;
 mod shard;
 mod share;
@@ -28,7 +29,8 @@ use chronik_records::internal::{group as records, subscription};
 
 pub use api::*;
 pub use commands::no_offset;
-pub use coordinator::Groups;
+pub use coordinator::{GroupAction, Groups};
+pub use modern::{Assigned, AssignmentJob};
 pub use shard::GroupShard;
 pub use state::{GroupState, Offsets};
 pub use streams::{StreamsStatus, summarize};

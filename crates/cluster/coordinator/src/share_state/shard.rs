@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 
 use chronik_config::{BrokerConfig, ShareStateConfig};
-use chronik_types::{ErrorCode, Millis, Name, Offset, TopicId};
+use chronik_types::share::SharePartitionKey;
+use chronik_types::{ErrorCode, Millis, Name, Offset, PartitionIndex, TopicId};
 
 use super::decide::Context;
 use super::state::{Change, ShareState, Snapshot, bytes_max};
 use super::{Call, Outcome, StateRequest};
-use crate::engine::{Coordinator, Settings, Token};
+use crate::engine::{Coordinator, Settings, Token, Work};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
 use crate::view::EventContext;
@@ -75,6 +76,8 @@ impl ShareStates {
 
 impl Coordinator for ShareStates {
     const WHAT: &'static str = "share partitions";
+    const NAME: &'static str = "share-coordinator";
+    const SUBJECT: &'static str = "group";
     type State = ShareState;
     type Request = StateRequest;
     type Reply = Outcome;
@@ -90,6 +93,7 @@ impl Coordinator for ShareStates {
         batch_bytes_max: usize,
         machine: Machine<ShareState>,
         log: Log,
+        _suspended: BTreeSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
         let options = config.shares.state;
@@ -102,6 +106,23 @@ impl Coordinator for ShareStates {
             next_prune: Millis(at.clock.0 + options.prune_interval_ms),
             prune: None,
         }
+    }
+
+    fn has(&self, group: &Name) -> bool {
+        let first =
+            SharePartitionKey { group: group.clone(), topic: TopicId::ZERO, partition: PartitionIndex(0) };
+        self.state().partitions.range(first..).next().is_some_and(|(key, _)| key.group == *group)
+    }
+
+    fn work(request: &StateRequest) -> Work {
+        let (kind, is_served_while_suspended) = match request.call {
+            Call::Initialize(_) => ("Initialize", false),
+            Call::Read(_) => ("Read", false),
+            Call::Write(_) => ("Write", false),
+            Call::Delete(_) => ("Delete", true),
+            Call::Summarize(_) => ("Summarize", true),
+        };
+        Work { kind, subject: Some(request.key.group.clone()), is_served_while_suspended }
     }
 
     fn reconfigure(&mut self, config: &BrokerConfig, batch_bytes_max: usize) {

@@ -79,6 +79,7 @@ impl Snapshot {
 
 impl State for ShareState {
     type Change = Change;
+    type Key = ();
 
     fn apply(&mut self, change: &Change) {
         match change {

@@ -1,8 +1,10 @@
 //! Tests of one shard. After every step, replaying its log from the pruned start must give the same state.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use chronik_config::{BrokerConfig, Layers};
-use chronik_runtime::pending_reply::PendingReply;
+use chronik_runtime::pending_reply::{PendingReply, Responder};
 use chronik_types::share::DeliveryState::{Acknowledged, Archived, Archiving, Available};
 use chronik_types::share::{DeliveryState, SharePartitionKey, StateBatch};
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, Offset, PartitionIndex, TopicId};
@@ -20,6 +22,9 @@ struct Partitions(usize);
 
 impl View for Partitions {
     fn version(&self) -> i64 {
+        0
+    }
+    fn partition_count(&self) -> usize {
         0
     }
     fn transaction_version(&self) -> i16 {
@@ -55,7 +60,14 @@ fn lead(machine: Machine<ShareState>, end: usize, now: Millis) -> ShareStates {
     config.shares.state.updates_per_snapshot = 3;
     let end = Offset(end as i64);
     let at = EventContext { now, clock: now, view: &Partitions(0) };
-    ShareStates::lead(&config, 1000, machine, Log { epoch: LeaderEpoch(1), end, committed: end }, &at)
+    ShareStates::lead(
+        &config,
+        1000,
+        machine,
+        Log { epoch: LeaderEpoch(1), end, committed: end },
+        BTreeSet::new(),
+        &at,
+    )
 }
 
 fn key(partition: i32) -> SharePartitionKey {
@@ -98,7 +110,11 @@ impl World {
 
     fn ask<C: StateCall>(&mut self, partition: i32, call: C) -> Result<C::Reply, ErrorCode> {
         let at = EventContext { now: self.now, clock: self.now, view: &self.view };
-        self.shard.handle(&at, StateRequest { key: key(partition), call: call.into() }, PendingReply::new());
+        self.shard.handle(
+            &at,
+            StateRequest { key: key(partition), call: call.into() },
+            Responder(PendingReply::new()),
+        );
         self.commit();
         self.shard.ledger().ready().pop().expect("a reply").1.map(C::reply)
     }

@@ -1,23 +1,27 @@
 //! Implements the engine's `Coordinator` trait for transactions. They keep their deleted partitions, which need no
 //! marker, and their timeouts run on while writes are blocked.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use chronik_config::BrokerConfig;
-use chronik_runtime::pending_reply::PendingReply;
-use chronik_types::Millis;
+use chronik_runtime::pending_reply::Responder;
+use chronik_types::{ErrorCode, Millis, Name};
 
 use super::{Markers, TransactionReply, TransactionRequest, TransactionState, Transactions};
-use crate::engine::{Coordinator, Settings, Token};
+use crate::engine::{Coordinator, Settings, Token, Work};
 use crate::ledger::{Ledger, Log};
 use crate::machine::Machine;
-use crate::view::EventContext;
+use crate::view::{EventContext, View};
 
 /// A transaction shard whose caller tokens are pending replies.
-pub type TransactionShard = Transactions<Arc<PendingReply<TransactionReply>>>;
+pub type TransactionShard = Transactions<Responder<TransactionReply>>;
 
 impl Coordinator for TransactionShard {
     const WHAT: &'static str = "transactions";
+    const NAME: &'static str = "transaction-coordinator";
+    const SUBJECT: &'static str = "transactional_id";
+    /// An open transaction holds up the consumers of its partitions until it times out.
+    const KEEPS_TIMERS_WHILE_SUSPENDED: bool = true;
     type State = TransactionState;
     type Request = TransactionRequest;
     type Reply = TransactionReply;
@@ -32,9 +36,42 @@ impl Coordinator for TransactionShard {
         batch_bytes_max: usize,
         machine: Machine<TransactionState>,
         log: Log,
+        suspended: BTreeSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
-        Transactions::new(config.transactions.clone(), batch_bytes_max, machine, log, at)
+        let mut shard = Transactions::new(config.transactions.clone(), batch_bytes_max, machine, log, at);
+        shard.suspended = suspended;
+        shard
+    }
+
+    fn resume(&mut self, _: &EventContext<'_>, suspended: BTreeSet<Name>) {
+        self.suspended = suspended;
+    }
+
+    fn has(&self, id: &Name) -> bool {
+        self.state().get(id).is_some()
+    }
+
+    fn work(request: &TransactionRequest) -> Work {
+        let (kind, is_served_while_suspended) = match request {
+            TransactionRequest::InitProducerId(_) => ("InitProducerId", false),
+            TransactionRequest::Partitions(_) => ("AddPartitions", false),
+            TransactionRequest::EndTransaction(_) => ("EndTransaction", false),
+            TransactionRequest::Import(_) => ("Import", false),
+            TransactionRequest::MarkersWritten(..) => ("MarkersWritten", true),
+            TransactionRequest::Describe(_) => ("Describe", true),
+            TransactionRequest::List(_) => ("List", true),
+        };
+        Work { kind, subject: request.id().cloned(), is_served_while_suspended }
+    }
+
+    fn screen(request: &mut TransactionRequest, view: &dyn View, _: usize) -> Result<(), TransactionReply> {
+        match request {
+            TransactionRequest::Partitions(request) if request.partitions.len() > view.entries_max() => {
+                Err(TransactionReply::Refused(ErrorCode::InvalidRequest))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn reconfigure(&mut self, config: &BrokerConfig, batch_bytes_max: usize) {

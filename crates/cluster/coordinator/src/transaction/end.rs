@@ -10,6 +10,7 @@
 //! | CompleteAbort | same response | bumps epoch | INVALID_TXN_STATE | INVALID_TXN_STATE |
 //! | CompleteCommit | INVALID_TXN_STATE | bumps epoch | same response | INVALID_TXN_STATE |
 
+use chronik_runtime::panics;
 use chronik_types::{ErrorCode, Name, ProducerEpoch, ProducerId};
 
 use super::requests::{EndTransaction, TransactionReply};
@@ -119,14 +120,14 @@ impl<T> Transactions<T> {
             let deadline = transaction.started.0.saturating_add(i64::from(transaction.timeout_ms));
             transaction.status == Status::Ongoing && deadline < at.now.0
         };
-        let late = self.state().iter().filter(|(_, transaction)| is_late(transaction));
+        let late = self.state().iter().filter(|(id, found)| is_late(found) && !self.suspended.contains(*id));
         let late: Vec<(Name, Transaction)> = late.map(|(id, found)| (id.clone(), found.clone())).collect();
         for (id, transaction) in late {
             tracing::info!(
                 transactional_id = %id, producer = %transaction.producer.id, timeout_ms = transaction.timeout_ms,
                 "a transaction has timed out and is aborted"
             );
-            self.fence(at, &id, &transaction);
+            panics::attribute(&id, || self.fence(at, &id, &transaction));
         }
     }
 

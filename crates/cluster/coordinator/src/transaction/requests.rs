@@ -100,6 +100,21 @@ pub enum TransactionRequest {
     Import(Import),
 }
 
+impl TransactionRequest {
+    /// Returns the transactional id, unless the request concerns the whole shard.
+    pub fn id(&self) -> Option<&Name> {
+        match self {
+            TransactionRequest::InitProducerId(InitProducerId { id, .. })
+            | TransactionRequest::Partitions(Partitions { id, .. })
+            | TransactionRequest::EndTransaction(EndTransaction { id, .. })
+            | TransactionRequest::MarkersWritten(id, _)
+            | TransactionRequest::Describe(Describe(id))
+            | TransactionRequest::Import(Import { id, .. }) => Some(id),
+            TransactionRequest::List(_) => None,
+        }
+    }
+}
+
 /// The reply to a [`TransactionRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum TransactionReply {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use chronik_config::TransactionConfig;
+use chronik_runtime::panics;
 use chronik_types::{ErrorCode, Millis, Name, Offset, ProducerEpoch};
 
 use super::requests::{Describe, Inclusion, Markers, TransactionReply, TransactionRequest};
@@ -29,6 +30,8 @@ pub struct Transactions<T> {
     /// When to check next for timed-out transactions, on the monotonic clock.
     next_timeout_check: Millis,
     next_expiry: Millis,
+    /// The ids whose transactions do not time out for now, because aborting them has panicked.
+    pub(super) suspended: BTreeSet<Name>,
 }
 
 impl<T> Transactions<T> {
@@ -51,6 +54,7 @@ impl<T> Transactions<T> {
             parked: WaitingRequests::new(),
             next_timeout_check: Millis(0),
             next_expiry: Millis(0),
+            suspended: BTreeSet::new(),
         };
         shard.next_timeout_check = after(at, shard.options.timeout_check_interval_ms);
         shard.next_expiry = after(at, shard.options.expiration_check_interval_ms);
@@ -127,7 +131,8 @@ impl<T> Transactions<T> {
     pub fn tick(&mut self, at: &EventContext<'_>) {
         while let Some(overdue) = self.parked.pop_overdue(at.clock) {
             for (request, token) in overdue {
-                self.decide(at, request, token);
+                let id = request.id().cloned().unwrap_or_default();
+                panics::attribute(&id, || self.decide(at, request, token));
             }
         }
         if at.clock >= self.next_timeout_check {

@@ -105,6 +105,7 @@ impl TransactionState {
 
 impl State for TransactionState {
     type Change = Change;
+    type Key = ();
 
     fn apply(&mut self, change: &Change) {
         match &change.transaction {

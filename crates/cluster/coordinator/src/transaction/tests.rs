@@ -20,6 +20,9 @@ impl View for Level {
     fn version(&self) -> i64 {
         0
     }
+    fn partition_count(&self) -> usize {
+        0
+    }
     fn transaction_version(&self) -> i16 {
         self.0
     }

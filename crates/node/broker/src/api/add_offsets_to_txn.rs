@@ -34,6 +34,7 @@ async fn add(context: &RequestContext, request: &Request) -> Result<(), ErrorCod
     context.shared.mirrors.admit_producer(&id, producer, &[]).await?;
     let partitions = vec![partition.ok_or(ErrorCode::CoordinatorNotAvailable)?];
     let asked = Partitions { id: id.clone(), producer, partitions, inclusion: Inclusion::Add };
-    let codes = coordinators.ask_transaction(&context.client.writes, &id, asked).await?;
+    let codes =
+        coordinators.ask_transaction(&context.client.writes, Some(&context.party()), &id, asked).await?;
     codes.into_iter().find(|code| !code.is_none()).map_or(Ok(()), Err)
 }

@@ -104,7 +104,9 @@ async fn ask(context: &RequestContext, asked: Partitions) -> Result<Vec<ErrorCod
     }
     let id = asked.id.clone();
     context.shared.mirrors.admit_producer(&id, asked.producer, &asked.partitions).await?;
-    context.coordinators().ask_transaction(&context.client.writes, &id, asked).await
+    // The later versions come from brokers.
+    let user = (context.header.version < 4).then(|| context.party());
+    context.coordinators().ask_transaction(&context.client.writes, user.as_ref(), &id, asked).await
 }
 
 fn partitions(topics: &[AddPartitionsToTxnTopic]) -> Vec<TopicPartition> {

@@ -51,7 +51,9 @@ async fn find(context: &RequestContext, id: &Name) -> Result<Transaction, ErrorC
         return Err(ErrorCode::InvalidRequest);
     }
     context.authorize(Operation::Describe, ResourceType::TransactionalId, id)?;
-    let found =
-        context.coordinators().ask_transaction(&context.client.writes, id, Describe(id.clone())).await?;
+    let found = context
+        .coordinators()
+        .ask_transaction(&context.client.writes, Some(&context.party()), id, Describe(id.clone()))
+        .await?;
     found.ok_or(ErrorCode::TransactionalIdNotFound)
 }

@@ -42,7 +42,9 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     };
     let ended = match admitted {
         Ok(Some(next)) => Ok(next),
-        Ok(None) => context.coordinators().ask_producer(&context.client.writes, &id, asked).await,
+        Ok(None) => {
+            context.coordinators().ask_producer(&context.client.writes, &context.party(), &id, asked).await
+        }
         Err(code) => Err(code),
     };
     match ended {

@@ -39,7 +39,8 @@ pub(super) fn ask<R: GroupCall>(
     let request = request.into();
     let group = request.group_id().expect("a request of one group");
     let permitted = context.authorize_group(operation, group);
-    let asked = permitted.map(|()| context.coordinators().ask_group(&context.client.writes, request));
+    let asked = permitted
+        .map(|()| context.coordinators().ask_group(&context.client.writes, &context.party(), request));
     async move { R::reply(asked?.await?) }
 }
 
@@ -58,7 +59,8 @@ pub(super) async fn ask_after_mirrors<R: GroupCall>(
         admitted.await?;
     }
     let may_come_from_source = mirrors.may_come_from_source(&request);
-    let mut reply = context.coordinators().ask_group(&context.client.writes, request).await?;
+    let mut reply =
+        context.coordinators().ask_group(&context.client.writes, &context.party(), request).await?;
     if let GroupReply::ConsumerHeartbeat(Err(error))
     | GroupReply::ShareHeartbeat(Err(error))
     | GroupReply::StreamsHeartbeat(Err(error)) = &mut reply

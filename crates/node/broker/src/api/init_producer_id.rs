@@ -50,5 +50,5 @@ async fn producer(context: &RequestContext, request: &Request) -> Result<Produce
     }
     let timeout_ms = request.transaction_timeout_ms;
     let asked = |fresh| InitProducerId { id: of.clone(), timeout_ms, expected, fresh };
-    context.coordinators().ask_producer(&context.client.writes, of, asked).await
+    context.coordinators().ask_producer(&context.client.writes, &context.party(), of, asked).await
 }

@@ -21,7 +21,8 @@ async fn handle(context: &RequestContext, request: Request) -> Result<Response, 
     if request.states_filter.len().max(request.types_filter.len()) > FILTERS_MAX {
         return Err(ErrorCode::InvalidRequest);
     }
-    let shards = context.coordinators().ask_every_shard(&context.client.writes, &request.into());
+    let shards =
+        context.coordinators().ask_every_shard(&context.client.writes, &context.party(), &request.into());
     let mut groups = Vec::new();
     for answered in join_all(shards).await {
         match answered.and_then(Request::reply) {

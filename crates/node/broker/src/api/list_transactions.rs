@@ -34,7 +34,10 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         older_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
     let mut states = Vec::new();
-    for listed in join_all(context.coordinators().list_transactions(&context.client.writes, &asked)).await {
+    for listed in
+        join_all(context.coordinators().list_transactions(&context.client.writes, &context.party(), &asked))
+            .await
+    {
         match listed {
             Ok(listed) => states.extend(listed),
             // The shard has moved to another broker, which will list its transactions.

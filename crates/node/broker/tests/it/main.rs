@@ -17,6 +17,7 @@ mod login;
 mod moves;
 mod opening;
 mod order;
+mod panics;
 mod records;
 mod rights;
 mod share_groups;

@@ -10,6 +10,7 @@
 pub(crate) mod audit;
 pub(crate) mod lane;
 mod link;
+pub(crate) mod running_tasks;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -24,6 +25,7 @@ use chronik_net::kerberos;
 use chronik_net::source;
 use chronik_net::url::{self, Body, Query};
 use chronik_runtime::audit::AuditEvent;
+use chronik_runtime::current_task;
 use chronik_runtime::env::{
     Blocking, Connecting, Destination, Dial, Env, Exchanging, OwnedTask, Post, PostError, Posting, Reading,
     Task, Urgency,
@@ -32,13 +34,14 @@ use chronik_runtime::owner::Owner;
 use chronik_runtime::panics;
 use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
-use chronik_types::Millis;
+use chronik_types::{Millis, Name};
 use tokio::runtime::Handle;
 use tracing::{Instrument, Span};
 
 use audit::AuditLog;
 use lane::{Lane, Limits, WeakLane};
 use link::Connector;
+use running_tasks::RunningTasks;
 
 use crate::logging;
 use crate::process::memory;
@@ -68,10 +71,11 @@ pub(crate) struct TokioEnv {
     control: Lane,
     background: Lane,
     read_ahead: Lane,
-    maintenance: Lane,
+    maintenance: Arc<Lane>,
     heavy: Lane,
     /// `None` if its first thread could not be started.
     bulk: OnceLock<Option<Lane>>,
+    pub(crate) running_tasks: Arc<RunningTasks>,
     connector: Arc<Connector>,
     for_mirrors: Arc<source::Allowed>,
     audit: Option<AuditLog>,
@@ -104,7 +108,7 @@ impl TokioEnv {
         let control = for_disk("chronik-control", 1, Duration::ZERO)?;
         let background = for_disk("chronik-disk", THREADS, STUCK_AFTER)?;
         let read_ahead = for_disk("chronik-read", THREADS, STUCK_AFTER)?;
-        let maintenance = for_disk("chronik-maint", THREADS, STUCK_AFTER)?;
+        let maintenance = Arc::new(for_disk("chronik-maint", THREADS, STUCK_AFTER)?);
         let jobs_max = (processors / 2).max(1);
         let limits = Limits {
             jobs_max,
@@ -124,6 +128,7 @@ impl TokioEnv {
             maintenance,
             heavy,
             bulk: OnceLock::new(),
+            running_tasks: RunningTasks::new(&node.metadata_log_dir),
             connector,
             for_mirrors: Arc::new(source::Allowed {
                 secrets_dir: node.mirror_secrets_dir.clone(),
@@ -142,8 +147,18 @@ impl TokioEnv {
 
     /// Returns the thread pools that may touch its files, which end once nothing of the node is left.
     pub(crate) fn lanes(&self) -> [WeakLane; 5] {
-        [&self.control, &self.background, &self.read_ahead, &self.maintenance, &self.heavy]
+        [&self.control, &self.background, &self.read_ahead, &*self.maintenance, &self.heavy]
             .map(Lane::downgrade)
+    }
+
+    /// Wraps a CPU-heavy job so that a panic does not abort the process. Such jobs work on client input and touch no
+    /// log, so a panic only fails the connection or the task that waits for the job. A task's job is also recorded.
+    fn computing(&self, work: Blocking) -> Blocking {
+        let work = match current_task::name() {
+            Some(task) => self.running_tasks.computing(task, work),
+            None => work,
+        };
+        Box::new(|| drop(panics::catch(work)))
     }
 
     fn block_in_bulk(&self, work: Blocking) {
@@ -156,7 +171,7 @@ impl TokioEnv {
         let Some(lane) = self.bulk.get_or_init(|| Lane::new("chronik-bulk", limits, &self.span).ok()) else {
             return self.block(Urgency::Heavy, work);
         };
-        lane.push(catching_panics(Box::new(|| {
+        lane.push(self.computing(Box::new(|| {
             chronik_os::set_thread_nice(BULK_NICE);
             work();
         })));
@@ -189,12 +204,6 @@ impl TokioEnv {
             read.map_err(|error| format!("{error:#}"))
         })
     }
-}
-
-/// Wraps a CPU-heavy job so that a panic does not abort the process. Such jobs work on client input and touch no log,
-/// so a panic only fails the connection or the task that waits for the job.
-fn catching_panics(work: Blocking) -> Blocking {
-    Box::new(|| drop(panics::catch(work)))
 }
 
 impl Env for TokioEnv {
@@ -275,7 +284,7 @@ impl Env for TokioEnv {
     }
 
     fn block_for(&self, owner: &Owner, work: Blocking) {
-        self.heavy.push_for(owner, catching_panics(work));
+        self.heavy.push_for(owner, self.computing(work));
     }
 
     fn log_levels(&self) -> Vec<(String, String)> {
@@ -290,6 +299,10 @@ impl Env for TokioEnv {
         if let Some(log) = &self.audit {
             log.write(event);
         }
+    }
+
+    fn note_running(&self, task: &Name) -> Box<dyn Send> {
+        Box::new(self.running_tasks.note(task, &self.maintenance))
     }
 
     fn survives_panics(&self) -> bool {

@@ -126,7 +126,9 @@ fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, lag: Opt
     }
     Family::new(&mut page, "chronik_metrics_names_hidden", NAMES_HIDDEN).sample(&[], u64::from(!with_names));
     if !with_names {
-        page.hide(|label| label.ends_with("topic") || label.ends_with("group"));
+        page.hide(|label| {
+            ["topic", "group", "transactional_id", "user"].iter().any(|name| label.ends_with(name))
+        });
     }
     let accepted = asked.get(header::ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
     let is_plain = accepted.contains("text/plain") && !accepted.contains("openmetrics");
@@ -178,16 +180,13 @@ async fn healthz(node: State<Arc<Node>>, Extension(from): Extension<IpAddr>, req
             "replicas that have stopped fetching from broker {leader}: {replicas}; see the log"
         );
     }
-    if let Some((task, _)) = node.supervisor().recent_panics().first() {
-        let _ = writeln!(problems, "a task of the kind {} has panicked; see the log", task.kind.name);
-    }
     match problems + &unserved(&node, &request, from).await {
         problems if problems.is_empty() => text(StatusCode::OK, "ok\n"),
         problems => text(StatusCode::SERVICE_UNAVAILABLE, problems),
     }
 }
 
-/// Like `/healthz`, but a replica that is not served or does not fetch, or a panic, is no failure: a restart would not help it.
+/// Like `/healthz`, but a replica that is not served or does not fetch is no failure: a restart would not help it.
 async fn livez(node: State<Arc<Node>>) -> Response {
     match node.health_problem() {
         None => text(StatusCode::OK, "ok\n"),

@@ -1,5 +1,6 @@
 //! The panic hook, which ends the process unless somebody catches the panic and deals with it.
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_runtime::panics;
@@ -15,6 +16,12 @@ pub(crate) fn install_hook() {
     {
         panics::plant(kind);
     }
+    // Work panics while the folder has a file `KIND.SUBJECT`.
+    if cfg!(debug_assertions)
+        && let Some(dir) = std::env::var_os("PLANTED_PANICS_DIR").map(PathBuf::from)
+    {
+        panics::plant_for(move |kind, subject| dir.join(format!("{kind}.{subject}")).exists());
+    }
     std::panic::set_hook(Box::new(|info| {
         let what = info.payload_as_str().unwrap_or("no message");
         let at = info.location().map(ToString::to_string).unwrap_or_default();
@@ -24,6 +31,10 @@ pub(crate) fn install_hook() {
             std::process::abort();
         }
         SURVIVED.fetch_add(1, Ordering::Relaxed);
-        tracing::error!(what, at, "a bug in the node: its connection is closed, or its task is restarted");
+        tracing::error!(
+            what,
+            at,
+            "a bug in the node: its connection is closed, or its task or its state starts again"
+        );
     }));
 }

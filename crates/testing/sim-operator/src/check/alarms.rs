@@ -73,6 +73,9 @@ fn fires(rule: &str, earlier: &[String], pages: &[String]) -> bool {
         let mut lines = pages.iter().flat_map(|page| page.lines()).filter(|line| line.starts_with(metric));
         return lines.any(|line| is_named(line) == (matcher == "="));
     }
+    if rule.contains("{area=\"suspended\"}") {
+        return pages.iter().any(|page| page.contains("area=\"suspended\""));
+    }
     let sum = |pages| samples(pages, metric).sum::<f64>();
     if rule.starts_with("increase") {
         !earlier.is_empty() && sum(pages) - sum(earlier) > threshold

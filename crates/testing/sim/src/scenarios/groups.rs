@@ -84,6 +84,8 @@ fn draw(world: &World) -> Plan {
         ("group.streams.num.standby.replicas", "1".to_owned()),
         ("group.consumer.min.heartbeat.interval.ms", "200".to_owned()),
         ("group.consumer.heartbeat.interval.ms", "200".to_owned()),
+        // Half of the seeds compute every assignment as that of a large group.
+        ("chronik.group.inline.assignment.max", (world.seed() % 2 * 2000).to_string()),
         // Make `__consumer_offsets` roll often, so that it is compacted while in use.
         ("log.roll.ms", "2000".to_owned()),
         ("log.cleaner.backoff.ms", "500".to_owned()),

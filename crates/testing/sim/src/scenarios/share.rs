@@ -92,6 +92,7 @@ fn draw(world: &World, obstacle: Obstacle) -> Plan {
         ("group.share.initialize.retry.interval.ms", 3000),
         ("group.share.min.record.lock.duration.ms", 1000),
         ("group.share.partition.max.record.locks", 100),
+        ("chronik.group.inline.assignment.max", world.seed() as usize % 2 * 2000),
         ("quota.window.num", 2),
         ("log.roll.ms", 2000),
         ("log.cleaner.backoff.ms", 500),

@@ -1,7 +1,7 @@
 //! The background tasks of the brokers' services: those that fail, and those that have panicked.
 
 use chronik_calls::DescribeTasks;
-use chronik_calls::task::{PANIC, Status};
+use chronik_calls::task::{PANIC, SUSPENDED, Status};
 use chronik_types::NodeId;
 
 use super::Finding;
@@ -30,8 +30,11 @@ fn judge(broker: NodeId, task: &Status) -> impl Iterator<Item = Finding> {
     let problems = task.problems.iter();
     problems.filter(|problem| problem.area == PANIC || !JUDGED_BY_SERVICE.contains(&&*task.kind)).map(
         move |problem| {
-            let text = format!("the task {} on broker {broker} has a problem", name.trim_end());
-            let finding = if problem.area == PANIC || problem.age_ms >= LASTING_MS {
+            let text = match &*problem.area {
+                SUSPENDED => format!("the {} of broker {broker} has suspended {}", task.kind, task.subject),
+                _ => format!("the task {} on broker {broker} has a problem", name.trim_end()),
+            };
+            let finding = if [PANIC, SUSPENDED].contains(&&*problem.area) || problem.age_ms >= LASTING_MS {
                 Finding::wrong(ABOUT, text, &problem.remedy)
             } else {
                 Finding::warning(ABOUT, text, &problem.remedy)

@@ -146,7 +146,7 @@ impl Coordinators {
         let write =
             matches!(request.call, Call::Write(_)).then(|| (Arc::clone(self), self.cluster.env.elapsed()));
         let asked = shard.and_then(|shard| match writes {
-            Some(writes) => self.ask_shard(writes, &shard, request, timeout),
+            Some(writes) => self.ask_shard(writes, None, &shard, request, timeout),
             None => shard.submit(&**self, request, timeout),
         });
         async move {

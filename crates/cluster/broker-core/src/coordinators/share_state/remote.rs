@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_client::peers::Purpose;
-use chronik_coordinator::engine::Token;
+use chronik_coordinator::engine::Pending;
 use chronik_coordinator::share_state::{ShareStates, StateRequest};
 use chronik_metadata::cluster::ClusterState;
 use chronik_runtime::line_limit::LineLimit;
@@ -49,7 +49,7 @@ struct Queued {
     request: StateRequest,
     /// The partition of `__share_group_state` that the call belongs to.
     shard: PartitionIndex,
-    reply: Token<ShareStates>,
+    reply: Pending<ShareStates>,
 }
 
 impl Drop for Queued {
@@ -70,7 +70,7 @@ pub(super) fn queue(
     to: NodeId,
     shard: PartitionIndex,
     request: StateRequest,
-) -> Token<ShareStates> {
+) -> Pending<ShareStates> {
     let reply = PendingReply::new();
     let mut outboxes = coordinators.share_state_outboxes.by_broker.lock();
     let outbox = outboxes.entry(to).or_default();

@@ -50,6 +50,8 @@ pub(in crate::group) fn named(name: &str) -> Option<Assignor> {
 
 #[cfg(test)]
 pub(in crate::group) mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
     use uuid::Uuid;
 
@@ -102,7 +104,49 @@ pub(in crate::group) mod tests {
         assigned.iter().map(|(member, assignment)| (member.clone(), load(assignment))).collect()
     }
 
+    /// Balances by the plain rule, which `uniform` must follow move for move: the most loaded member that can give a
+    /// partition gives its first to the least loaded member that can take it.
+    fn balanced_plainly(spec: &Spec) -> BTreeMap<Name, Assignment> {
+        let flat = |member: &Subscriber| -> BTreeSet<_> {
+            member.target.iter().flat_map(|(topic, of)| of.iter().map(|index| (*topic, *index))).collect()
+        };
+        let mut owned: Vec<_> = spec.members.values().map(flat).collect();
+        let members: Vec<&Subscriber> = spec.members.values().collect();
+        loop {
+            let mut order: Vec<usize> = (0..owned.len()).collect();
+            order.sort_by_key(|at| owned[*at].len());
+            let pairs = order.iter().rev().flat_map(|from| order.iter().map(move |to| (*from, *to)));
+            let found = pairs.filter(|(from, to)| owned[*to].len() + 1 < owned[*from].len()).find_map(
+                |(from, to)| {
+                    Some((
+                        from,
+                        to,
+                        *owned[from].iter().find(|(topic, _)| members[to].topics.contains(topic))?,
+                    ))
+                },
+            );
+            let Some((from, to, partition)) = found else { break };
+            owned[from].remove(&partition);
+            owned[to].insert(partition);
+        }
+        spec.members.keys().cloned().zip(owned.into_iter().map(uniform::by_topic)).collect()
+    }
+
     proptest! {
+        #[test]
+        fn uniform_balances_as_the_plain_rule_does(mut spec in spec(), owners in any::<[[u8; 9]; 4]>()) {
+            spec.members.insert("idle".into(), Subscriber::default());
+            for ((topic, count), owners) in spec.partitions.iter().zip(owners) {
+                let mut subscribers: Vec<_> = spec.members.values_mut().filter(|it| it.topics.contains(topic)).collect();
+                for (index, owner) in (0..).zip(owners).take(if subscribers.is_empty() { 0 } else { *count }) {
+                    // Most go to the first subscriber, so that there is much to move.
+                    let at = usize::from(owner.saturating_sub(200)) % subscribers.len();
+                    subscribers[at].target.entry(*topic).or_default().push(PartitionIndex(index));
+                }
+            }
+            prop_assert_eq!(uniform(&spec), balanced_plainly(&spec));
+        }
+
         #[test]
         fn each_partition_of_a_subscribed_topic_has_one_owner(spec in spec()) {
             check(&spec, &range(&spec));

@@ -3,135 +3,169 @@
 //! Members keep their partitions, down to an even share; free partitions go to the member with the fewest;
 //! where subscriptions differ, partitions then move from members with more to members with fewer until no
 //! move helps.
+//!
+//! Members and topics are numbered in the order of their ids, so that sets of topics are sets of bits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use chronik_types::Name;
 use chronik_types::{PartitionIndex, TopicId};
 
 use super::{Assignment, Spec};
 
-type Owned = BTreeSet<(TopicId, PartitionIndex)>;
+/// How many words of topic sets may be compared in all. Beyond that, a valid assignment stays less even than it could.
+const COMPARISONS_MAX: usize = 1 << 30;
+
+/// A partition, by the number of its topic.
+type Partition = (usize, PartitionIndex);
+
+/// A set of topics.
+#[derive(Clone)]
+struct Topics(Vec<u64>);
+
+struct Member {
+    subscribed: Topics,
+    owned: BTreeSet<Partition>,
+}
+
+impl Topics {
+    fn new(count: usize, topics: impl Iterator<Item = usize>) -> Topics {
+        let mut set = Topics(vec![0; count.div_ceil(64)]);
+        topics.for_each(|topic| set.set(topic, true));
+        set
+    }
+
+    fn set(&mut self, topic: usize, is_in: bool) {
+        let word = &mut self.0[topic / 64];
+        *word = *word & !(1 << (topic % 64)) | u64::from(is_in) << (topic % 64);
+    }
+
+    fn contains(&self, topic: usize) -> bool {
+        self.0[topic / 64] >> (topic % 64) & 1 == 1
+    }
+
+    fn first_common(&self, other: &Topics) -> Option<usize> {
+        let at = self.0.iter().zip(&other.0).position(|(own, other)| own & other != 0)?;
+        Some(at * 64 + (self.0[at] & other.0[at]).trailing_zeros() as usize)
+    }
+}
 
 /// Assigns partitions evenly, keeping as much of the previous target as possible.
 pub(in crate::group) fn uniform(spec: &Spec) -> BTreeMap<Name, Assignment> {
-    let mut owned = kept(spec);
-    let first = spec.members.values().next();
-    let is_homogeneous =
-        first.is_none_or(|first| spec.members.values().all(|one| one.topics == first.topics));
-    let mut free = free(spec, &owned);
-    if is_homogeneous {
-        give_up_surplus(spec, &mut owned, &mut free);
-    }
-    assign_free(spec, &mut owned, free, is_homogeneous);
-    if !is_homogeneous {
-        balance(spec, &mut owned);
-    }
-    owned.into_iter().map(|(id, owned)| (id, by_topic(owned))).collect()
-}
-
-/// The partitions that each member had and may keep; if two claim a partition, the first gets it.
-fn kept(spec: &Spec) -> BTreeMap<Name, Owned> {
-    let mut taken = Owned::new();
-    let mut owned = BTreeMap::new();
-    for (id, member) in &spec.members {
-        let mut mine = Owned::new();
+    let ids: Vec<TopicId> = spec.partitions.keys().copied().collect();
+    let number = |topic: &TopicId| ids.binary_search(topic).ok();
+    let mut is_taken: Vec<Vec<bool>> = spec.partitions.values().map(|count| vec![false; *count]).collect();
+    let mut subscribers = vec![Vec::new(); ids.len()];
+    let mut members = Vec::new();
+    for (index, member) in spec.members.values().enumerate() {
+        let topics = member.topics.iter().filter_map(number).inspect(|topic| subscribers[*topic].push(index));
+        let subscribed = Topics::new(ids.len(), topics);
+        // If two members claim a partition, the first keeps it.
+        let mut owned = BTreeSet::new();
         for (topic, partitions) in &member.target {
-            let count = spec.partitions.get(topic).copied().unwrap_or(0);
-            if member.topics.binary_search(topic).is_err() {
-                continue;
-            }
-            for partition in partitions.iter().filter(|partition| (partition.0 as usize) < count) {
-                if taken.insert((*topic, *partition)) {
-                    mine.insert((*topic, *partition));
-                }
-            }
+            let Some(topic) = number(topic).filter(|topic| subscribed.contains(*topic)) else { continue };
+            let mut take = |at: &&PartitionIndex| {
+                is_taken[topic]
+                    .get_mut(at.0 as usize)
+                    .is_some_and(|is_taken| !std::mem::replace(is_taken, true))
+            };
+            owned.extend(partitions.iter().filter(&mut take).map(|at| (topic, *at)));
         }
-        owned.insert(id.clone(), mine);
+        members.push(Member { subscribed, owned });
     }
-    owned
-}
-
-/// The partitions of subscribed topics without an owner.
-fn free(spec: &Spec, owned: &BTreeMap<Name, Owned>) -> Owned {
-    let subscribed: BTreeSet<TopicId> =
-        spec.members.values().flat_map(|member| member.topics.iter().copied()).collect();
-    let taken: Owned = owned.values().flatten().copied().collect();
-    let all = spec.partitions.iter().filter(|(topic, _)| subscribed.contains(topic));
-    let all = all.flat_map(|(topic, count)| (0..*count).map(|index| (*topic, PartitionIndex(index as i32))));
-    all.filter(|one| !taken.contains(one)).collect()
+    let free_of = |topic: usize| {
+        let free = (0..).zip(&is_taken[topic]).filter(|(_, is_taken)| !**is_taken);
+        free.map(move |(index, _)| (topic, PartitionIndex(index)))
+    };
+    let subscribed = (0..ids.len()).filter(|topic| !subscribers[*topic].is_empty());
+    if subscribed.clone().all(|topic| subscribers[topic].len() == members.len()) {
+        let mut free = subscribed.flat_map(free_of).collect();
+        give_up_surplus(&mut members, &mut free);
+        let all: Vec<usize> = (0..members.len()).collect();
+        assign_free(&mut members, &all, free.into_iter());
+    } else {
+        for topic in subscribed.filter(|topic| free_of(*topic).next().is_some()) {
+            assign_free(&mut members, &subscribers[topic], free_of(topic));
+        }
+        balance(&mut members, ids.len());
+    }
+    let named = |member: Member| by_topic(member.owned.into_iter().map(|(topic, index)| (ids[topic], index)));
+    spec.members.keys().cloned().zip(members.into_iter().map(named)).collect()
 }
 
 /// For homogeneous subscriptions: trims each member to an even share. Only `total % members` of them may keep one extra
 /// partition.
-fn give_up_surplus(spec: &Spec, owned: &mut BTreeMap<Name, Owned>, free: &mut Owned) {
-    let members = spec.members.len().max(1);
-    let total = free.len() + owned.values().map(Owned::len).sum::<usize>();
-    let share = total / members;
-    let mut rest = total % members;
-    for mine in owned.values_mut() {
-        let quota = if mine.len() > share && rest > 0 {
-            rest -= 1;
-            share + 1
-        } else {
-            share
+fn give_up_surplus(members: &mut [Member], free: &mut BTreeSet<Partition>) {
+    let total = free.len() + members.iter().map(|member| member.owned.len()).sum::<usize>();
+    let share = total / members.len().max(1);
+    let mut rest = total % members.len().max(1);
+    for Member { owned, .. } in members {
+        let has_extra = owned.len() > share && rest > 0;
+        rest -= usize::from(has_extra);
+        while owned.len() > share + usize::from(has_extra) {
+            free.extend(owned.pop_last());
+        }
+    }
+}
+
+/// Assigns each free partition to the least loaded of the `subscribers`.
+fn assign_free(members: &mut [Member], subscribers: &[usize], free: impl Iterator<Item = Partition>) {
+    let mut emptiest: BinaryHeap<_> =
+        subscribers.iter().map(|at| Reverse((members[*at].owned.len(), *at))).collect();
+    for partition in free {
+        let Some(mut top) = emptiest.peek_mut() else { return };
+        let Reverse((load, at)) = &mut *top;
+        members[*at].owned.insert(partition);
+        *load += 1;
+    }
+}
+
+/// Moves partitions to members that have at least two fewer, from the most loaded member that can give one to the least
+/// loaded that can take it. Each move makes the loads more even, so it ends.
+fn balance(members: &mut [Member], topics: usize) {
+    let held = |member: &Member| Topics::new(topics, member.owned.iter().map(|(topic, _)| *topic));
+    let mut held: Vec<Topics> = members.iter().map(held).collect();
+    let subscribes = |at: &usize| members[*at].subscribed.0.iter().any(|word| *word != 0);
+    // The members by load. One that is `stuck` has nobody to give to, until a member that it could give to has given.
+    let mut takers: BTreeSet<(usize, usize)> =
+        (0..members.len()).filter(subscribes).map(|at| (members[at].owned.len(), at)).collect();
+    let mut givers = takers.clone();
+    let mut stuck = BTreeSet::new();
+    let mut comparisons = 0;
+    while comparisons < COMPARISONS_MAX
+        && let Some((most, from)) = givers.pop_last()
+    {
+        let mut common = |giver: usize, taker: &Member, held: &[Topics]| {
+            comparisons += held[giver].0.len();
+            held[giver].first_common(&taker.subscribed)
         };
-        while mine.len() > quota {
-            free.extend(mine.pop_last());
-        }
-    }
-}
-
-/// Assigns each free partition to the least loaded subscriber of its topic.
-fn assign_free(spec: &Spec, owned: &mut BTreeMap<Name, Owned>, free: Owned, is_homogeneous: bool) {
-    let mut topic = None;
-    let mut order: BTreeSet<(usize, Name)> = BTreeSet::new();
-    for one in free {
-        if topic.is_none_or(|topic| topic != one.0 && !is_homogeneous) {
-            topic = Some(one.0);
-            let is_subscriber = |id: &Name| spec.members[id].topics.binary_search(&one.0).is_ok();
-            let subscribers = owned.iter().filter(|(id, _)| is_subscriber(id));
-            order = subscribers.map(|(id, mine)| (mine.len(), id.clone())).collect();
-        }
-        let Some((load, id)) = order.pop_first() else { continue };
-        owned.entry(id.clone()).or_default().insert(one);
-        order.insert((load + 1, id));
-    }
-}
-
-/// Moves partitions to members that have at least two fewer. Each move makes the loads more even, so it ends.
-fn balance(spec: &Spec, owned: &mut BTreeMap<Name, Owned>) {
-    loop {
-        let mut order: Vec<(usize, Name)> = owned.iter().map(|(id, mine)| (mine.len(), id.clone())).collect();
-        order.sort_unstable();
-        let Some((one, from, to)) = best_move(spec, owned, &order) else { return };
-        owned.entry(from).or_default().remove(&one);
-        owned.entry(to).or_default().insert(one);
-    }
-}
-
-/// Finds a move that improves the balance, preferring the most loaded source and the least loaded destination.
-fn best_move(
-    spec: &Spec,
-    owned: &BTreeMap<Name, Owned>,
-    order: &[(usize, Name)],
-) -> Option<((TopicId, PartitionIndex), Name, Name)> {
-    for (most, from) in order.iter().rev() {
-        for (least, to) in order {
-            if least + 1 >= *most {
-                break;
+        let mut lighter = takers.iter().take_while(|(least, _)| least + 1 < most);
+        let found = lighter.find_map(|&(least, to)| Some((least, to, common(from, &members[to], &held)?)));
+        let Some((least, to, topic)) = found else {
+            stuck.insert((most, from));
+            continue;
+        };
+        let mut of_topic = members[from].owned.range((topic, PartitionIndex(0))..).copied();
+        let partition = of_topic.next().expect("it holds a partition of the topic");
+        held[from].set(topic, of_topic.next().is_some_and(|(next, _)| next == topic));
+        held[to].set(topic, true);
+        members[from].owned.remove(&partition);
+        members[to].owned.insert(partition);
+        for (before, after) in [((most, from), (most - 1, from)), ((least, to), (least + 1, to))] {
+            for set in [&mut takers, &mut givers, &mut stuck] {
+                set.remove(&before);
             }
-            let topics = &spec.members[to].topics;
-            let found = owned[from].iter().find(|(topic, _)| topics.binary_search(topic).is_ok());
-            if let Some(one) = found {
-                return Some((*one, from.clone(), to.clone()));
-            }
+            takers.insert(after);
+            givers.insert(after);
         }
+        givers.extend(
+            stuck.extract_if((most + 1, 0).., |(_, giver)| common(*giver, &members[from], &held).is_some()),
+        );
     }
-    None
 }
 
-pub(super) fn by_topic(owned: Owned) -> Assignment {
+pub(super) fn by_topic(owned: impl IntoIterator<Item = (TopicId, PartitionIndex)>) -> Assignment {
     let mut assignment = Assignment::new();
     for (topic, partition) in owned {
         assignment.entry(topic).or_default().push(partition);

@@ -2,6 +2,8 @@
 //! heartbeat that reports the owned partitions, their SyncGroup fetches the current assignment, and their Heartbeat
 //! returns REBALANCE_IN_PROGRESS when they need to reconcile.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use chronik_config::MigrationPolicy;
 use chronik_types::ErrorCode;
@@ -31,7 +33,7 @@ impl<T> GroupShard<T> {
             Err((error, id)) => {
                 self.reply(token, GroupReply::JoinGroup(join_error(error, id)));
             }
-            Ok(stepped) => {
+            Ok(mut stepped) => {
                 let id = stepped.id.clone();
                 let timeout_ms = request.rebalance_timeout_ms;
                 let answer = JoinGroupResponse {
@@ -40,7 +42,7 @@ impl<T> GroupShard<T> {
                     protocol_name: request.protocols.first().map(|protocol| protocol.name.clone()),
                     ..join_error(ErrorCode::None, id.clone())
                 };
-                self.take_step(at, &name, &stepped);
+                self.take_step(at, &name, &mut stepped);
                 self.reply(token, GroupReply::JoinGroup(answer));
                 // The member must send SyncGroup within its rebalance timeout.
                 self.timers.set(Timer::ConsumerRejoin(name.clone(), id), super::after(at, timeout_ms));
@@ -164,16 +166,16 @@ impl<T> GroupShard<T> {
         request: LeaveGroupRequest,
     ) -> LeaveGroupResponse {
         let name = &request.group_id;
-        let mut gone = Vec::new();
+        let mut gone = BTreeSet::new();
         let mut members = Vec::new();
         for MemberIdentity { member_id, group_instance_id, .. } in request.members {
             let found = self.find_leaver(name, &member_id, group_instance_id.as_ref());
             let error_code = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
-            gone.extend(found.ok().filter(|id| !gone.contains(id)));
+            gone.extend(found.ok());
             members.push(MemberResponse { member_id, group_instance_id, error_code });
         }
         if !gone.is_empty() {
-            self.fence_consumers(at, name, &gone);
+            self.fence_consumers(at, name, &Vec::from_iter(gone));
         }
         LeaveGroupResponse { members, ..Default::default() }
     }
@@ -213,7 +215,7 @@ impl<T> GroupShard<T> {
                 return Err(ErrorCode::FencedInstanceId);
             }
         }
-        group.members.get(id).map(|member| (group, member)).ok_or(ErrorCode::UnknownMemberId)
+        group.member(id).map(|member| (group, member)).ok_or(ErrorCode::UnknownMemberId)
     }
 
     /// Starts the timer for a member that was told to rejoin. Its rebalance timeout counts from the first such

@@ -7,6 +7,7 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use chronik_types::{ErrorCode, Name, TopicId};
 use chronik_wire::messages::ConsumerGroupHeartbeatResponse;
@@ -44,8 +45,8 @@ impl<T> GroupShard<T> {
                 ..Default::default()
             });
         }
-        let stepped = self.step_consumer(at, request)?;
-        self.take_step(at, &request.group_id, &stepped);
+        let mut stepped = self.step_consumer(at, request)?;
+        self.take_step(at, &request.group_id, &mut stepped);
         let is_full = epoch == JOIN_EPOCH
             || request.rebalance_timeout_ms != -1
                 && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
@@ -176,13 +177,14 @@ impl<T> GroupShard<T> {
         let visible = visible.filter(|_| pattern(&metadata).is_some());
         let former_assignor = (metadata.server_assignor != before.metadata.server_assignor)
             .then(|| assignor_name(draft.group(), &self.options));
-        draft.set_metadata(&id, metadata);
+        Self::subscribe(at, &mut draft, &id, metadata)?;
         let matches_more = refresh_patterns(&mut draft, at, self.options.regex_refresh_interval_ms, visible);
         let has_new_assignor =
             former_assignor.is_some_and(|former| former != assignor_name(draft.group(), &self.options));
         self.raise_consumer_epoch(at, &mut draft, changed || matches_more || has_new_assignor);
         if self.is_target_due(at, &draft) {
-            draft.set_target(at, |group| assign(group, &self.options, at.view));
+            let options = Arc::clone(&self.options);
+            self.assign_target(at, &mut draft, 0, move |group, view| assign(group, &options, view));
         }
         let subscribed: OnceCell<BTreeSet<TopicId>> = OnceCell::new();
         let input: ReconcileInput<'_, Consumer> = ReconcileInput {

@@ -1,5 +1,5 @@
 //! DeleteGroups (`GroupMetadataManager.validateDeleteGroup`): deletes a group without members, with its
-//! offsets, including those of open transactions.
+//! offsets, including those of open transactions. A suspended group is deleted with its members, which cannot leave.
 
 use chronik_types::ErrorCode;
 use chronik_types::Name;
@@ -7,7 +7,8 @@ use chronik_types::Name;
 use super::offset_delete::tombstone;
 use crate::group::GroupShard;
 use crate::group::api::GroupReply;
-use crate::group::kind::Existing;
+use crate::group::kind::{Existing, with_policy};
+use crate::group::modern::{Draft, Policy};
 use crate::group::records::{Change, GroupKey};
 use crate::group::shard::ClassicGroup;
 use crate::group::shard::Timer;
@@ -15,6 +16,9 @@ use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn delete_group(&mut self, at: &EventContext<'_>, name: &Name, token: T) {
+        if self.suspended.contains(name) {
+            self.remove_all_members(name);
+        }
         if self.state().share.contains_key(name) {
             return self.delete_share_group(at, name, token);
         }
@@ -31,9 +35,19 @@ impl<T> GroupShard<T> {
         self.reply(token, GroupReply::DeleteGroup(outcome.err().unwrap_or(ErrorCode::None)));
     }
 
+    /// Removes the members of a group that is not a classic one, and does nothing else that the group's kind would.
+    fn remove_all_members(&mut self, name: &Name) {
+        let Some(group) = self.state().modern(name) else { return };
+        let changes = with_policy!(group.kind(), P => {
+            let ids: Vec<Name> = P::groups(self.state())[name].members.keys().cloned().collect();
+            Draft::<P>::without(self.state(), name, &ids).changes
+        });
+        self.write_many(changes);
+    }
+
     fn check_delete(&self, name: &Name) -> Result<(), ErrorCode> {
         match self.existing(name) {
-            Existing::Missing if !self.has_offsets(name) => Err(ErrorCode::GroupIdNotFound),
+            Existing::Missing if !self.has(name) => Err(ErrorCode::GroupIdNotFound),
             group if group.has_members() => Err(ErrorCode::NonEmptyGroup),
             _ => Ok(()),
         }
@@ -65,6 +79,7 @@ impl<T> GroupShard<T> {
             "only an empty group is deleted"
         );
         self.hashed.remove(name);
+        self.assignments.cancel(name);
         let changes = self.modern_tombstones(name);
         self.write_many(changes);
     }

@@ -5,23 +5,37 @@
 //! unknown, and neither does an offset that an open transaction is about to replace. An empty group is deleted with its
 //! last offset. An offset that a mirror has copied ages only from the time at which its topic became writable.
 
+use chronik_runtime::panics;
 use chronik_types::Millis;
 use chronik_types::Name;
 
 use super::offset_commit::is_expired;
 use super::offset_delete::tombstone;
 use super::rebalance::after;
-use crate::group::GroupShard;
 use crate::group::kind::Existing;
-use crate::group::shard::{ClassicState, Timer};
+use crate::group::shard::{ClassicState, TICK_WORK_MAX, TIMER_WORK, Timer};
+use crate::group::{GroupShard, Offsets};
 use crate::view::EventContext;
 
 impl<T> GroupShard<T> {
-    /// Expires the offsets of all groups, and schedules the next check.
+    /// Expires the offsets of some groups, and schedules the next step or the next check.
     pub(in crate::group) fn expire_offsets(&mut self, at: &EventContext<'_>) {
-        self.schedule_expiry(at);
-        for name in self.group_ids() {
-            self.expire_group(at, &name);
+        if self.expiring.is_empty() {
+            self.expiring = self.group_ids();
+        }
+        let mut work = 0;
+        while work < TICK_WORK_MAX
+            && let Some(name) = self.expiring.pop_first()
+        {
+            if !self.suspended.contains(&name) {
+                work += TIMER_WORK + self.state().offsets(&name).map_or(0, Offsets::len);
+                panics::attribute(&name, || self.expire_group(at, &name));
+            }
+        }
+        if self.expiring.is_empty() {
+            self.schedule_expiry(at);
+        } else {
+            self.timers.set(Timer::Expiry, at.clock);
         }
     }
 

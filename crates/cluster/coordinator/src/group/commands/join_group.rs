@@ -11,7 +11,8 @@ use super::rebalance::{after, removal_replies};
 use crate::group::GroupShard;
 use crate::group::api::{GroupReply, JoinGroup};
 use crate::group::kind::{Existing, ModernKind};
-use crate::group::shard::{ClassicGroup, ClassicMember, ClassicState, Timer, join_error};
+use crate::group::limits::GROUP_BATCHES_MAX;
+use crate::group::shard::{ClassicGroup, ClassicMember, ClassicState, Timer, join_error, protocol_bytes};
 use crate::view::EventContext;
 
 /// How long a new member may wait in JoinGroup. The wait is bounded because its client may have gone away unnoticed.
@@ -59,6 +60,10 @@ impl<T> GroupShard<T> {
             }
             return self.refuse_join(token, ErrorCode::GroupMaxSizeReached, "".into());
         }
+        if !self.has_room_for_metadata(&request) {
+            self.note_too_large();
+            return self.refuse_join(token, ErrorCode::GroupMaxSizeReached, "".into());
+        }
         if is_unknown {
             self.join_new(at, request, token);
         } else {
@@ -81,6 +86,18 @@ impl<T> GroupShard<T> {
             }
             _ => group.members.contains_key(id) || group.members.len() < max,
         }
+    }
+
+    /// Whether the members' metadata stays within [`GROUP_BATCHES_MAX`], or at least does not grow.
+    fn has_room_for_metadata(&self, request: &JoinGroup) -> bool {
+        let Some(group) = self.classic.get(&request.group_id) else { return false };
+        let holder = request.group_instance_id.as_ref().and_then(|instance| group.statics.get(instance));
+        let former = group.members.get(holder.unwrap_or(&request.member_id));
+        let added = protocol_bytes(&request.protocols)
+            .saturating_sub(former.map_or(0, |it| protocol_bytes(&it.protocols)));
+        added == 0
+            || group.metadata_bytes() + added
+                <= self.options.batch_bytes_max.saturating_mul(GROUP_BATCHES_MAX)
     }
 
     fn join_new(&mut self, at: &EventContext<'_>, request: JoinGroup, token: T) {

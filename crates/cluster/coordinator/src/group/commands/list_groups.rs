@@ -1,6 +1,9 @@
 //! ListGroups (`GroupMetadataManager.listGroups`): lists this shard's groups, filtered by state and type, ignoring
 //! case.
 
+use std::collections::BTreeSet;
+
+use chronik_runtime::panics;
 use chronik_types::Name;
 use chronik_wire::messages::ListGroupsRequest;
 use chronik_wire::messages::list_groups_response::ListedGroup;
@@ -11,15 +14,17 @@ use crate::group::shard::ClassicState;
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn list_groups(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
-        let is_asked = |filter: &[Name], value: &str| {
-            // Kafka knows the state `NotReady` as `not_ready`.
-            filter.is_empty() || filter.iter().any(|one| one.replace('_', "").eq_ignore_ascii_case(value))
+        // Kafka knows the state `NotReady` as `not_ready`.
+        let words = |filter: &[Name]| -> BTreeSet<String> {
+            filter.iter().map(|one| one.replace('_', "").to_ascii_lowercase()).collect()
+        };
+        let states = words(&request.states_filter);
+        let types = words(&request.types_filter);
+        let is_asked = |filter: &BTreeSet<String>, value: &str| {
+            filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
         };
         let mut groups = self.all_groups();
-        groups.retain(|group| {
-            is_asked(&request.states_filter, &group.group_state)
-                && is_asked(&request.types_filter, &group.group_type)
-        });
+        groups.retain(|group| is_asked(&states, &group.group_state) && is_asked(&types, &group.group_type));
         groups
     }
 
@@ -30,7 +35,13 @@ impl<T> GroupShard<T> {
                 Existing::Missing | Existing::Simple => (None, ClassicState::Empty.name(), "classic"),
                 Existing::Classic(group) => (group.protocol_type.clone(), group.state.name(), "classic"),
                 Existing::Modern(group) => {
-                    (Some(group.kind().name().into()), group.state_name(), group.kind().name())
+                    let is_served = !self.suspended.contains(&group_id);
+                    let state = if is_served {
+                        panics::attribute(&group_id, || group.state_name())
+                    } else {
+                        "Unknown"
+                    };
+                    (Some(group.kind().name().into()), state, group.kind().name())
                 }
             };
             let protocol_type = protocol_type.unwrap_or_else(|| "".into());

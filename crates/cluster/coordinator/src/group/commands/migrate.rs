@@ -17,7 +17,7 @@ use crate::group::GroupShard;
 use crate::group::api::GroupError;
 use crate::group::consumer::{Consumer, ConsumerGroup, ConsumerMember};
 use crate::group::modern::{Draft, GroupEpoch, MemberState, Policy, Record, metadata_hash};
-use crate::group::records::{self, Change, ClassicProtocol, MemberValue, TargetEpochValue};
+use crate::group::records::{self, Change, ClassicProtocol, MemberValue};
 use crate::group::shard::{CONSUMER, ClassicGroup, ClassicMember, ClassicState, Timer};
 use crate::group::subscription::{self, Subscription};
 use crate::view::EventContext;
@@ -43,6 +43,10 @@ impl<T> GroupShard<T> {
         if group.members.len() > self.options.consumer_max_size {
             return Err(refused("it has more members than a consumer group may have"));
         }
+        if group.metadata_bytes() > self.options.batch_bytes_max {
+            self.note_too_large();
+            return Err(GroupError::too_large());
+        }
         let members = group.members.iter();
         let members = members.map(|(id, member)| Ok((id.clone(), upgraded(at, group, member)?)));
         let members: Vec<(Name, ConsumerMember)> = members.collect::<Result<_, _>>().map_err(refused)?;
@@ -55,8 +59,7 @@ impl<T> GroupShard<T> {
         for (id, member) in &members {
             draft.set(Record::Target(id.clone(), Some(member.partitions())));
         }
-        let value = TargetEpochValue { assignment_epoch: group.generation, assignment_timestamp: 0 };
-        draft.set(Record::TargetEpoch(Some(value)));
+        draft.set_target_epoch(group.generation, 0);
         for (id, member) in &members {
             draft.set_current(id, member);
         }
@@ -84,7 +87,7 @@ impl<T> GroupShard<T> {
     pub(super) fn should_downgrade(&self, group: &ConsumerGroup) -> bool {
         self.options.migration_policy.downgrades()
             && !group.members.is_empty()
-            && group.members.values().all(ConsumerMember::is_classic)
+            && group.members.values().all(|member| member.is_classic())
             && group.members.len() <= self.options.max_size
     }
 
@@ -100,7 +103,7 @@ impl<T> GroupShard<T> {
     ) {
         let mut classic = ClassicGroup::new(at.now);
         assert!(
-            left.members.values().all(ConsumerMember::is_classic),
+            left.members.values().all(|member| member.is_classic()),
             "a classic group has only classic members"
         );
         classic.generation = left.epoch;
@@ -119,6 +122,7 @@ impl<T> GroupShard<T> {
         changes.push(classic.record(name));
         self.write(&changes);
         self.cancel_member_timers(name, &before);
+        self.assignments.cancel(name);
         self.classic.insert(name.clone(), classic);
         for id in left.members.keys() {
             self.renew_session(at, name, id);

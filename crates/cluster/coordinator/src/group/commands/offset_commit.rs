@@ -12,12 +12,13 @@ use chronik_types::{ErrorCode, Millis};
 use chronik_wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 
 use super::too_long::TEXT_BYTES_MAX;
-use crate::group::GroupShard;
 use crate::group::api::OffsetCommit;
 use crate::group::kind::Existing;
+use crate::group::limits::keys_fit;
 use crate::group::modern::{Group, Member, Policy};
 use crate::group::records::{Change, OffsetKey, OffsetValue};
 use crate::group::shard::{BATCH_OVERHEAD, ClassicGroup, ClassicState};
+use crate::group::{GroupShard, Offsets};
 use crate::view::EventContext;
 
 /// The maximum size of an offset record, excluding its strings.
@@ -34,6 +35,9 @@ impl<T> GroupShard<T> {
         let count = partitions(request).count();
         let (errors, changes) = match self.check_commit(request) {
             Err(error) => (vec![error; count], Vec::new()),
+            Ok(()) if !keys_fit(&request.group_id, || self.count_after(request)) => {
+                (vec![ErrorCode::InvalidCommitOffsetSize; count], Vec::new())
+            }
             Ok(()) => self.commit(at, request, count),
         };
         let group = self.classic.get(&request.group_id);
@@ -64,6 +68,17 @@ impl<T> GroupShard<T> {
             None => self.write(&changes),
         }
         errors
+    }
+
+    /// Returns for how many partitions the group would have offsets.
+    fn count_after(&self, request: &OffsetCommit) -> usize {
+        let offsets = self.state().offsets(&request.group_id);
+        let is_known = |(topic, partition): &(&OffsetCommitRequestTopic, &OffsetCommitRequestPartition)| {
+            offsets.is_some_and(|offsets| offsets.get(&topic.name, partition.partition_index).is_some())
+        };
+        let new = partitions(request).filter(|one| !is_known(one)).count();
+        // A request that adds no partition counts only by its own size.
+        partitions(request).count().max(if new == 0 { 0 } else { offsets.map_or(0, Offsets::len) + new })
     }
 
     fn commit(
@@ -186,7 +201,7 @@ pub(in crate::group) fn check_member_commit<P: Policy>(
     if request.producer.is_some() && is_anonymous {
         return Ok(());
     }
-    let member = group.members.get(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
+    let member = group.member(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
     if !member.is_classic() && request.version < 9 && request.producer.is_none() {
         return Err(ErrorCode::UnsupportedVersion);
     }

@@ -94,7 +94,7 @@ impl<T> GroupShard<T> {
             self.timers.set(Timer::Join(name.clone()), after(at, timeout_ms));
             return;
         }
-        group.begin_generation(at.now);
+        group.begin_generation(at.now, self.options.batch_bytes_max);
         if group.state == ClassicState::Empty {
             let record = group.record(name);
             return self.write(&[record]);

@@ -16,16 +16,16 @@ use super::after;
 use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply, JobKind, JobPartition, ShareHeartbeat, Start};
 use crate::group::kind::Existing;
-use crate::group::modern::{Draft, JOIN_EPOCH, Partitions, Policy, ReconcileInput, Sender, StepOutcome};
+use crate::group::modern::{
+    Draft, JOIN_EPOCH, Partitions, Policy, ReconcileInput, Sender, StepOutcome, WAITING_INTERVAL_MS,
+};
 use crate::group::records::ShareMemberValue;
 use crate::group::shard::Timer;
-use crate::group::share::{Share, ShareMember, assign, has_unassigned};
+use crate::group::share::{Share, ShareMember, assign, check_keys, has_unassigned};
 use crate::view::EventContext;
 
 /// How long a response waits for the initialization.
 const HOLD_MS: i32 = 1_000;
-/// The heartbeat interval of a member that waits for its first partitions.
-const WAITING_INTERVAL_MS: i32 = 500;
 /// The member epoch that a leaving member sends.
 const LEAVE_EPOCH: i32 = -1;
 /// The owned partitions of every member: none is exclusive, so none has to be revoked.
@@ -118,18 +118,21 @@ impl<T> GroupShard<T> {
         before: ShareMember,
     ) -> Result<Decision, GroupError> {
         let resubscribed = metadata.subscribed_topic_names != before.metadata.subscribed_topic_names;
-        draft.set_metadata(id, metadata);
+        Self::subscribe(at, &mut draft, id, metadata)?;
         // Comparing all partitions is only needed after something has changed.
         let may_differ = resubscribed || self.may_topics_differ(at, &draft);
         let recheck = self.shares.recheck_from(&draft.name).map(|from| from <= at.clock);
         let may_initialize = recheck.unwrap_or(may_differ) && !self.shares.is_running(&draft.name);
         let missing = may_initialize.then(|| self.begin_initializing(at, &mut draft));
+        if missing.as_ref().is_some_and(|missing| !missing.is_empty()) {
+            check_keys(&draft)?;
+        }
         let has_unassigned = (may_differ || recheck.is_some()) && has_unassigned(draft.group(), at.view);
         let needs_state_epoch = missing.as_ref().is_some_and(|missing| !missing.is_empty());
         self.raise_epoch(at, &mut draft, resubscribed || needs_state_epoch || has_unassigned);
         // Partitions without any member do not wait for the assignment interval.
         if has_unassigned || self.is_target_due(at, &draft) {
-            draft.set_target(at, |group| assign(group, at.view));
+            self.assign_target(at, &mut draft, 0, assign);
         }
         let subscribed: OnceCell<BTreeSet<TopicId>> = OnceCell::new();
         let input: ReconcileInput<'_, Share> = ReconcileInput {
@@ -179,11 +182,11 @@ impl<T> GroupShard<T> {
         answering: Answering,
         token: T,
     ) {
-        let Decision { stepped, missing } = match decided {
+        let Decision { mut stepped, missing } = match decided {
             Ok(decision) => decision,
             Err(refused) => return self.reply(token, GroupReply::ShareHeartbeat(Err(refused))),
         };
-        self.take_step(at, name, &stepped);
+        self.take_step(at, name, &mut stepped);
         let group = self.group::<Share>(name).expect("it has a member");
         let state_epoch = group.epoch;
         let is_assigning = group.epoch > group.target_epoch;

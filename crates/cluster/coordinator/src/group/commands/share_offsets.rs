@@ -22,7 +22,7 @@ use crate::group::GroupShard;
 use crate::group::api::{GroupError, GroupReply, JobKind, JobPartition, ShareJob, Start};
 use crate::group::modern::Draft;
 use crate::group::records::{Change, GroupKey};
-use crate::group::share::{Share, ShareRequester};
+use crate::group::share::{Share, ShareRequester, check_keys};
 use crate::view::{EventContext, TopicView};
 
 const UNKNOWN: &str = "There is no such topic or partition.";
@@ -148,11 +148,7 @@ impl<T> GroupShard<T> {
                 let mut partitions = group.own.partitions.clone();
                 partitions.retain(|topic| !deleted.contains(&topic));
                 changes.push(partitions.change(GroupKey { group: name.clone() }));
-                let subscribed: BTreeSet<&Name> = group
-                    .members
-                    .values()
-                    .flat_map(|member| &member.metadata.subscribed_topic_names)
-                    .collect();
+                let subscribed: BTreeSet<&Name> = group.subscribed.names().collect();
                 let gone = topics.iter().map(|(_, topic)| topic).filter(|topic| subscribed.contains(topic));
                 awaited.extend(gone.map(|topic| (name.clone(), topic.clone())));
             }
@@ -222,6 +218,7 @@ impl<T> GroupShard<T> {
                     known.begin_initializing(topic, *index);
                 }
             });
+            check_keys(&draft)?;
         } else if request.topics.is_empty() && draft.group().epoch == 0 {
             self.raise_share_epoch(at, &mut draft);
         }

@@ -6,6 +6,7 @@ mod records;
 mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use chronik_config::GroupConfig;
 use chronik_types::{Name, PartitionIndex, TopicId};
@@ -15,7 +16,7 @@ pub(in crate::group) use patterns::{check_pattern, refresh_patterns};
 pub(in crate::group) use target::{assign, assignor_name};
 
 use super::kind::ModernKind;
-use super::modern::{Group, Limits, Member, Policy, Record, Setting};
+use super::modern::{Group, Limits, Member, Policy, Record, Setting, TopicCounts};
 use super::records::{Change, GroupKey, MemberValue, PartitionMetadataValue, PatternKey, PatternValue};
 use super::{GroupShard, GroupState};
 use crate::view::EventContext;
@@ -27,7 +28,9 @@ pub(in crate::group) type ConsumerMember = Member<Consumer>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::group) struct Consumer {
     /// What each pattern matches.
-    pub(in crate::group) patterns: BTreeMap<Name, PatternValue>,
+    pub(in crate::group) patterns: BTreeMap<Name, Arc<PatternValue>>,
+    /// The topics that the patterns match. Derived from `patterns`.
+    matched: TopicCounts,
     /// Whether an older broker left a record of the group's topics, which the next change of the epoch deletes.
     pub(in crate::group) has_partition_metadata: bool,
 }
@@ -73,19 +76,21 @@ impl Policy for Consumer {
     fn apply(&mut self, change: &Change) {
         match change {
             Change::PartitionMetadata(_, value) => self.has_partition_metadata = value.is_some(),
-            Change::Pattern(key, Some(value)) => {
-                self.patterns.insert(key.pattern.clone(), value.clone());
+            Change::Pattern(key, value) => {
+                let former = self.patterns.remove(&key.pattern);
+                let before = former.as_ref().map_or(&[][..], |former| &former.topics);
+                self.matched.replace(before, value.as_ref().map_or(&[], |value| &value.topics));
+                self.patterns.extend(value.clone().map(|value| (key.pattern.clone(), Arc::new(value))));
             }
-            Change::Pattern(key, None) => _ = self.patterns.remove(&key.pattern),
             _ => {}
         }
     }
 
     fn snapshot(&self, group: &Name) -> Vec<Change> {
-        let pattern = |(pattern, value): (&Name, &PatternValue)| {
+        let pattern = |(pattern, value): (&Name, &Arc<PatternValue>)| {
             Change::Pattern(
                 PatternKey { group: group.clone(), pattern: pattern.clone() },
-                Some(value.clone()),
+                Some(PatternValue::clone(value)),
             )
         };
         let topics = self.has_partition_metadata.then(|| {
@@ -95,6 +100,18 @@ impl Policy for Consumer {
             )
         });
         self.patterns.iter().map(pattern).chain(topics).collect()
+    }
+
+    fn overwritten(&self, change: &Change) -> Option<Change> {
+        Some(match change {
+            Change::Pattern(key, _) => {
+                Change::Pattern(key.clone(), Some(PatternValue::clone(self.patterns.get(&key.pattern)?)))
+            }
+            Change::PartitionMetadata(key, _) if self.has_partition_metadata => {
+                Change::PartitionMetadata(key.clone(), Some(PartitionMetadataValue::default()))
+            }
+            _ => return None,
+        })
     }
 
     fn limits(options: &GroupConfig) -> Limits {
@@ -113,7 +130,7 @@ impl Policy for Consumer {
     }
 
     fn topics(group: &ConsumerGroup) -> BTreeSet<Name> {
-        group.members.values().flat_map(|member| group.own.topic_names(member)).cloned().collect()
+        group.subscribed.names().chain(group.own.matched.names()).cloned().collect()
     }
 
     fn state_name(group: &ConsumerGroup) -> &'static str {
@@ -127,7 +144,11 @@ impl Policy for Consumer {
     /// A new group starts at epoch 1 even without subscriptions, because a member with epoch 0 would look as if it were
     /// still joining. A first subscription by topic name bumps the epoch once more, like any later one.
     fn first_epoch(group: &ConsumerGroup) -> i32 {
-        1 + i32::from(group.members.values().any(|member| !member.metadata.subscribed_topic_names.is_empty()))
+        1 + i32::from(group.subscribed.names().len() > 0)
+    }
+
+    fn subscribed_names(metadata: &MemberValue) -> &[Name] {
+        &metadata.subscribed_topic_names
     }
 
     fn instance_id(metadata: &MemberValue) -> Option<&Name> {

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use chronik_config::GroupConfig;
 use chronik_types::Name;
 
-use super::ConsumerGroup;
+use super::{Consumer, ConsumerGroup};
 use crate::group::assignors::{Assignment, Spec, Subscriber, named, uniform};
-use crate::view::View;
+use crate::group::modern::Policy;
+use crate::view::{TopicView, View};
 
 /// Computes the target assignment of every member.
 pub(in crate::group) fn assign(
@@ -31,16 +32,16 @@ pub(in crate::group) fn assignor_name(group: &ConsumerGroup, options: &GroupConf
 }
 
 fn spec(group: &ConsumerGroup, view: &dyn View) -> Spec {
+    let known = Consumer::topics(group).into_iter().filter_map(|name| view.topic(&name));
+    let known: BTreeMap<Name, TopicView> = known.map(|topic| (topic.name.clone(), topic)).collect();
     let mut spec = Spec::default();
+    spec.partitions.extend(known.values().map(|topic| (topic.id, topic.partitions)));
     for (id, member) in &group.members {
-        let mut topics = Vec::new();
-        for topic in group.own.topic_names(member).filter_map(|name| view.topic(name)) {
-            spec.partitions.insert(topic.id, topic.partitions);
-            topics.push(topic.id);
-        }
+        let mut topics: Vec<_> =
+            group.own.topic_names(member).filter_map(|name| Some(known.get(name)?.id)).collect();
         topics.sort_unstable();
         topics.dedup();
-        let target = group.target.get(id).cloned().unwrap_or_default();
+        let target = group.target_of(id).cloned().unwrap_or_default();
         let instance_id = member.metadata.instance_id.clone();
         spec.members.insert(id.clone(), Subscriber { instance_id, topics, target });
     }

@@ -1,12 +1,13 @@
 //! A draft of a group. Changes are visible to the rest of the decision immediately, and are written as one batch.
 //!
-//! The group is copied only on the first change, so a steady-state heartbeat copies nothing.
+//! The group is copied only on the first change, so a steady-state heartbeat copies nothing. The copy shares the
+//! members and their targets with the original.
 
 use std::borrow::Cow;
 
 use chronik_types::Name;
 
-use super::{Group, Member, Policy, Record};
+use super::{AssignmentJob, Group, Member, Policy, Record};
 use crate::group::kind::ModernKind;
 use crate::group::records::{Change, GroupKey};
 use crate::group::state::GroupState;
@@ -16,12 +17,14 @@ pub(in crate::group) struct Draft<'a, P: Policy> {
     pub(in crate::group) name: Name,
     group: Cow<'a, Group<P>>,
     pub(in crate::group) changes: Vec<Change>,
+    /// The assignment to start if the changes are written.
+    pub(super) job: Option<AssignmentJob>,
 }
 
 impl<'a, P: Policy> Draft<'a, P> {
     pub(in crate::group) fn new(state: &'a GroupState, name: &Name) -> Self {
         let group = P::groups(state).get(name).map_or_else(Cow::default, Cow::Borrowed);
-        Draft { name: name.clone(), group, changes: Vec::new() }
+        Draft { name: name.clone(), group, changes: Vec::new(), job: None }
     }
 
     /// Starts a draft that removes members.
@@ -40,7 +43,7 @@ impl<'a, P: Policy> Draft<'a, P> {
     }
 
     pub(in crate::group) fn member(&self, id: &Name) -> Option<Member<P>> {
-        self.group.members.get(id).cloned()
+        self.group.member(id).cloned()
     }
 
     /// Adds any change, such as the tombstone of the group that this one replaces.

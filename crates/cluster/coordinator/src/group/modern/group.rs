@@ -1,10 +1,11 @@
 //! The state of a group and its members, as built from their records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use chronik_types::{Name, PartitionIndex};
 
-use super::Policy;
+use super::{Policy, TopicCounts};
 
 /// Sorted partitions by topic, or tasks by role and subtopology.
 pub(in crate::group) type Partitions<K> = BTreeMap<K, Vec<PartitionIndex>>;
@@ -136,8 +137,8 @@ pub(in crate::group) struct Group<P: Policy> {
     /// When the target assignment was made, by the wall clock; 0: unknown.
     pub(in crate::group) target_timestamp: i64,
     /// The target assignment of each member.
-    pub(in crate::group) target: BTreeMap<Name, Partitions<P::Key>>,
-    pub(in crate::group) members: BTreeMap<Name, Member<P>>,
+    pub(in crate::group) target: BTreeMap<Name, Arc<Partitions<P::Key>>>,
+    pub(in crate::group) members: BTreeMap<Name, Arc<Member<P>>>,
     /// The state that only this kind of group has.
     pub(in crate::group) own: P,
     /// Whether the group's epoch record exists.
@@ -145,6 +146,10 @@ pub(in crate::group) struct Group<P: Policy> {
     /// For each exclusive partition that is assigned or pending revocation, the epoch of its owner. Derived from
     /// `members`.
     owners: Epochs<P::Key>,
+    /// The topics that members subscribe to by name. Derived from `members`.
+    pub(in crate::group) subscribed: TopicCounts,
+    /// The instance id and the member id of each static member. Derived from `members`.
+    statics: BTreeSet<(Name, Name)>,
 }
 
 impl<P: Policy> Default for Group<P> {
@@ -160,6 +165,8 @@ impl<P: Policy> Default for Group<P> {
             own: P::default(),
             is_written: false,
             owners: Epochs::new(),
+            subscribed: TopicCounts::default(),
+            statics: BTreeSet::new(),
         }
     }
 }
@@ -170,17 +177,48 @@ impl<P: Policy> Group<P> {
         self.owners.get(key)?.get(&partition).copied()
     }
 
+    pub(in crate::group) fn member(&self, id: &str) -> Option<&Member<P>> {
+        self.members.get(id).map(|member| &**member)
+    }
+
+    pub(in crate::group) fn target_of(&self, id: &str) -> Option<&Partitions<P::Key>> {
+        self.target.get(id).map(|target| &**target)
+    }
+
     /// The member with this instance id.
-    pub(in crate::group) fn static_member(&self, instance: &str) -> Option<(&Name, &Member<P>)> {
-        let has_it =
-            |member: &Member<P>| P::instance_id(&member.metadata).is_some_and(|id| **id == *instance);
-        self.members.iter().find(|(_, member)| has_it(member))
+    pub(in crate::group) fn static_member(&self, instance: &Name) -> Option<(&Name, &Member<P>)> {
+        let (found, id) = self.statics.range((instance.clone(), Name::default())..).next()?;
+        (found == instance).then(|| (id, &*self.members[id]))
+    }
+
+    /// Returns the amount of work that a change of the group takes.
+    pub(in crate::group) fn size(&self) -> usize {
+        self.members.len()
+            + self.subscribed.names().len()
+            + self.owners.values().map(BTreeMap::len).sum::<usize>()
+    }
+
+    /// Replaces a member's metadata, or with `None` removes the member.
+    pub(super) fn set_metadata(&mut self, id: Name, metadata: Option<P::Metadata>) {
+        let former = self.members.remove(&id);
+        let before = former.as_ref().map(|member| &member.metadata);
+        let names = |metadata| Option::map_or(metadata, &[][..], P::subscribed_names);
+        self.subscribed.replace(names(before), names(metadata.as_ref()));
+        if let Some(instance) = before.and_then(P::instance_id) {
+            self.statics.remove(&(instance.clone(), id.clone()));
+        }
+        let Some(metadata) = metadata else { return };
+        self.statics.extend(P::instance_id(&metadata).map(|instance| (instance.clone(), id.clone())));
+        let mut member = Member { metadata, ..Member::default() };
+        former.inspect(|former| member.set_current(former.current()));
+        self.members.insert(id, Arc::new(member));
     }
 
     /// Whether the target assignment is current and every member has reconciled with it.
     pub(in crate::group) fn is_settled(&self) -> bool {
-        let is_settled =
-            |member: &Member<P>| member.state == MemberState::Stable && member.epoch == self.target_epoch;
+        let is_settled = |member: &Arc<Member<P>>| {
+            member.state == MemberState::Stable && member.epoch == self.target_epoch
+        };
         self.epoch <= self.target_epoch && self.members.values().all(is_settled)
     }
 
@@ -220,7 +258,11 @@ impl<P: Policy> Group<P> {
         for (key, partitions) in member.assigned.iter().chain(&member.pending_revocation) {
             let Some(owners) = self.owners.get_mut(key) else { continue };
             // Remove only this member's claims: the new owner's record may have been applied before the old owner's.
-            owners.retain(|partition, epoch| !(partitions.contains_key(partition) && *epoch == member.epoch));
+            for partition in partitions.keys() {
+                if owners.get(partition) == Some(&member.epoch) {
+                    owners.remove(partition);
+                }
+            }
             if owners.is_empty() {
                 self.owners.remove(key);
             }

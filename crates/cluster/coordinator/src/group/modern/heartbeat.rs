@@ -7,12 +7,12 @@ use chronik_types::{ErrorCode, Name};
 
 use super::reconcile::reconcile;
 use super::{
-    Draft, Group, GroupEpoch, Member, MemberState, Partitions, Policy, ReconcileInput, Record, metadata_hash,
+    AssignmentJob, Draft, GroupEpoch, Member, MemberState, Policy, ReconcileInput, Record, metadata_hash,
 };
 use crate::group::GroupShard;
 use crate::group::api::GroupError;
 use crate::group::kind::Existing;
-use crate::group::records::{Change, TargetEpochValue};
+use crate::group::records::Change;
 use crate::group::shard::ClassicState;
 use crate::view::EventContext;
 
@@ -22,6 +22,7 @@ pub(in crate::group) struct StepOutcome<P: Policy> {
     pub(in crate::group) id: Name,
     pub(in crate::group) before: Member<P>,
     pub(in crate::group) after: Member<P>,
+    job: Option<AssignmentJob>,
 }
 
 impl<T> GroupShard<T> {
@@ -56,6 +57,23 @@ impl<T> GroupShard<T> {
         if members.len() >= max && !members.contains_key(id) {
             let message = format!("The group is full: group.{}.max.size is {max}.", P::KIND.name());
             return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
+        }
+        Ok(())
+    }
+
+    /// Writes a member's metadata, unless its subscription takes the group beyond [`crate::View::entries_max`] topics.
+    pub(in crate::group) fn subscribe<P: Policy>(
+        at: &EventContext<'_>,
+        draft: &mut Draft<'_, P>,
+        id: &Name,
+        metadata: P::Metadata,
+    ) -> Result<(), GroupError> {
+        let max = at.view.entries_max().max(draft.group().subscribed.names().len());
+        draft.set_metadata(id, metadata);
+        if draft.group().subscribed.names().len() > max {
+            let message =
+                format!("The group would subscribe to more than {max} topics, most of which do not exist.");
+            return Err(GroupError::invalid(message));
         }
         Ok(())
     }
@@ -133,7 +151,7 @@ impl<T> GroupShard<T> {
         input: &ReconcileInput<'_, P>,
     ) -> Result<StepOutcome<P>, GroupError> {
         let group = draft.group();
-        let member = group.members.get(id).expect("the heartbeat has written the member's metadata");
+        let member = group.member(id).expect("the heartbeat has written the member's metadata");
         if member.state == MemberState::Unknown && !input.owned.is_some_and(BTreeMap::is_empty) {
             let message =
                 "A newer broker has stored this member's state. Give up everything, and join again.";
@@ -159,15 +177,15 @@ impl<T> GroupShard<T> {
         if !self.admits(&draft.changes) {
             return Err(GroupError::too_large());
         }
-        Ok(StepOutcome { changes: draft.changes, id: id.clone(), before, after })
+        Ok(StepOutcome { changes: draft.changes, id: id.clone(), before, after, job: draft.job })
     }
 
-    /// Writes the records of a [`StepOutcome`] and resets the member's timers.
+    /// Writes the records of a [`StepOutcome`], resets the member's timers, and starts its job.
     pub(in crate::group) fn take_step<P: Policy>(
         &mut self,
         at: &EventContext<'_>,
         name: &Name,
-        stepped: &StepOutcome<P>,
+        stepped: &mut StepOutcome<P>,
     ) {
         self.dissolve_classic(at, name);
         self.write(&stepped.changes);
@@ -175,41 +193,13 @@ impl<T> GroupShard<T> {
             P::groups(self.state()).get(name).is_some_and(|group| group.members.contains_key(&stepped.id)),
             "a member is in the log before it gets an answer"
         );
+        if let Some(job) = stepped.job.take() {
+            self.assignments.start(job);
+        }
         self.hashed.insert(name.clone(), at.view.version());
         self.renew_member_session::<P>(at, name, &stepped.id);
         if stepped.before != stepped.after {
             self.time_revocation::<P>(at, name, &stepped.id);
         }
-    }
-}
-
-impl<P: Policy> Draft<'_, P> {
-    /// Writes the target assignment for the group epoch, as `assign` computes it for every member.
-    pub(in crate::group) fn set_target(
-        &mut self,
-        at: &EventContext<'_>,
-        assign: impl FnOnce(&Group<P>) -> BTreeMap<Name, Partitions<P::Key>>,
-    ) {
-        let targets = assign(self.group());
-        debug_assert!(
-            targets.keys().eq(self.group().members.keys()),
-            "every member has a target, and nobody else"
-        );
-        if cfg!(debug_assertions) {
-            let mut given = std::collections::BTreeSet::new();
-            for (key, partitions) in targets.values().flatten().filter(|(key, _)| P::is_exclusive(key)) {
-                assert!(
-                    partitions.iter().all(|at| given.insert((key, *at))),
-                    "an exclusive partition is in one target"
-                );
-            }
-        }
-        for (id, target) in targets {
-            if self.group().target.get(&id) != Some(&target) {
-                self.set(Record::Target(id, Some(target)));
-            }
-        }
-        let value = TargetEpochValue { assignment_epoch: self.group().epoch, assignment_timestamp: at.now.0 };
-        self.set(Record::TargetEpoch(Some(value)));
     }
 }

@@ -59,7 +59,7 @@ impl<P: Policy> Draft<'_, P> {
     ) -> Result<&Member<P>, GroupError> {
         let unknown = |message| GroupError::with_message(ErrorCode::UnknownMemberId, message);
         let Some(instance) = instance else {
-            let member = self.group().members.get(id);
+            let member = self.group().member(id);
             return member.ok_or_else(|| unknown(format!("Group {} has no member {id}.", self.name)));
         };
         match self.group().static_member(instance) {
@@ -80,7 +80,7 @@ impl<P: Policy> Draft<'_, P> {
         id: &Name,
         mut member: Member<P>,
     ) -> Member<P> {
-        let target = self.group().target.get(former).cloned().unwrap_or_default();
+        let target = self.group().target_of(former).cloned().unwrap_or_default();
         self.remove(former);
         (member.epoch, member.previous_epoch) = (JOIN_EPOCH, JOIN_EPOCH);
         self.set(Record::Member(id.clone(), Some(member.metadata.clone())));

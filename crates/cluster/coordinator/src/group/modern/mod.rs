@@ -4,6 +4,8 @@
 //! for that epoch, and each member's heartbeats reconcile its current assignment with its target. A kind of group is a
 //! [`Policy`]: it names its records and settings, and its heartbeat calls the steps of this module on a [`Draft`].
 
+mod assignment;
+mod counts;
 mod draft;
 mod group;
 mod heartbeat;
@@ -21,6 +23,9 @@ use chronik_config::{Bounded, GroupConfig};
 use chronik_types::{Name, PartitionIndex};
 use chronik_wire::messages::offset_commit_request::OffsetCommitRequestTopic;
 
+pub use assignment::{Assigned, AssignmentJob};
+pub(in crate::group) use assignment::{Assignments, WAITING_INTERVAL_MS};
+pub(in crate::group) use counts::TopicCounts;
 pub(in crate::group) use draft::Draft;
 pub(in crate::group) use group::{Current, Epochs, Group, Member, MemberState, Partitions};
 pub(in crate::group) use heartbeat::StepOutcome;
@@ -35,14 +40,16 @@ use super::{GroupShard, GroupState};
 use crate::view::EventContext;
 
 /// A kind of group. The implementing type holds the state that only this kind has, such as resolved patterns.
-pub(in crate::group) trait Policy: Clone + Debug + Default + PartialEq + 'static {
+pub(in crate::group) trait Policy:
+    Clone + Debug + Default + PartialEq + Send + 'static
+{
     const KIND: ModernKind;
     /// The value of a member's metadata record.
-    type Metadata: Clone + Debug + Default + PartialEq;
+    type Metadata: Clone + Debug + Default + PartialEq + Send + Sync;
     /// What the partitions of an assignment are grouped by: a topic id, or a role and a subtopology.
-    type Key: Clone + Debug + Ord;
+    type Key: Clone + Debug + Ord + Send + Sync;
     /// What the group's epoch record holds besides the epoch and the metadata hash.
-    type Extra: Clone + Debug + Default + PartialEq;
+    type Extra: Clone + Debug + Default + PartialEq + Send;
 
     fn groups(state: &GroupState) -> &BTreeMap<Name, Group<Self>>;
     fn groups_mut(state: &mut GroupState) -> &mut BTreeMap<Name, Group<Self>>;
@@ -55,6 +62,12 @@ pub(in crate::group) trait Policy: Clone + Debug + Default + PartialEq + 'static
     fn apply(&mut self, change: &Change);
     /// Returns the records that rebuild `self`.
     fn snapshot(&self, group: &Name) -> Vec<Change>;
+
+    /// Returns the record of `self` that `change` is about to overwrite.
+    fn overwritten(&self, change: &Change) -> Option<Change> {
+        let tombstone = change.tombstone();
+        self.snapshot(change.group()).into_iter().find(|record| record.tombstone() == tombstone)
+    }
 
     fn limits(options: &GroupConfig) -> Limits;
     /// The topics whose metadata the assignment depends on, whether they exist or not.
@@ -80,6 +93,11 @@ pub(in crate::group) trait Policy: Clone + Debug + Default + PartialEq + 'static
     /// The epoch of a new group. Epoch 1 stands for the empty assignment that precedes the first computed one.
     fn first_epoch(_: &Group<Self>) -> i32 {
         2
+    }
+
+    /// The topics that a member subscribes to by name.
+    fn subscribed_names(_: &Self::Metadata) -> &[Name] {
+        &[]
     }
 
     fn instance_id(_: &Self::Metadata) -> Option<&Name> {

@@ -34,7 +34,7 @@ pub(super) fn reconcile<P: Policy>(
     input: &ReconcileInput<'_, P>,
     has_owner: &dyn Fn(&P::Key, PartitionIndex) -> bool,
 ) -> Member<P> {
-    let member = &group.members[id];
+    let member = &*group.members[id];
     let stays = match member.state {
         MemberState::Stable => member.epoch == group.target_epoch,
         MemberState::UnrevokedPartitions => {
@@ -72,11 +72,11 @@ fn next<P: Policy>(
     input: &ReconcileInput<'_, P>,
     has_owner: &dyn Fn(&P::Key, PartitionIndex) -> bool,
 ) -> Member<P> {
-    let member = &group.members[id];
+    let member = &*group.members[id];
     let mut revoked = member.assigned.clone();
     let mut kept = Epochs::new();
     let mut missing = Vec::new();
-    let target = group.target.get(id).into_iter().flatten();
+    let target = group.target_of(id).into_iter().flatten();
     for (key, partitions) in target.filter(|(key, _)| (input.is_subscribed)(group, member, key)) {
         for partition in partitions {
             match revoked.get_mut(key).and_then(|of| of.remove(partition)) {
@@ -94,7 +94,7 @@ fn next<P: Policy>(
     }
     revoked.retain(|_, partitions| !partitions.is_empty());
     let mut updated = member.clone();
-    let wanted = |key: &P::Key| group.target.get(id).and_then(|target| target.get(key)).into_iter().flatten();
+    let wanted = |key: &P::Key| group.target_of(id).and_then(|target| target.get(key)).into_iter().flatten();
     if !revoked.is_empty() && owns_any::<P>(input.owned, &revoked, |key, at| wanted(key).any(|it| *it == at))
     {
         for (key, partitions) in &revoked {

@@ -1,6 +1,8 @@
 //! The five records that every kind of group has, independent of their encoding: how they are applied, undone, and
 //! rebuilt from the state.
 
+use std::sync::Arc;
+
 use chronik_types::Name;
 
 use super::{Current, Group, Member, Partitions, Policy};
@@ -33,23 +35,24 @@ impl<P: Policy> Group<P> {
                 GroupEpoch { epoch: self.epoch, metadata_hash: self.metadata_hash, extra: self.extra } =
                     value.unwrap_or_default();
             }
-            Record::Member(id, Some(metadata)) => self.members.entry(id).or_default().metadata = metadata,
-            Record::Member(id, None) => {
-                self.release(&id);
-                self.members.remove(&id);
+            Record::Member(id, metadata) => {
+                if metadata.is_none() {
+                    self.release(&id);
+                }
+                self.set_metadata(id, metadata);
             }
             Record::TargetEpoch(value) => {
                 let value = value.unwrap_or_default();
                 (self.target_epoch, self.target_timestamp) =
                     (value.assignment_epoch, value.assignment_timestamp);
             }
-            Record::Target(id, Some(target)) => _ = self.target.insert(id, target),
+            Record::Target(id, Some(target)) => _ = self.target.insert(id, Arc::new(target)),
             Record::Target(id, None) => _ = self.target.remove(&id),
             Record::Current(id, None) if !self.members.contains_key(&id) => {}
             Record::Current(id, value) => {
                 self.release(&id);
                 let current = value.unwrap_or_else(|| Member::<P>::default().current());
-                self.members.entry(id.clone()).or_default().set_current(current);
+                Arc::make_mut(self.members.entry(id.clone()).or_default()).set_current(current);
                 self.claim(&id);
             }
         }
@@ -59,9 +62,7 @@ impl<P: Policy> Group<P> {
     pub(in crate::group) fn restoring(&self, change: &Change) -> Change {
         let name = change.group();
         let Some(record) = P::record(change) else {
-            let tombstone = change.tombstone();
-            let mut own = self.own.snapshot(name).into_iter();
-            return own.find(|record| record.tombstone() == tombstone).unwrap_or(tombstone);
+            return self.own.overwritten(change).unwrap_or_else(|| change.tombstone());
         };
         let restoring = match record {
             Record::Epoch(_) => Record::Epoch(self.epoch_value()),
@@ -69,10 +70,8 @@ impl<P: Policy> Group<P> {
                 Record::Member(id.clone(), self.members.get(&id).map(|member| member.metadata.clone()))
             }
             Record::TargetEpoch(_) => Record::TargetEpoch(self.target_epoch_value()),
-            Record::Target(id, _) => Record::Target(id.clone(), self.target.get(&id).cloned()),
-            Record::Current(id, _) => {
-                Record::Current(id.clone(), self.members.get(&id).and_then(current_value))
-            }
+            Record::Target(id, _) => Record::Target(id.clone(), self.target_of(&id).cloned()),
+            Record::Current(id, _) => Record::Current(id.clone(), self.member(&id).and_then(current_value)),
         };
         P::change(name, restoring)
     }
@@ -85,8 +84,11 @@ impl<P: Policy> Group<P> {
             .map(|(id, member)| Record::Member(id.clone(), Some(member.metadata.clone())))
             .collect();
         records.push(Record::Epoch(self.epoch_value()));
-        records
-            .extend(self.target.iter().map(|(id, target)| Record::Target(id.clone(), Some(target.clone()))));
+        records.extend(
+            self.target
+                .iter()
+                .map(|(id, target)| Record::Target(id.clone(), Some(Partitions::clone(target)))),
+        );
         records.push(Record::TargetEpoch(self.target_epoch_value()));
         records.extend(members.map(|(id, member)| Record::Current(id.clone(), current_value(member))));
         let changes = records.into_iter().map(|record| P::change(name, record));

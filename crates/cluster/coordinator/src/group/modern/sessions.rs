@@ -11,6 +11,9 @@ use crate::group::kind::{Existing, with_policy};
 use crate::group::shard::Timer;
 use crate::view::EventContext;
 
+/// The size of a member's tombstone without its two ids.
+const TOMBSTONE_OVERHEAD: usize = 32;
+
 impl<T> GroupShard<T> {
     /// Handles a heartbeat with a leave epoch.
     pub(in crate::group) fn leave_member<P: Policy>(
@@ -34,11 +37,22 @@ impl<T> GroupShard<T> {
         Ok(())
     }
 
-    /// Fences a member that missed its session, revocation or rejoin deadline.
+    /// Fences a member that missed its session, revocation or rejoin deadline. Other members whose sessions are over go
+    /// with it, as far as one batch takes them, since each change of a large group is much work.
     pub(in crate::group) fn member_timed_out(&mut self, at: &EventContext<'_>, name: &Name, id: &Name) {
         let Existing::Modern(group) = self.existing(name) else { return };
-        with_policy!(group.kind(), P => if self.modern_member::<P>(name, id).is_some() {
-            P::fence(self, at, name, std::slice::from_ref(id));
+        with_policy!(group.kind(), P => {
+            let mut room = self.options.batch_bytes_max / 2;
+            let fits = |other: &&Name| {
+                let tombstones = 3 * (name.len() + other.len() + TOMBSTONE_OVERHEAD);
+                room.checked_sub(tombstones).inspect(|left| room = *left).is_some()
+            };
+            let others = self.timers.ended_sessions(name, at.clock).filter(|other| *other != id).take_while(fits);
+            let members = [id].into_iter().chain(others).filter(|id| self.modern_member::<P>(name, id).is_some());
+            let ids: Vec<Name> = members.cloned().collect();
+            if !ids.is_empty() {
+                P::fence(self, at, name, &ids);
+            }
         });
     }
 
@@ -89,10 +103,10 @@ impl<T> GroupShard<T> {
         at: &EventContext<'_>,
         name: &Name,
     ) -> i32 {
-        P::limits(&self.options).heartbeat_interval_ms.of(at, name)
+        self.assignments.interval_ms(name, P::limits(&self.options).heartbeat_interval_ms.of(at, name))
     }
 
     fn modern_member<P: Policy>(&self, name: &Name, id: &Name) -> Option<&Member<P>> {
-        P::groups(self.state()).get(name)?.members.get(id)
+        P::groups(self.state()).get(name)?.member(id)
     }
 }

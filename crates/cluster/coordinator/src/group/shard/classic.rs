@@ -288,6 +288,11 @@ impl<T> ClassicGroup<T> {
         self.topics.as_ref().map_or(self.has_consumer_protocol(), |topics| topics.contains(topic))
     }
 
+    /// The size of the metadata of all protocols of all members.
+    pub(in crate::group) fn metadata_bytes(&self) -> usize {
+        self.members.values().map(|member| protocol_bytes(&member.protocols)).sum()
+    }
+
     /// The longest rebalance timeout of a member.
     pub(in crate::group) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0)
@@ -314,12 +319,14 @@ impl<T> ClassicGroup<T> {
     }
 
     /// Starts the next generation and selects its protocol. The group becomes `CompletingRebalance`, or `Empty` if it
-    /// has no members.
-    pub(in crate::group) fn begin_generation(&mut self, now: Millis) {
+    /// has no members. Subscriptions that exceed `batch_bytes_max`, and so can never be stored, are not read.
+    pub(in crate::group) fn begin_generation(&mut self, now: Millis, batch_bytes_max: usize) {
         // On overflow, restart at 0 instead of going negative.
         self.generation = self.generation.wrapping_add(1).max(0);
         self.protocol = self.select_protocol();
-        self.topics = self.subscribed_topics();
+        let bytes: usize =
+            self.members.values().map(|member| member.metadata(self.protocol.as_ref()).len()).sum();
+        self.topics = if bytes <= batch_bytes_max { self.subscribed_topics() } else { None };
         let state =
             if self.members.is_empty() { ClassicState::Empty } else { ClassicState::CompletingRebalance };
         self.enter(state, now);
@@ -368,4 +375,9 @@ pub(in crate::group) fn join_error(error_code: ErrorCode, member_id: Name) -> Jo
 /// Returns a SyncGroup response that carries only an error.
 pub(in crate::group) fn sync_error(error_code: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code, ..Default::default() }
+}
+
+/// Returns the size of a member's protocols with their metadata.
+pub(in crate::group) fn protocol_bytes(protocols: &[JoinGroupRequestProtocol]) -> usize {
+    protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
 }

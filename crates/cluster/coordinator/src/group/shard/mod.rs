@@ -15,14 +15,17 @@ use std::sync::Arc;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis};
 
 pub(in crate::group) use self::classic::{
-    CONSUMER, ClassicGroup, ClassicMember, ClassicState, join_error, sync_error,
+    CONSUMER, ClassicGroup, ClassicMember, ClassicState, join_error, protocol_bytes, sync_error,
 };
 pub(in crate::group) use self::timers::{Timer, Timers};
 use chronik_config::GroupConfig;
+use chronik_runtime::panics;
 use chronik_types::{Name, PartitionIndex};
 
 use super::commands::{after, too_long};
-use super::kind::with_policy;
+use super::coordinator::NAME;
+use super::kind::{AnyGroup, with_policy};
+use super::modern::Assignments;
 use super::records::{Change, OffsetKey, OffsetValue};
 use super::share::ShareJobs;
 use super::state::GroupState;
@@ -34,6 +37,10 @@ use crate::view::EventContext;
 
 /// The size of a record batch header.
 pub(super) const BATCH_OVERHEAD: usize = 61;
+/// About how many members, partitions or offsets one tick may visit. Further timers wait until requests have had a turn.
+pub(super) const TICK_WORK_MAX: usize = 4000;
+/// What any timer counts as.
+pub(super) const TIMER_WORK: usize = 16;
 
 /// The state of a group's initial rebalance delay: the current wait, and how much longer it may be extended.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +58,12 @@ pub struct GroupShard<T> {
     /// The groups that are in their initial rebalance delay.
     pub(super) initial: BTreeMap<Name, Initial>,
     pub(super) shares: ShareJobs<T>,
+    pub(super) assignments: Assignments,
     pub(super) timers: Timers,
+    /// The groups that have no timers and no state in memory, and whose offsets do not expire.
+    pub(super) suspended: BTreeSet<Name>,
+    /// The groups that the running check for expired offsets has yet to visit.
+    pub(super) expiring: BTreeSet<Name>,
     /// The version of the metadata image at which each modern group's metadata hash was last checked.
     pub(super) hashed: BTreeMap<Name, i64>,
     /// The in-memory state of the streams groups that have members.
@@ -66,6 +78,7 @@ impl<T> GroupShard<T> {
         options: Arc<GroupConfig>,
         machine: Machine<GroupState>,
         log: Log,
+        suspended: BTreeSet<Name>,
         at: &EventContext<'_>,
     ) -> Self {
         let mut shard = GroupShard {
@@ -74,7 +87,10 @@ impl<T> GroupShard<T> {
             classic: BTreeMap::new(),
             initial: BTreeMap::new(),
             shares: ShareJobs::new(),
+            assignments: Assignments::default(),
             timers: Timers::default(),
+            suspended,
+            expiring: BTreeSet::new(),
             hashed: BTreeMap::new(),
             streams: BTreeMap::new(),
             streams_rebalances: Cell::new(0),
@@ -93,8 +109,31 @@ impl<T> GroupShard<T> {
         }
     }
 
-    /// Rebuilds a group's in-memory state and timers from its records.
+    /// Loads the groups that are no longer `suspended`.
+    pub fn resume(&mut self, at: &EventContext<'_>, suspended: BTreeSet<Name>) {
+        let resumed: Vec<Name> = self.suspended.extract_if(.., |name| !suspended.contains(name)).collect();
+        for name in &resumed {
+            self.load_group(at, name);
+        }
+    }
+
+    /// Whether the group exists, or has offsets.
+    pub(super) fn has(&self, name: &str) -> bool {
+        let state = self.state();
+        self.classic.contains_key(name)
+            || state.classic(name).is_some()
+            || state.modern(name).is_some()
+            || self.has_offsets(name)
+    }
+
+    /// Rebuilds a group's in-memory state and timers from its records, unless it is suspended.
     fn load_group(&mut self, at: &EventContext<'_>, name: &Name) {
+        if !self.suspended.contains(name) {
+            panics::attribute(name, || self.restore_group(at, name));
+        }
+    }
+
+    fn restore_group(&mut self, at: &EventContext<'_>, name: &Name) {
         if let Some(value) = self.state().classic(name) {
             let group = ClassicGroup::restore(value);
             for (id, member) in &group.members {
@@ -133,13 +172,15 @@ impl<T> GroupShard<T> {
 
     /// Returns the partitions for which the group has an offset in an open transaction.
     pub(super) fn pending_partitions(&self, group: &str) -> BTreeSet<(Name, PartitionIndex)> {
-        let of_group = self.pending_offsets().filter(|(key, _)| *key.group == *group);
-        of_group.map(|(key, _)| (key.topic.clone(), key.partition)).collect()
+        let first =
+            OffsetKey { group: group.into(), topic: Name::default(), partition: PartitionIndex(i32::MIN) };
+        let of_group = self.ledger.machine().pending_keys(first, |key| *key.group == *group);
+        of_group.map(|key| (key.topic.clone(), key.partition)).collect()
     }
 
     /// Whether the group has offsets, committed or in an open transaction.
     pub(super) fn has_offsets(&self, group: &str) -> bool {
-        self.state().offsets(group).is_some() || self.pending_offsets().any(|(key, _)| *key.group == *group)
+        self.state().offsets(group).is_some() || !self.pending_partitions(group).is_empty()
     }
 
     /// The epoch in which this node leads.
@@ -194,6 +235,10 @@ impl<T> GroupShard<T> {
                 self.finish_job(at, &job);
                 GroupReply::FinishShareJob(())
             }
+            GroupRequest::FinishAssignment(assigned) => {
+                self.finish_assignment(at, assigned);
+                GroupReply::FinishAssignment(())
+            }
             GroupRequest::StreamsHeartbeat(request) => {
                 GroupReply::StreamsHeartbeat(self.streams_heartbeat(at, &request))
             }
@@ -217,23 +262,33 @@ impl<T> GroupShard<T> {
         self.reply(token, reply);
     }
 
-    /// Fires the due timers: session timeouts, rebalance timeouts and offset expiry. The resulting records and replies
-    /// are then in the ledger.
+    /// Fires due timers, up to [`TICK_WORK_MAX`]: session timeouts, rebalance timeouts and offset expiry. The resulting
+    /// records and replies are then in the ledger.
     pub fn tick(&mut self, at: &EventContext<'_>) {
-        // Fire only as many timers as are due now. A timer may re-arm itself with no delay if a client asked for a zero
-        // timeout.
-        for _ in 0..self.timers.due_count(at.clock) {
-            let Some(timer) = self.timers.due(at.clock) else { return };
-            match timer {
-                Timer::Session(group, member) => self.session_timed_out(at, &group, &member),
-                Timer::Join(group) => self.join_timed_out(at, &group),
-                Timer::Sync(group) => self.sync_timed_out(at, &group),
-                Timer::MemberSession(group, member)
-                | Timer::MemberRevocation(group, member)
-                | Timer::ConsumerRejoin(group, member) => self.member_timed_out(at, &group, &member),
-                Timer::ShareHold(group) => self.resume_held(at, &group, false),
-                Timer::Expiry => self.expire_offsets(at),
-            }
+        let mut work = 0;
+        while work < TICK_WORK_MAX
+            && let Some(timer) = self.timers.due(at.clock)
+        {
+            let Some(name) = timer.group().cloned() else { return self.expire_offsets(at) };
+            let modern = self.state().modern(&name).map_or(0, AnyGroup::size);
+            work += TIMER_WORK + modern + self.classic.get(&name).map_or(0, |group| group.members.len() / 16);
+            panics::attribute(&name, || {
+                self.fire(at, timer);
+                panics::works_for(NAME, &name);
+            });
+        }
+    }
+
+    fn fire(&mut self, at: &EventContext<'_>, timer: Timer) {
+        match timer {
+            Timer::Session(group, member) => self.session_timed_out(at, &group, &member),
+            Timer::Join(group) => self.join_timed_out(at, &group),
+            Timer::Sync(group) => self.sync_timed_out(at, &group),
+            Timer::MemberSession(group, member)
+            | Timer::MemberRevocation(group, member)
+            | Timer::ConsumerRejoin(group, member) => self.member_timed_out(at, &group, &member),
+            Timer::ShareHold(group) => self.resume_held(at, &group, false),
+            Timer::Expiry => self.expire_offsets(at),
         }
     }
 
@@ -267,6 +322,7 @@ impl<T> GroupShard<T> {
                 .extend(self.classic.remove(name).into_iter().flat_map(ClassicGroup::into_waiting_callers));
             self.initial.remove(name);
             self.hashed.remove(name);
+            self.assignments.cancel(name);
             self.streams.remove(name);
             self.timers.cancel_all(name);
             self.load_group(at, name);
@@ -297,9 +353,13 @@ impl<T> GroupShard<T> {
     pub(super) fn admits(&self, changes: &[Change]) -> bool {
         let fits = self.fits(changes);
         if !fits {
-            self.ledger.note_too_large();
+            self.note_too_large();
         }
         fits
+    }
+
+    pub(super) fn note_too_large(&self) {
+        self.ledger.note_too_large();
     }
 
     /// Whether these changes fit in one batch.

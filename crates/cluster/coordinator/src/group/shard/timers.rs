@@ -26,6 +26,21 @@ pub(in crate::group) enum Timer {
     Expiry,
 }
 
+impl Timer {
+    pub(in crate::group) fn group(&self) -> Option<&Name> {
+        match self {
+            Timer::Session(group, _)
+            | Timer::Join(group)
+            | Timer::Sync(group)
+            | Timer::ShareHold(group)
+            | Timer::MemberSession(group, _)
+            | Timer::MemberRevocation(group, _)
+            | Timer::ConsumerRejoin(group, _) => Some(group),
+            Timer::Expiry => None,
+        }
+    }
+}
+
 /// Deadlines on the monotonic clock.
 #[derive(Debug, Default)]
 pub(in crate::group) struct Timers {
@@ -51,16 +66,7 @@ impl Timers {
 
     /// Cancels all timers of a group.
     pub(in crate::group) fn cancel_all(&mut self, of: &Name) {
-        let is_of = |timer: &Timer| match timer {
-            Timer::Session(group, _)
-            | Timer::Join(group)
-            | Timer::Sync(group)
-            | Timer::ShareHold(group)
-            | Timer::MemberSession(group, _)
-            | Timer::MemberRevocation(group, _)
-            | Timer::ConsumerRejoin(group, _) => group == of,
-            Timer::Expiry => false,
-        };
+        let is_of = |timer: &Timer| timer.group() == Some(of);
         self.deadlines.retain(|timer, _| !is_of(timer));
         self.order.retain(|(_, timer)| !is_of(timer));
     }
@@ -83,9 +89,14 @@ impl Timers {
         self.order.first().map(|(deadline, _)| *deadline)
     }
 
-    /// How many timers are due.
-    pub(in crate::group) fn due_count(&self, clock: Millis) -> usize {
-        self.order.iter().take_while(|(deadline, _)| *deadline <= clock).count()
+    /// Returns the members of a group, other than a classic one, whose sessions are over.
+    pub(in crate::group) fn ended_sessions(&self, of: &Name, clock: Millis) -> impl Iterator<Item = &Name> {
+        let timers = self.deadlines.range(Timer::MemberSession(of.clone(), Name::default())..);
+        let sessions = timers.map_while(move |(timer, deadline)| match timer {
+            Timer::MemberSession(group, member) if group == of => Some((member, deadline)),
+            _ => None,
+        });
+        sessions.filter(move |(_, deadline)| **deadline <= clock).map(|(member, _)| member)
     }
 
     /// Takes the earliest timer that is due.

@@ -7,6 +7,7 @@ mod partitions;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use chronik_config::GroupConfig;
 use chronik_types::{Name, PartitionIndex, TopicId};
@@ -16,9 +17,10 @@ pub(in crate::group) use partitions::SharePartitions;
 
 use super::assignors::{Assignment, Subscriber, simple};
 use super::kind::ModernKind;
+use super::limits::{id_too_long, keys_fit};
 use super::modern::{Draft, Group, Limits, Member, Partitions, Policy, Record, Setting};
-use super::records::{Change, GroupKey, ShareMemberValue, TargetEpochValue};
-use super::{GroupShard, GroupState};
+use super::records::{Change, GroupKey, ShareMemberValue};
+use super::{GroupError, GroupShard, GroupState};
 use crate::view::{EventContext, View};
 
 pub(in crate::group) type ShareGroup = Group<Share>;
@@ -79,7 +81,11 @@ impl Policy for Share {
     }
 
     fn topics(group: &ShareGroup) -> BTreeSet<Name> {
-        group.members.values().flat_map(|member| &member.metadata.subscribed_topic_names).cloned().collect()
+        group.subscribed.names().cloned().collect()
+    }
+
+    fn subscribed_names(metadata: &ShareMemberValue) -> &[Name] {
+        &metadata.subscribed_topic_names
     }
 
     fn state_name(group: &ShareGroup) -> &'static str {
@@ -109,8 +115,7 @@ impl<T> GroupShard<T> {
     pub(in crate::group) fn raise_share_epoch(&self, at: &EventContext<'_>, draft: &mut Draft<'_, Share>) {
         self.raise_epoch(at, draft, true);
         if draft.group().members.is_empty() {
-            let value = TargetEpochValue { assignment_epoch: draft.group().epoch, assignment_timestamp: 0 };
-            draft.set(Record::TargetEpoch(Some(value)));
+            draft.set_target_epoch(draft.group().epoch, 0);
         }
     }
 }
@@ -131,6 +136,11 @@ impl Draft<'_, Share> {
     }
 }
 
+/// Refuses to store a long group id for many partitions.
+pub(in crate::group) fn check_keys(draft: &Draft<'_, Share>) -> Result<(), GroupError> {
+    keys_fit(&draft.name, || draft.group().own.partitions.len()).then_some(()).ok_or_else(id_too_long)
+}
+
 /// The initialized partitions of the topics that members subscribe to.
 fn assignable(group: &ShareGroup, view: &dyn View) -> Partitions<TopicId> {
     let of = |name: Name| {
@@ -144,8 +154,9 @@ fn assignable(group: &ShareGroup, view: &dyn View) -> Partitions<TopicId> {
 /// Whether an assignable partition is in no member's target assignment.
 pub(in crate::group) fn has_unassigned(group: &ShareGroup, view: &dyn View) -> bool {
     let targets = group.target.iter().filter(|(id, _)| group.members.contains_key(*id));
-    let assigned: BTreeSet<_> = targets.flat_map(|(_, target)| flatten(target)).collect();
-    flatten(&assignable(group, view)).any(|partition| !assigned.contains(&partition))
+    let mut left: BTreeSet<_> = flatten(&assignable(group, view)).collect();
+    let mut assigned = targets.flat_map(|(_, target)| flatten(target));
+    !left.is_empty() && !assigned.any(|partition| left.remove(&partition) && left.is_empty())
 }
 
 fn flatten(topics: &Partitions<TopicId>) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
@@ -154,10 +165,10 @@ fn flatten(topics: &Partitions<TopicId>) -> impl Iterator<Item = (TopicId, Parti
 
 /// Computes the target assignment of every member.
 pub(in crate::group) fn assign(group: &ShareGroup, view: &dyn View) -> BTreeMap<Name, Assignment> {
-    let subscriber = |(id, member): (&Name, &ShareMember)| {
+    let subscriber = |(id, member): (&Name, &Arc<ShareMember>)| {
         let names = member.metadata.subscribed_topic_names.iter();
         let topics: BTreeSet<TopicId> = names.filter_map(|name| Some(view.topic(name)?.id)).collect();
-        let target = group.target.get(id).cloned().unwrap_or_default();
+        let target = group.target_of(id).cloned().unwrap_or_default();
         (id.clone(), Subscriber { instance_id: None, topics: topics.into_iter().collect(), target })
     };
     let targets = simple(&group.members.iter().map(subscriber).collect(), &assignable(group, view));

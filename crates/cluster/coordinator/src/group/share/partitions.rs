@@ -58,6 +58,15 @@ impl SharePartitions {
         self.initializing.keys().chain(self.initialized.keys()).chain(self.deleting.keys()).copied().collect()
     }
 
+    /// The number of partitions that have state, or are about to.
+    pub(super) fn len(&self) -> usize {
+        self.initializing
+            .values()
+            .chain(self.initialized.values())
+            .map(|(_, partitions)| partitions.len())
+            .sum()
+    }
+
     /// The initialized partitions of a topic, sorted.
     pub(in crate::group) fn initialized(&self, topic: TopicId) -> impl Iterator<Item = PartitionIndex> {
         self.initialized.get(&topic).into_iter().flat_map(|(_, partitions)| partitions).copied()

@@ -15,7 +15,7 @@ use chronik_types::{Name, PartitionIndex, TopicId};
 
 use crate::Encoded;
 use crate::group::consumer::ConsumerGroup;
-use crate::group::records::{Change, GroupValue};
+use crate::group::records::{Change, GroupValue, OffsetKey};
 use crate::group::share::ShareGroup;
 use crate::group::streams::StreamsGroup;
 use crate::machine::State;
@@ -70,6 +70,7 @@ impl GroupState {
 
 impl State for GroupState {
     type Change = Change;
+    type Key = OffsetKey;
 
     fn apply(&mut self, change: &Change) {
         self.apply_change(change);
@@ -79,9 +80,13 @@ impl State for GroupState {
         self.restoring(change)
     }
 
-    fn discards(change: &Change) -> Option<impl Fn(&Change) -> bool> {
-        let Change::Offset(deleted, None) = change else { return None };
-        Some(move |pending: &Change| matches!(pending, Change::Offset(key, _) if key == deleted))
+    fn pending_key(change: &Change) -> Option<&OffsetKey> {
+        let Change::Offset(key, _) = change else { return None };
+        Some(key)
+    }
+
+    fn discards(change: &Change) -> Option<&OffsetKey> {
+        Self::pending_key(change).filter(|_| change.is_tombstone())
     }
 
     fn encode(change: &Change) -> Encoded {

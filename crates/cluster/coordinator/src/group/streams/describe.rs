@@ -47,7 +47,7 @@ impl<T> GroupShard<T> {
             group_state: Streams::state_name(group).into(),
             group_epoch: group.epoch,
             assignment_epoch: group.target_epoch,
-            topology: value.map(|value| topology(value, live.map(|live| &live.layout))),
+            topology: value.map(|value| topology(value, live.map(|live| &*live.layout))),
             members: members.collect(),
             topology_description,
             topology_description_status,
@@ -111,7 +111,7 @@ fn member(group: &StreamsGroup, id: &Name, member: &StreamsMember, reported: Opt
         task_offsets: reported.map(|reported| offsets(&reported.offsets)).unwrap_or_default(),
         task_end_offsets: reported.map(|reported| offsets(&reported.end_offsets)).unwrap_or_default(),
         assignment: assignment(&member.partitions()),
-        target_assignment: group.target.get(id).map(assignment).unwrap_or_default(),
+        target_assignment: group.target_of(id).map(assignment).unwrap_or_default(),
         is_classic: false,
     }
 }

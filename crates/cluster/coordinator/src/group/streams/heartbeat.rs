@@ -16,7 +16,7 @@ use chronik_wire::messages::streams_group_heartbeat_response::{Status, TaskIds};
 
 use super::endpoints::Endpoints;
 use super::request::{self, invalid};
-use super::target::{assign, assignment_configs, tag};
+use super::target::{Input, assign, assignment_configs, tag};
 use super::topology::{self, Topology};
 use super::{Live, Role, Streams, StreamsGroup, StreamsMember, StreamsStatus, TaskKey, in_role};
 use crate::group::GroupShard;
@@ -25,7 +25,7 @@ use crate::group::commands::after;
 use crate::group::modern::{
     Draft, GroupEpoch, JOIN_EPOCH, Owned, ReconcileInput, Record, STATIC_LEAVE_EPOCH, Sender, StepOutcome,
 };
-use crate::group::records::{Change, StreamsEpochValue, TargetEpochValue};
+use crate::group::records::{Change, StreamsEpochValue};
 use crate::view::EventContext;
 
 /// The most internal topics that one heartbeat creates. Later heartbeats create the rest.
@@ -101,7 +101,7 @@ impl<T> GroupShard<T> {
         let mut draft = Draft::<Streams>::without(self.state(), name, ids);
         self.raise_epoch(at, &mut draft, true);
         if draft.group().members.is_empty() {
-            set_empty_target(draft.group().epoch, &mut draft);
+            draft.set_target_epoch(draft.group().epoch, 0);
         }
         let changes = draft.changes;
         self.count_rebalance(&changes);
@@ -133,14 +133,16 @@ impl<T> GroupShard<T> {
         let owned = request::owned_tasks(request);
         let config = self.options.streams.of_group(|key| at.view.group_config(name, key));
         let beat = Beat { request, owned: owned.as_ref(), config };
-        let stepped = self.step_streams(at, &beat, live)?;
+        let mut stepped = self.step_streams(at, &beat, live)?;
         self.count_rebalance(&stepped.changes);
-        self.take_step(at, name, &stepped);
+        self.take_step(at, name, &mut stepped);
         let group = &self.state().streams[name];
         if !stepped.changes.is_empty() {
             live.group_changed(group);
         }
         let mut response = response(&beat, &stepped);
+        response.heartbeat_interval_ms =
+            self.assignments.interval_ms(name, beat.config.heartbeat_interval_ms);
         response.status = Some(statuses(&beat, group, &stepped.after, live));
         response.topology_description_required =
             live.asks_for_description(at, request, group, &stepped.after);
@@ -184,10 +186,12 @@ impl<T> GroupShard<T> {
         live.report(id, offsets, end_offsets);
 
         if live.delayed_until.is_none() && self.is_target_due(at, &draft) {
-            draft.set_target(at, |group| assign(group, live, config));
+            let input = Input::new(live, config);
+            let size = input.size(draft.group().members.len());
+            self.assign_target(at, &mut draft, size, move |group, _| assign(group, &input));
         } else if draft.group().target_epoch == 0 {
             // A member with epoch 0 would look as if it were still joining.
-            set_empty_target(1, &mut draft);
+            draft.set_target_epoch(1, 0);
         }
         let siblings = OnceCell::new();
         let must_wait =
@@ -270,10 +274,6 @@ impl<T> GroupShard<T> {
     }
 }
 
-fn set_empty_target(assignment_epoch: i32, draft: &mut Draft<'_, Streams>) {
-    draft.set(Record::TargetEpoch(Some(TargetEpochValue { assignment_epoch, assignment_timestamp: 0 })));
-}
-
 /// Returns the tasks that the other threads of the member's process have, in any role. A task's state directory can be
 /// used by only one thread at a time.
 fn tasks_of_siblings(
@@ -304,7 +304,6 @@ fn response(
     StreamsGroupHeartbeatResponse {
         member_id: stepped.id.clone(),
         member_epoch: stepped.after.epoch,
-        heartbeat_interval_ms: config.heartbeat_interval_ms,
         task_offset_interval_ms: config.task_offset_interval_ms,
         acceptable_recovery_lag: config.acceptable_recovery_lag,
         active_tasks: tasks(Role::Active),

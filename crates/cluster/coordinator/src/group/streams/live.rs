@@ -2,6 +2,7 @@
 //! heartbeats fill it again after a coordinator change.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chronik_types::{Millis, Name, PartitionIndex};
 
@@ -17,14 +18,14 @@ pub(super) type TaskOffsets = BTreeMap<(Name, PartitionIndex), i64>;
 /// What a member has last reported about the state on its disk.
 #[derive(Debug, Default)]
 pub(super) struct Reported {
-    pub(super) offsets: TaskOffsets,
+    pub(super) offsets: Arc<TaskOffsets>,
     pub(super) end_offsets: TaskOffsets,
 }
 
 /// The in-memory state of one streams group.
 #[derive(Debug, Default)]
 pub(in crate::group) struct Live {
-    pub(super) layout: Layout,
+    pub(super) layout: Arc<Layout>,
     /// The metadata hash that the layout was derived for.
     layout_hash: Option<i64>,
     /// The end of the initial rebalance delay, on the monotonic clock.
@@ -44,7 +45,7 @@ impl Live {
     /// Derives the layout again if the metadata of the topology's topics has changed.
     pub(super) fn refresh_layout(&mut self, topology: &Topology, metadata_hash: i64, view: &dyn View) {
         if self.layout_hash.replace(metadata_hash) != Some(metadata_hash) {
-            self.layout = Layout::new(&topology.value, view);
+            self.layout = Arc::new(Layout::new(&topology.value, view));
         }
     }
 
@@ -56,7 +57,7 @@ impl Live {
         end_offsets: Option<TaskOffsets>,
     ) {
         if let Some(offsets) = offsets {
-            self.reported.entry(id.clone()).or_default().offsets = offsets;
+            self.reported.entry(id.clone()).or_default().offsets = Arc::new(offsets);
         }
         if let Some(end_offsets) = end_offsets {
             self.reported.entry(id.clone()).or_default().end_offsets = end_offsets;

@@ -2,11 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chronik_config::StreamsGroupConfig;
 use chronik_types::{Name, PartitionIndex};
 
 use super::assignor::{self, Claim, Task, Thread, Tie};
+use super::layout::Layout;
+use super::live::TaskOffsets;
 use super::{Live, Role, StreamsGroup, TaskKey};
 use crate::group::modern::Partitions;
 use crate::group::records::{KeyValue, StreamsMemberValue};
@@ -26,17 +29,40 @@ pub(super) fn tag<'a>(member: &'a StreamsMemberValue, key: &Name) -> Option<&'a 
     member.client_tags.iter().find(|tag| tag.key == *key).map(|tag| &tag.value)
 }
 
+/// What the assignor needs besides the group.
+pub(super) struct Input {
+    layout: Arc<Layout>,
+    offsets: BTreeMap<Name, Arc<TaskOffsets>>,
+    config: StreamsGroupConfig,
+}
+
+impl Input {
+    pub(super) fn new(live: &Live, config: &StreamsGroupConfig) -> Input {
+        let offsets = live.reported.iter().map(|(id, reported)| (id.clone(), Arc::clone(&reported.offsets)));
+        Input { layout: Arc::clone(&live.layout), offsets: offsets.collect(), config: config.clone() }
+    }
+
+    /// Returns the number of tasks, tags and reported offsets that an assignment for so many members works on.
+    pub(super) fn size(&self, members: usize) -> usize {
+        let tasks: usize = self.layout.tasks.values().map(|set| set.count).sum();
+        let offsets: usize = self.offsets.values().map(|offsets| offsets.len()).sum();
+        let per_replica =
+            if self.config.rack_tags.is_empty() { 1 } else { members * self.config.rack_tags.len() };
+        tasks
+            + tasks * self.config.standby_replicas * per_replica
+            + members * self.config.rack_tags.len()
+            + offsets
+    }
+}
+
 /// Returns every member's target assignment, which is empty unless all topics are in order.
-pub(super) fn assign(
-    group: &StreamsGroup,
-    live: &Live,
-    config: &StreamsGroupConfig,
-) -> BTreeMap<Name, Partitions<TaskKey>> {
+pub(super) fn assign(group: &StreamsGroup, input: &Input) -> BTreeMap<Name, Partitions<TaskKey>> {
+    let Input { layout, config, .. } = input;
     let mut tasks = Vec::new();
     let mut subtopologies = Vec::new();
     // The indexes of each subtopology's tasks.
     let mut ranges = BTreeMap::new();
-    for (id, set) in live.layout.tasks.iter().filter(|_| live.layout.is_ready()) {
+    for (id, set) in layout.tasks.iter().filter(|_| layout.is_ready()) {
         ranges.insert(id, tasks.len()..tasks.len() + set.count);
         let task = |partition| Task { partition, is_stateful: set.is_stateful, claims: Vec::new() };
         tasks.extend((0..set.count).map(task));
@@ -44,14 +70,14 @@ pub(super) fn assign(
     }
     let mut threads = Vec::new();
     for (by, (id, member)) in group.members.iter().enumerate() {
-        let offsets = live.reported.get(id).map(|reported| &reported.offsets);
+        let offsets = input.offsets.get(id).map(|offsets| &**offsets);
         let mut claim = |tie, subtopology: &Name, partition: PartitionIndex| {
             let index = ranges.get(subtopology)?.clone().nth(usize::try_from(partition.0).ok()?)?;
             let offset = offsets.and_then(|offsets| offsets.get(&(subtopology.clone(), partition)));
             tasks[index].claims.push(Claim { tie, offset: Reverse(offset.copied().unwrap_or(0)), by });
             Some(())
         };
-        for ((role, subtopology), partitions) in group.target.get(id).into_iter().flatten() {
+        for ((role, subtopology), partitions) in group.target_of(id).into_iter().flatten() {
             for partition in partitions {
                 claim(
                     if *role == Role::Active { Tie::Active } else { Tie::Standby },

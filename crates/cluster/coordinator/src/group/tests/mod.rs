@@ -3,6 +3,7 @@
 
 mod classic;
 mod consumer;
+mod large;
 mod migration;
 mod offsets;
 mod random;
@@ -10,7 +11,7 @@ mod share;
 mod share_random;
 mod streams;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -51,6 +52,9 @@ impl Cluster {
 impl View for Cluster {
     fn version(&self) -> i64 {
         self.version
+    }
+    fn partition_count(&self) -> usize {
+        self.topics.values().map(|(_, partitions)| partitions.len()).sum()
     }
     fn transaction_version(&self) -> i16 {
         2
@@ -96,7 +100,7 @@ impl World {
         let cluster = Cluster::default();
         let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &cluster };
         let log = Log { epoch: LeaderEpoch(1), end: Offset(0), committed: Offset(0) };
-        let shard = GroupShard::new(Arc::clone(&options), Machine::default(), log, &at);
+        let shard = GroupShard::new(Arc::clone(&options), Machine::default(), log, BTreeSet::new(), &at);
         World {
             shard,
             options,
@@ -158,8 +162,18 @@ impl World {
         !self.replies.contains_key(&token)
     }
 
-    /// Advances the clock, firing each timer at its deadline.
+    /// Computes the assignments that are due, and passes them to the shard.
+    pub(super) fn assign(&mut self) {
+        for job in std::mem::take(&mut self.shard.assignments.due) {
+            let token = self.start(job.run(&self.cluster).into());
+            self.replies.remove(&token);
+            self.refused.retain(|refused| *refused != token);
+        }
+    }
+
+    /// Advances the clock, firing each timer at its deadline. Assignment jobs end first.
     pub(super) fn pass(&mut self, ms: i64) {
+        self.assign();
         let end = self.now + ms;
         while let Some(next) = self.shard.next_deadline().filter(|next| next.0 <= end) {
             self.now = self.now.max(next.0);
@@ -191,7 +205,7 @@ impl World {
         let end = Offset(self.log.len() as i64);
         let log = Log { epoch: self.shard.epoch(), end, committed: end };
         let options = Arc::clone(&self.options);
-        let shard = self.with(|_, at| GroupShard::new(options, machine, log, at));
+        let shard = self.with(|_, at| GroupShard::new(options, machine, log, BTreeSet::new(), at));
         let tokens = std::mem::replace(&mut self.shard, shard).resign();
         self.settle();
         tokens

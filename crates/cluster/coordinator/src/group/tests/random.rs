@@ -127,8 +127,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_partition_never_has_two_owners(steps in steps()) {
+    fn a_partition_never_has_two_owners(steps in steps(), is_offloaded: bool) {
         let mut world = world();
+        if is_offloaded {
+            world.options = Arc::new(GroupConfig { inline_assignment_max: 0, ..GroupConfig::default() });
+            world.fail_over();
+        }
         let mut consumers = consumers();
         for step in &steps {
             act(&mut world, &mut consumers, step);

@@ -12,7 +12,7 @@ pub mod transactions;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -53,6 +53,8 @@ pub struct TestEnv {
     caught: Mutex<Option<(Urgency, Vec<Blocking>)>>,
     /// The permitted changes and the refusals in the audit log.
     pub audited: Mutex<Vec<String>>,
+    /// Whether panics are caught as on a real node.
+    pub survives_panics: AtomicBool,
     /// The body of every HTTP POST.
     pub posted: Mutex<Vec<Bytes>>,
     /// The error that every POST ends with.
@@ -204,6 +206,10 @@ impl Env for TestEnv {
             _ => return,
         };
         self.audited.lock().unwrap().push(format!("{outcome} {}", event.api));
+    }
+
+    fn survives_panics(&self) -> bool {
+        self.survives_panics.load(Ordering::Relaxed)
     }
 
     fn halt(&self, reason: &str) {

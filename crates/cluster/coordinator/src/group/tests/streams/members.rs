@@ -44,11 +44,14 @@ fn a_standby_is_kept_until_it_can_become_active() {
     converge(&mut world, &mut threads);
     let mut told = transcript(&mut world, &mut threads, &[0, 1]);
     let name = Name::from("app");
-    let swapped = world.shard.state().streams[&name].target.values().rev().cloned().collect::<Vec<_>>();
+    let swapped =
+        world.shard.state().streams[&name].target.values().rev().map(|it| (**it).clone()).collect::<Vec<_>>();
     let mut draft = modern::Draft::<crate::group::streams::Streams>::new(world.shard.state(), &name);
     let at = EventContext { now: Millis(1_000_000), clock: Millis(0), view: &world.cluster };
     world.shard.raise_epoch(&at, &mut draft, true);
-    draft.set_target(&at, |_| names(&["a", "b"]).into_iter().zip(swapped).collect());
+    world
+        .shard
+        .assign_target(&at, &mut draft, 0, |_, _| names(&["a", "b"]).into_iter().zip(swapped).collect());
     let changes = draft.changes;
     world.shard.write(&changes);
     told += "the targets are swapped\n";

@@ -1,0 +1,97 @@
+//! What a shard remembers of its panics across reloads, and which work it refuses because of them.
+//!
+//! While a subject or a user is suspended, only the requests that [`Work::is_served_while_suspended`] names are decided,
+//! and of those only the kinds that have not panicked themselves. So a suspension bounds the number of reloads.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chronik_runtime::owner::Party;
+use chronik_runtime::panics::Panic;
+use chronik_runtime::suspensions::{Record, Suspect, Suspensions};
+use chronik_types::{ErrorCode, Millis, Name};
+use parking_lot::Mutex;
+
+use super::Coordinator;
+
+/// What a shard does under its lock.
+#[derive(Clone, Debug)]
+pub struct Work {
+    /// The name of the request.
+    pub kind: &'static str,
+    /// The group or transactional id that it is for.
+    pub subject: Option<Name>,
+    pub is_served_while_suspended: bool,
+}
+
+impl Work {
+    /// Timers, commits, loading, and all else that is no request.
+    pub(super) const BACKGROUND: Work =
+        Work { kind: "background", subject: None, is_served_while_suspended: true };
+}
+
+/// The suspensions of one partition, for as long as this broker leads it.
+pub(super) struct Containment(Mutex<Suspensions>);
+
+impl Containment {
+    pub(super) fn new() -> Containment {
+        Containment(Mutex::new(Suspensions::new(Duration::MAX)))
+    }
+
+    /// Returns whether a suspension applies to the request.
+    ///
+    /// Errors: `COORDINATOR_LOAD_IN_PROGRESS`, which clients retry after a pause.
+    pub(super) fn admit(&self, work: &Work, user: Option<&Party>) -> Result<bool, ErrorCode> {
+        let suspensions = self.0.lock();
+        let in_force = suspensions.in_force(work.subject.as_ref(), user);
+        let allows = |record: &&Record| work.is_served_while_suspended && !record.has_panicked_in(work.kind);
+        in_force
+            .iter()
+            .all(allows)
+            .then_some(!in_force.is_empty())
+            .ok_or(ErrorCode::CoordinatorLoadInProgress)
+    }
+
+    pub(super) fn note_writer<C: Coordinator>(&self, coordinator: &C, subject: &Name, user: &Party) {
+        self.0.lock().note_writer(subject, user, |subject| coordinator.has(subject));
+    }
+
+    /// Counts a panic. `sender` is the user whose request it was, and `is_write` whether that may change anything.
+    /// Whoever merely reads a subject is not to blame for its state. Returns whether anybody is.
+    pub(super) fn note_panic(
+        &self,
+        clock: Millis,
+        work: &Work,
+        (sender, is_write): (Option<&Party>, bool),
+        panic: &Panic,
+    ) -> bool {
+        let mut suspensions = self.0.lock();
+        let subject = panic.subject.as_ref().or(work.subject.as_ref());
+        let writer = subject.and_then(|subject| suspensions.writer(subject));
+        let user = if is_write { sender.or(writer) } else { writer.or(sender) }.cloned();
+        suspensions.note_panic(elapsed(clock), subject, user.as_ref(), work.kind, panic);
+        subject.is_some() || user.is_some()
+    }
+
+    pub(super) fn forget(&self, subject: &Name) {
+        self.0.lock().forget(subject);
+    }
+
+    /// Ends the suspensions that are due. Returns the subjects whose timers must not run, and when that changes next.
+    pub(super) fn review<C: Coordinator>(&self, clock: Millis) -> (BTreeSet<Name>, Option<Millis>) {
+        let mut suspensions = self.0.lock();
+        suspensions.end_due(elapsed(clock));
+        let stops_timers = |record: &Record| {
+            !C::KEEPS_TIMERS_WHILE_SUSPENDED || record.has_panicked_in(Work::BACKGROUND.kind)
+        };
+        (suspensions.subjects(stops_timers), suspensions.next_end().map(|end| Millis(end.as_millis() as i64)))
+    }
+
+    pub(super) fn records(&self) -> Vec<(Suspect, Record)> {
+        self.0.lock().records().map(|(suspect, record)| (suspect.clone(), record.clone())).collect()
+    }
+}
+
+fn elapsed(clock: Millis) -> Duration {
+    Duration::from_millis(clock.0.unsigned_abs())
+}

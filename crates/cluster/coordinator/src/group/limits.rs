@@ -1,0 +1,143 @@
+//! The limits on what one request can make a group shard do and store.
+//!
+//! [`screen`] runs before the shard's lock is taken. It refuses only what no client needs: more entries than the cluster
+//! has partitions, or more bytes than could ever be written.
+
+use bytes::Bytes;
+use chronik_types::{ErrorCode, Name};
+use chronik_wire::messages::streams_group_heartbeat_request::TaskIds;
+
+use super::api::{GroupError, GroupReply, GroupRequest, JoinGroup, OffsetCommit};
+use super::shard::{CONSUMER, join_error};
+use super::subscription;
+use crate::view::View;
+
+/// The most protocols of a classic member. Clients offer up to five.
+const PROTOCOLS_MAX: usize = 20;
+/// How many batches the protocol metadata of one classic member may fill, and that of all members of a group. A
+/// generation stores one protocol's metadata of every member in one batch.
+const MEMBER_BATCHES_MAX: usize = 4;
+pub(super) const GROUP_BATCHES_MAX: usize = 16;
+/// The most bytes of metadata in one offset commit, unless a batch is larger.
+const COMMIT_METADATA_BYTES_MAX: usize = 16 << 20;
+/// A group's id is in the key of each of its partitions. One that is longer than this may fill [`KEY_BYTES_MAX`].
+const SHORT_ID_BYTES: usize = 256;
+const KEY_BYTES_MAX: usize = 4 << 20;
+
+/// Whether a group with this id may have state for so many partitions.
+pub(super) fn keys_fit(group: &str, partitions: impl FnOnce() -> usize) -> bool {
+    group.len() <= SHORT_ID_BYTES || group.len().saturating_mul(partitions()) <= KEY_BYTES_MAX
+}
+
+/// The error for a share group that [`keys_fit`] refuses.
+pub(super) fn id_too_long() -> GroupError {
+    GroupError::invalid(format!(
+        "The GroupId is too long for so many partitions. Use at most {SHORT_ID_BYTES} bytes."
+    ))
+}
+
+/// Refuses a request that is too large, and detaches the bytes that the shard keeps from the request's frame.
+pub(super) fn screen(
+    request: &mut GroupRequest,
+    view: &dyn View,
+    batch_bytes_max: usize,
+) -> Result<(), GroupReply> {
+    let entries = entries(request);
+    let max = view.entries_max();
+    if entries > max {
+        let message = format!("The request lists {entries} topics and partitions. This cluster takes {max}.");
+        let error = GroupError::invalid(message);
+        return Err(match request {
+            GroupRequest::ConsumerHeartbeat(_) => GroupReply::ConsumerHeartbeat(Err(error)),
+            GroupRequest::ShareHeartbeat(_) => GroupReply::ShareHeartbeat(Err(error)),
+            GroupRequest::StreamsHeartbeat(_) => GroupReply::StreamsHeartbeat(Err(error)),
+            GroupRequest::AlterShareOffsets(_) => GroupReply::AlterShareOffsets(Err(error)),
+            GroupRequest::DeleteShareOffsets(_) => GroupReply::DeleteShareOffsets(Err(error)),
+            GroupRequest::OffsetCommit(_) => GroupReply::Refused(ErrorCode::InvalidCommitOffsetSize),
+            _ => GroupReply::Refused(error.code),
+        });
+    }
+    match request {
+        GroupRequest::JoinGroup(request) if is_too_large(request, max, batch_bytes_max) => {
+            return Err(GroupReply::JoinGroup(join_error(
+                ErrorCode::InvalidRequest,
+                request.member_id.clone(),
+            )));
+        }
+        GroupRequest::OffsetCommit(request)
+            if metadata_bytes(request) > COMMIT_METADATA_BYTES_MAX.max(batch_bytes_max) =>
+        {
+            return Err(GroupReply::Refused(ErrorCode::InvalidCommitOffsetSize));
+        }
+        GroupRequest::JoinGroup(request) => {
+            request.body.protocols.iter_mut().for_each(|protocol| detach(&mut protocol.metadata));
+        }
+        GroupRequest::SyncGroup(request) => {
+            request.assignments.iter_mut().for_each(|member| detach(&mut member.assignment));
+        }
+        GroupRequest::ConsumerHeartbeat(request) => sort(&mut request.body.subscribed_topic_names),
+        GroupRequest::ShareHeartbeat(request) => sort(&mut request.body.subscribed_topic_names),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Counts the entries of the lists that the shard goes through.
+fn entries(request: &GroupRequest) -> usize {
+    fn nested<T>(topics: &[T], partitions: impl Fn(&T) -> usize) -> usize {
+        topics.len() + topics.iter().map(partitions).sum::<usize>()
+    }
+    fn list<T>(list: Option<&Vec<T>>) -> &[T] {
+        list.map_or(&[], Vec::as_slice)
+    }
+    match request {
+        GroupRequest::SyncGroup(request) => request.assignments.len(),
+        GroupRequest::LeaveGroup(request) => request.members.len(),
+        GroupRequest::ListGroups(request) => request.states_filter.len() + request.types_filter.len(),
+        GroupRequest::OffsetCommit(request) => nested(&request.topics, |topic| topic.partitions.len()),
+        GroupRequest::OffsetDelete(request) => nested(&request.topics, |topic| topic.partitions.len()),
+        GroupRequest::OffsetFetch(request) => {
+            nested(list(request.group.topics.as_ref()), |topic| topic.partition_indexes.len())
+        }
+        GroupRequest::ConsumerHeartbeat(request) => {
+            let owned = nested(list(request.topic_partitions.as_ref()), |topic| topic.partitions.len());
+            owned.max(list(request.subscribed_topic_names.as_ref()).len())
+        }
+        GroupRequest::ShareHeartbeat(request) => list(request.subscribed_topic_names.as_ref()).len(),
+        GroupRequest::AlterShareOffsets(request) => nested(&request.topics, |topic| topic.partitions.len()),
+        GroupRequest::DeleteShareOffsets(request) => request.topics.len(),
+        GroupRequest::StreamsHeartbeat(request) => {
+            let tasks = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
+            let tasks = tasks.map(|tasks| nested(list(tasks.as_ref()), |ids: &TaskIds| ids.partitions.len()));
+            let offsets =
+                [&request.task_offsets, &request.task_end_offsets].map(|of| list(of.as_ref()).len());
+            tasks.into_iter().chain(offsets).max().unwrap_or(0)
+        }
+        _ => 0,
+    }
+}
+
+fn is_too_large(request: &JoinGroup, topics_max: usize, batch_bytes_max: usize) -> bool {
+    let all = || request.protocols.iter().map(|protocol| &protocol.metadata);
+    let has_too_many = |metadata: &Bytes| {
+        metadata.len() > topics_max
+            && subscription::topics(metadata).is_some_and(|topics| topics.len() > topics_max)
+    };
+    request.protocols.len() > PROTOCOLS_MAX
+        || all().map(Bytes::len).sum::<usize>() > batch_bytes_max.saturating_mul(MEMBER_BATCHES_MAX)
+        || (*request.protocol_type == *CONSUMER && all().any(has_too_many))
+}
+
+fn metadata_bytes(request: &OffsetCommit) -> usize {
+    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.filter_map(|partition| partition.committed_metadata.as_deref()).map(str::len).sum()
+}
+
+fn detach(bytes: &mut Bytes) {
+    *bytes = Bytes::copy_from_slice(bytes);
+}
+
+/// Sorting them again under the lock then takes one pass.
+fn sort(names: &mut Option<Vec<Name>>) {
+    names.iter_mut().for_each(|names| names.sort_unstable());
+}
