@@ -136,6 +136,7 @@ fn runtime() -> anyhow::Result<Runtime> {
     let builder = builder
         .worker_threads(workers)
         .thread_name("chronik")
+        .thread_stack_size(memory::STACK_BYTES)
         // A thread that `block_in_place` has replaced returns its memory only when it ends.
         .thread_keep_alive(memory::IDLE)
         .on_thread_park(memory::give_back_if_due)

@@ -11,6 +11,10 @@ use indexmap::IndexMap;
 pub const DEPTH_MAX: usize = 200;
 /// The most values in a text. A value of two bytes can take a hundred in memory.
 const VALUES_MAX: usize = 1_000_000;
+const TOO_DEEP: &str = "nested more than 200 levels deep";
+const TOO_MANY: &str = "more than 1000000 values";
+/// How often a text may be parsed out of a string of another. Printing it back doubles its backslashes each time.
+const TEXTS_MAX: usize = 4;
 /// How many bytes of a string with escapes are copied at a time.
 const STRING_BLOCK: usize = 500;
 
@@ -39,6 +43,43 @@ pub struct SyntaxError {
     pub column: usize,
 }
 
+/// What surrounds a value. A text that is found in a string continues these counts, so that the limits on depth and
+/// size hold for all of them together.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Nesting {
+    depth: usize,
+    values: usize,
+    texts: usize,
+}
+
+/// A text is beyond a limit of the parser, so it is unknown whether it is JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooNested;
+
+impl Nesting {
+    /// Returns what surrounds the items or members of this value.
+    #[must_use]
+    pub fn deeper(self) -> Nesting {
+        Nesting { depth: self.depth + 1, ..self }
+    }
+
+    /// Parses a string that is at this place. Returns its value and what surrounds that, or `None` if it is not JSON.
+    ///
+    /// # Errors
+    /// Together with what surrounds it, the text is too deep or has too many values.
+    pub fn parse(self, text: &str) -> Result<Option<(Json, Nesting)>, TooNested> {
+        let mut parser = Parser { text, values: self.values, ..Parser::default() };
+        match parser.value(self.depth) {
+            Err(SyntaxError { problem: TOO_DEEP | TOO_MANY, .. }) => Err(TooNested),
+            Ok(value) if parser.peek() == Ok(None) => {
+                let inner = Nesting { values: parser.values, texts: self.texts + 1, ..self };
+                if inner.texts > TEXTS_MAX { Err(TooNested) } else { Ok(Some((value, inner))) }
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
 /// What a parser accepts beyond RFC 8259.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leniency {
@@ -49,7 +90,8 @@ pub struct Leniency {
 }
 
 impl Json {
-    /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts.
+    /// Parses one value as RFC 8259 defines it. Of members with the same name, the last value counts. Code that walks
+    /// a value and parses its strings must use [`Nesting::parse`] instead.
     ///
     /// # Errors
     /// The text is not exactly one JSON value, or is nested too deeply.
@@ -343,8 +385,8 @@ impl<'a> Parser<'a> {
     fn value(&mut self, depth: usize) -> Result<Json, SyntaxError> {
         self.values += 1;
         match self.peek()? {
-            _ if self.values > VALUES_MAX => Err(self.error("more than 1000000 values")),
-            Some(b'[' | b'{') if depth == DEPTH_MAX => Err(self.error("nested more than 200 levels deep")),
+            _ if self.values > VALUES_MAX => Err(self.error(TOO_MANY)),
+            Some(b'[' | b'{') if depth >= DEPTH_MAX => Err(self.error(TOO_DEEP)),
             Some(b'[') => self.array(depth + 1),
             Some(b'{') => self.object(depth + 1),
             Some(b'"') => self.string().map(Json::String),

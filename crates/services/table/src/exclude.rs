@@ -3,15 +3,34 @@
 //! A path has the names of fields or of their columns, and the keys of maps, in any case. It passes through lists, and
 //! need not name the branch of a union.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use chronik_schema::columns::{Node, NodeId, Shape};
+use chronik_schema::json::{Nesting, TooNested};
 
 use crate::cell::Cell;
 use crate::columns::{DECODED_KEY, EVENT, HEADERS, OWN_PREFIX};
 use crate::evolve::plain_name;
 
+/// Why a string was left out although no path names it.
+pub(crate) const TOO_NESTED: &str = "a string holds JSON that is too deep or too large to be searched for the fields of chronik.table.exclude";
+
 /// The rests of the paths that lead through one value.
 #[derive(Clone, Default)]
-pub(crate) struct Excluded(Vec<String>);
+pub(crate) struct Excluded {
+    /// All paths as a tree, so that the work for a field does not grow with their number. The first is the root.
+    steps: Arc<Vec<Step>>,
+    /// The steps that have led to the value, without repetitions.
+    reached: Vec<usize>,
+}
+
+/// What precedes a dot in a path, or ends the path.
+#[derive(Default)]
+struct Step {
+    is_last: bool,
+    next: BTreeMap<String, usize>,
+}
 
 impl Excluded {
     pub(crate) fn new(paths: &[String]) -> Excluded {
@@ -22,31 +41,53 @@ impl Excluded {
                 || *path == HEADERS
                 || [EVENT, DECODED_KEY].iter().any(|own| path.starts_with(own))
         };
-        Excluded(
-            paths.iter().filter(is_optional).flat_map(with_before).map(|path| path.to_lowercase()).collect(),
-        )
+        let mut steps = vec![Step::default()];
+        for path in paths.iter().filter(is_optional).flat_map(with_before) {
+            let last = path.to_lowercase().split('.').fold(0, |at, name| {
+                let count = steps.len();
+                let next = *steps[at].next.entry(name.to_owned()).or_insert(count);
+                steps.extend((next == count).then(Step::default));
+                next
+            });
+            steps[last].is_last = true;
+        }
+        Excluded { reached: if steps.len() > 1 { vec![0] } else { Vec::new() }, steps: Arc::new(steps) }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.reached.is_empty()
     }
 
     /// Returns what is left out within a field, or `None` if all of it is.
     pub(crate) fn within(&self, name: &str, is_branch: bool) -> Option<Excluded> {
-        let mut inner = if is_branch { self.clone() } else { Excluded::default() };
-        for path in &self.0 {
-            let name = name.to_lowercase();
-            match path.strip_prefix(&name).or_else(|| path.strip_prefix(&plain_name(&name))) {
-                Some("") => return None,
-                rest => inner.0.extend(rest.and_then(|rest| rest.strip_prefix('.')).map(str::to_owned)),
+        if self.is_empty() {
+            return Some(self.clone());
+        }
+        let mut reached = if is_branch { self.reached.clone() } else { Vec::new() };
+        let name = name.to_lowercase();
+        for spelling in [&plain_name(&name), &name] {
+            for &from in &self.reached {
+                match spelling.split('.').try_fold(from, |at, name| self.steps[at].next.get(name).copied()) {
+                    Some(at) if self.steps[at].is_last => return None,
+                    found => reached.extend(found),
+                }
             }
         }
-        Some(inner)
+        reached.sort_unstable();
+        reached.dedup();
+        Some(Excluded { steps: Arc::clone(&self.steps), reached })
     }
 
-    pub(crate) fn prune(&self, cell: &mut Cell) {
-        let keeps = |name: &str, is_branch, part: &mut Cell| {
-            self.within(name, is_branch).map(|inner| inner.prune(part)).is_some()
+    /// Removes what is left out from a value.
+    ///
+    /// # Errors
+    /// A string could not be searched, and has become null. All else is pruned nevertheless.
+    pub(crate) fn prune(&self, cell: &mut Cell, nesting: Nesting) -> Result<(), TooNested> {
+        let mut outcome = Ok(());
+        let mut keeps = |name: &str, is_branch, part: &mut Cell| {
+            let Some(inner) = self.within(name, is_branch) else { return false };
+            outcome = inner.prune(part, nesting.deeper()).and(outcome);
+            true
         };
         match cell {
             _ if self.is_empty() => {}
@@ -57,17 +98,25 @@ impl Excluded {
                     *cell = Cell::Null;
                 }
             }
-            Cell::List(items) => items.iter_mut().for_each(|item| self.prune(item)),
-            Cell::Map(entries) => entries.retain_mut(|(key, value)| keeps(&key.text(), false, value)),
-            // A column of strings may hold an object.
-            Cell::String(text) if text.starts_with(['{', '[']) => {
-                if let Ok(mut inner) = chronik_schema::Json::parse(text).map(Cell::from) {
-                    self.prune(&mut inner);
-                    *text = inner.text();
+            Cell::List(items) => {
+                for item in items {
+                    outcome = self.prune(item, nesting.deeper()).and(outcome);
                 }
             }
+            Cell::Map(entries) => entries.retain_mut(|(key, value)| keeps(&key.text(), false, value)),
+            // A column of strings may hold an object.
+            Cell::String(text) if text.starts_with(['{', '[']) => match nesting.parse(text) {
+                Ok(Some((json, nesting))) => {
+                    let mut inner = Cell::from(json);
+                    outcome = self.prune(&mut inner, nesting);
+                    *text = inner.text();
+                }
+                Ok(None) => {}
+                Err(error) => (*cell, outcome) = (Cell::Null, Err(error)),
+            },
             _ => {}
         }
+        outcome
     }
 
     /// Returns whether anything is left of the node.

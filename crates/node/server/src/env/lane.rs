@@ -156,6 +156,7 @@ impl Shared {
         let shared = Arc::clone(self);
         thread::Builder::new()
             .name(self.name.to_owned())
+            .stack_size(memory::STACK_BYTES)
             .spawn(move || shared.span.in_scope(|| shared.work()))?;
         queue.threads += 1;
         Ok(())

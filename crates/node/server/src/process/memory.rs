@@ -18,6 +18,9 @@ use mimalloc::sys::{
 const INTERVAL: Duration = Duration::from_millis(200);
 /// A thread that has had no work for this long gives back its memory.
 pub(crate) const IDLE: Duration = Duration::from_secs(1);
+/// The stack of each thread that works for clients. Only the pages that it touches take memory. The decoders limit their
+/// depth to what fits into Rust's default of 2 MiB, as their tests show; the rest is a margin for their callers.
+pub(crate) const STACK_BYTES: usize = 16 << 20;
 /// The process is quiet while it uses less than this share of one core.
 const QUIET_SHARE: f64 = 0.05;
 

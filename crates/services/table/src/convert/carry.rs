@@ -54,8 +54,8 @@ impl Converter {
                     restore(&mut row.fields, &format!(".{}", Json::from(path.as_str())), member);
                 }
             }
-            layout.grow(&mut row.fields, Names::Writer, false);
-            layout.grow(&mut row.own, Names::Own, false);
+            layout.grow(&mut row, Names::Writer, false);
+            layout.grow(&mut row, Names::Own, false);
             carried.add_rows(1, layout.evolver.width);
             layout.place(&mut carried, &mut row, Allowance::UNLIMITED).expect("there is no limit");
             layout.add_errors(

@@ -15,6 +15,7 @@ use chronik_config::{BadRecords, Decoding, TableConfig, TableMode};
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Identifier, Part};
 use chronik_schema::columns::{Field, MICROS, Node, NodeId, Shape, TooLarge, Value};
+use chronik_schema::json::Nesting;
 use chronik_schema::{Json, Schema};
 use chronik_types::{Millis, PartitionIndex};
 
@@ -22,7 +23,7 @@ use crate::cell::Cell;
 use crate::columns::{self, Column, Columns, Primitive};
 pub use crate::evolve::SOURCE_CHANGE;
 use crate::evolve::{Binding, Evolver, Names, WARNINGS_MAX};
-use crate::exclude::Excluded;
+use crate::exclude::{Excluded, TOO_NESTED};
 use crate::place::{Placer, SEE_EXTRA};
 use crate::progress::Progress;
 use crate::rows::{Allowance, Parent, RowSink, Rows, Slot};
@@ -258,7 +259,7 @@ impl Converter {
         match &mut value {
             Some(value) if config.unwraps_debezium => {
                 layout.bind(value.reader, |layout, shape, age| layout.declare_event(shape, age, !is_upsert));
-                layout.grow(&mut row.fields, Names::Writer, value.reader.shape().is_none());
+                layout.grow(&mut row, Names::Writer, value.reader.shape().is_none());
                 if !is_upsert {
                     layout.grow_own(&mut row, columns::EVENT, event, value.reader);
                 }
@@ -372,8 +373,11 @@ impl Layout {
     }
 
     /// Removes what is left out from a row's fields, and makes the columns hold the rest.
-    fn grow(&mut self, cell: &mut Cell, names: Names, infers: bool) {
-        self.excluded.prune(cell);
+    fn grow(&mut self, row: &mut Row, names: Names, infers: bool) {
+        let cell = if names == Names::Own { &mut row.own } else { &mut row.fields };
+        if self.excluded.prune(cell, Nesting::default()).is_err() {
+            row.errors.push(TOO_NESTED.to_owned());
+        }
         if let Cell::Struct(fields) = cell {
             self.evolver.grow(&mut self.top, fields, names, infers);
         }
@@ -384,7 +388,7 @@ impl Layout {
             if let Cell::Struct(fields) = std::mem::take(&mut row.own) { fields } else { Vec::new() };
         fields.push((name.to_owned(), cell));
         row.own = Cell::Struct(fields);
-        self.grow(&mut row.own, Names::Own, reader.shape().is_none());
+        self.grow(row, Names::Own, reader.shape().is_none());
     }
 
     /// Begins a row. The value goes straight into the columns if they take it as it is, and otherwise into `row`.
@@ -409,7 +413,7 @@ impl Layout {
         self.bind(value.reader, |layout, shape, age| {
             layout.declare(if has_fields { shape } else { wrapped(shape, WHOLE) }, age, Names::Writer)
         });
-        self.grow(&mut row.fields, Names::Writer, value.reader.shape().is_none());
+        self.grow(row, Names::Writer, value.reader.shape().is_none());
         for error in &row.errors {
             let text =
                 format!("some rows lack a part of their record, because {error}: find them by _kafka_error");

@@ -320,6 +320,26 @@ fn a_field_that_is_left_out_is_in_no_column() {
 }
 
 #[test]
+fn json_within_strings_shares_the_limits_of_its_record() {
+    let nested = |texts, lists| {
+        (0..texts).fold(r#"{"pin":"secret","id":1}"#.to_owned(), |inner, _| {
+            let escaped = inner.replace('\\', r"\u005c").replace('"', r"\u0022");
+            format!(r#"{}"{escaped}"{}"#, "[".repeat(lists), "]".repeat(lists))
+        })
+    };
+    // The first is searched. Printing the third again would double its backslashes 60 times.
+    for (texts, lists, has_error) in [(4, 1, false), (150, 190, true), (60, 1, true), (2, 150, true)] {
+        let line = format!(r#"{{"id":7,"lines":{}}}"#, nested(texts, lists));
+        let mut topic = Topic::plain(&[("chronik.table.exclude", "lines.pin")], &[&line]);
+        assert_eq!(topic.column("id"), "7");
+        assert_eq!(topic.column(columns::ERROR).contains(TOO_NESTED), has_error, "{texts} x {lists}");
+        for column in topic.converter.columns().all() {
+            assert!(!String::from_utf8_lossy(&topic.rows.buffer(column.id).bytes).contains("secret"));
+        }
+    }
+}
+
+#[test]
 fn verify_finds_any_value_that_differs() {
     let line = r#"{"price":119,"sku":"A1","issue":{"open":true},"sizes":[0.5]}"#;
     for (old, new) in

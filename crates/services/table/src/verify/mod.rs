@@ -15,6 +15,7 @@ use chronik_config::{BadRecords, Decoding, TableConfig, TableMode};
 use chronik_records::batch::Record;
 use chronik_registry::framing::{Framed, Identifier, Part};
 use chronik_schema::json::Members;
+use chronik_schema::json::Nesting;
 use chronik_schema::{Format, Json, Schema};
 use chronik_types::{Offset, PartitionIndex};
 use siphasher::sip::SipHasher13;
@@ -399,7 +400,7 @@ impl Comparison {
             let is_right = if found.is_empty() { is_empty } else { !is_raw || only.is_some() };
             return (!is_right).then(|| WHOLE.to_owned());
         };
-        let rules = Rules { format, has_error };
+        let rules = Rules { format, has_error, nesting: Nesting::default() };
         let top = &self.columns.fields;
         let value = if self.config.unwraps_debezium {
             value.get("after").cloned().unwrap_or_default()

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use chronik_schema::json::Members;
+use chronik_schema::json::{Members, Nesting};
 use chronik_schema::{Format, Json};
 use jiff::fmt::temporal::Pieces;
 
@@ -16,6 +16,8 @@ pub(super) struct Rules {
     pub(super) format: Format,
     /// Whether the row says that some of its values are missing.
     pub(super) has_error: bool,
+    /// What surrounds the values that are compared.
+    pub(super) nesting: Nesting,
 }
 
 /// Returns a number's sign, its significant digits, and the exponent of the last.
@@ -96,6 +98,17 @@ fn is_scalar(found: &Cell, wanted: &Json) -> bool {
 }
 
 impl Rules {
+    fn deeper(self) -> Rules {
+        Rules { nesting: self.nesting.deeper(), ..self }
+    }
+
+    /// Parses a string, and returns the rules for what it holds.
+    fn parse(self, text: &str) -> Option<(Json, Rules)> {
+        let (json, nesting) = self.nesting.parse(text).ok()??;
+        let format = if self.format == Format::Avro { Format::Json } else { self.format };
+        Some((json, Rules { format, nesting, ..self }))
+    }
+
     /// Returns the first field that differs.
     pub(super) fn difference<'a>(
         self,
@@ -116,7 +129,7 @@ impl Rules {
                 .filter(has_name)
                 .find_map(|column| Some((position(column.source())?, column.children())));
             let (at, parts) = in_column.or_else(|| Some((position(name)?, &[]))).unzip();
-            if !self.is_same(
+            if !self.deeper().is_same(
                 (parts.unwrap_or_default(), at.map_or(&Cell::Null, |at| &found[at].1)),
                 member,
                 &inner,
@@ -143,26 +156,22 @@ impl Rules {
     }
 
     /// `parts` are the children of the value's column, as far as it has one.
-    pub(super) fn is_same(
-        self,
-        (parts, found): (&[Column], &Cell),
-        wanted: &Json,
-        excluded: &Excluded,
-    ) -> bool {
+    pub(super) fn is_same(self, found: (&[Column], &Cell), wanted: &Json, excluded: &Excluded) -> bool {
+        // Avro's JSON names the branch of a union where that is in doubt. No branch is a union itself.
+        let labelled = wanted.as_object().filter(|members| self.format == Format::Avro && members.len() == 1);
+        self.is_same_value(found, wanted, excluded)
+            || labelled.is_some_and(|members| self.is_same_value(found, &members[0], excluded))
+    }
+
+    fn is_same_value(self, (parts, found): (&[Column], &Cell), wanted: &Json, excluded: &Excluded) -> bool {
         let inner = parts.last().map_or(&[][..], Column::children);
-        let in_text =
-            Rules { format: if self.format == Format::Avro { Format::Json } else { self.format }, ..self };
-        let is_same = match (found, wanted) {
+        match (found, wanted) {
             (Cell::Null, _) => wanted.is_null() || self.has_error,
             (_, Json::Null) => self.is_absent(found),
             (Cell::Branch(branch), _) => {
                 let own =
                     parts.iter().find(|part| part.source() == branch.0).map_or(&[][..], Column::children);
-                return self.is_same(
-                    (own, &branch.1),
-                    wanted,
-                    &excluded.within(&branch.0, true).unwrap_or_default(),
-                );
+                self.is_same((own, &branch.1), wanted, &excluded.within(&branch.0, true).unwrap_or_default())
             }
             (Cell::Struct(fields), Json::Object(members)) => {
                 self.difference((parts, fields), members, excluded).is_none()
@@ -178,29 +187,34 @@ impl Rules {
                     && items
                         .iter()
                         .zip(others)
-                        .all(|(item, other)| self.is_same((inner, item), other, excluded))
+                        .all(|(item, other)| self.deeper().is_same((inner, item), other, excluded))
             }
             (Cell::Map(entries), Json::Object(members)) => {
                 let is_entry = |(key, value): &(Cell, Cell)| {
                     let both = members.get(&key.text()).zip(excluded.within(&key.text(), false));
-                    both.is_some_and(|(member, excluded)| self.is_same((inner, value), member, &excluded))
+                    both.is_some_and(|(member, excluded)| {
+                        self.deeper().is_same((inner, value), member, &excluded)
+                    })
                 };
                 entries.len() == members.keys().filter(|key| excluded.within(key, false).is_some()).count()
                     && entries.iter().all(is_entry)
             }
             (Cell::String(text), Json::Object(_) | Json::Array(_)) if text.starts_with(['{', '[']) => {
-                Json::parse(text)
-                    .is_ok_and(|own| own == *wanted || in_text.is_same((&[], &own.into()), wanted, excluded))
+                Json::parse(text).is_ok_and(|own| own == *wanted)
+                    || self
+                        .parse(text)
+                        .is_some_and(|(own, rules)| rules.is_same((&[], &own.into()), wanted, excluded))
             }
-            (Cell::String(_), Json::String(text)) if !excluded.is_empty() => {
+            (Cell::String(own), Json::String(text))
+                if !excluded.is_empty() && own.starts_with(['{', '[']) =>
+            {
                 is_scalar(found, wanted)
-                    || Json::parse(text).is_ok_and(|parsed| in_text.is_same((&[], found), &parsed, excluded))
+                    || self.parse(own).zip(self.parse(text)).is_some_and(|((own, _), (wanted, rules))| {
+                        rules.is_same((&[], &own.into()), &wanted, excluded)
+                    })
             }
             _ => is_scalar(found, wanted),
-        };
-        // Avro's JSON names the branch of a union where that is in doubt.
-        let labelled = wanted.as_object().filter(|members| self.format == Format::Avro && members.len() == 1);
-        is_same || labelled.is_some_and(|members| self.is_same((parts, found), &members[0], excluded))
+        }
     }
 }
 
