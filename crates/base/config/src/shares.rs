@@ -263,6 +263,8 @@ mod tests {
             [1, 2, 4, 5, 5]
         );
         assert_eq!(backoff.pause(4, 1.0), Duration::from_secs(6));
+        let stored = [("chronik.share.retry.backoff.jitter", "NaN"), own[0], own[1]];
+        assert_eq!(of_group(&stored).backoff, Some(backoff));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Text to typed value: the parsing rules of Kafka's `ConfigDef.parseType` and its validators.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ pub enum Value {
     Long(i64),
     /// [`Kind::Short`].
     Short(i16),
-    /// [`Kind::Double`].
+    /// [`Kind::Double`]. It is finite.
     Double(f64),
     /// [`Kind::String`], [`Kind::Class`] and [`Kind::Password`].
     Text(Arc<str>),
@@ -62,14 +63,12 @@ impl fmt::Display for Value {
 /// Formats like Java's `Double.toString`: always with a fraction, and with an exponent outside 10^-3 to 10^7.
 fn java_double(value: f64) -> String {
     let size = value.abs();
-    if size != 0.0 && size.is_finite() && !(1e-3..1e7).contains(&size) {
+    if size != 0.0 && !(1e-3..1e7).contains(&size) {
         let text = format!("{value:E}");
         match text.split_once('E') {
             Some((digits, exponent)) if !digits.contains('.') => format!("{digits}.0E{exponent}"),
             _ => text,
         }
-    } else if size.is_infinite() {
-        (if value > 0.0 { "Infinity" } else { "-Infinity" }).to_owned()
     } else {
         format!("{value:?}")
     }
@@ -260,29 +259,24 @@ impl Key {
 
 /// Removes duplicates and keeps the order. Kafka also drops duplicates, with a warning.
 fn distinct<'a>(elements: impl Iterator<Item = &'a str>) -> Vec<Arc<str>> {
-    let mut kept: Vec<Arc<str>> = Vec::new();
-    for element in elements {
-        if !kept.iter().any(|known| **known == *element) {
-            kept.push(element.into());
-        }
-    }
-    kept
+    let mut seen = BTreeSet::new();
+    elements.filter(|element| seen.insert(*element)).map(Arc::from).collect()
 }
 
-/// Parses like Java's `Double.parseDouble`: allows a type suffix, and rejects Rust's own spellings of infinity and NaN.
+/// Parses a number as Java spells it, with an optional type suffix. The result is finite: an infinity counts as the
+/// largest number, and NaN, which would pass every comparison with a bound, is no number.
 fn parse_double(text: &str) -> Option<f64> {
     let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
-    match digits.trim_start_matches(['+', '-']) {
-        "NaN" => Some(f64::NAN),
-        "Infinity" => digits.parse().ok(),
-        word if word.starts_with(|first: char| first.is_ascii_alphabetic()) => None,
-        _ => digits.parse().ok(),
+    let word = digits.trim_start_matches(['+', '-']);
+    if word != "Infinity" && word.starts_with(|first: char| first.is_ascii_alphabetic()) {
+        return None;
     }
+    digits.parse::<f64>().ok().map(|number| number.clamp(f64::MIN, f64::MAX))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Scope, find, keys};
+    use super::super::{Kind, Scope, Value, find, keys};
 
     fn error(scope: Scope, name: &str, text: &str) -> String {
         find(scope, name).unwrap().parse(text).unwrap_err().to_string()
@@ -345,6 +339,8 @@ mod tests {
             ("compression.zstd.level", "23", Some("22")),
             ("compression.gzip.level", "0", Some("1")),
             ("min.cleanable.dirty.ratio", "1.5", Some("1.0")),
+            ("min.cleanable.dirty.ratio", "-Infinity", Some("0.0")),
+            ("min.cleanable.dirty.ratio", "NaN", None),
             ("cleanup.policy", "compact,", Some("compact")),
             ("cleanup.policy", "shred", None),
             ("retention.ms", "soon", None),
@@ -367,5 +363,18 @@ mod tests {
         assert_eq!(topic("leader.replication.throttled.replicas", "*"), "*");
         assert_eq!(topic("leader.replication.throttled.replicas", "1:2,3:4"), "1:2,3:4");
         assert_eq!(topic("internal.segment.bytes", "100"), "100");
+    }
+
+    #[test]
+    fn every_double_is_finite() {
+        for scope in [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics] {
+            for key in keys(scope).filter(|key| key.kind == Kind::Double) {
+                for text in ["NaN", "-NaNd", "nan", "Infinity", "-Infinity", "inf", "1e999", "-1e999f"] {
+                    for value in [key.parse(text).ok(), key.parse_stored(text)].into_iter().flatten() {
+                        assert!(matches!(value, Value::Double(number) if number.is_finite()), "{}", key.name);
+                    }
+                }
+            }
+        }
     }
 }
