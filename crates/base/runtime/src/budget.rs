@@ -16,6 +16,8 @@ use crate::pool::{Permit, Pool};
 
 /// Steps up to this size have a pool of their own, so that they never wait for a large one.
 const SMALL_STEP_BYTES: usize = 2 << 20;
+/// A producer's batch that takes up to this much to validate waits only for a thread, whose number bounds the sum.
+const UNRESERVED_BATCH_BYTES: usize = 32 << 20;
 
 /// A node's budget. Clones share it.
 #[derive(Clone)]
@@ -61,6 +63,11 @@ impl Budget {
     /// Waits for working memory. The caller must hold none.
     pub async fn reserve(&self, owner: &Owner, bytes: usize) -> Permit {
         self.pool(bytes).acquire(owner, bytes).await
+    }
+
+    /// Like [`Budget::reserve`], for validating and recompressing a batch. An ordinary one never waits for a service.
+    pub async fn reserve_for_batch(&self, owner: &Owner, bytes: usize) -> Option<Permit> {
+        if bytes <= UNRESERVED_BATCH_BYTES { None } else { Some(self.reserve(owner, bytes).await) }
     }
 
     /// Returns working memory if that needs no wait. The caller may hold some.
@@ -123,6 +130,11 @@ impl Ledger {
 impl Kept {
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// [`Budget::has_room`] for its party.
+    pub fn has_room(&self) -> bool {
+        self.budget.has_room(&self.party)
     }
 
     /// Sets the size, even beyond the party's share.

@@ -9,6 +9,7 @@
 //! more than its size is validated on a separate thread so that it delays no other client; the connection's next
 //! request waits for that. A request with thousands of partitions lets other tasks run between its appends.
 //! Batches that are left when the request's budget for such work is spent get REQUEST_TIMED_OUT, and are not appended.
+//! So do those that recompression has enlarged beyond the user's share of memory.
 //!
 //! Services take part through [`ProduceHook`]: they can delay a request, refuse a batch, or forward it.
 
@@ -31,6 +32,7 @@ use chronik_records::batch::{
     BatchError, Codec, Header, ValidateOptions, Validated, validate, validate_if_quick,
 };
 use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};
+use chronik_runtime::budget::Kept;
 use chronik_runtime::heavy::Meter;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::acl::{Operation, ResourceType};
@@ -52,6 +54,10 @@ use crate::reply::{Reply, Started};
 /// The most compressed batches per request that are validated on the connection's thread. Even a tiny one can
 /// decompress to tens of kilobytes.
 const INLINE_COMPRESSED_MAX: usize = 256;
+/// How many of those a batch counts as if it is recompressed.
+const RECOMPRESSED_WEIGHT: usize = 32;
+/// How much recompression may add to a request before that counts against the user's share of memory.
+const GROWTH_BYTES_FREE: usize = 4 << 20;
 /// The most bytes of a request that hooks decode on the connection's thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The most partitions that a request appends to in one poll. Between polls its connection can give up the thread.
@@ -77,9 +83,33 @@ struct Produce {
     /// Set if the client is authorized to write with it.
     transactional_id: Option<Name>,
     topics: Vec<Checked>,
+    /// What recompression has added to the batches, until they are appended.
+    growth: Option<Kept>,
 }
 
 impl Produce {
+    /// Validates the batches that take long. Blocks.
+    fn finish_long(&mut self, sender: Option<&RequestContext>, mut growth: Kept, meter: &Meter<'_>) {
+        let mut added = 0;
+        let mut has_memory = true;
+        for (.., stage) in self.stages() {
+            let Stage::Long(partition, records, options) = stage else { continue };
+            if has_memory && !meter.is_over() {
+                let validated = validate(records.clone(), options);
+                added += validated.as_ref().map_or(0, |batch| batch.size().saturating_sub(records.len()));
+                has_memory = growth.try_resize(added.saturating_sub(GROWTH_BYTES_FREE));
+                if has_memory {
+                    *stage = validated
+                        .and_then(|batch| Stage::of(Arc::clone(partition), batch, sender, options.now))
+                        .unwrap_or_else(|error| Stage::Refused(Failure::Batch(error)));
+                    continue;
+                }
+            }
+            *stage = Stage::Refused(Failure::Code(ErrorCode::RequestTimedOut));
+        }
+        self.growth = Some(growth);
+    }
+
     /// Returns each batch, with the positions of its topic and its partition in the request.
     fn stages(&mut self) -> impl Iterator<Item = (usize, usize, &mut Stage)> {
         self.topics.iter_mut().enumerate().flat_map(|(topic, of)| {
@@ -141,17 +171,26 @@ fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duratio
     let topics = check.all(request.topics);
     let has_hooks = check.has_hooks.get();
     let proceed = if has_hooks { check_deferred } else { join_transaction };
-    let mut produce = Produce { acks: request.acks, timeout, transactional_id, topics };
+    let mut produce = Produce { acks: request.acks, timeout, transactional_id, topics, growth: None };
     if !produce.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.stage.is_long()) {
         return proceed(context, produce);
     }
     let context = context.clone();
     let sender = has_hooks.then(|| context.clone());
-    let work = move |meter: &Meter<'_>| {
-        produce.stages().for_each(|(.., stage)| stage.finish(sender.as_ref(), meter));
-        produce
-    };
-    Started::Preparing(Box::pin(async move { proceed(&context, context.compute(work).await) }))
+    Started::Preparing(Box::pin(async move {
+        let (budget, owner) = (&context.cluster().budget, context.owner());
+        let bytes = produce.stages().map(|(.., stage)| stage.memory()).max().unwrap_or(0);
+        // A service may hold working memory for this very batch.
+        let memory =
+            if context.is_from_service() { None } else { budget.reserve_for_batch(&owner, bytes).await };
+        let growth = budget.keep(owner.party, 0);
+        let work = move |meter: &Meter<'_>| {
+            produce.finish_long(sender.as_ref(), growth, meter);
+            drop(memory);
+            produce
+        };
+        proceed(&context, context.compute(work).await)
+    }))
 }
 
 /// Awaits the checks that hooks defer, then goes on to the transaction.
@@ -324,16 +363,9 @@ impl Stage {
         Ok(Stage::Valid(partition, batch, None))
     }
 
-    fn finish(&mut self, sender: Option<&RequestContext>, meter: &Meter<'_>) {
-        if let Stage::Long(partition, records, options) = self {
-            *self = if meter.is_over() {
-                Stage::Refused(Failure::Code(ErrorCode::RequestTimedOut))
-            } else {
-                validate(std::mem::take(records), options)
-                    .and_then(|batch| Stage::of(Arc::clone(partition), batch, sender, options.now))
-                    .unwrap_or_else(|error| Stage::Refused(Failure::Batch(error)))
-            };
-        }
+    /// Returns the working memory that is still needed for the batch.
+    fn memory(&self) -> usize {
+        if let Stage::Long(_, records, options) = self { options.memory(records) } else { 0 }
     }
 }
 
@@ -432,8 +464,10 @@ impl Check<'_> {
             }
         }
         let options = settings.validate_options(arrival.now);
-        if codec.is_some_and(|codec| codec != Codec::None) {
-            self.compressed.set(self.compressed.get() + 1);
+        let is_recompressed = codec.is_some_and(|codec| options.recompression(codec).is_some());
+        if is_recompressed || codec.is_some_and(|codec| codec != Codec::None) {
+            self.compressed
+                .set(self.compressed.get() + if is_recompressed { RECOMPRESSED_WEIGHT } else { 1 });
             if self.compressed.get() > INLINE_COMPRESSED_MAX {
                 return Ok(Stage::Long(partition, records, options));
             }

@@ -10,11 +10,11 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use chronik_types::{ErrorCode, Millis, Offset};
 
-use super::compression::{compress, read_through};
+use super::compression::{ENCODER_BYTES, read_through, reading_memory, recompress};
 use super::walk::walk;
 use super::{
     Batch, BatchError, BatchIter, Codec, Compression, HEADER_LEN, Header, RecordError, TimestampType,
-    Validated, decompress,
+    Validated, decompressed_bound,
 };
 
 /// The smallest record: seven fields of one byte each.
@@ -27,8 +27,9 @@ const ERRORS_MAX: usize = 1000;
 const QUICK_BYTES: usize = 64 << 10;
 const QUICK_RATIO: usize = 8;
 const QUICK_BYTES_MAX: usize = 2 << 20;
-/// The largest batch that is recompressed inline.
+/// The largest batch that is recompressed inline, and the most that it may decompress to.
 const RECODED_BYTES_MAX: usize = 16 << 10;
+const RECODED_PLAIN_MAX: usize = 64 << 10;
 
 /// Who wrote a batch, which determines the checks applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +92,25 @@ impl ValidateOptions {
             now,
         }
     }
+
+    /// Returns what a batch of this codec is recompressed as, unless it stays as it is.
+    pub fn recompression(&self, codec: Codec) -> Option<Compression> {
+        match self.compression {
+            TopicCompression::Fixed(target) if target.codec() != codec => Some(target),
+            _ => None,
+        }
+    }
+
+    /// Returns an upper bound on the memory that [`validate`] takes for these bytes, its result included.
+    pub fn memory(&self, bytes: &[u8]) -> usize {
+        let Ok((batch, codec)) = single(bytes).and_then(|batch| Ok((batch, batch.header().codec()?))) else {
+            return 0;
+        };
+        let plain = decompressed_bound(codec, batch.body(), self.decompressed_bytes_max);
+        let encoding =
+            self.recompression(codec).map_or(0, |_| ENCODER_BYTES + plain.min(self.batch_bytes_max));
+        reading_memory(codec, plain) + encoding
+    }
 }
 
 /// Checks the one batch that `bytes` must be, and rewrites it if the topic's configuration requires that
@@ -121,23 +141,20 @@ fn validate_single(
         check_client_header(header)?;
     }
     let target = match options.compression {
-        TopicCompression::Fixed(target) if target.codec() != header.codec()? && !header.is_control() => {
-            Some(target)
-        }
+        TopicCompression::Fixed(_) if !header.is_control() => options.recompression(header.codec()?),
         _ => None,
     };
     let mut validated = Validated::new(*header.as_bytes(), bytes.slice(HEADER_LEN..header.size()));
     let mut newest = header.max_timestamp();
     let mut oldest = newest;
+    let check_records = |plain: &mut dyn BufRead| check_records(header, plain, options);
     if let Some(target) = target {
-        let plain = decompress(batch, options.decompressed_bytes_max)?;
-        (oldest, newest) = check_records(header, &mut &plain[..], options)?;
-        let mut body = Vec::new();
-        compress(target, &plain, &mut body);
+        let limits = (options.decompressed_bytes_max, options.batch_bytes_max);
+        let body;
+        ((oldest, newest), body) = recompress(batch, target, limits, check_records)?;
         validated.replace_body(target.codec(), body.into());
         check_size(validated.size(), options)?;
     } else if is_client {
-        let check_records = |plain: &mut dyn BufRead| check_records(header, plain, options);
         (oldest, newest) =
             read_through(header.codec()?, batch.body(), options.decompressed_bytes_max, check_records)?;
     }
@@ -157,12 +174,13 @@ fn validate_single(
 pub fn validate_if_quick(bytes: &Bytes, options: &ValidateOptions) -> Result<Option<Validated>, BatchError> {
     let batch = single(bytes)?;
     let codec = batch.header().codec()?;
-    let is_recoded =
-        matches!(options.compression, TopicCompression::Fixed(target) if target.codec() != codec);
-    if is_recoded && bytes.len() > RECODED_BYTES_MAX {
-        return Ok(None);
-    }
-    let quick = (QUICK_BYTES + bytes.len().saturating_mul(QUICK_RATIO)).min(QUICK_BYTES_MAX);
+    let quick = match options.recompression(codec) {
+        Some(target) if bytes.len() > RECODED_BYTES_MAX || target != target.at_most_default() => {
+            return Ok(None);
+        }
+        Some(_) => RECODED_PLAIN_MAX,
+        None => (QUICK_BYTES + bytes.len().saturating_mul(QUICK_RATIO)).min(QUICK_BYTES_MAX),
+    };
     let decompressed_bytes_max = options.decompressed_bytes_max.min(quick);
     match validate_single(bytes, batch, &ValidateOptions { decompressed_bytes_max, ..*options }) {
         Err(BatchError::DecompressedTooLarge { .. }) if quick < options.decompressed_bytes_max => Ok(None),
@@ -312,7 +330,7 @@ impl RecordErrors {
 mod tests {
     use chronik_types::{ProducerEpoch, ProducerId};
 
-    use super::super::{BatchBuilder, NewRecord, Records};
+    use super::super::{BatchBuilder, NewRecord, Records, decompress};
     use super::*;
 
     const NOW: i64 = 1_700_000_000_000;
@@ -372,10 +390,41 @@ mod tests {
         assert!(is_quick(&plain, &options()));
         let compression = TopicCompression::Fixed(Compression::Lz4);
         assert!(!is_quick(&plain, &ValidateOptions { compression, ..options() }));
+        let compression = TopicCompression::Fixed(Compression::Zstd(22));
+        assert!(!is_quick(&zeros(10, Codec::None), &ValidateOptions { compression, ..options() }));
         let decompressed_bytes_max = 1000;
         let capped = ValidateOptions { decompressed_bytes_max, ..options() };
         let refused = validate_if_quick(&zeros(2000, Codec::Lz4), &capped);
         assert!(matches!(refused, Err(BatchError::DecompressedTooLarge { size_max: 1000 })));
+    }
+
+    #[test]
+    fn a_large_batch_is_recompressed_piece_by_piece() {
+        let value = b"0123456789".repeat(900_000);
+        let sources = [Codec::Gzip, Codec::Zstd, Codec::Lz4, Codec::None, Codec::Snappy];
+        let targets = [
+            Compression::Zstd(22),
+            Compression::Lz4,
+            Compression::Snappy,
+            Compression::Gzip(9),
+            Compression::None,
+        ];
+        for (codec, target) in sources.into_iter().zip(targets) {
+            let mut builder = BatchBuilder::new(Compression::of(codec));
+            builder.push(NewRecord { value: Some(&value), ..record(NOW) });
+            let bytes = builder.build();
+            let compression = TopicCompression::Fixed(target);
+            let options = ValidateOptions { compression, batch_bytes_max: 10 << 20, ..options() };
+            let stored = validate(bytes.clone(), &options).unwrap().to_bytes();
+            let stored = Batch::parse(&stored).unwrap();
+            assert_eq!(stored.header().codec(), Ok(target.codec()));
+            let plain = |batch| decompress(batch, usize::MAX).unwrap();
+            assert!(plain(stored) == plain(Batch::parse(&bytes).unwrap()), "{codec} to {target:?}");
+            if target == Compression::None {
+                let refused = validate(bytes, &ValidateOptions { batch_bytes_max: 1 << 20, ..options });
+                assert!(matches!(refused, Err(BatchError::TooLarge { size, .. }) if size < 2 << 20));
+            }
+        }
     }
 
     #[test]

@@ -14,8 +14,7 @@ use chronik_broker_core::replicas::Replicas;
 use chronik_client::peers::Purpose;
 use chronik_records::batch::{validate, validate_if_quick};
 use chronik_replica::partition::AppendOptions;
-use chronik_runtime::blocking;
-use chronik_runtime::env::Urgency;
+use chronik_runtime::owner::Owner;
 use chronik_types::{ErrorCode, Name, NodeId, PartitionIndex, TopicId};
 use chronik_wire::messages::CreateTopicsRequest;
 use chronik_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -126,7 +125,11 @@ impl Destination {
         let options = partition.settings().validate_options(env.now());
         let validated = match validate_if_quick(&batch, &options).transpose() {
             Some(validated) => validated,
-            None => blocking::run_as(&**env, Urgency::Heavy, move || validate(batch, &options)).await,
+            None => {
+                let owner = Owner::service("dead letters", &partition.name.topic);
+                let bytes = options.memory(&batch);
+                replicas.cluster.compute(&owner, bytes, move || validate(batch, &options)).await
+            }
         };
         let mut batch = validated.map_err(|error| error.code())?;
         match (partition.settings().topic.validation, registry) {

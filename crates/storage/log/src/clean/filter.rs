@@ -75,20 +75,21 @@ impl Rules {
         }
         let body = decompress(batch, DECOMPRESSED_MAX)?;
         let mut tombstones = false;
-        let mut kept: Vec<Record<'_>> = Vec::new();
+        // A batch may decompress to millions of records, which would take several times their size as a list.
+        let mut is_kept = Vec::new();
         let mut records = HashedRecords::new(header, &body);
         while let Some(group) = records.next_group(map)? {
             for (record, hash) in group {
-                if is_control || self.keeps(record, *hash, header, map) {
-                    tombstones |= record.value.is_none();
-                    kept.push(*record);
-                }
+                let keeps = is_control || self.keeps(record, *hash, header, map);
+                tombstones |= keeps && record.value.is_none();
+                is_kept.push(keeps);
             }
         }
-        if kept.is_empty() {
+        let kept = is_kept.iter().filter(|is_kept| **is_kept).count();
+        if kept == 0 {
             return Ok(self.without_records(header, map.latest()));
         }
-        let is_whole = kept.len() == usize::try_from(header.record_count()).unwrap_or(0);
+        let is_whole = kept == usize::try_from(header.record_count()).unwrap_or(0);
         let wants_horizon = (tombstones || (is_over && is_control)) && header.delete_horizon().is_none();
         let codec = header.codec()?;
         if is_whole && !wants_horizon && old_codec.is_none_or(|old| old == codec) {
@@ -98,8 +99,8 @@ impl Rules {
         if wants_horizon {
             builder = builder.delete_horizon(Millis(self.now.0.saturating_add(self.delete_retention_ms)));
         }
-        for record in &kept {
-            builder.push_kept(record);
+        for (record, _) in Records::new(header, &body).zip(is_kept).filter(|(_, is_kept)| *is_kept) {
+            builder.push_kept(&record?);
         }
         Ok(Kept::Rewritten(builder.build()))
     }

@@ -5,14 +5,17 @@ use std::io::{Read, Write};
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 
-use super::Fault;
+use super::{Fault, Pieces};
 
 /// Deflate's maximum compression ratio is 1032:1.
 const RATIO_MAX: usize = 1032;
 
-pub(super) fn compress(plain: &[u8], level: u32, out: &mut Vec<u8>) {
+pub(super) fn compress(plain: &mut Pieces<'_>, level: u32, out: &mut Vec<u8>) {
     let mut encoder = GzEncoder::new(out, flate2::Compression::new(level.clamp(1, 9)));
-    encoder.write_all(plain).and_then(|()| encoder.finish()).expect("writing to memory cannot fail");
+    while let Some(piece) = plain.next(encoder.get_ref().len()) {
+        encoder.write_all(piece).expect("writing to memory cannot fail");
+    }
+    encoder.finish().expect("writing to memory cannot fail");
 }
 
 /// A member ends with its size. That is the size of the whole unless another member may begin within `body`.

@@ -15,7 +15,7 @@ use std::ops::Range;
 use lz4::block::{compress_bound, compress_to_buffer, decompress_to_buffer};
 use xxhash_rust::xxh32::xxh32;
 
-use super::{Fault, take, take_slice};
+use super::{Fault, Pieces, take, take_slice};
 
 const MAGIC: u32 = 0x184D_2204;
 /// The descriptor of the frames that we write: version 1, independent blocks of [`BLOCK_LEN`], and its checksum.
@@ -33,16 +33,18 @@ thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-pub(super) fn compress(plain: &[u8], out: &mut Vec<u8>) {
+pub(super) fn compress(plain: &mut Pieces<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(&MAGIC.to_le_bytes());
     out.extend_from_slice(&DESCRIPTOR);
-    let mut buffer = vec![0; compress_bound(plain.len().min(BLOCK_LEN)).expect("a block is small")];
-    for block in plain.chunks(BLOCK_LEN) {
-        let len = compress_to_buffer(block, None, false, &mut buffer)
-            .expect("the output has room for the worst case");
-        let (bytes, flag) = if len < block.len() { (&buffer[..len], 0) } else { (block, STORED) };
-        out.extend_from_slice(&(bytes.len() as u32 | flag).to_le_bytes());
-        out.extend_from_slice(bytes);
+    let mut buffer = vec![0; compress_bound(plain.len.min(BLOCK_LEN)).expect("a block is small")];
+    while let Some(piece) = plain.next(out.len()) {
+        for block in piece.chunks(BLOCK_LEN) {
+            let len = compress_to_buffer(block, None, false, &mut buffer)
+                .expect("the output has room for the worst case");
+            let (bytes, flag) = if len < block.len() { (&buffer[..len], 0) } else { (block, STORED) };
+            out.extend_from_slice(&(bytes.len() as u32 | flag).to_le_bytes());
+            out.extend_from_slice(bytes);
+        }
     }
     out.extend_from_slice(&[0; 4]);
 }

@@ -6,6 +6,7 @@
 
 mod gzip;
 mod lz4;
+mod pieces;
 mod snappy;
 mod zstd;
 
@@ -13,6 +14,7 @@ use std::borrow::Cow;
 use std::io::{BufRead, BufReader, Read};
 
 use super::{Batch, BatchError, Codec};
+use pieces::Pieces;
 
 /// A codec with its level: what `compression.type` and `compression.<codec>.level` say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +40,15 @@ impl Compression {
             Codec::Snappy => Compression::Snappy,
             Codec::Lz4 => Compression::Lz4,
             Codec::Zstd => Compression::Zstd(3),
+        }
+    }
+
+    /// Returns the same codec at no more than its default level. Higher ones can be a hundred times slower.
+    pub(super) fn at_most_default(self) -> Compression {
+        match (self, Compression::of(self.codec())) {
+            (Compression::Gzip(level), Compression::Gzip(default)) => Compression::Gzip(level.min(default)),
+            (Compression::Zstd(level), Compression::Zstd(default)) => Compression::Zstd(level.min(default)),
+            _ => self,
         }
     }
 
@@ -73,6 +84,10 @@ impl Fault {
 
 /// The decompressed size above which [`read_through`] streams a gzip or zstd body instead of buffering it.
 const BUFFERED_BYTES_MAX: usize = 8 << 20;
+/// The most memory that an encoder takes at any level, besides its input and output.
+pub(super) const ENCODER_BYTES: usize = 16 << 20;
+/// The size of records above which [`recompress`] streams them, at no more than the codec's default level.
+const RECOMPRESSED_WHOLE_MAX: usize = 4 << 20;
 
 /// The uncompressed records of `batch`: borrowed if it is not compressed, else at most `bytes_max` bytes.
 ///
@@ -165,15 +180,66 @@ pub(super) fn read_through<T>(
     if limited.get_ref().limit() == 0 { Err(Fault::TooLarge.error(codec, bytes_max)) } else { result }
 }
 
+/// Returns the most memory that [`read_through`] takes for a body that decompresses to at most `plain` bytes.
+pub(super) fn reading_memory(codec: Codec, plain: usize) -> usize {
+    match codec {
+        Codec::None => 0,
+        Codec::Gzip | Codec::Lz4 => plain.min(BUFFERED_BYTES_MAX),
+        Codec::Snappy => plain,
+        Codec::Zstd => plain.min(zstd::WINDOW_LEN_MAX as usize),
+    }
+}
+
 /// Appends `records`, compressed, to `out`.
 pub(super) fn compress(compression: Compression, records: &[u8], out: &mut Vec<u8>) {
+    encode(compression, &mut Pieces::whole(records), out);
+}
+
+fn encode(compression: Compression, plain: &mut Pieces<'_>, out: &mut Vec<u8>) {
     match compression {
-        Compression::None => out.extend_from_slice(records),
-        Compression::Gzip(level) => gzip::compress(records, level, out),
-        Compression::Snappy => snappy::compress(records, out),
-        Compression::Lz4 => lz4::compress(records, out),
-        Compression::Zstd(level) => zstd::compress(records, level, out),
+        Compression::None => {
+            while let Some(piece) = plain.next(out.len()) {
+                out.extend_from_slice(piece);
+            }
+        }
+        Compression::Gzip(level) => gzip::compress(plain, level, out),
+        Compression::Snappy => snappy::compress(plain, out),
+        Compression::Lz4 => lz4::compress(plain, out),
+        Compression::Zstd(level) => zstd::compress(plain, level, out),
     }
+}
+
+/// Has `check` read a batch's records, of at most `bytes_max`, and returns them compressed as `target`. A result that
+/// is longer than `encoded_max` may be cut off.
+///
+/// Errors: those of [`read_through`].
+pub(super) fn recompress<T>(
+    batch: Batch<'_>,
+    target: Compression,
+    (bytes_max, encoded_max): (usize, usize),
+    check: impl FnOnce(&mut dyn BufRead) -> Result<T, BatchError>,
+) -> Result<(T, Vec<u8>), BatchError> {
+    let (codec, body) = (batch.header().codec()?, batch.body());
+    let mut out = Vec::new();
+    match decompress_body(codec, body, bytes_max.min(RECOMPRESSED_WHOLE_MAX)) {
+        Ok(plain) if plain.len() <= RECOMPRESSED_WHOLE_MAX => {
+            let checked = check(&mut &plain[..])?;
+            compress(target, &plain, &mut out);
+            return Ok((checked, out));
+        }
+        Err(BatchError::DecompressedTooLarge { .. }) if bytes_max > RECOMPRESSED_WHOLE_MAX => {}
+        other => drop(other?),
+    }
+    let (checked, len) = read_through(codec, body, bytes_max, |plain| {
+        let mut counted = plain.take(u64::MAX);
+        check(&mut counted).map(|checked| (checked, (u64::MAX - counted.limit()) as usize))
+    })?;
+    read_through(codec, body, bytes_max, |plain| {
+        let mut plain = plain.take(len as u64);
+        encode(target.at_most_default(), &mut Pieces::streamed(&mut plain, len, encoded_max), &mut out);
+        Ok(())
+    })?;
+    Ok((checked, out))
 }
 
 /// Takes `N` bytes from the front of `bytes`.

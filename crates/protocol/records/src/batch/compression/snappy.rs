@@ -3,7 +3,7 @@
 //! Framing: 8 bytes of magic, version and lowest compatible version (i32 each), then blocks of i32 length and raw
 //! snappy.
 
-use super::{Fault, take, take_slice};
+use super::{Fault, Pieces, take, take_slice};
 
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 const VERSION: [u8; 4] = [0, 0, 0, 1];
@@ -13,18 +13,20 @@ const BLOCK_LEN: usize = 32 * 1024;
 const RATIO_MAX: usize = 22;
 const DAMAGED: Fault = Fault::Malformed("damaged block");
 
-pub(super) fn compress(plain: &[u8], out: &mut Vec<u8>) {
+pub(super) fn compress(plain: &mut Pieces<'_>, out: &mut Vec<u8>) {
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&VERSION);
     out.extend_from_slice(&VERSION);
     let mut encoder = snap::raw::Encoder::new();
-    for block in plain.chunks(BLOCK_LEN) {
-        let at = out.len();
-        out.resize(at + 4 + snap::raw::max_compress_len(block.len()), 0);
-        let len =
-            encoder.compress(block, &mut out[at + 4..]).expect("the output has room for the worst case");
-        out[at..at + 4].copy_from_slice(&(len as u32).to_be_bytes());
-        out.truncate(at + 4 + len);
+    while let Some(piece) = plain.next(out.len()) {
+        for block in piece.chunks(BLOCK_LEN) {
+            let at = out.len();
+            out.resize(at + 4 + snap::raw::max_compress_len(block.len()), 0);
+            let len =
+                encoder.compress(block, &mut out[at + 4..]).expect("the output has room for the worst case");
+            out[at..at + 4].copy_from_slice(&(len as u32).to_be_bytes());
+            out.truncate(at + 4 + len);
+        }
     }
 }
 
@@ -85,7 +87,7 @@ mod tests {
     #[test]
     fn a_version_that_xerial_does_not_read_is_refused() {
         let mut framed = Vec::new();
-        compress(&[5; 1000], &mut framed);
+        compress(&mut Pieces::whole(&[5; 1000]), &mut framed);
         assert!(decompress(&framed, 1000).is_ok());
         framed[11] = 0;
         assert!(matches!(decompress(&framed, 1000), Err(Fault::Malformed(_))));

@@ -6,16 +6,19 @@
 
 use std::cell::RefCell;
 
-use zstd::zstd_safe::{CCtx, CParameter, DCtx};
+use zstd::zstd_safe::zstd_sys::ZSTD_EndDirective;
+use zstd::zstd_safe::{CCtx, CParameter, DCtx, InBuffer, OutBuffer};
 
-use super::{Fault, take, take_slice};
+use super::{Fault, Pieces, take, take_slice};
 
 const MAGIC: u32 = 0xFD2F_B528;
 /// Skippable frames: 0x184D2A50 to 0x184D2A5F.
 const SKIPPABLE_MAGIC: u32 = 0x184D_2A50;
 const BLOCK_LEN_MAX: usize = 128 * 1024;
 /// The largest window that a streaming decoder accepts by default (`ZSTD_MAXWINDOWSIZE_DEFAULT`).
-const WINDOW_LEN_MAX: u64 = (1 << 27) + 1;
+pub(super) const WINDOW_LEN_MAX: u64 = (1 << 27) + 1;
+/// From this level on, the tables that the library chooses grow from 15 MiB to 650 MiB.
+const LARGE_TABLES_FROM: i32 = 9;
 /// `ZSTD_error_dstSize_tooSmall`; the library returns codes negated.
 const DESTINATION_TOO_SMALL: usize = 70usize.wrapping_neg();
 
@@ -25,14 +28,50 @@ thread_local! {
     static DECODER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
 }
 
-pub(super) fn compress(plain: &[u8], level: i32, out: &mut Vec<u8>) {
+pub(super) fn compress(plain: &mut Pieces<'_>, level: i32, out: &mut Vec<u8>) {
+    encode(&mut encoder(level, plain.len), plain, out);
+}
+
+/// Returns an encoder for `len` bytes that takes at most [`super::ENCODER_BYTES`].
+fn encoder(level: i32, len: usize) -> CCtx<'static> {
     let mut context = CCtx::create();
+    let mut set = |parameter| context.set_parameter(parameter).expect("every value is in its range");
+    set(CParameter::CompressionLevel(level.clamp(-131_072, 22)));
+    if level >= LARGE_TABLES_FROM {
+        // The library makes these smaller still if the input is short.
+        set(CParameter::WindowLog(21));
+        set(CParameter::ChainLog(21));
+        set(CParameter::HashLog(20));
+    }
+    context.set_pledged_src_size(Some(len as u64)).expect("no frame has begun");
     context
-        .set_parameter(CParameter::CompressionLevel(level.clamp(-131_072, 22)))
-        .expect("every level in the range is accepted");
-    let mut compressed = Vec::with_capacity(zstd::zstd_safe::compress_bound(plain.len()));
-    context.compress2(&mut compressed, plain).expect("the output has room for the worst case");
-    out.extend_from_slice(&compressed);
+}
+
+fn encode(context: &mut CCtx<'_>, plain: &mut Pieces<'_>, out: &mut Vec<u8>) {
+    let mut left = plain.len;
+    loop {
+        let piece = plain.next(out.len()).unwrap_or_default();
+        if piece.is_empty() && left > 0 {
+            return;
+        }
+        left -= piece.len();
+        let directive =
+            if left == 0 { ZSTD_EndDirective::ZSTD_e_end } else { ZSTD_EndDirective::ZSTD_e_continue };
+        let mut input = InBuffer::around(piece);
+        loop {
+            out.reserve(zstd::zstd_safe::compress_bound(piece.len().min(BLOCK_LEN_MAX)));
+            let at = out.len();
+            let unflushed = context
+                .compress_stream2(&mut OutBuffer::around_pos(out, at), &mut input, directive)
+                .expect("the input has the pledged size");
+            if input.pos == piece.len() && (left > 0 || unflushed == 0) {
+                break;
+            }
+        }
+        if left == 0 {
+            return;
+        }
+    }
 }
 
 pub(super) fn decompress(body: &[u8], bytes_max: usize) -> Result<Vec<u8>, Fault> {
@@ -135,5 +174,15 @@ mod tests {
         assert!(matches!(decompressed_len_bound(&frame), Ok(1)));
         let larger = [0x28, 0xB5, 0x2F, 0xFD, 0x00, 0x89, 0x09, 0x00, 0x00, b'x'];
         assert!(matches!(decompress(&larger, 1 << 20), Err(Fault::Malformed(_))));
+    }
+
+    #[test]
+    fn no_level_exceeds_the_memory_of_an_encoder() {
+        for level in [-131_072, 3, LARGE_TABLES_FROM - 1, LARGE_TABLES_FROM, 12, 16, 22] {
+            let mut context = encoder(level, 1 << 30);
+            let (mut input, mut out) = (InBuffer::around(b"a"), Vec::with_capacity(100));
+            context.compress_stream(&mut OutBuffer::around(&mut out), &mut input).unwrap();
+            assert!(context.sizeof() <= super::super::ENCODER_BYTES, "{level}: {}", context.sizeof());
+        }
     }
 }
