@@ -19,6 +19,8 @@ pub enum Party {
     /// The clients at one address of a listener without authentication.
     Anonymous(IpAddr),
     User(Name),
+    /// The share partitions that a principal has opened. What they keep does not hinder the principal's requests.
+    Queues(Name),
 }
 
 /// For whom a job is done. Parties take turns, within a party its addresses, and within an address its clients.

@@ -11,6 +11,7 @@ mod dead_letters;
 mod deferred;
 mod inbox;
 mod load;
+mod memory;
 pub mod queue;
 mod read;
 pub mod session;
@@ -30,7 +31,7 @@ use chronik_replica::share::{Counts, Refusal, Rules};
 use chronik_runtime::metrics::Page;
 use chronik_runtime::shares::SharePartitionUsage;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 
 use dead_letters::DeadLetters;
@@ -117,7 +118,7 @@ impl Shares {
     /// Returns a share partition, and begins to load it if it is not in memory.
     ///
     /// Errors: this broker does not lead the partition, or has too many share partitions.
-    fn open(self: &Arc<Self>, key: SharePartitionKey) -> Result<Arc<Queue>, Refusal> {
+    fn open(self: &Arc<Self>, key: SharePartitionKey, principal: &Name) -> Result<Arc<Queue>, Refusal> {
         let replicas = &self.coordinators.replicas;
         let source =
             replicas.led_by_id(&self.cluster().image(), key.topic, key.partition).map_err(refusal)?;
@@ -131,7 +132,8 @@ impl Shares {
             let message = "This broker has too many share partitions. Spread the groups over more brokers.";
             return Err(Refusal { code: ErrorCode::UnknownServerError, message });
         }
-        let queue = Queue::new(key.clone(), source, epoch, &self.coordinators);
+        let memory = memory::Memory::new(&self.cluster().budget, principal);
+        let queue = Queue::new(key.clone(), source, epoch, &self.coordinators, memory);
         queues.insert(key, Arc::clone(&queue));
         drop(queues);
         self.cluster().tasks.spawn(task::run(Arc::clone(self), Arc::clone(&queue)));

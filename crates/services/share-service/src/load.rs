@@ -31,6 +31,8 @@ use super::{refusal, rules};
 
 /// The pause after a call to the share coordinator has failed, its own retries included.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The pause before a state that there was no memory for is read again.
+const MEMORY_PAUSE: Duration = Duration::from_secs(10);
 
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -57,7 +59,16 @@ impl Queue {
         let stored = loop {
             self.with_state(|state| state.wants_check = false);
             match self.read_or_initialize(&mut chosen).await {
-                Ok(stored) => break stored,
+                Ok(stored) if self.admits(&stored) => break stored,
+                Ok(stored) => {
+                    drop(stored);
+                    tracing::warn!(
+                        share_partition = %self.key,
+                        "a share partition waits for memory, because its user's queues have too many paused records: \
+                         let those finish, or raise chronik.services.memory.bytes"
+                    );
+                    self.env().sleep(MEMORY_PAUSE).await;
+                }
                 Err(code) => self.pause_after(code).await?,
             }
             if self.with_state(|state| state.waiters.is_empty()) {
@@ -80,6 +91,12 @@ impl Queue {
         });
         tracing::debug!(share_partition = %self.key, start_offset = stored.start_offset.0, "loaded");
         Ok(())
+    }
+
+    /// Takes the memory for a state with paused records. The window bounds any other.
+    fn admits(&self, stored: &StoredState) -> bool {
+        stored.batches.iter().all(|batch| batch.retry_at == Millis::NONE)
+            || self.with_state(|state| state.memory.admit(&stored.batches))
     }
 
     /// Checks that the stored state has not been replaced.

@@ -21,6 +21,7 @@ use chronik_runtime::wait::Wait;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, LeaderEpoch};
 
+use super::memory::Memory;
 use super::session::{Locks, Session};
 use super::waiters::Waiters;
 use super::write::Writer;
@@ -52,6 +53,7 @@ pub struct Queue {
 pub(super) struct State {
     /// `None` before it is loaded and after it has closed.
     pub(super) machine: Option<SharePartition>,
+    pub(super) memory: Memory,
     closure: Option<Closure>,
     pub(super) state_epoch: i32,
     pub(super) waiters: Waiters,
@@ -89,9 +91,11 @@ impl Queue {
         source: Arc<Partition>,
         epoch: LeaderEpoch,
         coordinators: &Arc<Coordinators>,
+        memory: Memory,
     ) -> Arc<Queue> {
         let state = State {
             machine: None,
+            memory,
             closure: None,
             state_epoch: 0,
             waiters: Waiters::new((key.topic, key.partition)),
@@ -169,6 +173,7 @@ impl Queue {
         state.closure.get_or_insert(closure);
         self.is_closed.store(true, Ordering::Release);
         state.machine = None;
+        state.memory.release();
         state.waiters.dismiss();
         let waits = [&mut state.in_this_write, &mut state.in_next_write, &mut state.awaiting_check];
         for wait in waits.into_iter().flat_map(std::mem::take) {
@@ -292,6 +297,7 @@ impl State {
     fn settle(&mut self, now: Duration) -> Option<Waker> {
         let is_open = self.is_open();
         let batches_end = self.batches_end();
+        self.memory.follow(self.machine.as_mut()?);
         let machine = self.machine.as_ref()?;
         let next_offer = self.waiters.offer(now, || is_open && machine.first_acquirable().is_some());
         let review = self.unused.map(|unused| unused.review_at);

@@ -302,7 +302,7 @@ impl Session {
             return Err(refusal);
         }
         if entry.queue.is_none() {
-            entry.queue.insert(shares.open(self.key(id))?).subscribe(self);
+            entry.queue.insert(shares.open(self.key(id), &self.principal)?).subscribe(self);
         }
         Ok(entry.queue.clone())
     }

@@ -185,9 +185,9 @@ impl SharePartition {
 
     /// How many more unfinished records fit into the window of a group that defers records. It can be negative.
     pub(super) fn room(&self) -> i64 {
-        let totals = self.runs.totals();
-        let unfinished = self.runs.end().0 - self.runs.start().0 - totals.finished;
-        i64::from(self.rules.window) + totals.deferred.min(self.rules.lookahead_max.into()) - unfinished
+        let most =
+            i64::from(self.rules.window) + self.runs.totals().deferred.min(self.rules.lookahead_max.into());
+        self.cap.map_or(most, |cap| most.min(cap.unfinished)) - self.unfinished()
     }
 
     /// Deferred records may all become due at once. This keeps the write that ends their locks within two windows.
@@ -249,7 +249,8 @@ impl SharePartition {
                 plan.need = Some(Need::Read { from: cursor, bytes });
                 break;
             };
-            let overshoot = if is_unread && !demand.is_record_limit { OVERSHOOT_MAX } else { 0 };
+            let may_overshoot = is_unread && !demand.is_record_limit && self.cap.is_none();
+            let overshoot = if may_overshoot { OVERSHOOT_MAX } else { 0 };
             let reach = Offset(reach.0.saturating_add(overshoot));
             let hard_limit = demand.is_record_limit.then_some(demand.records_max);
             let records_max = portion_max.into_iter().chain(hard_limit).min().unwrap_or(u64::MAX);

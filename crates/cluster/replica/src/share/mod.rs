@@ -19,6 +19,7 @@ mod acknowledge;
 mod acquire;
 mod batches;
 mod deferred;
+mod memory;
 mod order;
 mod persist;
 mod runs;
@@ -37,6 +38,7 @@ pub use batches::{LogBatch, Packed, Unpacked};
 pub use persist::StateChange;
 
 use batches::Batches;
+use memory::Cap;
 use order::{Handover, Order};
 use runs::{Runs, State, len};
 
@@ -153,6 +155,8 @@ pub struct SharePartition {
     /// The keys of the unfinished records, if the group is ordered by key.
     order: Option<Order>,
     handover: Handover,
+    /// Set while memory is short.
+    cap: Option<Cap>,
     /// No lock ends before this time.
     next_expiry: Option<Duration>,
     is_writing: bool,
@@ -191,6 +195,7 @@ impl SharePartition {
         let mut partition = SharePartition {
             rules,
             order: None,
+            cap: None,
             handover: Handover { end: runs.end(), until: now.monotonic + rules.lock_duration },
             runs,
             log: LogOffsets::default(),

@@ -25,6 +25,8 @@ const READY_MIN: u64 = 32;
 const READ_BYTES_MAX: usize = 1 << 20;
 /// How much of a key is kept for showing it.
 const NAME_BYTES_MAX: usize = 128;
+/// What a key takes besides its name.
+const KEY_BYTES: usize = 160;
 
 /// The keys that have unfinished records.
 #[derive(Default)]
@@ -33,6 +35,8 @@ pub(super) struct Order {
     pub(super) read_end: Offset,
     /// By their hash. Keys that collide are ordered as one.
     pub(super) keys: BTreeMap<u64, Key>,
+    /// An estimate of their memory.
+    pub(super) key_bytes: usize,
     /// The first record of each key.
     heads: BTreeMap<Offset, u64>,
     /// Whether the records in `keys` are from batches that cannot be unpacked. They may have any key, so `keys` never
@@ -67,6 +71,7 @@ impl Order {
         key.offsets.push_back(offset);
         if key.offsets.len() == 1 {
             self.heads.insert(offset, hash);
+            self.key_bytes += KEY_BYTES + key.name.len();
         }
         key.offsets.len() == 1
     }
@@ -153,8 +158,8 @@ impl SharePartition {
             if let Some(&next) = line.front() {
                 order.heads.insert(next, hash);
                 self.runs.update(next..next.plus(1), |_, run| run.is_blocked = false);
-            } else {
-                order.keys.remove(&hash);
+            } else if let Some(key) = order.keys.remove(&hash) {
+                order.key_bytes -= KEY_BYTES + key.name.len();
             }
         }
         order.is_stalled &= !order.keys.is_empty();
@@ -166,7 +171,8 @@ impl SharePartition {
 
     /// Returns the next offsets whose keys are not known and may be read.
     fn next_unread_keys(&self) -> Option<Range<Offset>> {
-        let order = self.order.as_ref().filter(|order| !order.is_stalled)?;
+        let has_room = |order: &Order| self.cap.is_none_or(|cap| order.keys.len() < cap.keys);
+        let order = self.order.as_ref().filter(|order| !order.is_stalled && has_room(order))?;
         let from = order.read_end.max(self.log.start);
         let known = self.runs.within(from..self.readable_end()).find(|(_, run)| !run.is_durably_finished());
         let unread = self.runs.end()..self.readable_end();

@@ -204,6 +204,10 @@ impl Runs {
         self.end
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.by_first.len()
+    }
+
     pub(super) fn totals(&self) -> Totals {
         self.totals
     }

@@ -184,3 +184,18 @@ fn a_retry_that_cannot_be_read_holds_up_no_others() {
         assert_eq!(ranges(&world.take(9)), "0-0x2");
     }
 }
+
+#[test]
+fn a_capped_share_partition_stops_growing_and_loses_nothing() {
+    for rules in [PAUSED, ORDERED] {
+        let mut world = World::with_keys(rules, |offset| Some(offset as u8), &[Piece::Plain(200)]);
+        world.machine.set_capped(true);
+        assert_eq!(world.work(|_| true), 0);
+        assert_eq!(world.machine.runs.totals().deferred, 64);
+        let memory = world.machine.deferral_memory().unwrap();
+        assert!((10_000..32 << 10).contains(&memory), "{memory}");
+        world.now += Duration::from_secs(11);
+        assert_eq!(world.work(|_| false), 200);
+        assert_eq!(world.machine.deferral_memory(), Some(0));
+    }
+}

@@ -1,0 +1,45 @@
+//! The memory of a share partition that defers records, which grows with its group's lookahead.
+//!
+//! The shell counts it in the node's budget. When that is short, the share partition is *capped*: it takes up another
+//! record or key only for one that it has finished. Nothing is dropped, and delivery goes on.
+
+use chronik_types::share::StateBatch;
+
+use super::SharePartition;
+
+/// What a run takes with its entries in the indexes. Each unfinished record may become one.
+const RUN_BYTES: usize = 160;
+/// The records and keys that a capped share partition may have in any case.
+const CAP_MIN: usize = 64;
+
+/// The most unfinished records and keys of a share partition that is short of memory.
+#[derive(Clone, Copy)]
+pub(super) struct Cap {
+    pub(super) unfinished: i64,
+    pub(super) keys: usize,
+}
+
+impl SharePartition {
+    /// Estimates the memory for runs and keys. Returns `None` if the group defers nothing, so that its window bounds it.
+    pub fn deferral_memory(&self) -> Option<usize> {
+        let keys = self.order.as_ref().map_or(0, |order| order.key_bytes);
+        self.defers().then(|| self.runs.count().max(self.unfinished() as usize) * RUN_BYTES + keys)
+    }
+
+    /// Estimates the memory that loading a stored state takes.
+    pub fn loading_memory(stored: &[StateBatch]) -> usize {
+        stored.len() * RUN_BYTES
+    }
+
+    /// Caps the share partition at its present size, or lifts that.
+    pub fn set_capped(&mut self, is_capped: bool) {
+        let keys = self.order.as_ref().map_or(0, |order| order.keys.len());
+        let present = Cap { unfinished: self.unfinished().max(CAP_MIN as i64), keys: keys.max(CAP_MIN) };
+        self.cap = is_capped.then_some(self.cap.unwrap_or(present));
+    }
+
+    /// Returns the number of offsets that were taken up and are not finished.
+    pub(super) fn unfinished(&self) -> i64 {
+        self.runs.end().0 - self.runs.start().0 - self.runs.totals().finished
+    }
+}
