@@ -157,6 +157,15 @@ def test_retention_waits_while_the_store_is_down(servers):
     assert_equal(Reader(servers, "DuckDB"), catalog, topic, wanted)
 
 
+def test_a_stuck_table_does_not_defeat_a_rule_on_retention(servers):
+    rule = {"chronik.topic.rules": "short: retention.ms<=1000"}
+    node = servers.broker(tiering.folder(servers) | tiering.BROKER | rule).with_registry().start()
+    stuck = APPEND | {"retention.ms": 500, "chronik.table.bad.records": "stop"}
+    topic = client.create_topic(node.bootstrap, "stuck", config=stuck)
+    client.produce(node.bootstrap, topic, [{"value": '{"not JSON'}])
+    proc.wait_until("retention goes on", lambda: tiering.offset(node.bootstrap, topic, tiering.EARLIEST) == 1)
+
+
 def test_a_round_that_keeps_failing_does_not_fill_the_store(servers):
     def files():
         return set((servers.directory / "bucket").glob("**/data/*.parquet"))

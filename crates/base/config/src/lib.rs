@@ -77,7 +77,7 @@ pub use listener::{Endpoint, ListenerConfig, SecurityProtocol, parse_address, pa
 pub use log_dirs::LogDirsConfig;
 pub use mirror::{MirrorConfig, MirrorState, matches_pattern};
 pub use node::NodeConfig;
-pub use policy::{TopicChange, TopicPolicy};
+pub use policy::{Footprint, RetentionBounds, TopicChange, TopicPolicy, Totals};
 pub use quorum::{MetadataLogConfig, QuorumConfig, Voter};
 pub use quota::QuotaWindows;
 pub use reference::{reference_page, valid_values};

@@ -112,6 +112,10 @@ fn a_mistake_is_refused_with_its_remedy() {
         ("a: cleanup.policy<=1", "only = works"),
         ("a: cleanup.policy=shred", "use one of compact, delete"),
         ("a: name=(", "no regular expression"),
+        ("a: total.replicas<=1", "write total.partitions<=NUMBER"),
+        ("a: total.partitions>=1", "write total.partitions<=NUMBER"),
+        ("a: total.retention.bytes<=-1", "no whole number"),
+        ("a: replicas=1 on x total.partitions<=1", "before `on` and `for`"),
         ("a: replicas=1 for", "`for USER`"),
         ("a: replicas=1 except admin", "`except for USER`"),
         ("a: replicas=1 for alice,bob", "not by commas"),
@@ -155,4 +159,41 @@ fn a_rule_judges_what_a_setting_does() {
     assert!(!allows("confluent.value.schema.validation=true", &[on, ("chronik.value.validation", "off")]));
     let any_subject = ("redpanda.key.subject.name.strategy", "RecordNameStrategy");
     assert!(!allows("chronik.key.subject.name.strategy=TopicNameStrategy", &[any_subject]));
+}
+
+#[test]
+fn no_other_setting_defeats_a_rule_on_retention() {
+    const TIME: &str = "retention.ms<=1000";
+    let base = "retention.ms=1000 retention.bytes=1000 chronik.table.retention.ms=1000";
+    for (condition, settings, is_allowed) in [
+        (TIME, "chronik.table=append segment.ms=604800000 cleanup.policy=compact", true),
+        (TIME, "chronik.table=append chronik.table.interval.ms=315360000000", false),
+        ("retention.ms=5|1000", "segment.ms=604800001", false),
+        ("retention.ms<=9000000000", "segment.ms=9000000000", true),
+        ("retention.ms>=1000", "segment.ms=9000000000", true),
+        (TIME, "message.timestamp.after.max.ms=9223372036854775807", false),
+        (TIME, "file.delete.delay.ms=315360000000", false),
+        (TIME, "chronik.schedule.target=jobs", false),
+        (TIME, "chronik.schedule.target=jobs chronik.schedule.max.delay.ms=1000", true),
+        (TIME, "cleanup.policy=", false),
+        ("retention.bytes<=1000", "segment.bytes=2000000000", false),
+        ("retention.bytes<=1000", "internal.segment.bytes=2000000000", false),
+        ("retention.bytes<=1000", "file.delete.delay.ms=315360000000", false),
+        ("chronik.table.retention.ms<=1000", "chronik.table.maintenance=false", false),
+        ("chronik.table.retention.ms<=1000", "chronik.table.snapshot.retention.ms=315360000000", false),
+    ] {
+        let all = format!("{base} {settings}");
+        let (before, after) = (&overrides(base), &overrides(&all));
+        let created = TopicChange::Create { partitions: 1, replicas: 1, overrides: after };
+        for change in [created, TopicChange::Settings { before, after }] {
+            let verdict = check(&format!("rule: {condition}"), "t", None, change);
+            assert_eq!(verdict.is_ok(), is_allowed, "{condition} with {settings}: {verdict:?}");
+        }
+        assert_eq!(
+            check(&format!("rule: {condition}"), "t", None, TopicChange::Settings { before: after, after }),
+            Ok(())
+        );
+    }
+    let (before, after) = (&overrides(""), &overrides("remote.storage.enable=true max.message.bytes=0"));
+    assert!(check("rule: retention.ms<=1000", "t", None, TopicChange::Settings { before, after }).is_err());
 }

@@ -99,3 +99,71 @@ fn no_rule_holds_for_internal_topics() {
     let own = cluster.ask(create(vec![topic("__mine", 1, 1)])).remove(0).1;
     assert_eq!(broken(own).as_deref(), Some("none"));
 }
+
+fn limited(topic_name: &str, partitions: i32, replicas: i16, bytes: &str) -> NewTopic {
+    NewTopic {
+        configs: vec![(name("retention.bytes"), Some(name(bytes)))],
+        ..topic(topic_name, partitions, replicas)
+    }
+}
+
+#[test]
+fn a_total_of_partitions_counts_all_topics_of_a_rule_and_of_a_request() {
+    let mut cluster = ruled("team: total.partitions<=5 on a.* old except for admin");
+    for validate_only in [true, false] {
+        let topics = vec![topic("a1", 2, 1), topic("a2", 3, 1), topic("b", 9, 1), topic("a3", 1, 1)];
+        let results = cluster.ask(CreateTopics { validate_only, ..create(topics) });
+        let refused: Vec<_> = results.into_iter().map(|(_, result)| broken(result).is_some()).collect();
+        assert_eq!(refused, [false, true, false, false]);
+    }
+    let mut extend = |user: &str, counts: &[(&str, i32)]| {
+        let more = |(topic, count): &(&str, i32)| MorePartitions {
+            name: name(topic),
+            count: *count,
+            assignments: None,
+        };
+        let topics = counts.iter().map(more).collect();
+        let command =
+            CreatePartitions { principal: Some(name(user)), topics, validate_only: false, seed: Seed(1) };
+        cluster.ask(command).into_iter().map(|(_, result)| broken(result).is_some()).collect::<Vec<_>>()
+    };
+    assert_eq!(extend("User:ann", &[("a1", 3), ("a3", 2)]), [false, true]);
+    assert_eq!(extend("User:admin", &[("a3", 9)]), [false]);
+    assert_eq!(set(&mut cluster, ConfigResource::topic("a3"), "retention.bytes", "5"), Ok(()));
+    assert_eq!(reassign(&mut cluster, "a3", Some(&[1, 2])), Ok(()));
+}
+
+#[test]
+fn a_total_of_bytes_refuses_only_what_raises_it() {
+    let mut cluster = ruled("team: total.retention.bytes<=1000");
+    let mut create = |new| broken(cluster.ask(create(vec![new])).remove(0).1).is_some();
+    assert!(create(limited("a", 1, 1, "1")), "the older topic has no limit");
+    assert!(!create(topic("__consumer_offsets", 1, 1)));
+    let limit = |cluster: &mut Cluster, topic, bytes| {
+        broken(set(cluster, ConfigResource::topic(topic), "retention.bytes", bytes)).is_some()
+    };
+    for (bytes, is_refused) in
+        [("5000", false), ("5001", true), ("-1", true), ("4000", false), ("100", false)]
+    {
+        assert_eq!(limit(&mut cluster, "old", bytes), is_refused, "{bytes}");
+    }
+    let most = i64::MAX.to_string();
+    for (new, is_refused) in [
+        (topic("a", 1, 1), true),
+        (limited("a", 4, 4, &most), true),
+        (limited("a", 2, 2, "226"), true),
+        (limited("a", 2, 2, "200"), false),
+    ] {
+        assert_eq!(broken(cluster.ask(self::create(vec![new])).remove(0).1).is_some(), is_refused);
+    }
+    let resources = vec![(ConfigResource::topic("a"), Vec::new())];
+    let cleared = cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false });
+    assert!(broken(cleared[0].1.clone()).is_some());
+    assert!(broken(reassign(&mut cluster, "a", Some(&[1, 2, 3]))).is_some());
+    assert_eq!(reassign(&mut cluster, "old", Some(&[1, 2])), Ok(()));
+    set(&mut cluster, ConfigResource::all_brokers(), "chronik.topic.rules", "less: total.retention.bytes<=1")
+        .unwrap();
+    for replicas in [Some(&[3, 4][..]), Some(&[2, 1]), Some(&[4])] {
+        assert_eq!(reassign(&mut cluster, "a", replicas), Ok(()), "a move is never refused");
+    }
+}

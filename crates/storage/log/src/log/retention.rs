@@ -252,6 +252,20 @@ impl Log {
         Ok(())
     }
 
+    /// Returns the end of the local segments that a retention of `ms` and `bytes` would delete, if nothing held them.
+    ///
+    /// # Errors
+    /// A segment cannot be read.
+    pub fn expired_end(
+        &mut self,
+        now: Millis,
+        ms: Option<u64>,
+        bytes: Option<u64>,
+    ) -> Result<Offset, LogError> {
+        let count = self.segments_beyond(now, (ms, bytes), self.end, self.end)?;
+        Ok(self.segments.get(count).map_or(self.end, Segment::base))
+    }
+
     /// Returns how many segments at the front of the log must be deleted. Time and size count only `by_policy`.
     fn expired_segments(
         &mut self,
@@ -259,14 +273,20 @@ impl Log {
         high_watermark: Offset,
         by_policy: bool,
     ) -> Result<usize, LogError> {
-        let options = self.options.clone();
-        let by_policy = by_policy && options.delete;
+        let limit = |value: i64| u64::try_from(value).ok().filter(|_| by_policy && self.options.delete);
+        let limits = (limit(self.options.retention_ms), limit(self.options.retention_bytes));
+        self.segments_beyond(now, limits, high_watermark, self.retained_from())
+    }
+
+    fn segments_beyond(
+        &mut self,
+        now: Millis,
+        (ms_max, bytes_max): (Option<u64>, Option<u64>),
+        high_watermark: Offset,
+        retained_from: Offset,
+    ) -> Result<usize, LogError> {
         let files = self.files.clone();
-        let retained_from = self.retained_from();
-        let mut excess = match options.retention_bytes {
-            bytes if bytes >= 0 && by_policy => self.size_bytes().saturating_sub(bytes as u64),
-            _ => 0,
-        };
+        let mut excess = bytes_max.map_or(0, |bytes| self.size_bytes().saturating_sub(bytes));
         for at in 0..self.segments.len() {
             let next = self.segments.get(at + 1).map(|segment| segment.base());
             let start = self.start;
@@ -282,9 +302,8 @@ impl Log {
             }
             let too_much = excess >= size && excess > 0;
             let mut too_old = false;
-            if !below_start && !too_much && by_policy && options.retention_ms >= 0 {
-                let newest = largest_timestamp(segment, &files)?;
-                too_old = now.0.saturating_sub(newest.0) > options.retention_ms;
+            if let Some(ms_max) = ms_max.filter(|_| !below_start && !too_much) {
+                too_old = now.0 > largest_timestamp(segment, &files)?.0.saturating_add_unsigned(ms_max);
             }
             if !below_start && !too_much && !too_old {
                 return Ok(at);

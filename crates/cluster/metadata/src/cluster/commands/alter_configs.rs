@@ -11,7 +11,7 @@ use chronik_config::{
 };
 use chronik_types::{ErrorCode, NodeId};
 
-use super::policy::Policy;
+use super::policy::{Policy, Resize};
 use super::{
     Change, CommandError, Context, Decision, MIN_INSYNC_REPLICAS, compacted_tiering, guard_internal_topics,
     repeated,
@@ -144,6 +144,9 @@ pub(super) fn accept(
         });
     }
     let clears_elr = check_min_insync_replicas(context, resource, &altered)?;
+    if kind == Resource::Topic {
+        policy.admit(&resource.name, Resize::Settings(&overrides))?;
+    }
     let mut changes: Vec<Change> =
         altered.into_iter().map(|(key, value)| record(resource, &key, value)).collect();
     changes.extend(super::guard_mirrors::forget_sources(&overrides));

@@ -18,7 +18,7 @@ use super::assignment::Assigner;
 use super::create_topics::{self, PARTITIONS_MAX, excessive};
 use super::guard_case::TakenNames;
 use super::mirror_settings::{self, CLEANUP_POLICY, Keys, LIMIT, take_limit};
-use super::policy::Policy;
+use super::policy::{Policy, Resize};
 use super::stored_state::store;
 use super::{Change, CommandError, Context, Decision, create_acls, create_partitions, guard_internal_topics};
 use crate::cluster::{ConfigResource, Partition, Random, Seed, Topic, configuration};
@@ -388,6 +388,8 @@ impl<'a> Planner<'a> {
         let created =
             TopicChange::Create { partitions: assigned.len(), replicas: factor as usize, overrides: &plain };
         self.policy.check(&name, created)?;
+        let (partitions, replicas) = (assigned.len(), factor as usize);
+        self.policy.admit(&name, Resize::Add { partitions, replicas, overrides: Some(&plain) })?;
         let mut id =
             if is_used && !chronik_types::planted!(ReuseDeletedTopicId) { TopicId::ZERO } else { source.id };
         while id == TopicId::ZERO || id == TopicId::METADATA || state.topic(id).is_some() {
@@ -558,6 +560,8 @@ impl<'a> Planner<'a> {
         let factor = create_partitions::replication_factor(topic) as i16;
         let rack = self.context.state.leader_rack(&topic.name);
         let assigned = self.assigner.place(source.partitions - existing, factor, rack, &mut self.random)?;
+        let added = Resize::Add { partitions: assigned.len(), replicas: factor as usize, overrides: None };
+        self.policy.admit(&topic.name, added)?;
         let change = |(index, replicas)| {
             let partition = Partition { leader_epoch, ..self.assigner.partition(replicas) };
             partition.to_change(topic.id, PartitionIndex(index), self.context.state.metadata_version())

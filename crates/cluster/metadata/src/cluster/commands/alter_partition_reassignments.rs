@@ -12,7 +12,7 @@ use chronik_config::TopicChange;
 use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::{Assigner, Replicas};
-use super::policy::Policy;
+use super::policy::{Policy, Resize};
 use super::{Change, CommandError, Context, Decision, repeated};
 use super::{find_partition, named_twice};
 use crate::cluster::leadership::{Rules, Target, TopicRules, may_lead};
@@ -55,14 +55,22 @@ pub(super) fn decide(
             }
             let altered =
                 find_partition(context, &name, index).and_then(|(topic, _, partition)| match replicas {
-                    None => cancel(context, &topic_rules, topic, index, partition),
+                    None => cancel(context, &topic_rules, topic, index, partition).inspect(|_| {
+                        let original =
+                            partition.replicas.len().saturating_sub(partition.rare.adding_replicas.len());
+                        policy.count(&name, Resize::Replicas(partition, original));
+                    }),
                     Some(replicas) => {
                         let wanted = assigner.check_replicas(&replicas, &partition.replicas, None)?;
                         if !command.allow_replication_factor_change {
                             check_factor_unchanged(partition, wanted.len())?;
                         }
+                        let resize = Resize::Replicas(partition, wanted.len());
                         if is_new_factor(partition, wanted.len()) {
                             policy.check(&name, TopicChange::Replicas(wanted.len()))?;
+                            policy.admit(&name, resize)?;
+                        } else {
+                            policy.count(&name, resize);
                         }
                         Ok(reassign(context, &topic_rules, topic, index, partition, &wanted))
                     }

@@ -8,7 +8,7 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::assignment::Assigner;
 use super::create_topics::{PARTITIONS_MAX, excessive};
-use super::policy::Policy;
+use super::policy::{Policy, Resize};
 use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
 use crate::cluster::{Random, Seed, Topic};
 use crate::records::Name;
@@ -98,6 +98,8 @@ fn extend(
             assignments.iter().enumerate().map(check).collect::<Result<_, _>>()?
         }
     };
+    policy
+        .admit(&more.name, Resize::Add { partitions: assigned.len(), replicas: factor, overrides: None })?;
     let version = context.state.metadata_version();
     assert_eq!(assigned.len(), additional as usize, "a topic's partitions are numbered without gaps");
     // In a topic that was mirrored, lower epochs mark the source's records.

@@ -13,7 +13,7 @@ use chronik_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use super::alter_configs::record;
 use super::assignment::{self, Assigner};
 use super::guard_case::TakenNames;
-use super::policy::Policy;
+use super::policy::{Policy, Resize};
 use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
 use crate::cluster::ConfigResource;
 use crate::cluster::configuration;
@@ -124,6 +124,10 @@ fn create(
         TopicChange::Create { partitions: assigned.len(), replicas, overrides: &overrides },
     )?;
     taken.take(&topic.name)?;
+    policy.admit(
+        &topic.name,
+        Resize::Add { partitions: assigned.len(), replicas, overrides: Some(&overrides) },
+    )?;
     let mut id = TopicId(random.id());
     while context.state.topic(id).is_some() {
         id = TopicId(random.id());

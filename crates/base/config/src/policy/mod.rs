@@ -3,11 +3,15 @@
 //! ```text
 //! rules     = rule {";" rule}
 //! rule      = NAME ":" condition {condition} {["except"] ("on" PATTERN... | "for" USER...)}
-//! condition = "name=" PATTERN | subject ("<=" | ">=") NUMBER | subject "=" VALUE {"|" VALUE}
+//! condition = "name=" PATTERN | subject ("<=" | ">=") NUMBER | subject "=" VALUE {"|" VALUE} | total "<=" NUMBER
 //! subject   = "partitions" | "replicas" | a topic's key
+//! total     = "total.partitions" | "total.retention.bytes"
 //! ```
 //!
 //! A change is judged only by the values that it changes, so a topic that is older than a rule can still be managed.
+
+mod retention;
+mod totals;
 
 use std::iter;
 
@@ -19,6 +23,9 @@ use super::tier::topic_rules::FOLLOWS_TOTAL;
 use super::{
     ConfigError, Key, Kind, Layers, Lookup, Resource, Schedule, Scope, TableMode, Validation, Value, find,
 };
+pub use retention::RetentionBounds;
+use totals::Total;
+pub use totals::{Footprint, Totals};
 
 /// The broker key that holds the rules.
 pub(super) const RULES: &str = "chronik.topic.rules";
@@ -46,6 +53,7 @@ pub enum TopicChange<'a> {
 struct Rule {
     name: String,
     conditions: Vec<Condition>,
+    totals: Vec<Total>,
     /// Whom the rule holds for. An empty list stands for all.
     only: Selection,
     except: Selection,
@@ -124,6 +132,12 @@ impl TopicPolicy {
                         condition.subject.word()
                     ));
                 }
+                if let Some(evasion) = retention::evasion(condition, change, layers) {
+                    let (name, text) = (&rule.name, &condition.text);
+                    return Err(format!(
+                        "Topic {topic} would evade the rule `{name}`, which requires {text}, {evasion}."
+                    ));
+                }
             }
         }
         Ok(())
@@ -141,9 +155,12 @@ impl Rule {
         let mut words = words(rest)?.into_iter().peekable();
         let is_operand = |word: &&str| !matches!(*word, "on" | "for" | "except");
         while let Some(word) = words.next_if(is_operand) {
-            rule.conditions.push(Condition::parse(word)?);
+            match Total::parse(word)? {
+                Some(total) => rule.totals.push(total),
+                None => rule.conditions.push(Condition::parse(word)?),
+            }
         }
-        if rule.conditions.is_empty() {
+        if rule.conditions.is_empty() && rule.totals.is_empty() {
             return Err("a condition such as partitions<=12 must follow the name".to_owned());
         }
         while let Some(word) = words.next() {
@@ -159,14 +176,18 @@ impl Rule {
     }
 
     fn holds_for(&self, topic: &str, principal: Option<&str>) -> bool {
-        let has_topic =
-            |selection: &Selection| selection.topics.iter().any(|pattern| pattern.is_match(topic));
         let has_user =
             |selection: &Selection| selection.principals.iter().any(|one| Some(&**one) == principal);
-        (self.only.topics.is_empty() || has_topic(&self.only))
-            && (self.only.principals.is_empty() || has_user(&self.only))
-            && !has_topic(&self.except)
+        (self.only.principals.is_empty() || has_user(&self.only))
             && !has_user(&self.except)
+            && self.selects(topic)
+    }
+
+    /// Whether the rule is on this topic, whoever asks.
+    fn selects(&self, topic: &str) -> bool {
+        let has_topic =
+            |selection: &Selection| selection.topics.iter().any(|pattern| pattern.is_match(topic));
+        (self.only.topics.is_empty() || has_topic(&self.only)) && !has_topic(&self.except)
     }
 }
 
@@ -177,7 +198,7 @@ impl Selection {
         }
         for &operand in operands {
             // Either mistake would select nothing, and so go unnoticed.
-            if Condition::parse(operand).is_ok() {
+            if Condition::parse(operand).is_ok() || matches!(Total::parse(operand), Ok(Some(_))) {
                 return Err(format!("put the condition {operand} before `on` and `for`"));
             }
             if operand.ends_with(',') || operand.contains(',') && !operand.contains(['=', '{']) {
@@ -214,6 +235,19 @@ impl Condition {
             _ => Test::AtLeast(number()?),
         };
         Ok(Condition { text: text.to_owned(), subject, test })
+    }
+
+    /// Returns the setting that the condition bounds from above, and the most that it allows.
+    fn upper_bound(&self) -> Option<(&'static str, u64)> {
+        let Subject::Setting(key) = self.subject else { return None };
+        let most = match &self.test {
+            Test::AtMost(most) => most.is_finite().then_some(*most as u64)?,
+            Test::OneOf(choices) => {
+                choices.iter().try_fold(0, |most, one| Some(one.parse::<u64>().ok()?.max(most)))?
+            }
+            Test::Matches(_) | Test::AtLeast(_) => return None,
+        };
+        Some((key.name, most))
     }
 
     fn allows(&self, value: &Value) -> bool {

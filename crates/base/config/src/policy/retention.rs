@@ -1,0 +1,94 @@
+//! Keeps a topic's other settings from defeating a rule that bounds its retention.
+//!
+//! A setting that delays deletion may be as high as the rule's bound, or as its default if that is more. So a topic
+//! that sets none of them is never refused, unless it is a schedule.
+
+use super::{Condition, TopicChange, TopicPolicy, in_force};
+use crate::synonyms::effective;
+use crate::{Layers, Lookup, NoOverrides, Scope, TableConfig, TopicConfig, Value, Writer};
+
+/// A setting that a rule may bound, and those in the same unit that keep data beyond it.
+const DELAYS: &[(&str, &[&str])] = &[
+    (
+        "retention.ms",
+        &["segment.ms", "message.timestamp.after.max.ms", FILE_DELAY, TABLE_INTERVAL, SCHEDULE_DELAY],
+    ),
+    ("local.retention.ms", &["segment.ms", FILE_DELAY]),
+    ("retention.bytes", &["segment.bytes"]),
+    ("local.retention.bytes", &["segment.bytes"]),
+    ("delete.retention.ms", &[TABLE_INTERVAL]),
+    ("max.compaction.lag.ms", &[FILE_DELAY, TABLE_INTERVAL]),
+    ("chronik.table.retention.ms", &["chronik.table.snapshot.retention.ms", TABLE_INTERVAL]),
+];
+const FILE_DELAY: &str = "file.delete.delay.ms";
+const TABLE_INTERVAL: &str = "chronik.table.interval.ms";
+/// Its default is more than a year, so that is no excuse.
+const SCHEDULE_DELAY: &str = "chronik.schedule.max.delay.ms";
+/// How long files may outlast a rule on sizes.
+const FILE_DELAY_MS_MAX: u64 = 3_600_000;
+
+/// The age and the size beyond which a partition's records do not wait for its table.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RetentionBounds {
+    pub ms: Option<u64>,
+    pub bytes: Option<u64>,
+}
+
+impl TopicPolicy {
+    /// Returns what the rules allow a topic with a table to keep, with time for two of the table's commits. Rules for
+    /// certain users do not count, since a topic does not say whose it is.
+    pub fn retention_bounds(&self, name: &str, topic: &TopicConfig, table: &TableConfig) -> RetentionBounds {
+        let rules = || self.rules.iter().filter(|rule| rule.only.principals.is_empty() && rule.selects(name));
+        let least = |key: &str| {
+            let bounds = rules().flat_map(|rule| &rule.conditions).filter_map(Condition::upper_bound);
+            bounds.filter(|(bounded, _)| *bounded == key).map(|(_, most)| most).min()
+        };
+        let with_grace = |ms: u64| {
+            let interval_ms = table.interval_ms.min(ms.max(TableConfig::resolve(&NoOverrides).interval_ms));
+            ms.saturating_add(interval_ms.saturating_mul(2))
+        };
+        let counted = topic.retention_bytes.filter(|_| rules().any(super::Rule::sums_bytes));
+        RetentionBounds {
+            ms: least("retention.ms").map(with_grace),
+            bytes: least("retention.bytes").into_iter().chain(counted).min(),
+        }
+    }
+}
+
+/// Returns how a change would keep data beyond what a condition allows, and the remedy.
+pub(super) fn evasion(condition: &Condition, change: TopicChange<'_>, layers: &Layers<'_>) -> Option<String> {
+    let (bounded, bound) = condition.upper_bound()?;
+    let (_, delays) = DELAYS.iter().find(|(key, _)| *key == bounded)?;
+    let (before, after): (Option<&dyn Lookup>, _) = match change {
+        TopicChange::Create { overrides, .. } => (None, overrides),
+        TopicChange::Settings { before, after } => (Some(before), after),
+        TopicChange::Partitions(_) | TopicChange::Replicas(_) => return None,
+    };
+    let default = |name| effective(Scope::Topic, name, &NoOverrides, layers);
+    let changed = |name| {
+        let old = before.map_or_else(
+            || default(name).filter(|_| name != SCHEDULE_DELAY),
+            |before| in_force(name, before, layers),
+        );
+        in_force(name, after, layers).filter(|new| Some(new) != old.as_ref())
+    };
+    let amount = |value: Value| u64::try_from(value.as_integer()?).ok();
+    let by_time = bounded.ends_with("bytes").then_some((FILE_DELAY, FILE_DELAY_MS_MAX));
+    for (name, bound) in delays.iter().map(|name| (*name, bound)).chain(by_time) {
+        let most = default(name).filter(|_| name != SCHEDULE_DELAY).and_then(amount).unwrap_or(0).max(bound);
+        if let Some(value) = changed(name).and_then(amount).filter(|value| *value > most) {
+            return Some(format!("with {name}={value}: set that to {most} or less"));
+        }
+    }
+    let is_restored = |overrides| TopicConfig::resolve(overrides, layers).writer == Writer::Restore;
+    if bounded == "chronik.table.retention.ms" {
+        (changed("chronik.table.maintenance") == Some(Value::Boolean(false)))
+            .then(|| "with chronik.table.maintenance=false, under which no row expires".to_owned())
+    } else if changed("cleanup.policy").is_some_and(|policy| policy.elements().is_empty()) {
+        Some("with an empty cleanup.policy, which keeps everything".to_owned())
+    } else {
+        (before.is_some_and(|before| !is_restored(before)) && is_restored(after)).then(|| {
+            "with max.message.bytes=0, which stops the retention of a tiered topic: use 1".to_owned()
+        })
+    }
+}

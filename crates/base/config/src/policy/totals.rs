@@ -1,0 +1,166 @@
+//! Bounds on sums over the topics that a rule selects: `total.partitions` and `total.retention.bytes`.
+//!
+//! Only a change that raises a sum is judged, so topics that are beyond a new rule can still be managed and reduced.
+//! A sum is computed when a request first needs it, and then follows that request's changes.
+
+use std::collections::BTreeMap;
+
+use super::{Rule, TopicPolicy};
+use crate::setting::{Reader, key};
+use crate::{Layers, Lookup};
+
+/// What a topic adds to the totals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Footprint {
+    pub partitions: u64,
+    /// The replicas of all partitions together, once their reassignments are complete.
+    pub replicas: u64,
+    /// `retention.bytes`; `None` is without limit.
+    pub retention_bytes: Option<u64>,
+}
+
+/// The sums of the rules, during one request.
+#[derive(Debug, Default)]
+pub struct Totals {
+    /// By the rule's position. Those that were not needed yet are missing.
+    sums: BTreeMap<usize, Sum>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Total {
+    Partitions(u64),
+    Bytes(u64),
+}
+
+/// The numbers are wide enough for 2^64 replicas of the largest size.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sum {
+    partitions: i128,
+    bytes: i128,
+    /// The replicas without a limit.
+    unlimited: i128,
+}
+
+impl Footprint {
+    /// Returns the footprint with the `retention.bytes` that a topic with these overrides works with.
+    #[must_use]
+    pub fn with_settings(self, overrides: &dyn Lookup, layers: &Layers<'_>) -> Footprint {
+        Footprint {
+            retention_bytes: Reader { overrides, layers }.get(key!(Topic, "retention.bytes")),
+            ..self
+        }
+    }
+}
+
+impl Sum {
+    fn plus(self, sign: i128, topic: Footprint) -> Sum {
+        let replicas = sign * i128::from(topic.replicas);
+        Sum {
+            partitions: self.partitions + sign * i128::from(topic.partitions),
+            bytes: self.bytes + replicas * i128::from(topic.retention_bytes.unwrap_or(0)),
+            unlimited: self.unlimited + if topic.retention_bytes.is_none() { replicas } else { 0 },
+        }
+    }
+
+    fn replaced(self, [before, after]: [Footprint; 2]) -> Sum {
+        self.plus(-1, before).plus(1, after)
+    }
+}
+
+impl Total {
+    /// Returns `None` if the condition is on no total.
+    pub(super) fn parse(text: &str) -> Result<Option<Total>, String> {
+        let Some(rest) = text.strip_prefix("total.") else { return Ok(None) };
+        let number =
+            |text: &str| text.parse().map_err(|_| format!("`{text}` is no whole number of 0 or more"));
+        match rest.split_once("<=") {
+            Some(("partitions", most)) => Ok(Some(Total::Partitions(number(most)?))),
+            Some(("retention.bytes", most)) => Ok(Some(Total::Bytes(number(most)?))),
+            _ => Err(format!(
+                "{text} is no total; write total.partitions<=NUMBER or total.retention.bytes<=NUMBER"
+            )),
+        }
+    }
+
+    fn is_raised_by(self, change: Sum) -> bool {
+        match self {
+            Total::Partitions(_) => change.partitions > 0,
+            Total::Bytes(_) => (change.unlimited, change.bytes) > (0, 0),
+        }
+    }
+
+    /// Says how a sum exceeds the bound, if it does. `topic` is the one that has changed.
+    fn excess(self, sum: Sum, topic: Footprint) -> Option<String> {
+        match self {
+            Total::Partitions(most) => (sum.partitions > most.into()).then(|| {
+                format!("total.partitions<={most}: its topics would have {} partitions", sum.partitions)
+            }),
+            Total::Bytes(most) => {
+                let found = match sum.unlimited {
+                    0 if sum.bytes <= most.into() => return None,
+                    0 => format!("the replicas of its topics could keep {} bytes", sum.bytes),
+                    _ if topic.retention_bytes.is_none() => {
+                        "give the topic a retention.bytes other than -1".to_owned()
+                    }
+                    _ => {
+                        "another of its topics has retention.bytes=-1, so give that a limit first".to_owned()
+                    }
+                };
+                Some(format!("total.retention.bytes<={most}: {found}"))
+            }
+        }
+    }
+}
+
+impl Rule {
+    pub(super) fn sums_bytes(&self) -> bool {
+        self.totals.iter().any(|total| matches!(total, Total::Bytes(_)))
+    }
+}
+
+impl TopicPolicy {
+    /// Whether a topic counts towards any total.
+    pub fn has_totals_on(&self, topic: &str) -> bool {
+        self.rules.iter().any(|rule| !rule.totals.is_empty() && rule.selects(topic))
+    }
+}
+
+impl Totals {
+    /// Judges the change of a topic from one footprint to another, which `principal` asks for. `footprints` returns
+    /// those that the topics with the selected names have before that change. It is called at most once for each rule.
+    ///
+    /// # Errors
+    /// A sentence that names the first rule whose sum the change raises beyond its bound.
+    pub fn check(
+        &mut self,
+        policy: &TopicPolicy,
+        (topic, principal): (&str, Option<&str>),
+        change: [Footprint; 2],
+        footprints: impl Fn(&dyn Fn(&str) -> bool) -> Vec<Footprint>,
+    ) -> Result<(), String> {
+        let difference = Sum::default().replaced(change);
+        for (at, rule) in policy.rules.iter().enumerate().filter(|(_, rule)| rule.holds_for(topic, principal))
+        {
+            for total in rule.totals.iter().filter(|total| total.is_raised_by(difference)) {
+                let sum = self.sums.entry(at).or_insert_with(|| {
+                    let all = footprints(&|name| rule.selects(name));
+                    all.into_iter().fold(Sum::default(), |sum, one| sum.plus(1, one))
+                });
+                if let Some(excess) = total.excess(sum.replaced(change), change[1]) {
+                    return Err(format!(
+                        "Topic {topic} would break the rule `{}`, which requires {excess}.",
+                        rule.name
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes note of a change that is made.
+    pub fn apply(&mut self, policy: &TopicPolicy, topic: &str, change: [Footprint; 2]) {
+        for (_, sum) in self.sums.iter_mut().filter(|(at, _)| policy.rules[**at].selects(topic)) {
+            *sum = sum.replaced(change);
+        }
+    }
+}
