@@ -16,8 +16,8 @@ use crate::pool::{Permit, Pool};
 
 /// Steps up to this size have a pool of their own, so that they never wait for a large one.
 const SMALL_STEP_BYTES: usize = 2 << 20;
-/// A producer's batch that takes up to this much to validate waits only for a thread, whose number bounds the sum.
-const UNRESERVED_BATCH_BYTES: usize = 32 << 20;
+/// A batch that takes up to this much to validate or to search waits only for a thread, whose number bounds the sum.
+pub const UNRESERVED_BATCH_BYTES: usize = 32 << 20;
 
 /// A node's budget. Clones share it.
 #[derive(Clone)]

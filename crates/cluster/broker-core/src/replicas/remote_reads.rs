@@ -5,9 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::{AbortedTxn, Located, Log, TimestampQuery};
+use chronik_log::{AbortedTxn, Located, Log, Lookup, TimestampQuery};
 use chronik_replica::partition::Partition;
 use chronik_runtime::blocking;
+use chronik_runtime::budget::UNRESERVED_BATCH_BYTES;
 use chronik_runtime::env::Env;
 use chronik_runtime::heavy;
 use chronik_runtime::owner::Owner;
@@ -86,10 +87,16 @@ impl Replicas {
         owner: &Owner,
     ) -> Result<Option<Located>, ErrorCode> {
         let planned = partition.with_log(|log, _| (log.lookup(query), remote_part(log)));
-        let (lookup, remote_part) = planned.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let (mut lookup, remote_part) = planned.ok_or(ErrorCode::NotLeaderOrFollower)?;
         let local = async {
-            // The lookup may have to decompress a batch.
-            let found = heavy::run(&self.cluster.env, owner, Duration::MAX, move |_| lookup.run()).await;
+            // The lookup may have to decompress a batch. Only for a large one does it wait for memory.
+            let first = move |_: &heavy::Meter<'_>| (lookup.run_within(UNRESERVED_BATCH_BYTES), lookup);
+            let found = match heavy::run(&self.cluster.env, owner, Duration::MAX, first).await {
+                (Err(_), lookup) => {
+                    self.cluster.compute(owner, Lookup::BYTES_MAX, move || lookup.run()).await
+                }
+                (found, _) => found,
+            };
             found.map_err(|error| partition.unreadable(epoch, Offset::ZERO, &error))
         };
         let Some((lineage, local_start)) = remote_part else { return local.await };

@@ -57,6 +57,8 @@ pub struct Lookup {
     query: TimestampQuery,
     known: Option<Located>,
     segments: Vec<Candidate>,
+    /// The most that one batch may decompress to.
+    bytes_max: usize,
 }
 
 /// A snapshot of one segment for a lookup.
@@ -70,6 +72,20 @@ struct Candidate {
 }
 
 impl Lookup {
+    /// The most memory that [`Lookup::run`] takes for a batch's records.
+    pub const BYTES_MAX: usize = DECOMPRESSED_MAX;
+
+    /// Like [`Lookup::run`], but with a lower limit on the records of a batch.
+    ///
+    /// # Errors
+    /// Also `Corrupt` for a batch beyond that limit.
+    pub fn run_within(&mut self, bytes_max: usize) -> Result<Option<Located>, LogError> {
+        self.bytes_max = bytes_max;
+        let found = self.run();
+        self.bytes_max = DECOMPRESSED_MAX;
+        found
+    }
+
     /// Runs the lookup. Blocks and may decompress one batch; needs no lock. Returns `None` if no record matches.
     ///
     /// # Errors
@@ -95,7 +111,7 @@ impl Lookup {
                 Some(_) => 0,
                 None => segment.floor_by_time(&self.files, timestamp)?,
             };
-            let find = |batch: Batch<'_>| first_at_or_after(batch, timestamp, self.start, DECOMPRESSED_MAX);
+            let find = |batch: Batch<'_>| first_at_or_after(batch, timestamp, self.start, self.bytes_max);
             let interesting = |max: Millis, last: Offset| max >= timestamp && last >= self.start;
             if let Some(found) = segment.find(&self.files, position, interesting, find)? {
                 return Ok(Some(found));
@@ -116,7 +132,7 @@ impl Lookup {
             max = max.max(if is_whole {
                 segment.newest(&self.files)?.timestamp
             } else {
-                segment.max_timestamp_from(&self.files, self.start)?
+                segment.max_timestamp_from(&self.files, self.start, self.bytes_max)?
             });
         }
         if max.0 < 0 { Ok(None) } else { self.at_or_after(max) }
@@ -137,8 +153,7 @@ impl Lookup {
             None => segment.files.floor_in_file(&self.files, newest.offset)?,
         };
         let interesting = |max: Millis, _| max == newest.timestamp;
-        segment
-            .find(&self.files, position, interesting, |batch| max_timestamp_record(batch, DECOMPRESSED_MAX))
+        segment.find(&self.files, position, interesting, |batch| max_timestamp_record(batch, self.bytes_max))
     }
 }
 
@@ -159,7 +174,7 @@ impl Candidate {
     }
 
     /// Scans the segment for the largest timestamp of the records from `start` on.
-    fn max_timestamp_from(&self, files: &Files, start: Offset) -> io::Result<Millis> {
+    fn max_timestamp_from(&self, files: &Files, start: Offset, bytes_max: usize) -> io::Result<Millis> {
         self.files.readers.note_disk_read(0, self.size);
         let log = self.files.log(files)?;
         let mut max = Millis::NONE;
@@ -169,7 +184,7 @@ impl Candidate {
             if header.base_offset() >= start && header.record_count() > 0 {
                 max = max.max(header.max_timestamp());
             } else if header.last_offset() >= start {
-                let read = |batch: Batch<'_>| max_timestamp_from(batch, start, DECOMPRESSED_MAX);
+                let read = |batch: Batch<'_>| max_timestamp_from(batch, start, bytes_max);
                 max = max.max(read_batch(&*log, position, header.size(), read)?.unwrap_or(Millis::NONE));
             }
         }
@@ -237,7 +252,14 @@ impl Log {
         let first = self.segments.partition_point(|segment| segment.base() <= self.start).saturating_sub(1);
         let segments =
             if known.is_some() { Vec::new() } else { self.segments[first..].iter().map(candidate).collect() };
-        Lookup { files: self.files.clone(), start: self.start, query, known, segments }
+        Lookup {
+            files: self.files.clone(),
+            start: self.start,
+            query,
+            known,
+            segments,
+            bytes_max: DECOMPRESSED_MAX,
+        }
     }
 }
 
