@@ -50,7 +50,9 @@ mod tests {
     #[test]
     fn the_queues_of_one_user_stay_within_a_share() {
         let budget = Budget::new(64 << 20);
-        let (first, last, state) = (Offset(0), Offset(0), DeliveryState::Available);
+        let first = Offset(0);
+        let last = Offset(0);
+        let state = DeliveryState::Available;
         let stored = vec![StateBatch { first, last, state, delivery_count: 1, retry_at: Millis(1) }; 10_000];
         let load = |user: &str, stored| {
             let mut memory = Memory::new(&budget, &user.into());

@@ -133,7 +133,8 @@ impl TopicPolicy {
                     ));
                 }
                 if let Some(evasion) = retention::evasion(condition, change, layers) {
-                    let (name, text) = (&rule.name, &condition.text);
+                    let name = &rule.name;
+                    let text = &condition.text;
                     return Err(format!(
                         "Topic {topic} would evade the rule `{name}`, which requires {text}, {evasion}."
                     ));

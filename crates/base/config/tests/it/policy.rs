@@ -183,7 +183,8 @@ fn no_other_setting_defeats_a_rule_on_retention() {
         ("chronik.table.retention.ms<=1000", "chronik.table.snapshot.retention.ms=315360000000", false),
     ] {
         let all = format!("{base} {settings}");
-        let (before, after) = (&overrides(base), &overrides(&all));
+        let before = &overrides(base);
+        let after = &overrides(&all);
         let created = TopicChange::Create { partitions: 1, replicas: 1, overrides: after };
         for change in [created, TopicChange::Settings { before, after }] {
             let verdict = check(&format!("rule: {condition}"), "t", None, change);
@@ -194,6 +195,7 @@ fn no_other_setting_defeats_a_rule_on_retention() {
             Ok(())
         );
     }
-    let (before, after) = (&overrides(""), &overrides("remote.storage.enable=true max.message.bytes=0"));
+    let before = &overrides("");
+    let after = &overrides("remote.storage.enable=true max.message.bytes=0");
     assert!(check("rule: retention.ms<=1000", "t", None, TopicChange::Settings { before, after }).is_err());
 }

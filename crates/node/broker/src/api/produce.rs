@@ -178,7 +178,8 @@ fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duratio
     let context = context.clone();
     let sender = has_hooks.then(|| context.clone());
     Started::Preparing(Box::pin(async move {
-        let (budget, owner) = (&context.cluster().budget, context.owner());
+        let budget = &context.cluster().budget;
+        let owner = context.owner();
         let bytes = produce.stages().map(|(.., stage)| stage.memory()).max().unwrap_or(0);
         // A service may hold working memory for this very batch.
         let memory =

@@ -388,7 +388,8 @@ impl<'a> Planner<'a> {
         let created =
             TopicChange::Create { partitions: assigned.len(), replicas: factor as usize, overrides: &plain };
         self.policy.check(&name, created)?;
-        let (partitions, replicas) = (assigned.len(), factor as usize);
+        let partitions = assigned.len();
+        let replicas = factor as usize;
         self.policy.admit(&name, Resize::Add { partitions, replicas, overrides: Some(&plain) })?;
         let mut id =
             if is_used && !chronik_types::planted!(ReuseDeletedTopicId) { TopicId::ZERO } else { source.id };

@@ -219,7 +219,8 @@ pub(super) fn recompress<T>(
     (bytes_max, encoded_max): (usize, usize),
     check: impl FnOnce(&mut dyn BufRead) -> Result<T, BatchError>,
 ) -> Result<(T, Vec<u8>), BatchError> {
-    let (codec, body) = (batch.header().codec()?, batch.body());
+    let codec = batch.header().codec()?;
+    let body = batch.body();
     let mut out = Vec::new();
     match decompress_body(codec, body, bytes_max.min(RECOMPRESSED_WHOLE_MAX)) {
         Ok(plain) if plain.len() <= RECOMPRESSED_WHOLE_MAX => {

@@ -180,7 +180,8 @@ mod tests {
     fn no_level_exceeds_the_memory_of_an_encoder() {
         for level in [-131_072, 3, LARGE_TABLES_FROM - 1, LARGE_TABLES_FROM, 12, 16, 22] {
             let mut context = encoder(level, 1 << 30);
-            let (mut input, mut out) = (InBuffer::around(b"a"), Vec::with_capacity(100));
+            let mut input = InBuffer::around(b"a");
+            let mut out = Vec::with_capacity(100);
             context.compress_stream(&mut OutBuffer::around(&mut out), &mut input).unwrap();
             assert!(context.sizeof() <= super::super::ENCODER_BYTES, "{level}: {}", context.sizeof());
         }
