@@ -11,6 +11,7 @@ mod dead_letters;
 mod deferred;
 mod inbox;
 mod load;
+mod memory;
 pub mod queue;
 mod read;
 pub mod session;
@@ -131,7 +132,8 @@ impl Shares {
             let message = "This broker has too many share partitions. Spread the groups over more brokers.";
             return Err(Refusal { code: ErrorCode::UnknownServerError, message });
         }
-        let queue = Queue::new(key.clone(), source, epoch, &self.coordinators);
+        let memory = memory::Memory::new(&self.cluster().budget, principal);
+        let queue = Queue::new(key.clone(), source, epoch, &self.coordinators, memory);
         queues.insert(key, Arc::clone(&queue));
         drop(queues);
         self.cluster().tasks.spawn(task::run(Arc::clone(self), Arc::clone(&queue), principal.clone()));
