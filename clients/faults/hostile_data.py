@@ -30,19 +30,31 @@ CODECS = [bytes, lambda data: gzip.compress(data, 4), snappy.compress, lz4.frame
 Schema = collections.namedtuple("Schema", "type text payloads")
 
 
+class Between:
+    """A wrapper that only puts text before and after, so that many layers of it are added at once."""
+
+    def __init__(self, name, before, after):
+        self.__name__, self.before, self.after = name, before, after
+
+    def __call__(self, inner, count=1):
+        return self.before * count + inner + self.after * count
+
+
 def nest(rng, inner, wrappers, size=len):
     """Wraps `inner` again and again. Returns the result, and the names of the wrappers with their counts."""
     chosen = rng.sample(wrappers, rng.choice([1, 2, 2, 3]))
     motif = [(wrapper, rng.choice([1, amount(rng, 1000)])) for wrapper in chosen]
-    layers = itertools.chain.from_iterable([wrapper] * count for wrapper, count in motif * amount(rng, 1000))
+    layers = itertools.chain.from_iterable(
+        [(wrapper, count)] if isinstance(wrapper, Between) else [(wrapper,)] * count
+        for wrapper, count in motif * amount(rng, 1000))
     depth, copied = 0, 0
-    for wrapper in layers:
-        wrapped = wrapper(inner)
+    for wrapper, *count in layers:
+        wrapped = wrapper(inner, *count)
         copied += size(wrapped)
         # The second limit is on this program's own time.
-        if size(wrapped) > DOCUMENT_BYTES_MAX or copied > 3000 * DOCUMENT_BYTES_MAX:
+        if size(wrapped) > DOCUMENT_BYTES_MAX or copied > 100 * DOCUMENT_BYTES_MAX:
             break
-        inner, depth = wrapped, depth + 1
+        inner, depth = wrapped, depth + sum(count or [1])
     return inner, f"{[(wrapper.__name__, count) for wrapper, count in motif]} to depth {depth}"
 
 
@@ -62,12 +74,7 @@ def _leaf(rng):
 def document(rng):
     """Returns a text of JSON, and its description."""
     field = rng.choice(FIELDS)
-
-    def array(inner):
-        return f"[{inner}]"
-
-    def member(inner):
-        return f'{{"{field}":{inner}}}'
+    array, member = Between("array", "[", "]"), Between("member", f'{{"{field}":', "}")
 
     def pair(inner):
         return f"[{inner},{inner}]"
@@ -206,8 +213,8 @@ def records(rng, schemas, producer=(-1, -1, -1), attributes=0):
         count = max(1, min(amount(rng, RECORDS_MAX), BATCH_BYTES_MAX // 16 // (len(repr(headers)) + width)))
         pairs, shapes = [(b"%0*d" % (width, at % keys), value) for at in range(count)], f"{keys} keys of {width} bytes"
     else:
-        count = amount(rng, 16)
-        filler = rng.choice([b"\0", b"[", b"9", b" "]) * (amount(rng, BATCH_BYTES_MAX) // count)
+        count, bytes_max = amount(rng, 16), rng.choice([BATCH_BYTES_MAX, BATCH_BYTES_MAX // 16])
+        filler = rng.choice([b"\0", b"[", b"9", b" "]) * (amount(rng, bytes_max) // count)
         pairs, shapes = [rng.choice([(b"k", filler), (b"k", filler), (filler, b"v")])] * count, f"{len(filler)} bytes"
     size = sum(len(key or b"") + len(value or b"") + len(headers) * 8 + 8 for key, value in pairs)
     # Large batches get a codec that makes them small enough for a topic.

@@ -2,8 +2,9 @@
 
 import contextlib
 import struct
+import time
 
-from faults.hostile_topics import TopicUser
+from faults.hostile_topics import STEP_SECONDS, TopicUser
 from faults.hostile_values import amount, integer, pattern, text
 from harness import shares
 from harness.brokers import receive
@@ -24,7 +25,7 @@ class User(TopicUser):
         if settings:
             self.note(f"set {settings} for {group:.40}")
             self.alter("group setting", shares.GROUP, group, settings)
-        self.configure(shares.GROUP, group, deck, deck.hand(self.rng, sized(8, self.rng.randint(1, 2))))
+        self.configure(shares.GROUP, group, deck, deck.hand(self.rng, self.run.keys_per_step(self.rng)))
         return group, self.coordinator(group)
 
     def subscriptions(self, count):
@@ -47,10 +48,13 @@ class User(TopicUser):
         members, long_ids = {}, self.rng.random() < 0.1
         for number, join in enumerate(joins):
             member = f"{number}{text(self.rng, 30_000) if long_ids else ''}"
-            if (self.has_time() or not number) and (response := self.attempt(
-                    kind, node, api, 1, group_id=group, member_id=member, rebalance_timeout_ms=60_000, **join)):
+            if response := self.attempt(kind, node, api, 1, group_id=group, member_id=member,
+                                        rebalance_timeout_ms=60_000, **join):
                 members[member] = response
+            if not self.has_time() or number > 5 + 2 * len(members):
+                break
         # An assignment is due only some time after the one before it.
+        self.deadline = max(self.deadline, time.monotonic() + STEP_SECONDS / 2)
         self.run.stopping.wait(self.rng.choice([0, sized(0.1, 1.1)]))
         for member in [*members, *members]:
             if self.has_time() and (response := self.attempt(

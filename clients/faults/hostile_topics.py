@@ -10,14 +10,14 @@ import time
 import urllib.parse
 
 from faults import hostile_data as data
-from faults.hostile_values import FIELDS, PREFIX, amount, integer, text, value
+from faults.hostile_values import FIELDS, PREFIX, amount, integer, text, unfit_value, value
 from harness import shares
 from harness.options import sized
 from harness.protocol import Connection, varint
 from harness.registry import Registry
 
 USER, LISTENER = "mallory", "LOGIN"
-STEP_SECONDS = sized(2, 15)
+STEP_SECONDS, RESPONSE_SECONDS = sized(2, 6), 60
 PARTITIONS_MAX = sized(50, 2000)
 # What the user stores is not bounded by the node, so each of his threads deletes its oldest topics beyond these.
 KEPT_TOPICS, KEPT_PARTITIONS = 12, sized(100, 3000)
@@ -82,7 +82,7 @@ class TopicUser:
 
     def connect(self, node):
         client_id = self.rng.choice(["a"] * 9 + [text(self.rng, 32_767, ["x", "\n", '"'])])
-        return Connection(self.run.nodes[node].address(LISTENER), USER, 2 * STEP_SECONDS + 10, client_id)
+        return Connection(self.run.nodes[node].address(LISTENER), USER, RESPONSE_SECONDS, client_id)
 
     def call(self, node, api, version, /, **values):
         """Sends a request to that node or to any, and again while the node does not yet know its subject."""
@@ -113,7 +113,7 @@ class TopicUser:
         """Sends a request to a registry's port. Returns the body of the response, unless it is refused."""
         self.run.drawn[kind] += 1
         node = self.rng.choice(list(self.run.nodes.values()))
-        registry = Registry(node.registry, f"{USER}:{USER}", timeout=2 * STEP_SECONDS + 10)
+        registry = Registry(node.registry, f"{USER}:{USER}", timeout=RESPONSE_SECONDS)
         with contextlib.closing(registry.connection) as connection:
             connection.request(method, path, body and body.encode(), {"Content-Type": media_type, **registry.headers})
             response = connection.getresponse()
@@ -126,12 +126,13 @@ class TopicUser:
                             resources=[{"resource_type": resource, "resource_name": name, "configs": configs}])
 
     def configure(self, resource, name, deck, keys):
-        """Draws values for each key until one is accepted, or three are not."""
+        """Draws values for each key until one is accepted. The first ones are often such as should not be."""
         names = [topic.name + suffix for topic in self.topics for suffix in ("", "-value")] or [PREFIX]
         kind = "topic setting" if resource == shares.TOPIC else "group setting"
         for key in keys:
-            for _ in range(3):
-                settings = deck.switches(key) | {key.name: value(self.rng, key, names)}
+            unfit = [unfit_value(self.rng, key) for _ in range(self.rng.choice([0, 1, 2]) if key.valid else 0)]
+            for drawn in [*unfit, *(value(self.rng, key, names) for _ in range(3))]:
+                settings = deck.switches(key) | {key.name: drawn}
                 self.note(f"set {settings} for {name:.40}")
                 if self.alter(kind, resource, name, settings):
                     self.run.accepted_keys.add(key.name)
@@ -199,7 +200,7 @@ class TopicUser:
 
     def step_topic_settings(self):
         deck = self.run.decks["topic"]
-        keys = deck.hand(self.rng, sized(8, self.rng.randint(1, 2)))
+        keys = deck.hand(self.rng, self.run.keys_per_step(self.rng))
         # The first key acts in the feature whose settings have the most words in common with it.
         features = self.rng.sample(FEATURES, len(FEATURES))
         fitting = max(features, key=lambda feature: len(_words(feature) & _words([keys[0].name])))
@@ -278,7 +279,7 @@ class TopicUser:
         self.note(f"open /{page} with {query}")
         self.run.drawn["console page"] += 1
         address = self.run.nodes[node].console.removeprefix("http://")
-        with contextlib.closing(http.client.HTTPConnection(address, timeout=2 * STEP_SECONDS + 10)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=RESPONSE_SECONDS)) as connection:
             if node not in self.cookies:
                 connection.request("POST", "/login", f"user={USER}&password={USER}")
                 (login := connection.getresponse()).read()

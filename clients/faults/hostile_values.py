@@ -13,7 +13,7 @@ PREFIX = "m-"
 FIELDS = ["a", "a", "a", "b", "after", "value"]
 ODD_CHARACTERS = ["x", "x", ".", "_", "é", "\U0001f600", "\0", "\n", '"', "\\", "/", "%", ":", ",", "*", " "]
 DURATIONS = ["PT0S", "PT0.000000001S", "PT1S", "P36500D", f"PT{2**63 - 1}S", f"P{2**63 // 86_400_000}D", "-PT1S"]
-DOUBLES = ["NaN", "Infinity", "-Infinity", "-0.0", "4.9e-324", "1.7976931348623157e308"]
+DOUBLES = ["NaN", "Infinity", "-Infinity", "1.7976931348623157e308"]
 BITS = {"short": 16, "int": 32, "long": 64}
 
 Key = collections.namedtuple("Key", "name type default valid neighbours")
@@ -64,16 +64,28 @@ def choices(key):
     return key.valid.removeprefix("list of ").split(", ") if key.type in ("string", "list") and key.valid else []
 
 
+def _ends(key):
+    return [int(number) for number in re.findall(r"-?\d+", " ".join([key.valid, *key.neighbours]))]
+
+
 def _number(rng, key):
-    ends = [int(number) for number in re.findall(r"-?\d+", " ".join([key.valid, *key.neighbours]))]
+    ends = _ends(key)
     if key.type == "double":
-        return rng.choice([*DOUBLES, *ends, *ends, *(math.nextafter(end, 0.5) for end in ends)])
+        return rng.choice([*ends, *ends, *(math.nextafter(end, 0.5) for end in ends), "-0.0"])
     top = 2**(BITS[key.type] - 1) - 1
     if " to " not in key.valid and not key.neighbours:
         ends += [top, top - 1] + [0, 1, -top - 1] * (not key.valid)
-    if rng.random() < 0.7:
-        return rng.choice(ends) + rng.choice([0] * 8 + [-1, 1])
-    return rng.choice([integer(rng, BITS[key.type]), amount(rng, max(*ends, 1))])
+    return rng.choice(ends) if rng.random() < 0.75 else amount(rng, max(*ends, 1))
+
+
+def unfit_value(rng, key):
+    """Draws a value that the key's range or type should not allow."""
+    if key.type == "double":
+        return rng.choice(DOUBLES)
+    if key.type in BITS:
+        top = 2**(BITS[key.type] - 1)
+        return str(rng.choice([top - 1, top, -top, min(_ends(key), default=0) - 1, max(_ends(key), default=0) + 1]))
+    return rng.choice(["", ",", text(rng, 32_767)])
 
 
 def _word(rng, key, names):
@@ -88,7 +100,7 @@ def _word(rng, key, names):
 
 
 def value(rng, key, names):
-    """Draws a value for the key. `names` are those of the user's topics and subjects."""
+    """Draws an extreme value that the key should allow. `names` are those of the user's topics and subjects."""
     if key.type == "boolean":
         return rng.choice(["true", "true", "false"])
     if key.type in ("double", *BITS):

@@ -41,6 +41,7 @@ PROPERTIES = {
     **AUTHORIZER, **REPLICATED, **shares.PROPERTIES, **tiering.QUICK, "super.users": "User:ANONYMOUS",
     "min.insync.replicas": 1, "sasl.enabled.mechanisms": "PLAIN", "chronik.audit.reads": "*",
     "listener.name.login.plain.sasl.jaas.config": USERS,
+    "log.retention.check.interval.ms": 1000, "log.cleaner.backoff.ms": 1000,
     "transaction.state.log.num.partitions": 3, "transaction.abort.timed.out.transaction.cleanup.interval.ms": 500,
 }
 WEIGHTS = {"step_topic_settings": 8, "step_records": 3, "step_queue": 4, "step_schemas": 2, "step_consumer_group": 2}
@@ -57,7 +58,7 @@ class Run:
 
     def __init__(self, nodes):
         self.nodes, self.began, self.stopping, self.failures = nodes, time.monotonic(), threading.Event(), []
-        self.drawn, self.accepted = collections.Counter(), collections.Counter()
+        self.drawn, self.accepted, self.spent = (collections.Counter() for _ in range(3))
         self.refusals, self.accepted_keys = collections.defaultdict(collections.Counter), set()
         topic_keys, group_keys = hostile_values.read_keys()
         kinds = collections.defaultdict(list)
@@ -70,6 +71,10 @@ class Run:
 
     def seconds(self):
         return time.monotonic() - self.began
+
+    def keys_per_step(self, rng):
+        """Few keys at a time hide each other less, but a short run must get through all of them."""
+        return rng.randint(1, 3) if options.long and self.seconds() < SECONDS else 8
 
     def count(self, kind, code):
         self.accepted[kind] += not code
@@ -89,16 +94,18 @@ class Run:
         try:
             while not self.stopping.is_set() and (step := self.next_step(user.rng)):
                 user.deadline = time.monotonic() + STEP_SECONDS
-                self.drawn["(steps)"] += 1
+                self.drawn[step] += 1
+                self.spent[step] -= time.monotonic()
                 try:
                     getattr(user, step)()
                     user.delete_oldest()
-                    self.count("(steps)", 0)
+                    self.count(step, 0)
                 except (OSError, http.client.HTTPException) as error:
                     # A node may close the connection of a request beyond its limits, and may let its sender wait.
                     user.note(f"{step} ends with {error!r}")
-                    self.count("(steps)", type(error).__name__)
+                    self.count(step, type(error).__name__)
                     user.disconnect()
+                self.spent[step] += time.monotonic()
         except Exception as error:
             self.failures.append(error)
 
@@ -109,6 +116,7 @@ class Run:
         print(f"\n{'kind':26}{'drawn':>8}{'accepted':>10}  most frequent refusals")
         for kind, drawn in sorted(self.drawn.items()):
             print(f"{kind:26}{drawn:8}{self.accepted[kind]:10}  {dict(self.refusals[kind].most_common(4)) or ''}")
+        print("seconds:", {step: round(spent) for step, spent in self.spent.items() if spent > 0})
         keys = {key.name for deck in self.decks.values() for key in deck.keys}
         print(f"{len(self.accepted_keys)} of {len(keys)} keys took a value; not {sorted(keys - self.accepted_keys)}")
         return len(self.accepted_keys) / len(keys)
@@ -236,5 +244,6 @@ def test_one_user_harms_no_node_and_no_other_user(servers):
               f"longest waits {waits}")
     print(f"{run.seconds():.0f} s, in which the machine used {proc.machine_cpu_seconds() - machine_cpu:.0f} CPU s")
     assert not excesses, f"seed {options.seed}"
-    assert [kind for kind in ESSENTIAL if run.accepted[kind] * 5 < max(run.drawn[kind], 1)] == []
+    # A few draws may all be unlucky.
+    assert [kind for kind in ESSENTIAL if run.accepted[kind] * 5 < run.drawn[kind] - 10 or not run.drawn[kind]] == []
     assert share_of_keys > sized(0.6, 0.9)
