@@ -137,7 +137,11 @@ def test_a_group_has_the_same_rights_on_every_way_in(node, run, holder):
     assert "subject of a token" not in said
 
 
-def test_a_delegation_token_has_the_groups_of_its_owners_newest_token(node, run, holder):
+def test_a_delegation_token_has_the_groups_of_its_owners_newest_token(module_servers, node, run, holder):
+    def stored_claims():
+        lines = (module_servers.directory / "audit.log").read_text().splitlines()
+        return sum("RecordTokenGroups" in line and "sso/bob" in line for line in lines)
+
     run("topic create jobs")
     run("acl add Group:batch write topic:jobs")
     run("acl add Group:suspended write topic:jobs --deny")
@@ -149,7 +153,12 @@ def test_a_delegation_token_has_the_groups_of_its_owners_newest_token(node, run,
     proc.eventually(lambda: job("produce jobs", stdin="x\n"))
     suspended = holder("bob", "batch", "suspended")
     proc.wait_until("the groups are stored", lambda: suspended.log_in() and "suspended" in run("user list"))
+    # A token from before the newest login does not count, even if that login has brought the same groups again.
+    unused, again = holder("bob", "batch"), holder("bob", "batch", "suspended")
+    again.log_in()
+    proc.wait_until("it is stored", lambda: stored_claims() >= 2)
     first.log_in()
+    unused.log_in()
     assert_refused(job, "produce jobs")
 
     run("acl add sso/bob create-tokens user:*")
@@ -236,6 +245,7 @@ def test_apply_sets_the_members_and_a_deleted_user_keeps_only_denials(run, tmp_p
 
 
 def test_the_audit_log_has_values_and_readers_but_no_secret(module_servers, node, run, holder):
+    log = module_servers.directory / "audit.log"
     run("topic create watched --config retention.ms=70000000")
     run("topic create unwatched")
     run("topic alter watched --set retention.ms=80000000")
@@ -257,15 +267,16 @@ def test_the_audit_log_has_values_and_readers_but_no_secret(module_servers, node
     client.ask_any(node.bootstrap, "DeleteRecords", 1, topics=[{"name": "watched", "partitions": padded}])
     assert_refused(holder("gil", "readers").run, "topic alter watched --set retention.ms=90000000")
 
-    text = (module_servers.directory / "audit.log").read_text()
+    proc.wait_until("the last line is written", lambda: '"ALTER_CONFIGS","principal":"User:sso/gil"' in log.read_text())
+    text = log.read_text()
     events = [json.loads(line) for line in text.split("\n")[:-1]]
     assert "sesame" not in text and "=90000000" not in text
     assert_contains(
         "\n".join(event.get("detail", "") for event in events), "retention.ms=70000000",
         "retention.ms=80000000 (was 70000000)", "add ALLOW Group:readers READ TOPIC LITERAL watched",
         "delete ALLOW Group:readers READ TOPIC LITERAL unwatched", "producer_byte_rate=1000 for user gil",
-        "set the SCRAM-SHA-512 password of gil", '"readers"', "ssl.key.password=[hidden]", "1 more values",
-        'compatibility="NONE" in /config/watched-value', "watched-0: delete before 1", "1999 more values")
+        "set the SCRAM-SHA-512 password of gil", '"readers"', "ssl.key.password=[hidden]", "pasword=[hidden]",
+        'PUT /config/watched-value\ndefaultMetadata=[hidden]\ncompatibility="NONE"', "watched-0: delete before 1")
     assert {(one["principal"], one["name"]) for one in events if one["event"] == "read"} == {
         ("User:sso/gil", "watched")}
 

@@ -403,9 +403,10 @@ impl UserGroups {
         key.strip_prefix(Self::KEY)
     }
 
-    /// Whether `claim` should be stored: there is none yet, or it is newer and names other groups.
+    /// Whether `claim` should be stored: there is none yet, or it is newer. Even with the same groups its time must be
+    /// stored, or a token from between the two would later count as the newest.
     pub fn is_outdated_by(&self, claim: &GroupsClaim) -> bool {
-        self.claim.as_ref().is_none_or(|stored| stored.issued < claim.issued && stored.names != claim.names)
+        self.claim.as_ref().is_none_or(|stored| stored.issued < claim.issued)
     }
 }
 

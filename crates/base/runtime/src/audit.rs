@@ -1,61 +1,158 @@
 //! Events for the audit log: changes to the cluster, logins, reads and refusals.
+//!
+//! Recording an event never waits. A change that may have taken effect is never dropped, so whoever is about to make
+//! one first asks [`Env::audit_backlog`]. Every other event may be dropped and counted.
 
+use std::borrow::Cow;
 use std::fmt::{self, Display, Write};
 use std::net::IpAddr;
+use std::sync::Arc;
 
-/// The most bytes of a text in an entry. Clients choose many of them.
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{ErrorCode, Name};
+
+use crate::env::Env;
+use crate::owner::Party;
+
+/// The most bytes of a text that a client has chosen, unless it is part of a change that may have taken effect.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// One entry of the audit log.
+/// Something that a client has done or tried.
 pub struct AuditEvent<'a> {
-    /// The principal; for a failed login, only the address is known.
+    /// Whose share of the log the event uses.
+    pub party: Party,
+    /// `None` for a failed login.
     pub principal: Option<&'a dyn Display>,
     /// The client's IP address.
     pub address: IpAddr,
     /// The name of the requested API or call.
     pub api: &'static str,
-    /// The result of the attempt.
-    pub outcome: Outcome<'a>,
+    pub act: Act<'a>,
 }
 
-/// The result of an attempt.
-pub enum Outcome<'a> {
-    /// A login succeeded.
-    LoggedIn,
-    /// A login failed.
-    NotLoggedIn {
-        /// The reason for the failure.
-        because: &'a str,
-        /// The number of failed logins, from any client, that rate limiting has suppressed since the last event.
-        left_out: u64,
+/// What the client has done or tried.
+pub enum Act<'a> {
+    LoggedIn {
+        mechanism: &'a str,
     },
-    /// The change is allowed.
-    Allowed(AuditedAction<'a>),
-    /// One of the values that an allowed request asks for, which is in the action's detail.
-    Change(AuditedAction<'a>),
-    /// The client reads a topic or its table.
-    Read(AuditedAction<'a>),
-    /// The operation is refused.
+    NotLoggedIn(FailedLogin<'a>),
+    /// The client reads this topic or its table.
+    Read(&'a str),
+    /// The ACLs do not allow an operation.
     Refused {
-        /// The requested operation.
-        wanted: AuditedAction<'a>,
+        operation: Operation,
+        resource: ResourceType,
+        name: &'a str,
         /// The ACL that denied the operation, or a note that none matched.
         because: &'a dyn Display,
-        /// The number of refusals, of any client, that rate limiting has suppressed since the last event.
-        left_out: u64,
     },
+    /// What one request was allowed to change, by resource and outcome.
+    Changed(&'a [(Change, Outcome)]),
 }
 
-/// An operation on a resource, named as in ACLs.
-pub struct AuditedAction<'a> {
-    /// `ALTER`, `DELETE`, ...
-    pub operation: &'a dyn Display,
-    /// `TOPIC`, `CLUSTER`, ...
-    pub resource: &'a dyn Display,
-    /// The resource's name.
-    pub name: &'a str,
-    /// What the request is to change.
-    pub detail: Option<&'a dyn Display>,
+/// A login that has failed.
+#[derive(Clone, Copy)]
+pub struct FailedLogin<'a> {
+    pub mechanism: &'a str,
+    /// The name that the client has claimed, if it got that far.
+    pub user: Option<&'a str>,
+    /// Whether that user has a password here. Attempts with made-up names do not crowd out those on such a user.
+    pub is_known: bool,
+    pub because: &'a str,
+}
+
+/// What a request asks of one resource.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub operation: Operation,
+    pub resource: ResourceType,
+    pub name: Name,
+    /// What kind of change it is, or the arguments of a call.
+    pub detail: Option<String>,
+    /// The settings, offsets or other values that are asked for. None of them is a secret.
+    pub values: Vec<String>,
+}
+
+impl Change {
+    /// Creates a change without a detail or values.
+    pub fn of(operation: Operation, resource: ResourceType, name: impl Into<Name>) -> Change {
+        Change { operation, resource, name: name.into(), detail: None, values: Vec::new() }
+    }
+}
+
+/// How a change has ended.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Outcome {
+    /// If not, the change has certainly failed, and its lines may be dropped.
+    pub may_have_effect: bool,
+    /// `ok`, `unknown`, or the error.
+    pub text: Cow<'static, str>,
+}
+
+impl Outcome {
+    pub const OK: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("ok") };
+    /// The request was abandoned, for example because its client has left.
+    pub const UNKNOWN: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("unknown") };
+
+    /// Returns the outcome for an error code. `has_waited` tells whether the request has waited for it: only then may a
+    /// node that is not in charge have been so when the change began.
+    pub fn of_code(code: ErrorCode, has_waited: bool) -> Outcome {
+        use ErrorCode as E;
+        let may_have_effect = match code {
+            E::None => return Outcome::OK,
+            E::RequestTimedOut | E::UnknownServerError | E::KafkaStorageError | E::GroupDeletionFailed => {
+                true
+            }
+            E::NotController
+            | E::NotCoordinator
+            | E::CoordinatorNotAvailable
+            | E::NotLeaderOrFollower
+            | E::NotEnoughReplicasAfterAppend => has_waited,
+            _ => false,
+        };
+        Outcome { may_have_effect, text: code.name().into() }
+    }
+
+    /// Returns the outcome for the status of an HTTP response.
+    pub fn of_status(status: u16) -> Outcome {
+        if status < 300 {
+            return Outcome::OK;
+        }
+        Outcome { may_have_effect: status >= 500, text: format!("HTTP {status}").into() }
+    }
+}
+
+/// Changes that are about to be made. If the record is dropped before it has ended, their outcome is unknown.
+#[must_use]
+pub struct AuditRecord {
+    pub env: Arc<dyn Env>,
+    pub party: Party,
+    pub principal: String,
+    pub address: IpAddr,
+    pub api: &'static str,
+    pub changes: Vec<Change>,
+}
+
+impl AuditRecord {
+    /// Audits the changes with their outcome.
+    pub fn end(mut self, outcome: &Outcome) {
+        self.write(outcome);
+    }
+
+    fn write(&mut self, outcome: &Outcome) {
+        let changes: Vec<_> = self.changes.drain(..).map(|change| (change, outcome.clone())).collect();
+        if !changes.is_empty() {
+            let (party, address, api, act) =
+                (self.party.clone(), self.address, self.api, Act::Changed(&changes));
+            self.env.audit(&AuditEvent { party, principal: Some(&self.principal), address, api, act });
+        }
+    }
+}
+
+impl Drop for AuditRecord {
+    fn drop(&mut self) {
+        self.write(&Outcome::UNKNOWN);
+    }
 }
 
 /// Returns a text for the log or the audit log. A long one is cut, and ends in three dots.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use chronik_types::Millis;
 
 use crate::audit::AuditEvent;
-use crate::owner::Owner;
+use crate::owner::{Owner, Party};
 use crate::store::Store;
 
 /// A future that the environment can run.
@@ -233,8 +233,13 @@ pub trait Env: Send + Sync + 'static {
     /// Sets a logger's level. `None` resets it to the root logger's level.
     fn set_log_level(&self, _logger: &str, _level: Option<&str>) {}
 
-    /// Writes an event to the audit log, if there is one.
+    /// Queues an event for the audit log, if there is one. It never waits.
     fn audit(&self, _event: &AuditEvent<'_>) {}
+
+    /// Whether so many of a party's lines are still unwritten that it must make no further change for now.
+    fn audit_backlog(&self, _party: &Party) -> bool {
+        false
+    }
 
     /// Overrides how many partitions the controller changes in one step, so that a small simulated cluster takes many.
     fn step_partitions(&self) -> Option<usize> {

@@ -5,7 +5,6 @@
 //! apply them to Kafka's requests. A batch travels in an Envelope, so that a leader that runs Chronik checks and charges
 //! it as the client's too.
 
-use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +22,12 @@ use chronik_registry::api::{Request, may_read};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Code, Error, State, Version};
 use chronik_registry_service::{Registry, RegistryAnswer, Snapshot};
-use chronik_runtime::audit::{AuditEvent, Outcome};
+use chronik_runtime::audit::{AuditRecord, Change};
 use chronik_runtime::heavy::{self, Meter};
 use chronik_runtime::owner::{Owner, Party};
 use chronik_schema::Schema;
 use chronik_security::Principal;
+use chronik_security::sasl::bearer;
 use chronik_table_service::Entry;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Millis, Name, NodeId, Offset, PartitionIndex};
@@ -35,8 +35,8 @@ use chronik_wire::{ApiKey, Listener, RequestHeader, TopicKey};
 
 use crate::auth::login::{self, Credentials};
 use crate::client::{Client, Identification, Peer};
+use crate::context::RequestContext;
 use crate::context::shared::Shared;
-use crate::context::{HTTP, RequestContext};
 
 /// The client id under which quotas apply.
 const CLIENT_ID: &str = "chronik-http";
@@ -179,6 +179,10 @@ impl HttpClient {
         let delay = Duration::from_millis(security.sasl.failure_delay_ms);
         let claimed: Name =
             if let Credentials::Basic(user, _) = &credentials { user.as_str().into() } else { "".into() };
+        let (mechanism, user) = match &credentials {
+            Credentials::Basic(user, _) => ("Basic", Some(user.clone())),
+            Credentials::Bearer(token) => ("Bearer", bearer::claimed_user(token, &security.sasl.bearer)),
+        };
         let party = match &credentials {
             Credentials::Basic(user, password) if logins.passwords.has(&*cluster.env, user, password) => {
                 Party::User(Arc::clone(&claimed))
@@ -203,27 +207,20 @@ impl HttpClient {
             Some((Arc::new(identity.principal), validity))
         };
         let Some((principal, validity)) = heavy::run(&cluster.env, &owner, Duration::MAX, check).await else {
-            self.audit_failed_login("wrong credentials");
+            self.audit_failed_login(mechanism, user.as_deref(), "wrong credentials");
             cluster.env.sleep(delay).await;
             return None;
         };
-        self.audit_login(Some(&principal), Outcome::LoggedIn);
+        self.context.audit_login(&principal, mechanism);
         cluster.update_token_groups(&principal).await;
         let client =
             HttpClient::new(&self.context.shared, Arc::clone(&peer.listener_name), peer.address, principal);
         Some(HttpClient { validity, ..client })
     }
 
-    /// Records in the audit log that credentials were refused, unless too many were lately.
-    pub fn audit_failed_login(&self, because: &str) {
-        if let Some(left_out) = self.context.shared.logins.failed.take(self.context.cluster().env.elapsed()) {
-            self.audit_login(None, Outcome::NotLoggedIn { because, left_out });
-        }
-    }
-
-    fn audit_login(&self, principal: Option<&dyn Display>, outcome: Outcome<'_>) {
-        let address = self.context.client.peer.address;
-        self.context.cluster().env.audit(&AuditEvent { principal, address, api: HTTP, outcome });
+    /// Records in the audit log that credentials were refused, with the user whom they name.
+    pub fn audit_failed_login(&self, mechanism: &str, user: Option<&str>, because: &str) {
+        self.context.audit_failed_login(mechanism, user, because);
     }
 
     /// Runs work that may take long on another thread, in the client's turn and within the budget of its request.
@@ -287,16 +284,24 @@ impl HttpClient {
         self.context.authorize_topic(Operation::Read, &table.topic)
     }
 
-    /// Authorizes an operation on the cluster for something that the caller does itself. If that is a `change`, the
-    /// audit log gets this description of it.
+    /// Authorizes an operation on the cluster for something that the caller does itself. If that is a `change`, returns
+    /// the audit log's record with this description of it.
     ///
     /// # Errors
-    /// `CLUSTER_AUTHORIZATION_FAILED`.
-    pub fn authorize_cluster(&self, operation: Operation, change: Option<&str>) -> Result<(), ErrorCode> {
-        match change {
-            Some(change) => self.context.authorize_cluster_change(operation, &change),
-            None => self.context.authorize_cluster(operation),
+    /// `CLUSTER_AUTHORIZATION_FAILED`; `REQUEST_TIMED_OUT` if the audit log has not taken the user's earlier changes.
+    pub fn authorize_cluster(
+        &self,
+        operation: Operation,
+        change: Option<&str>,
+    ) -> Result<Option<AuditRecord>, ErrorCode> {
+        self.context.authorize_cluster(operation)?;
+        let Some(change) = change else { return Ok(None) };
+        if self.context.has_backlog() {
+            return Err(ErrorCode::RequestTimedOut);
         }
+        let detail = Some(change.to_owned());
+        let change = Change { detail, ..Change::of(operation, ResourceType::Cluster, CLUSTER_NAME) };
+        Ok(Some(self.context.begin_audit(vec![change])))
     }
 
     fn is_orphaned(&self, table: &Entry) -> bool {

@@ -95,8 +95,8 @@ impl Session {
     }
 
     /// Records in the audit log that the caller has refused a request's credentials.
-    pub(crate) fn audit_failed_login(&self, because: &str) {
-        self.connected.audit_failed_login(because);
+    pub(crate) fn audit_failed_login(&self, mechanism: &str, user: Option<&str>, because: &str) {
+        self.connected.audit_failed_login(mechanism, user, because);
     }
 
     /// Returns the client of this connection with a principal that the caller has authenticated.

@@ -28,10 +28,10 @@ use tokio::task::{JoinError, JoinSet};
 use tracing::Span;
 
 use env::TokioEnv;
-use env::audit::AuditLog;
 use http::{broker_state, console};
 use listener::listeners::{BrokerListeners, Listeners};
 use listener::{Acceptor, BoundListener, registry_listener};
+use logging::audit::AuditLog;
 use process::descriptors::Descriptors;
 use process::memory;
 

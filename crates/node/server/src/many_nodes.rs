@@ -20,9 +20,9 @@ use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::env::audit::AuditLog;
 use super::env::lane::WeakLane;
 use super::listener::{bind_socket, listen_on};
+use super::logging::audit::AuditLog;
 use super::{Descriptors, Held, Interceptor, Launch, TokioEnv, on_worker, runtime, start, stop_signal};
 
 /// How long the threads of a stopped node may take to finish their jobs.

@@ -23,15 +23,28 @@ pub struct Row {
     pub answered_by: AnsweredBy,
     /// The caller needs all of these. The audit log names the first.
     pub rights: &'static [Right],
-    /// Whether the call changes anything, and so is written to the audit log.
-    pub is_change: bool,
+    pub effect: Effect,
     /// Reads the request.
     pub read: fn(&mut Reader) -> Result<Box<dyn Arguments>, DecodeError>,
     /// Adds the layouts of request and response, and returns the name of the response's type.
     pub describe: fn(&mut Layouts) -> String,
 }
 
+/// What a call does besides answering. Each row must say it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Reads,
+    Changes,
+    /// It logs in to another cluster, with secrets that the caller cannot read.
+    SendsSecret,
+}
+
 impl Row {
+    /// Whether the call is written to the audit log.
+    pub fn is_audited(&self) -> bool {
+        self.effect != Effect::Reads
+    }
+
     pub fn named(name: &str) -> Option<&'static Row> {
         CALLS.iter().copied().find(|row| row.name == name)
     }
@@ -183,7 +196,7 @@ macro_rules! calls {
         $name:ident { $($(#[$meta:meta])* $field:ident: $kind:ty $([$added:literal..])?),* $(,)? } -> $answer:ty,
         versions $since:literal.., by $by:ident,
         needs [$($operation:ident on $resource:ident $(($named:ident))?),+]
-        $(, changes ($($audited:ident $(= $shown:expr)?),+))?;
+        , $effect:ident $(($($audited:ident $(= $shown:expr)?),*))?;
     )*) => {
         /// Every call.
         pub static CALLS: &[&$crate::Row] = &[$(<$name as $crate::Call>::ROW),*];
@@ -207,7 +220,7 @@ macro_rules! calls {
                     versions: Self::VERSIONS,
                     answered_by: AnsweredBy::$by,
                     rights: &[$(Right { operation: Operation::$operation, resource: ResourceType::$resource }),+],
-                    is_change: !stringify!($($($audited)+)?).is_empty(),
+                    effect: $crate::Effect::$effect,
                     read: |from| Ok(Box::new(<Self as Field>::read(from, Self::API)?)),
                     describe: |layouts| {
                         Self::describe(layouts);
@@ -225,8 +238,8 @@ macro_rules! calls {
                 #[allow(unused_variables, reason = "a row names the fields that are audited")]
                 fn audited(&self) -> Vec<(&'static str, Box<dyn std::fmt::Debug + '_>)> {
                     let $name { $($field),* } = self;
-                    $($($(let $audited = $shown;)?)+)?
-                    vec![$($((stringify!($audited), Box::new($audited))),+)?]
+                    $($($(let $audited = $shown;)?)*)?
+                    vec![$($((stringify!($audited), Box::new($audited))),*)?]
                 }
             }
 

@@ -19,6 +19,6 @@ pub mod table;
 pub mod task;
 pub mod zone;
 
-pub use call::{AnsweredBy, Arguments, Call, Refusal, Reply, Right, Row, encode_response};
+pub use call::{AnsweredBy, Arguments, Call, Effect, Refusal, Reply, Right, Row, encode_response};
 pub use field::{Field, Layouts};
 pub use rows::*;

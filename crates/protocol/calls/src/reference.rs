@@ -2,16 +2,16 @@
 
 use std::fmt::Write;
 
-use crate::{AnsweredBy, CALLS, Layouts};
+use crate::{AnsweredBy, CALLS, Effect, Layouts};
 
 const HEAD: &str = "# Calls
 
 Generated from `crates/protocol/calls/src/rows.rs` by `UPDATE_EXPECT=1 cargo test -p chronik-calls`; do not edit it.
 
 Commands, the console and nodes use these [calls](../design/calls.md) for what Kafka has no API for. A listing of all
-topics or groups leaves out those without the right. Each change has one line in the audit log, under the call's name.
+topics or groups leaves out those without the right. An audited call has a line in the audit log, under its name.
 
-| Call | Versions | Answered by | Needs | Changes anything |
+| Call | Versions | Answered by | Needs | Audited |
 | --- | --- | --- | --- | --- |
 ";
 
@@ -31,7 +31,11 @@ fn the_page_of_calls_is_fresh() {
         };
         let rights = row.rights.iter().map(|right| format!("{:?} on {:?}", right.operation, right.resource));
         let rights = rights.collect::<Vec<_>>().join(", ");
-        let changes = if row.is_change { "yes" } else { "no" };
+        let changes = match row.effect {
+            Effect::Reads => "no",
+            Effect::Changes => "yes: a change",
+            Effect::SendsSecret => "yes: it sends a secret",
+        };
         let name = row.name;
         writeln!(
             page,

@@ -4,7 +4,7 @@
 //! - `by`: who answers; see [`crate::AnsweredBy`].
 //! - `needs`: the caller's rights. In parentheses is the field that names the resource. If there is no such field, or
 //!   it is `None`, the call is a listing, and its handler leaves out the topics and groups without that right.
-//! - `changes`, unless the call only reads: what its line in the audit log records.
+//! - Its [`crate::Effect`]. Unless that is `Reads`, the audit log gets a line with the arguments in parentheses.
 //!
 //! A struct or an enum for a new call is declared with [`crate::field::messages`], here or in a module.
 
@@ -19,41 +19,41 @@ use crate::{balance, mirror, schedule, share, storage, table, task, zone};
 crate::call::calls! {
     /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
     DescribeStorage {} -> storage::Problems,
-        versions 0.., by EachBroker, needs [Describe on Cluster];
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Describes the background tasks of the broker's services, with their problems.
     DescribeTasks {} -> Vec<task::Status>,
-        versions 0.., by EachBroker, needs [Describe on Cluster, Describe on Topic];
+        versions 0.., by EachBroker, needs [Describe on Cluster, Describe on Topic], Reads;
 
     /// Describes the broker's requests to its object store, and its replicas of these partitions, by topic.
     DescribeTiering { partitions: BTreeMap<String, Vec<i32>> } -> storage::TierState,
-        versions 0.., by EachBroker, needs [Describe on Cluster];
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Returns the broker's recent bytes by path and zone, and its busiest clients outside its own zone.
     DescribeZoneTraffic {} -> zone::Report,
-        versions 0.., by EachBroker, needs [Describe on Cluster];
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Returns the bytes per second that clients have produced to and fetched from the broker in the last hour.
     DescribeThroughput {} -> Throughput,
-        versions 0.., by EachBroker, needs [Describe on Cluster];
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Writes, reads, lists and deletes a small object. Returns why that failed, if it did.
     CheckObjectStore {} -> Option<String>,
-        versions 0.., by EachBroker, needs [Alter on Cluster];
+        versions 0.., by EachBroker, needs [Alter on Cluster], Changes;
 
     /// Counts a share group's records by their state, in those of the partitions that the broker leads. A partition
     /// from which no member has fetched yet has no counts.
     CountShareRecords { group: String, topic: String, partitions: Vec<i32> } -> BTreeMap<i32, Option<share::Counts>>,
-        versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)];
+        versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)], Reads;
 
     /// Counts the paused and blocked records of one share group or of all. It leaves out the share partitions that
     /// have no order, no backoff and no paused record.
     CountWaitingRecords { group: Option<String> } -> Vec<share::Status>,
-        versions 0.., by EachBroker, needs [Describe on Group(group), Describe on Topic];
+        versions 0.., by EachBroker, needs [Describe on Group(group), Describe on Topic], Reads;
 
     /// Lists the paused records and the blocked keys of a share partition. Seeing the keys needs Read on the topic.
     ListWaitingRecords { group: String, topic: String, partition: i32, limit: usize } -> share::Waiting,
-        versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)];
+        versions 0.., by Leader, needs [Describe on Group(group), Describe on Topic(topic)], Reads;
 
     /// Delivers or cancels the records at `offsets`, or else all paused ones. Returns how many it has changed.
     AlterWaitingRecords {
@@ -64,160 +64,162 @@ crate::call::calls! {
         offsets: Option<Vec<i64>>,
     } -> u64,
         versions 0.., by Leader, needs [Read on Group(group), Read on Topic(topic)],
-        changes (action, topic, partition, offsets);
+        Changes (action, topic, partition, offsets);
 
     /// Describes the partitions that the broker leads of one schedule or of all.
     DescribeSchedules { topic: Option<String> } -> Vec<schedule::Status>,
-        versions 0.., by EachBroker, needs [Describe on Topic(topic)];
+        versions 0.., by EachBroker, needs [Describe on Topic(topic)], Reads;
 
     /// Lists pending records in the order of delivery, including all that were committed before the call.
     ListScheduledRecords { topic: String, partition: i32, select: schedule::Select, limit: usize }
         -> Vec<schedule::Pending>,
-        versions 0.., by Leader, needs [Read on Topic(topic)];
+        versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
 
     /// Describes the tables of one topic or of all, as far as the broker is their committer.
     DescribeTables { topic: Option<String> } -> Vec<table::Status>,
-        versions 0.., by EachBroker, needs [Describe on Topic(topic)];
+        versions 0.., by EachBroker, needs [Describe on Topic(topic)], Reads;
 
     /// Returns the columns of a table, and a few of its rows.
     PreviewTable { topic: String, id: String } -> table::Preview,
-        versions 0.., by Leader, needs [Read on Topic(topic)];
+        versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
 
     /// Has its committer compare a table with its topic. While that is running there is no answer: call again, with the
     /// same random `ticket`.
     VerifyTable { topic: String, id: String, ticket: u64 } -> Option<table::Verdict>,
-        versions 0.., by Leader, needs [Read on Topic(topic)];
+        versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
 
     /// Removes rows from an append table for good. It is called again like VerifyTable.
     EraseTableRows { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
-        versions 0.., by Leader, needs [Read on Topic(topic), Delete on Topic(topic)], changes (id, ticket);
+        versions 0.., by Leader, needs [Read on Topic(topic), Delete on Topic(topic)],
+        Changes (id, ticket, columns = selection.columns(), is_dry_run = selection.is_dry_run);
 
     /// Writes a table anew from its topic. It is called again like VerifyTable.
     RebuildTable { topic: String, id: String, ticket: u64 } -> Option<table::Rebuilt>,
-        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)], changes (id, ticket);
+        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)], Changes (id, ticket);
 
     /// Has its committer delete a table that is switched off. The table is listed until its files are gone.
     DropTable { topic: String, id: String } -> (),
-        versions 0.., by Leader, needs [Delete on Topic(topic)], changes (id);
+        versions 0.., by Leader, needs [Delete on Topic(topic)], Changes (id);
 
     /// Describes the broker's work for one mirror or for all, on some topics or on all.
     DescribeMirrors { mirror: Option<String>, topics: Option<Vec<String>> } -> Vec<mirror::Status>,
-        versions 0.., by EachBroker, needs [Describe on Cluster];
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Lists the source's topics that match one of the names or patterns. It uses the mirror's login.
     ListSourceTopics { mirror: String, topics: Vec<String> } -> mirror::Survey,
-        versions 0.., by AnyBroker, needs [Alter on Cluster];
+        versions 0.., by AnyBroker, needs [Alter on Cluster], SendsSecret (mirror, topics);
 
     /// Reports what a mirror would and would not copy. `settings`, by their full keys, override the cluster's, so the
     /// mirror need not exist.
     CheckMirror { mirror: String, settings: BTreeMap<String, String>, topics: Vec<String> } -> mirror::Report,
-        versions 0.., by AnyBroker, needs [Alter on Cluster];
+        versions 0.., by AnyBroker, needs [Alter on Cluster], SendsSecret (mirror, topics);
 
     /// Compares one kind of the source's state with this cluster's: all of it, or what concerns these topics. For a
     /// cut-over it leaves out the ends of the logs.
     CompareMirrorState { mirror: String, kind: String, topics: Option<Vec<String>>, is_cutover: bool }
         -> mirror::Comparison,
-        versions 0.., by AnyBroker, needs [Alter on Cluster];
+        versions 0.., by AnyBroker, needs [Alter on Cluster], SendsSecret (mirror, kind);
 
     /// Compares the first batches between two offsets of a partition with the source's.
     CompareMirrorBatches { mirror: String, topic: String, partition: i32, from: Offset, to: Offset }
         -> mirror::ComparedBatches,
-        versions 0.., by AnyBroker, needs [Alter on Cluster, Read on Topic(topic)];
+        versions 0.., by AnyBroker, needs [Alter on Cluster, Read on Topic(topic)],
+        SendsSecret (mirror, topic, partition);
 
     /// Begins to mirror topics, each independently of the others, from the time `from_ms` or from their start. A
     /// failback may take a topic that has records of its own, and truncates it where it differs from the source.
     StartMirrorTopics { mirror: String, survey: mirror::Survey, from_ms: Option<i64>, is_failback: bool }
         -> Vec<mirror::Refusal>,
         versions 0.., by Controller, needs [Alter on Cluster],
-        changes (mirror, is_failback, topics = mirror::names(&survey.topics));
+        Changes (mirror, from_ms, is_failback, topics = mirror::names(&survey.topics));
 
     /// Pauses, resumes, recovers, cuts over or stops all of these mirrored topics, or none.
     SetMirrorState { mirror: String, topics: Vec<String>, state: String } -> Vec<mirror::Refusal>,
-        versions 0.., by Controller, needs [Alter on Cluster], changes (mirror, state, topics);
+        versions 0.., by Controller, needs [Alter on Cluster], Changes (mirror, state, topics);
 
     /// Lets topics go on, although compaction at the source may have removed tombstones that they have not copied.
     AcceptMirrorGaps { mirror: String, topics: Vec<String> } -> Vec<mirror::Refusal>,
-        versions 0.., by Controller, needs [Alter on Cluster], changes (mirror, topics);
+        versions 0.., by Controller, needs [Alter on Cluster], Changes (mirror, topics);
 
     /// Begins to mirror those of the topics that still match the mirror's patterns.
     StartMatchingTopics { mirror: String, survey: mirror::Survey } -> Vec<mirror::Refusal>,
         versions 0.., by Controller, needs [ClusterAction on Cluster],
-        changes (mirror, topics = mirror::names(&survey.topics));
+        Changes (mirror, topics = mirror::names(&survey.topics));
 
     /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
     FollowSourceTopics { mirror: String, topics: Vec<mirror::SourceTopic> } -> Vec<mirror::Refusal>,
-        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (mirror, topics = mirror::names(topics));
+        versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (mirror, topics = mirror::names(topics));
 
     /// Gives groups the settings that they have at the source, except those that were changed here.
     FollowGroupSettings { mirror: String, groups: BTreeMap<String, BTreeMap<String, String>> } -> Vec<mirror::Refusal>,
-        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (mirror, groups);
+        versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (mirror, groups);
 
     /// Takes the next step of a cut-over or a recovery. It is refused unless `broker` coordinates the mirrors.
     AdvanceMirrorState { mirror: String, topics: Vec<String>, state: String, broker: NodeId } -> Vec<mirror::Refusal>,
-        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (mirror, state, topics);
+        versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (mirror, state, topics);
 
     /// Creates ACLs that count as the mirror's, and removes some of those.
     CopyMirrorAcls { mirror: String, created: Vec<mirror::SourceAcl>, removed: Vec<mirror::SourceAcl> }
         -> Vec<mirror::Refusal>,
         versions 0.., by Controller, needs [ClusterAction on Cluster],
-        changes (mirror, created = created.len(), removed = removed.len());
+        Changes (mirror, created, removed);
 
     /// The last step of a cut-over: copies the groups' offsets in these topics, and the source's transactional ids, as
     /// far as the broker is their coordinator.
     FinishMirrorCutover { mirror: String, topics: Vec<String> } -> (),
-        versions 0.., by EachBroker, needs [ClusterAction on Cluster], changes (mirror, topics);
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster], Changes (mirror, topics);
 
     /// The last step of a recovery: moves the offsets that the broker coordinates back to the ends of these topics,
     /// and lets those from before the copy follow the source.
     RewindMirrorOffsets { mirror: String, topics: Vec<String> } -> (),
-        versions 0.., by EachBroker, needs [ClusterAction on Cluster], changes (mirror, topics);
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster], Changes (mirror, topics);
 
     /// Lists the groups that read a topic which is not the mirror's, for each partition of `__consumer_offsets` that
     /// the broker has loaded.
     ListLocalGroups { mirror: String } -> BTreeMap<PartitionIndex, Vec<String>>,
-        versions 0.., by EachBroker, needs [ClusterAction on Cluster];
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster], Reads;
 
     /// Lists the transactional ids with this producer id, or else those that are no unused imports, for each partition
     /// of `__transaction_state` that the broker has loaded.
     ListLocalTransactionalIds { producer_id: Option<i64> } -> BTreeMap<PartitionIndex, Vec<String>>,
-        versions 0.., by EachBroker, needs [ClusterAction on Cluster];
+        versions 0.., by EachBroker, needs [ClusterAction on Cluster], Reads;
 
     /// Returns the stored state of each topic, by key, or nothing for a topic that does not exist. Topics without the
     /// right are left out.
     DescribeTopicState { topics: Vec<String> } -> BTreeMap<String, Option<BTreeMap<String, String>>>,
-        versions 0.., by AnyBroker, needs [DescribeConfigs on Topic];
+        versions 0.., by AnyBroker, needs [DescribeConfigs on Topic], Reads;
 
     /// Returns the stored state of the cluster, by key.
     DescribeClusterState {} -> BTreeMap<String, String>,
-        versions 0.., by AnyBroker, needs [DescribeConfigs on Cluster];
+        versions 0.., by AnyBroker, needs [DescribeConfigs on Cluster], Reads;
 
     /// Returns the groups of each user who has any.
     DescribeUserGroups {} -> BTreeMap<String, Memberships>,
-        versions 0.., by AnyBroker, needs [Describe on Cluster];
+        versions 0.., by AnyBroker, needs [Describe on Cluster], Reads;
 
     /// Adds a user to a group, or removes the user from it.
     SetMembership { user: String, group: String, is_member: bool } -> (),
-        versions 0.., by Controller, needs [Alter on Cluster], changes (is_member, group, user);
+        versions 0.., by Controller, needs [Alter on Cluster], Changes (is_member, group, user);
 
     /// Takes the rights of all groups from a user who is deleted. Their DENY entries go on applying.
     RevokeMemberships { user: String } -> (),
-        versions 0.., by Controller, needs [Alter on Cluster], changes (user);
+        versions 0.., by Controller, needs [Alter on Cluster], Changes (user);
 
     /// Stores the groups of the token with which a user has logged in, unless those of a newer token are stored.
     RecordTokenGroups { user: String, issued_ms: i64, groups: Vec<String> } -> (),
-        versions 0.., by Controller, needs [ClusterAction on Cluster], changes (user, groups);
+        versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (user, groups);
 
     /// Returns the ways in which the broker's logins and ACLs may allow more than intended, each with its remedy.
     DescribeAccessRisks {} -> Vec<(String, String)>,
-        versions 0.., by EachBroker, needs [DescribeConfigs on Cluster];
+        versions 0.., by EachBroker, needs [DescribeConfigs on Cluster], Reads;
 
     /// Makes the cluster hand out no producer id below `id`. The minimum never falls.
     RaiseProducerIdMin { id: i64 } -> (),
-        versions 0.., by Controller, needs [AlterConfigs on Cluster], changes (id);
+        versions 0.., by Controller, needs [AlterConfigs on Cluster], Changes (id);
 
     /// Starts or ends the copying of a topic's remote segments back to disk.
     SetTopicRecall { topic_id: TopicId, is_recalled: bool } -> (),
-        versions 0.., by Controller, needs [AlterConfigs on Cluster], changes (topic_id, is_recalled);
+        versions 0.., by Controller, needs [AlterConfigs on Cluster], Changes (topic_id, is_recalled);
 
     /// Creates a topic whose table begins as a copy of the table in the folder `table_origin`, which may be anybody's.
     CreateRestoredTopic {
@@ -227,34 +229,35 @@ crate::call::calls! {
         settings: BTreeMap<String, String>,
         table_origin: String,
     } -> (),
-        versions 0.., by Controller, needs [Alter on Cluster, Create on Cluster], changes (topic, table_origin);
+        versions 0.., by Controller, needs [Alter on Cluster, Create on Cluster],
+        Changes (topic, partitions, replication_factor, table_origin);
 
     /// Has a topic's next table begin as a copy of the table in `folder`, which may be anybody's.
     SetTableOrigin { topic: String, folder: String } -> (),
-        versions 0.., by Controller, needs [Alter on Cluster, AlterConfigs on Topic(topic)], changes (topic, folder);
+        versions 0.., by Controller, needs [Alter on Cluster, AlterConfigs on Topic(topic)], Changes (topic, folder);
 
     /// Has a topic's next table begin empty.
     ClearTableOrigin { topic: String } -> (),
-        versions 0.., by Controller, needs [AlterConfigs on Topic(topic)], changes (topic);
+        versions 0.., by Controller, needs [AlterConfigs on Topic(topic)], Changes (topic);
 
     /// Gives the controller a broker's load. Returns whether it has all reports since the broker last listed all of its
     /// replicas; if not, the broker does that again.
     ReportLoad { report: balance::Report } -> bool,
-        versions 0.., by Controller, needs [ClusterAction on Cluster];
+        versions 0.., by Controller, needs [ClusterAction on Cluster], Reads;
 
     /// Returns the sustained load of brokers and partitions. It is empty with `chronik.balance=off`.
     DescribeLoad {} -> balance::Load,
-        versions 0.., by Controller, needs [Describe on Cluster];
+        versions 0.., by Controller, needs [Describe on Cluster], Reads;
 
     /// Describes the automatic balancing: its settings, its moves under way, and why it waits.
     DescribeBalancer {} -> balance::Status,
-        versions 0.., by Controller, needs [Describe on Cluster, Describe on Topic];
+        versions 0.., by Controller, needs [Describe on Cluster, Describe on Topic], Reads;
 
     /// Has the leader of the schema registry's topic decide an HTTP request with the rights of its client, whose
     /// principal and address are encoded as in an Envelope. Also returns the offset after the request's records.
     WriteRegistry { principal: Bytes, address: Bytes, method: String, target: String, body: Bytes }
         -> (RegistryOutcome, Offset),
-        versions 0.., by Leader, needs [ClusterAction on Cluster], changes (method, target);
+        versions 0.., by Leader, needs [ClusterAction on Cluster], Changes (method, target);
 }
 
 crate::field::messages! {

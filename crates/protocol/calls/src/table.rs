@@ -138,3 +138,10 @@ crate::field::messages! {
 pub fn folder(topic: &str, id: TopicId) -> String {
     format!("tables/{topic:.200}-{}", id.0.simple())
 }
+
+impl Selection {
+    /// Returns the columns of the conditions. Their values are what is to be erased, so no log may have them.
+    pub(crate) fn columns(&self) -> Vec<&str> {
+        self.conditions.iter().map(|(column, _)| column.as_str()).collect()
+    }
+}

@@ -143,7 +143,11 @@ impl Mirror {
     /// Asks a broker of this cluster.
     pub(crate) async fn ask<C: Call>(&self, broker: NodeId, call: &C) -> Result<C::Answer, Error> {
         // A connection's answers keep their order, and the changes wait for statuses.
-        let user = if C::ROW.is_change { "mirror-coordinator" } else { "mirror-status" };
+        let user = if C::ROW.effect == chronik_calls::Effect::Changes {
+            "mirror-coordinator"
+        } else {
+            "mirror-status"
+        };
         let channel = self.cluster().channel_to(broker, Purpose::TopicRequests(user));
         let failed = |source| Error::Broker { broker, source };
         let channel = channel.ok_or_else(|| failed(ErrorCode::BrokerNotAvailable.into()))?;

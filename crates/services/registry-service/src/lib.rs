@@ -24,10 +24,11 @@ use chronik_broker_core::supervisor::{Kind, Plan};
 use chronik_broker_core::{ImageChange, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::RegistryConfig;
-use chronik_registry::api::{self, Access, Caller, Outcome, Request, Response, Settings};
+use chronik_registry::api::{self, Access, Audited, Caller, Outcome, Request, Response, Settings};
 use chronik_registry::model::{IdRange, Level};
 use chronik_registry::validation::Parsed;
 use chronik_registry::{Code, Error, Record, State, Version};
+use chronik_runtime::audit::{self, AuditRecord};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::owner::Party;
@@ -60,6 +61,12 @@ pub trait Requester: Access + Compute + Send + Sync {
     /// # Errors
     /// The client's current throttle time, if that already exceeds `wait_max`.
     fn charge_write(&self, bytes: usize, wait_max: Duration) -> Result<(), Duration>;
+
+    /// Waits until the audit log can keep another change of the client. Fails with the reason if it cannot in time.
+    fn await_audit(&self) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Begins the audit log's record of a change.
+    fn audit_change(&self, change: Audited) -> AuditRecord;
 }
 
 /// The result of a request to the registry.
@@ -160,7 +167,12 @@ impl Registry {
                 outcome = self.decide(requester, &request, &current, None).await;
             }
         }
+        let audited = outcome.audited.take().filter(|_| self.cluster.options.audit_log.is_some());
         if outcome.records.is_empty() {
+            if let Some(failed) = audited {
+                let ending = audit::Outcome::of_status(outcome.response.status);
+                requester.audit_change(failed).end(&audit::Outcome { may_have_effect: false, ..ending });
+            }
             return Ok(RegistryAnswer::Response(outcome.response));
         }
         let bytes = outcome.records.iter().map(Record::bytes).sum();
@@ -173,7 +185,16 @@ impl Registry {
                 debt.as_millis()
             ))
         })?;
-        let answer = self.write(requester, &request).await?;
+        requester
+            .await_audit()
+            .await
+            .map_err(|why| Code::Timeout.with(format!("Nothing was changed: {why}.")))?;
+        let record = audited.map(|change| requester.audit_change(change));
+        let answer = self.write(requester, &request).await;
+        if let Some(record) = record {
+            end_audit(record, &answer);
+        }
+        let answer = answer?;
         if let RegistryAnswer::Forward(leader) = &answer {
             self.check_named(leader)?;
             if is_partial {
@@ -241,6 +262,20 @@ impl Registry {
     fn timed_out(&self, what: &str) -> Error {
         Code::Timeout.with(format!("Timed out {what} the topic {}. Try again.", self.config.topic))
     }
+}
+
+/// Audits a write with its outcome, and with the id that a schema has got.
+fn end_audit(mut record: AuditRecord, answer: &Result<RegistryAnswer, Error>) {
+    let outcome = match answer {
+        Ok(RegistryAnswer::Response(response)) => {
+            let id = response.body.strip_prefix("{\"id\":").and_then(|rest| rest.split([',', '}']).next());
+            record.changes[0].values.extend(id.map(|id| format!("id={id}")));
+            audit::Outcome::of_status(response.status)
+        }
+        Ok(RegistryAnswer::Forward(_)) => audit::Outcome { may_have_effect: true, text: "forwarded".into() },
+        Err(error) => audit::Outcome::of_status(error.code.status()),
+    };
+    record.end(&outcome);
 }
 
 impl Service for Registry {

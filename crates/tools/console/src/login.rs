@@ -11,6 +11,7 @@ use chronik_admin::text::format_error;
 use chronik_admin::{Error, Security};
 use chronik_config::{Endpoint, ListenerSecurity, Secret};
 use chronik_net::kerberos;
+use chronik_runtime::audit::FailedLogin;
 use chronik_security::sasl::kerberos::{Krb5Entry, Name};
 use chronik_security::sasl::{JaasEntry, Mechanism, is_same_secret};
 use maud::html;
@@ -143,7 +144,7 @@ fn with_cookie(visit: &Visit, response: Response, cookie: &str) -> Response {
 
 /// Handles the login form: authenticates as a client with the given name and password, and starts a session.
 pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
-    let AccessMode::Login(Endpoint { listener, .. }) = &visit.entrance else {
+    let AccessMode::Login(endpoint @ Endpoint { listener, .. }) = &visit.entrance else {
         return Ok(Answer::Redirect("/".to_owned()));
     };
     let config = visit.console.node.config();
@@ -169,6 +170,16 @@ pub(crate) fn log_in(visit: &Visit) -> Result<Answer> {
             }
             Err(Error::Login { reason, .. }) => {
                 tracing::debug!(%mechanism, reason, "a login to the console failed");
+                // The KDC checks this password, so the listener has seen no login.
+                if mechanism == Mechanism::Gssapi {
+                    let failed = FailedLogin {
+                        mechanism: mechanism.name(),
+                        user: Some(user),
+                        is_known: false,
+                        because: &reason,
+                    };
+                    visit.console.node.audit_failed_login(endpoint, visit.address, failed);
+                }
                 refusal = Some(reason);
             }
             Err(error) => return Err(error.into()),

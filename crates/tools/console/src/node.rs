@@ -10,6 +10,7 @@ use chronik_config::{BrokerConfig, Endpoint, NodeConfig};
 use chronik_registry::api::{Request, Response};
 use chronik_registry::framing::{Identifier, Part};
 use chronik_registry::{Error, State, Version};
+use chronik_runtime::audit::{AuditRecord, FailedLogin};
 use chronik_runtime::budget::Budget;
 use chronik_schema::Schema;
 use chronik_security::Principal;
@@ -52,10 +53,11 @@ pub trait LocalNode: Send + Sync {
     /// The connection cannot be set up.
     fn connect(&self, listener: &Endpoint, address: IpAddr) -> io::Result<TcpStream>;
 
-    /// Authorizes such a client's operation on the cluster. The audit log gets a refusal, or a permitted `change`.
+    /// Authorizes such a client's operation on the cluster. The audit log gets a refusal. For a permitted `change`,
+    /// returns its record.
     ///
     /// # Errors
-    /// `CLUSTER_AUTHORIZATION_FAILED`.
+    /// `CLUSTER_AUTHORIZATION_FAILED`; `REQUEST_TIMED_OUT` if the audit log has not taken the user's earlier changes.
     fn authorize(
         &self,
         listener: &Endpoint,
@@ -63,7 +65,10 @@ pub trait LocalNode: Send + Sync {
         principal: Principal,
         operation: Operation,
         change: Option<&str>,
-    ) -> Result<(), ErrorCode>;
+    ) -> Result<Option<AuditRecord>, ErrorCode>;
+
+    /// Audits a login that has failed before it reached the listener.
+    fn audit_failed_login(&self, listener: &Endpoint, address: IpAddr, failed: FailedLogin<'_>);
 
     /// Returns the schema registry, as such a client may see it.
     fn registry(&self, listener: &Endpoint, address: IpAddr, principal: Principal) -> Box<dyn LocalRegistry>;

@@ -52,7 +52,7 @@ keys! { OWN, Broker;
     "chronik.telemetry.otlp.truststore.location", String = null, Any, Low, ReadOnly, public, Acts,
         "PEM file with the certificates that are trusted for the OTLP address; unset trusts those of the system.";
     "chronik.audit.log", String = null, Any, Medium, ReadOnly, public, Acts,
-        "Path of the audit log, or stderr. It gets one line of JSON for each login, denied request and permitted change.";
+        "Path of the audit log, or stderr. It gets lines of JSON for logins, denied requests and permitted changes.";
     "chronik.audit.reads", List = "", Texts, Low, ReadOnly, public, Acts,
         "Topics whose readers the audit log records, as names or patterns such as payments-*.";
     "chronik.sasl.oauthbearer.groups.claim.name", String = null, Any, Medium, ReadOnly, public, Acts,

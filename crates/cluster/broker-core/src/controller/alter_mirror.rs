@@ -11,7 +11,8 @@ use chronik_config::MirrorState;
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{AlterMirror, Seed};
 use chronik_metadata::mirror::{self, Action, Change};
-use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome};
+use chronik_runtime::audit::{self, AuditRecord, Outcome};
+use chronik_runtime::owner::Party;
 use chronik_types::{ErrorCode, Name};
 
 use crate::calls::Handlers;
@@ -29,10 +30,10 @@ macro_rules! actions {
 
         $(impl ControllerRequest for $call {
             async fn decide(self, cluster: Arc<Cluster>) -> Self::Response {
-                audit_own(&cluster, Self::ROW, &self);
+                let record = audit_own(&cluster, Self::ROW, &self);
                 let $call { mirror, $($field),* } = self;
                 let result = async { alter(&cluster, None, Change { mirror, action: $action }).await };
-                Reply { result: result.await }
+                reply(record, result.await)
             }
         })*
     };
@@ -64,12 +65,29 @@ async fn alter(
     Ok(cluster.ask_and_await_brokers(command).await?)
 }
 
-/// Audits a call that passes no dispatcher, because this node's broker makes it to its own controller.
-pub(super) fn audit_own(cluster: &Cluster, row: &Row, call: &dyn Arguments) {
-    let Right { operation, resource } = &row.rights[0];
-    let outcome =
-        Outcome::Allowed(AuditedAction { operation, resource, name: CLUSTER_NAME, detail: Some(&call) });
-    let principal = format!("Node:{}", cluster.node_id());
-    let address = Ipv4Addr::LOCALHOST.into();
-    cluster.env.audit(&AuditEvent { principal: Some(&principal), address, api: row.name, outcome });
+/// Begins the record of a call that passes no dispatcher, because this node's broker makes it to its own controller.
+pub(super) fn audit_own(cluster: &Cluster, row: &Row, call: &dyn Arguments) -> Option<AuditRecord> {
+    cluster.options.audit_log.as_ref()?;
+    let Right { operation, resource } = row.rights[0];
+    Some(AuditRecord {
+        env: Arc::clone(&cluster.env),
+        party: Party::Service(row.name),
+        principal: format!("Node:{}", cluster.node_id()),
+        address: Ipv4Addr::LOCALHOST.into(),
+        api: row.name,
+        changes: vec![audit::Change {
+            detail: Some(call.to_string()),
+            ..audit::Change::of(operation, resource, CLUSTER_NAME)
+        }],
+    })
+}
+
+/// Ends such a record with the call's result.
+pub(super) fn reply<T>(record: Option<AuditRecord>, result: Result<T, Refusal>) -> Reply<T> {
+    if let Some(record) = record {
+        record.end(
+            &result.as_ref().map_or_else(|refusal| Outcome::of_code(refusal.code, true), |_| Outcome::OK),
+        );
+    }
+    Reply { result }
 }

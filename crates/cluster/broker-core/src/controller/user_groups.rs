@@ -18,7 +18,7 @@ use chronik_runtime::wait::unless;
 use chronik_security::Principal;
 use chronik_types::{ErrorCode, Millis};
 
-use super::alter_mirror::audit_own;
+use super::alter_mirror::{audit_own, reply};
 use super::stored_state::alter;
 use crate::calls::Handlers;
 use crate::cluster::{Cluster, ControllerRequest};
@@ -50,8 +50,8 @@ pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
 
 impl ControllerRequest for RecordTokenGroups {
     async fn decide(self, cluster: Arc<Cluster>) -> Self::Response {
-        audit_own(&cluster, Self::ROW, &self);
-        Reply { result: record(cluster, self).await }
+        let audited = audit_own(&cluster, Self::ROW, &self);
+        reply(audited, record(cluster, self).await)
     }
 }
 
@@ -80,7 +80,8 @@ impl Cluster {
     pub async fn update_token_groups(self: &Arc<Cluster>, principal: &Principal) {
         let Some(claim) = &principal.claim else { return };
         let image = self.image();
-        let is_due = match image.state.groups_of(&principal.name).filter(|stored| stored.claim.is_some()) {
+        let stored = image.state.groups_of(&principal.name).filter(|stored| stored.claim.is_some());
+        let is_due = match stored {
             Some(stored) => stored.is_outdated_by(claim),
             // Somebody else may have made the user an owner, or it happened before tokens had groups.
             None => image.state.is_owner(&principal.to_string()),
@@ -93,6 +94,14 @@ impl Cluster {
             issued_ms: claim.issued.0,
             groups: claim.names.iter().cloned().collect(),
         };
+        if stored.and_then(|stored| stored.claim.as_ref()).is_some_and(|stored| stored.names == claim.names) {
+            // Only the time is new, which no request of this client depends on.
+            let cluster = Arc::clone(self);
+            return self.tasks.spawn(async move {
+                let reply = cluster.ask_controller(Purpose::Forwarding, UPDATE_TIMEOUT, call);
+                unless(reply, cluster.env.sleep(UPDATE_TIMEOUT)).await;
+            });
+        }
         let reply = self.ask_controller(Purpose::Forwarding, UPDATE_TIMEOUT, call);
         if !matches!(unless(reply, self.env.sleep(UPDATE_TIMEOUT)).await, Some(Ok(Reply { result: Ok(()) })))
         {

@@ -74,6 +74,9 @@ impl fmt::Display for Mechanism {
 
 /// The credential store that a SASL server checks logins against.
 pub trait Accounts {
+    /// Learns which user, or which delegation token, the client claims to be, before anything is checked.
+    fn note_claim(&self, _name: &str) {}
+
     /// Checks a PLAIN user's password. Takes the same time for an unknown user as for a wrong password.
     fn has_password(&self, user: &str, password: &str) -> bool;
 

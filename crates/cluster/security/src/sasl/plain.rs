@@ -10,6 +10,7 @@ pub(super) fn check(message: &[u8], accounts: &dyn Accounts) -> Result<Step, Fai
     let [authorization, user, password] = parts[..] else {
         return Err(fail("a PLAIN message has three parts"));
     };
+    accounts.note_claim(user);
     if user.is_empty() {
         return Err(fail("the user is empty"));
     }

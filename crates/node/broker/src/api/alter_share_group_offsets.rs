@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use chronik_broker_core::coordinators::groups::check_share_groups_enabled;
 use chronik_coordinator::group::GroupError;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset};
 use chronik_wire::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
 use chronik_wire::messages::alter_share_group_offsets_response::{
@@ -25,7 +25,6 @@ super::serve!(AlterShareGroupOffsetsRequest => async handle, else error_code, er
 async fn handle(context: &RequestContext, mut request: Request) -> Result<Response, GroupError> {
     check_share_groups_enabled(context.cluster())?;
     context.authorize_group(Operation::Read, &request.group_id)?;
-    context.audit_allowed(Operation::Read, ResourceType::Group, &request.group_id);
     let forbidden = request
         .topics
         .extract_if(.., |topic| context.authorize_topic(Operation::Read, &topic.topic_name).is_err());

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_calls::{AnsweredBy, Refusal, Row};
-use chronik_runtime::audit::bounded;
+use chronik_calls::{AnsweredBy, Effect, Refusal, Row};
+use chronik_runtime::audit::{Outcome, bounded};
 use chronik_types::ErrorCode;
 use chronik_types::codec::Reader;
 use chronik_wire::Listener;
@@ -37,7 +37,11 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     response
 }
 
-async fn dispatch(context: &Arc<RequestContext>, row: &Row, body: Bytes) -> Result<Response, Refusal> {
+async fn dispatch(
+    context: &Arc<RequestContext>,
+    row: &'static Row,
+    body: Bytes,
+) -> Result<Response, Refusal> {
     let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, format!("{}: {why}", row.name));
     if context.client.peer.listener == Listener::Controller && row.answered_by != AnsweredBy::Controller {
         return Err(invalid("this is the listener of a controller; send the call to a broker"));
@@ -49,9 +53,26 @@ async fn dispatch(context: &Arc<RequestContext>, row: &Row, body: Bytes) -> Resu
     let request = (row.read)(&mut Reader::of_request(body, version, true));
     let request = request.map_err(|error| invalid(&error.to_string()))?;
     context.authorize_call(row, &*request)?;
-    let handler = context.shared.handlers.of(row).ok_or_else(|| {
+    let record = context.audit_call(row, &*request).await.map_err(|backlog| {
+        // After this code, a broker repeats a call that it has forwarded.
+        let is_forwarded = context.client.peer.listener == Listener::Controller;
+        Refusal::new(
+            if is_forwarded { ErrorCode::NotController } else { ErrorCode::RequestTimedOut },
+            backlog.to_string(),
+        )
+    })?;
+    let response = if let Some(handler) = context.shared.handlers.of(row) {
+        handler(Arc::<RequestContext>::clone(context), request, version).await
+    } else {
         let node = context.cluster().node_id();
         Refusal::new(Refusal::NO_SERVICE, format!("node {node} is not configured to answer {}", row.name))
-    })?;
-    Ok(handler(Arc::<RequestContext>::clone(context), request, version).await)
+            .into()
+    };
+    if let Some(record) = record {
+        let mut outcome = Outcome::of_code(response.error_code, true);
+        // A login is sent before the other side can refuse it.
+        outcome.may_have_effect |= row.effect == Effect::SendsSecret;
+        record.end(&outcome);
+    }
+    Ok(response)
 }

@@ -11,18 +11,12 @@ use chronik_wire::messages::create_acls_response::AclCreationResult;
 
 use super::acls::{Codes, alter, entry};
 use crate::context::RequestContext;
-use crate::context::audit::ALTER_CLUSTER;
 
 super::serve!(CreateAclsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
     let acls: Vec<_> = request.creations.iter().map(wanted).collect();
-    let command = || {
-        for acl in acls.iter().flatten() {
-            context.audit_value(ALTER_CLUSTER, &format_args!("add {acl}"));
-        }
-        CreateAcls { acls, seed: Seed(context.cluster().env.random()) }
-    };
+    let command = || CreateAcls { acls, seed: Seed(context.cluster().env.random()) };
     let results = alter(&context, request.creations.len(), command).await;
     let results = results.iter().map(|result| {
         let (error_code, error_message) = outcome(result);

@@ -60,7 +60,6 @@ async fn create(
     if request.renewers.iter().any(|renewer| &*renewer.principal_type != "User") {
         return Err(ErrorCode::InvalidPrincipalType);
     }
-    context.audit_allowed(Operation::CreateTokens, ResourceType::User, owner);
     if owner == requester {
         context.cluster().store_token_groups(&context.principal).await?;
     }

@@ -11,18 +11,11 @@ use chronik_wire::messages::delete_acls_response::{DeleteAclsFilterResult, Delet
 
 use super::acls::{Codes, alter, filter};
 use crate::context::RequestContext;
-use crate::context::audit::ALTER_CLUSTER;
 
 super::serve!(DeleteAclsRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
-    let command = || {
-        let filters: Vec<_> = request.filters.iter().map(wanted).collect();
-        for filter in filters.iter().flatten() {
-            context.audit_value(ALTER_CLUSTER, &format_args!("delete {filter}"));
-        }
-        DeleteAcls { filters }
-    };
+    let command = || DeleteAcls { filters: request.filters.iter().map(wanted).collect() };
     let results = alter(&context, request.filters.len(), command).await;
     let results = results.iter().map(|result| {
         let (error_code, error_message) = outcome(result);

@@ -78,7 +78,12 @@ async fn control(client: RequestContext, data: Bytes) -> Result<Bytes, ErrorCode
 
 fn encode(context: &RequestContext, reply: Reply) -> Result<Bytes, ErrorCode> {
     let RequestContext { header, throttle, shared, .. } = context;
-    let Reply::Response(mut response) = reply else { return Err(ErrorCode::UnknownServerError) };
+    let mut response = match reply {
+        Reply::Response(response) => response,
+        // The audit log is behind for this client. The broker repeats its request until a deadline.
+        Reply::Close(_) if context.is_audited() && !context.is_http => return Err(ErrorCode::NotController),
+        _ => return Err(ErrorCode::UnknownServerError),
+    };
     if forward::is_not_controller(&response) {
         return Err(ErrorCode::NotController);
     }

@@ -3,13 +3,10 @@
 //! v1 adds the session lifetime (KIP-368), v2 is flexible. A failed authentication is answered after
 //! `connection.failed.authentication.delay.ms` (KIP-306), and then the connection is closed.
 
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_config::ListenerSecurity;
-use chronik_runtime::audit::{AuditEvent, Outcome as Event};
-use chronik_security::Principal;
 use chronik_types::ErrorCode;
 
 use crate::auth::login::Outcome;
@@ -51,22 +48,30 @@ async fn handle(context: RequestContext, request: Request) -> Reply {
         // Version 0 has no lifetime field, but the session still expires.
         Response { auth_bytes: bytes.into(), session_lifetime_ms: lifetime_ms, ..Default::default() }.into()
     };
-    match login.step(context.cluster(), logins, &security, acceptor.as_deref(), &request.auth_bytes) {
+    let (outcome, attempt) =
+        login.step(context.cluster(), logins, &security, acceptor.as_deref(), &request.auth_bytes);
+    if let Some(because) = &attempt.failure {
+        context.audit_failed_login(attempt.mechanism, attempt.user.as_deref(), because);
+    }
+    match outcome {
         Outcome::Answer(bytes) => answer(bytes, 0),
         Outcome::Done { principal, answer: bytes, lifetime_ms } => {
             tracing::debug!(%principal, address = %context.address, "logged in");
-            audit(&context, Some(&*principal), Event::LoggedIn);
+            context.audit_login(
+                &principal,
+                if principal.by_token { "delegation token" } else { attempt.mechanism },
+            );
             client.principal.store(Arc::clone(&principal));
             context.cluster().update_token_groups(&principal).await;
             // GSSAPI ends with the client's message, so there is no bare frame to send.
             if is_bare && login.is_by_ticket() { Reply::Silent } else { answer(bytes, lifetime_ms) }
         }
         Outcome::Closed(reason) => {
-            fail(&context, &security, &reason).await;
+            delay(&context, &security).await;
             Reply::Close(reason)
         }
         Outcome::Refused { code, message } => {
-            fail(&context, &security, &message).await;
+            delay(&context, &security).await;
             if is_bare {
                 return Reply::Close(message);
             }
@@ -76,16 +81,7 @@ async fn handle(context: RequestContext, request: Request) -> Reply {
     }
 }
 
-/// Records a failed login, and delays its answer.
-async fn fail(context: &RequestContext, security: &ListenerSecurity, because: &str) {
-    if let Some(left_out) = context.shared.logins.failed.take(context.cluster().env.elapsed()) {
-        audit(context, None, Event::NotLoggedIn { because, left_out });
-    }
+/// Delays the answer to a failed login.
+async fn delay(context: &RequestContext, security: &ListenerSecurity) {
     context.cluster().env.sleep(Duration::from_millis(security.sasl.failure_delay_ms)).await;
-}
-
-fn audit(context: &RequestContext, principal: Option<&Principal>, outcome: Event<'_>) {
-    let principal = principal.map(|principal| principal as &dyn Display);
-    let api = context.header.api.name();
-    context.cluster().env.audit(&AuditEvent { principal, address: context.address, api, outcome });
 }

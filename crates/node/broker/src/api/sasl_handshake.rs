@@ -22,6 +22,9 @@ fn handle(context: &RequestContext, request: Request) -> Started {
     let code = login.begin(context.cluster(), security, &request.mechanism, context.header.version);
     let enabled = security.sasl.mechanisms.iter().cloned();
     let response = Response { error_code: code, mechanisms: enabled.collect() };
+    if code == ErrorCode::UnsupportedSaslMechanism {
+        context.audit_failed_login(&request.mechanism, None, "the mechanism is not enabled");
+    }
     match code {
         ErrorCode::UnsupportedSaslMechanism => Started::Done(Reply::Last(
             response.into(),

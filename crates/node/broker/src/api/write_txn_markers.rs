@@ -6,9 +6,8 @@
 
 use chronik_broker_core::coordinators::markers;
 use chronik_coordinator::{Producer, TransactionResult};
-use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_records::batch::EndTxnMarker;
-use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, TopicPartition};
 use chronik_wire::messages::write_txn_markers_request::WritableTxnMarker;
 use chronik_wire::messages::write_txn_markers_response::{
@@ -27,19 +26,8 @@ async fn handle(context: RequestContext, request: Request) -> Response {
         let refused = request.markers.into_iter().map(|marker| answer(marker, std::iter::repeat(code)));
         return Response { markers: refused.collect() };
     }
-    if is_permitted && !is_from_coordinator(&context) {
-        context.audit_allowed(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
-    }
     let written = request.markers.into_iter().map(|marker| write(&context, marker));
     Response { markers: join_all(written).await }
-}
-
-/// Tells a coordinator's markers, which are too many to audit, from those of an administrator with a broker's rights.
-fn is_from_coordinator(context: &RequestContext) -> bool {
-    let id = &*context.header.client_id;
-    let is_chronik = id.strip_prefix("chronik-").is_some_and(|node| node.parse::<i32>().is_ok());
-    (is_chronik || id.ends_with("-txn-marker-sender"))
-        && *context.client.peer.listener_name == *context.cluster().options.listeners.inter_broker
 }
 
 /// Builds a marker's result from `codes`, which has one error code per partition, in request order.

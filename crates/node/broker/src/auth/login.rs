@@ -5,6 +5,7 @@
 //! (`connections.max.reauth.ms`, or a token's expiry), the client must re-authenticate on the same connection as the
 //! same user (KIP-368), or its next request closes the connection.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use chronik_security::sasl::bearer::{self, InvalidToken};
 use chronik_security::sasl::kerberos::{Accepted, Acceptor, Refusal, ReplayCache};
 use chronik_security::sasl::scram::{Credential, Hash, ITERATIONS};
 use chronik_security::sasl::{
-    Accounts, Identity, JaasEntry, Mechanism, Server, Step, TokenAccount, is_same_secret,
+    Accounts, Failed, Identity, JaasEntry, Mechanism, Server, Step, TokenAccount, is_same_secret,
 };
 use chronik_security::{Principal, token_hmac, token_password};
 use chronik_types::{ErrorCode, Millis};
@@ -66,6 +67,25 @@ struct Exchange {
     mechanism: Mechanism,
     server: Server,
     is_bare: bool,
+    claim: Claim,
+}
+
+/// What is known of a login before it has succeeded.
+#[derive(Default)]
+struct Claim {
+    /// Who the client claims to be.
+    user: Option<String>,
+    /// Why its token is refused, which the client is not told.
+    refusal: Option<String>,
+}
+
+/// What the audit log gets of one step of a login.
+#[derive(Default)]
+pub(crate) struct Attempt {
+    pub(crate) mechanism: &'static str,
+    pub(crate) user: Option<String>,
+    /// Why the login has failed, if this is the step at which it has.
+    pub(crate) failure: Option<String>,
 }
 
 /// An authenticated session.
@@ -174,7 +194,7 @@ impl Login {
             }
         }
         let server = Server::new(mechanism, cluster.env.random());
-        state.exchange = Some(Exchange { mechanism, server, is_bare: version == 0 });
+        state.exchange = Some(Exchange { mechanism, server, is_bare: version == 0, claim: Claim::default() });
         ErrorCode::None
     }
 
@@ -186,8 +206,7 @@ impl Login {
         security: &ListenerSecurity,
         acceptor: Option<&Acceptor>,
         message: &[u8],
-    ) -> Outcome {
-        let refused = |code, message: String| Outcome::Refused { code, message };
+    ) -> (Outcome, Attempt) {
         let mut state = self.0.lock();
         let Some(mut exchange) = state.exchange.take() else {
             let message = if state.session.is_some() {
@@ -195,19 +214,50 @@ impl Login {
             } else {
                 "A login begins with SaslHandshake."
             };
-            return refused(ErrorCode::IllegalSaslState, message.to_owned());
+            let attempt = Attempt { failure: Some(message.to_owned()), ..Attempt::default() };
+            return (
+                Outcome::Refused { code: ErrorCode::IllegalSaslState, message: message.to_owned() },
+                attempt,
+            );
         };
         let mechanism = exchange.mechanism;
-        let accounts = KnownAccounts { acceptor, ..KnownAccounts::new(cluster, logins, security, mechanism) };
-        match exchange.server.step(message, &accounts) {
+        // A client with a refused token need not send the message that fails, so its refusal is audited at once.
+        let is_audited = exchange.claim.refusal.is_some();
+        let claim = RefCell::new(std::mem::take(&mut exchange.claim));
+        let accounts =
+            KnownAccounts { acceptor, claim, ..KnownAccounts::new(cluster, logins, security, mechanism) };
+        let step = exchange.server.step(message, &accounts);
+        exchange.claim = accounts.claim.into_inner();
+        let (user, refusal) = (exchange.claim.user.clone(), exchange.claim.refusal.clone());
+        let outcome = state.advance(cluster, security, exchange, step);
+        let failure = match &outcome {
+            _ if is_audited => None,
+            Outcome::Refused { message, .. } | Outcome::Closed(message) => Some(message.clone()),
+            Outcome::Answer(_) | Outcome::Done { .. } => refusal,
+        };
+        (outcome, Attempt { mechanism: mechanism.name(), user, failure })
+    }
+}
+
+impl State {
+    fn advance(
+        &mut self,
+        cluster: &Cluster,
+        security: &ListenerSecurity,
+        exchange: Exchange,
+        step: Result<Step, Failed>,
+    ) -> Outcome {
+        let refused = |code, message: String| Outcome::Refused { code, message };
+        let mechanism = exchange.mechanism;
+        match step {
             Err(failed) => refused(ErrorCode::SaslAuthenticationFailed, failed.to_string()),
             Ok(Step::Close(reason)) => Outcome::Closed(reason),
             Ok(Step::Answer(answer)) => {
-                state.exchange = Some(exchange);
+                self.exchange = Some(exchange);
                 Outcome::Answer(answer)
             }
             Ok(Step::Done(Identity { principal, expires }, answer)) => {
-                if let Some(session) = &state.session
+                if let Some(session) = &self.session
                     && !session.principal.is_same_user(&principal)
                 {
                     let message = format!(
@@ -221,9 +271,9 @@ impl Login {
                 let lifetime = session_max.into_iter().chain(rest).min();
                 let principal = Arc::new(principal);
                 let now = cluster.env.elapsed();
-                let again = if state.session.is_some() { now + AGAIN_AFTER } else { now };
+                let again = if self.session.is_some() { now + AGAIN_AFTER } else { now };
                 let ends = lifetime.map(|ms| now + Duration::from_millis(ms));
-                state.session = Some(Session { mechanism, principal: Arc::clone(&principal), again, ends });
+                self.session = Some(Session { mechanism, principal: Arc::clone(&principal), again, ends });
                 let lifetime_ms = lifetime.map_or(0, |ms| i64::try_from(ms).unwrap_or(i64::MAX));
                 Outcome::Done { principal, answer, lifetime_ms }
             }
@@ -300,6 +350,7 @@ struct KnownAccounts<'a> {
     logins: &'a Logins,
     bearer: &'a BearerConfig,
     acceptor: Option<&'a Acceptor>,
+    claim: RefCell<Claim>,
 }
 
 impl<'a> KnownAccounts<'a> {
@@ -318,11 +369,16 @@ impl<'a> KnownAccounts<'a> {
             logins,
             bearer: &security.sasl.bearer,
             acceptor: None,
+            claim: RefCell::default(),
         }
     }
 }
 
 impl Accounts for KnownAccounts<'_> {
+    fn note_claim(&self, name: &str) {
+        self.claim.borrow_mut().user = Some(name.to_owned());
+    }
+
     fn has_password(&self, user: &str, password: &str) -> bool {
         let entry = self.jaas.and_then(|text| JaasEntry::parse(text).ok());
         let known = entry.as_ref().and_then(|entry| entry.users().find(|(name, _)| *name == user));
@@ -379,6 +435,11 @@ impl Accounts for KnownAccounts<'_> {
         {
             tracing::info!(%error, left_out, "a client's token is refused");
         }
+        let user = match &checked {
+            Ok(identity) => Some(identity.principal.name.to_string()),
+            Err(_) => bearer::claimed_user(token, config),
+        };
+        self.claim.replace(Claim { user, refusal: checked.as_ref().err().map(ToString::to_string) });
         checked.ok()
     }
 
@@ -389,12 +450,13 @@ impl Accounts for KnownAccounts<'_> {
     fn ticket(&self, token: &[u8]) -> Result<Accepted, Refusal> {
         let env = &self.cluster.env;
         let acceptor = self.acceptor.ok_or(Refusal::NoKeytab);
-        acceptor.and_then(|acceptor| acceptor.accept(token, env.now(), &self.logins.replays)).inspect_err(
-            |error| {
-                if let Some(left_out) = self.logins.failed.take(env.elapsed()) {
-                    tracing::info!(%error, left_out, "a client's Kerberos ticket is refused");
-                }
-            },
-        )
+        let accepted = acceptor.and_then(|acceptor| acceptor.accept(token, env.now(), &self.logins.replays));
+        let client = accepted.as_ref().map_or_else(Refusal::client, |accepted| Some(&accepted.client));
+        self.claim.borrow_mut().user = client.map(ToString::to_string);
+        accepted.inspect_err(|error| {
+            if let Some(left_out) = self.logins.failed.take(env.elapsed()) {
+                tracing::info!(%error, left_out, "a client's Kerberos ticket is refused");
+            }
+        })
     }
 }

@@ -9,7 +9,7 @@ use chronik_calls::{Arguments, Refusal, Right, Row};
 use chronik_config::AuthorizerConfig;
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_metadata::cluster::{ClusterState, META_TOPIC, Topic, is_internal_topic};
-use chronik_runtime::audit::{AuditEvent, AuditedAction, Outcome, bounded};
+use chronik_runtime::audit::{Act, bounded};
 use chronik_security::Principal;
 use chronik_security::acl::{self, Action, Reason, Requester, Verdict};
 use chronik_types::ErrorCode;
@@ -123,28 +123,21 @@ impl RequestContext {
     ) -> Result<(), ErrorCode> {
         self.check(operation, resource, name)?;
         self.audit_read(operation, resource, name);
-        self.audit_change(operation, resource, name);
         Ok(())
     }
 
-    /// Authorizes a call as its row says, and audits it if it changes anything, whichever rights it needs.
+    /// Authorizes a call as its row says.
     ///
     /// Errors: as [`RequestContext::authorize`], with a message that names the missing right.
     pub(crate) fn authorize_call(&self, row: &Row, request: &dyn Arguments) -> Result<(), Refusal> {
-        let mut first = None;
         for (Right { operation, resource }, name) in row.rights.iter().zip(request.resources()) {
             let Some(name) = name.or((*resource == ResourceType::Cluster).then_some(CLUSTER_NAME)) else {
                 continue;
             };
-            self.check(*operation, *resource, name).map_err(|code| {
+            self.authorize(*operation, *resource, name).map_err(|code| {
                 let resource = resource.to_string().to_lowercase();
                 Refusal::new(code, format!("{} needs {operation:?} on the {resource}", row.name))
             })?;
-            self.audit_read(*operation, *resource, name);
-            first.get_or_insert(AuditedAction { operation, resource, name, detail: Some(&request) });
-        }
-        if row.is_change {
-            self.audit(Outcome::Allowed(first.expect("a call that changes a resource names it")));
         }
         Ok(())
     }
@@ -162,48 +155,9 @@ impl RequestContext {
                 name = bounded(&name), api = self.api_name(), because = %verdict.because, left_out,
                 "refused"
             );
-            let wanted = AuditedAction { operation: &operation, resource: &resource, name, detail: None };
-            self.audit(Outcome::Refused { wanted, because: &verdict.because, left_out });
         }
+        self.audit(Act::Refused { operation, resource, name, because: &verdict.because });
         Err(refusal(resource))
-    }
-
-    /// Audits a permitted operation if it is a change. Writing records is none.
-    fn audit_change(&self, operation: Operation, resource: ResourceType, name: &str) {
-        use Operation::{Alter, AlterConfigs, Create, CreateTokens, Delete};
-        if matches!(operation, Alter | AlterConfigs | Create | CreateTokens | Delete) {
-            self.audit_allowed(operation, resource, name);
-        }
-    }
-
-    /// Audits a permitted change. Handlers call this where the right that it needs does not mark it as one.
-    pub(crate) fn audit_allowed(&self, operation: Operation, resource: ResourceType, name: &str) {
-        let allowed = AuditedAction { operation: &operation, resource: &resource, name, detail: None };
-        self.audit(Outcome::Allowed(allowed));
-    }
-
-    pub(super) fn audit(&self, outcome: Outcome<'_>) {
-        let address = self.address;
-        let api = self.api_name();
-        self.cluster().env.audit(&AuditEvent { principal: Some(&self.principal), address, api, outcome });
-    }
-
-    /// Like [`RequestContext::authorize_cluster`], with a description of the change for the audit log.
-    pub(crate) fn authorize_cluster_change(
-        &self,
-        operation: Operation,
-        change: &dyn std::fmt::Display,
-    ) -> Result<(), ErrorCode> {
-        let resource = ResourceType::Cluster;
-        self.check(operation, resource, CLUSTER_NAME)?;
-        let allowed = AuditedAction {
-            operation: &operation,
-            resource: &resource,
-            name: CLUSTER_NAME,
-            detail: Some(change),
-        };
-        self.audit(Outcome::Allowed(allowed));
-        Ok(())
     }
 
     /// Authorizes an operation on the cluster.
@@ -262,8 +216,7 @@ impl RequestContext {
         Ok(topic)
     }
 
-    /// Authorizes the creation of a topic, which needs Create on the cluster or on the topic. Either way, the audit log
-    /// names the topic.
+    /// Authorizes the creation of a topic, which needs Create on the cluster or on the topic.
     ///
     /// Errors: `TOPIC_AUTHORIZATION_FAILED`.
     pub(crate) fn authorize_creation(&self, name: &str) -> Result<(), ErrorCode> {
@@ -276,7 +229,6 @@ impl RequestContext {
         if needs_own_acl || !self.may(operation, ResourceType::Cluster, CLUSTER_NAME) {
             return self.authorize(operation, resource, name);
         }
-        self.audit_change(operation, resource, name);
         Ok(())
     }
 

@@ -36,7 +36,7 @@ use shared::Shared;
 use throttle::Throttle;
 
 /// The name of the HTTP API in the log and the audit log.
-pub(crate) const HTTP: &str = "HTTP";
+const HTTP: &str = "HTTP";
 
 /// Everything that a handler needs besides the request body.
 #[derive(Clone)]
@@ -119,8 +119,7 @@ impl RequestContext {
         {
             return Response::refused(&self.header, code).into();
         }
-        self.audit_values(&request);
-        request.serve_by(self)
+        if self.is_audited() { self.serve_audited(request) } else { request.serve_by(self) }
     }
 
     /// Describes the client for telemetry, as the instance `instance_id`.

@@ -1,7 +1,6 @@
 //! What the schema registry needs to know of a request's client: its ACLs, its identity and its quota.
 
 use std::any::Any;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,12 +8,13 @@ use bytes::Bytes;
 use chronik_broker_core::calls::Handlers;
 use chronik_calls::WriteRegistry;
 use chronik_metadata::acl::CLUSTER_NAME;
-use chronik_registry::api::{Access, Right};
+use chronik_registry::api::{Access, Audited, Right};
 use chronik_registry_service::{Registry, Requester};
+use chronik_runtime::audit::{AuditRecord, Change};
 use chronik_runtime::owner::Party;
-use chronik_security::acl::Action;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_wire::ApiKey;
+use futures_util::future::BoxFuture;
 
 use super::RequestContext;
 
@@ -50,11 +50,6 @@ impl Access for RequestContext {
         let (operation, resource, name) = action(right, topic);
         RequestContext::authorize(self, operation, resource, name).is_ok()
     }
-
-    fn audit_request(&self, right: Right, topic: Option<&str>, request: &dyn Display) {
-        let (operation, resource, name) = action(right, topic);
-        self.audit_value(Action { operation, resource, name }, request);
-    }
 }
 
 impl Requester for RequestContext {
@@ -64,6 +59,19 @@ impl Requester for RequestContext {
 
     fn party(&self) -> Party {
         RequestContext::party(self)
+    }
+
+    fn await_audit(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.await_backlog().await.map_err(|backlog| backlog.to_string()) })
+    }
+
+    fn audit_change(&self, Audited { rights, mut values }: Audited) -> AuditRecord {
+        // The first resource has the values of the whole request.
+        let changes = rights.iter().map(|(right, topic)| {
+            let (operation, resource, name) = action(*right, topic.as_deref());
+            Change { values: std::mem::take(&mut values), ..Change::of(operation, resource, name) }
+        });
+        self.begin_audit(changes.collect())
     }
 
     fn charge(&self, busy: Duration) {

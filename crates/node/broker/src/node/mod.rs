@@ -11,6 +11,7 @@ mod services;
 mod table_schemas;
 mod throughput;
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +27,11 @@ use chronik_broker_core::{BrokerCore, NodeOptions, Service};
 use chronik_client::topic_client::TopicClient;
 use chronik_config::{BrokerConfig, NodeConfig};
 use chronik_registry_service::validate::NoRegistry;
+use chronik_runtime::audit::{Act, AuditEvent, FailedLogin};
 use chronik_runtime::env::Env;
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::metrics::{Metrics, Page};
+use chronik_runtime::owner::Party;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::until;
 use chronik_security::Principal;
@@ -38,6 +41,7 @@ use crate::auth::login::{self, Logins};
 use crate::client::Peer;
 use crate::connection::Connection;
 use crate::context::audit::AuditedReads;
+use crate::context::heavy::party_of;
 use crate::context::quota_usage::QuotaUsage;
 use crate::context::shared::Shared;
 use crate::http_client::HttpClient;
@@ -115,6 +119,20 @@ impl Node {
             quota_usage: QuotaUsage::default(),
         });
         Ok(Arc::new(Node { metrics, core, services: all, shared, throughput }))
+    }
+
+    /// Audits a client's certificate: the principal that it stands for, or why it is refused.
+    pub fn audit_certificate(&self, address: IpAddr, verdict: Result<&Principal, (Option<&str>, &str)>) {
+        let mechanism = "certificate";
+        let (party, act) = match verdict {
+            Ok(principal) => (party_of(principal, address), Act::LoggedIn { mechanism }),
+            Err((user, because)) => (
+                Party::Strangers,
+                Act::NotLoggedIn(FailedLogin { mechanism, user, is_known: false, because }),
+            ),
+        };
+        let principal = verdict.ok().map(|principal| principal as &dyn Display);
+        self.core.cluster.env.audit(&AuditEvent { party, principal, address, api: "TLS", act });
     }
 
     /// Takes the node into its cluster: it registers, catches up with the metadata, and is unfenced.

@@ -6,9 +6,11 @@ use chronik_broker::Node;
 use chronik_calls::{AnsweredBy, CALLS, DescribeTopicState, Layouts, Refusal, Right, Row};
 use chronik_fakes::disk::MemoryDisk;
 use chronik_types::ErrorCode;
+use chronik_types::PartitionIndex;
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::codec::Writer;
 use chronik_wire::client::api_versions_request;
+use chronik_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use chronik_wire::messages::{
     AlterShareGroupOffsetsRequest, ApiVersionsRequest, ChronikCallRequest, Message, WriteTxnMarkersRequest,
 };
@@ -67,14 +69,13 @@ struct World {
 
 impl World {
     fn new(set: &[(&str, &str)]) -> World {
-        let (node, env) = node_and_tasks(&MemoryDisk::new(1), set);
+        let (node, env) =
+            node_and_tasks(&MemoryDisk::new(1), &[set, &[("chronik.audit.log", "stderr")]].concat());
         World { node, env }
     }
 
     /// Sends a call from the address 10.0.0.`host`. Returns its error code, and its lines in the audit log.
     fn call(&self, host: u8, request: &ChronikCallRequest) -> (ErrorCode, Vec<String>) {
-        // Refusals are logged at a limited rate.
-        self.env.pass(1000);
         self.env.audited.lock().unwrap().clear();
         let mut client = Client::at(&self.node, Listener::Broker, [10, 0, 0, host]).running(&self.env);
         (client.call(VERSION, request).error_code, self.env.audited.lock().unwrap().clone())
@@ -82,7 +83,7 @@ impl World {
 }
 
 fn permitted_lines(row: &Row) -> Vec<String> {
-    Vec::from_iter(row.is_change.then(|| format!("allowed {}", row.name)))
+    Vec::from_iter(row.is_audited().then(|| format!("allowed {}", row.name)))
 }
 
 fn is_denial(code: ErrorCode) -> bool {
@@ -113,7 +114,7 @@ fn each_call_needs_all_of_its_rights_and_no_other() {
                 grant(&address, Right { operation: Operation::Describe, ..*lacking });
             }
             // Only a later right of a listing may be left to its handler. DescribeTopicState has the next test.
-            if host == 1 && row.name != DescribeTopicState::API || name.is_some() || row.is_change {
+            if host == 1 && row.name != DescribeTopicState::API || name.is_some() || row.is_audited() {
                 let (code, lines) = world.call(host, &request);
                 assert!(is_denial(code), "{} without {lacking:?}: {code}", row.name);
                 assert_eq!(lines, [format!("refused {}", row.name)]);
@@ -160,7 +161,12 @@ fn each_change_is_audited_once_also_for_a_super_user_and_without_acls() {
 fn kafkas_changes_that_need_no_right_to_alter_are_audited_too() {
     let world = World::new(&[AUTHORIZER, ("super.users", "User:ANONYMOUS")]);
     let mut client = Client::with_tasks(&world.node, Listener::Broker, &world.env);
-    client.call(1, &WriteTxnMarkersRequest::default());
+    let topics =
+        vec![WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![PartitionIndex(0)] }];
+    client.call(
+        1,
+        &WriteTxnMarkersRequest { markers: vec![WritableTxnMarker { topics, ..Default::default() }] },
+    );
     client.call(0, &AlterShareGroupOffsetsRequest { group_id: "g".into(), ..Default::default() });
     assert_eq!(
         *world.env.audited.lock().unwrap(),

@@ -101,7 +101,9 @@ fn claims(key_id: &str) -> Option<(&str, i64, bool, Principal)> {
 /// Returns the table that a request has the keys for, and the client that was given them.
 async fn authenticate(session: &Session, head: &Parts) -> Result<(Arc<Entry>, HttpClient), Reply> {
     let refused = || {
-        session.audit_failed_login("wrong or expired keys for the files of a table");
+        let claimed = Signature::of(head).and_then(|signature| claims(signature.key_id));
+        let user = claimed.as_ref().map(|(.., principal)| &*principal.name);
+        session.audit_failed_login("S3 signature", user, "wrong or expired keys for the files of a table");
         error(
             403,
             "SignatureDoesNotMatch",

@@ -7,7 +7,6 @@
 //! work has its own threads too, for half of the cores, and a few more so that no client waits for another's long job.
 //! Bulk work has threads of a low priority, from its first job on.
 
-pub(crate) mod audit;
 pub(crate) mod lane;
 mod link;
 
@@ -28,7 +27,7 @@ use chronik_runtime::env::{
     Blocking, Connecting, Destination, Dial, Env, Exchanging, OwnedTask, Post, PostError, Posting, Reading,
     Task, Urgency,
 };
-use chronik_runtime::owner::Owner;
+use chronik_runtime::owner::{Owner, Party};
 use chronik_runtime::panics;
 use chronik_runtime::store::Store;
 use chronik_security::sasl::JaasEntry;
@@ -36,7 +35,7 @@ use chronik_types::Millis;
 use tokio::runtime::Handle;
 use tracing::{Instrument, Span};
 
-use audit::AuditLog;
+use crate::logging::audit::AuditLog;
 use lane::{Lane, Limits, WeakLane};
 use link::Connector;
 
@@ -288,8 +287,12 @@ impl Env for TokioEnv {
 
     fn audit(&self, event: &AuditEvent<'_>) {
         if let Some(log) = &self.audit {
-            log.write(event);
+            log.record(event);
         }
+    }
+
+    fn audit_backlog(&self, party: &Party) -> bool {
+        self.audit.as_ref().is_some_and(|log| log.has_backlog(party))
     }
 
     fn survives_panics(&self) -> bool {

@@ -10,6 +10,7 @@ use chronik_console::Console;
 use chronik_console::node::{Find, LocalNode, LocalRegistry, LocalSchemas, ParsedVersion, Pending};
 use chronik_registry::api::{Request, Response};
 use chronik_registry::framing::{Identifier, Part};
+use chronik_runtime::audit::{AuditRecord, FailedLogin};
 use chronik_security::Principal;
 use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Offset};
@@ -65,9 +66,15 @@ impl LocalNode for ConsoleNode {
         principal: Principal,
         operation: Operation,
         change: Option<&str>,
-    ) -> Result<(), ErrorCode> {
+    ) -> Result<Option<AuditRecord>, ErrorCode> {
         let client = self.node.http_client(Arc::clone(&listener.listener), address, Arc::new(principal));
         client.authorize_cluster(operation, change)
+    }
+
+    fn audit_failed_login(&self, listener: &Endpoint, address: IpAddr, failed: FailedLogin<'_>) {
+        let client =
+            self.node.http_client(Arc::clone(&listener.listener), address, Arc::new(Principal::anonymous()));
+        client.audit_failed_login(failed.mechanism, failed.user, failed.because);
     }
 
     fn registry(&self, listener: &Endpoint, address: IpAddr, principal: Principal) -> Box<dyn LocalRegistry> {

@@ -13,6 +13,7 @@ pub(crate) fn page() -> Page {
         [usage.resident_bytes, usage.descriptors, getrlimit(Resource::Nofile).current, usage.threads];
     let [resident, open, limit, threads] = counts.map(|count| count.map(|count| count as f64));
     let panics = crate::process::panics::SURVIVED.load(std::sync::atomic::Ordering::Relaxed);
+    let (unwritten, dropped) = crate::logging::audit::figures();
     let mut page = Page::default();
     for (name, help, value) in [
         ("process_cpu_seconds_total", "Processor time used", cpu),
@@ -22,6 +23,8 @@ pub(crate) fn page() -> Page {
         ("process_max_fds", "Limit of open files and connections", limit),
         ("process_threads", "Threads", threads),
         ("chronik_panics_total", "Panics that closed a connection or restarted a task", Some(panics as f64)),
+        ("chronik_audit_unwritten_bytes", "Lines that wait for the audit log", Some(unwritten as f64)),
+        ("chronik_audit_dropped_total", "Events that the audit log has left out", Some(dropped as f64)),
     ] {
         let Some(value) = value else { continue };
         Family::new(&mut page, name, help).sample(&[], value);

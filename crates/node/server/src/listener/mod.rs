@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use chronik_broker::{Node, Peer};
+use chronik_broker::{Identification, Node, Peer};
 use chronik_config::{BrokerConfig, Endpoint, ListenerLimits, NetworkConfig};
 use chronik_log::disk::is_exhausted;
 use chronik_net::names;
@@ -512,6 +512,25 @@ struct CountedConnection {
 }
 
 impl CountedConnection {
+    /// Counts, audits and logs a TLS handshake that has failed.
+    fn report_handshake(&self, error: &anyhow::Error) {
+        let (node, address, listener) = (&self.acceptor.node, self.address, &self.bound.endpoint.listener);
+        let refusal = error.downcast_ref::<Refusal>();
+        let subject = refusal.map(|refusal| refusal.subject.as_str());
+        let reason = refusal.map_or_else(|| format!("{error:#}"), |refusal| refusal.reason.to_string());
+        node.metrics.connections_refused.inc();
+        node.metrics.certificates_refused.inc_by(refusal.is_some().into());
+        if refusal.is_some() || node.config().security.requires_certificate(&self.bound.endpoint) {
+            node.audit_certificate(address, Err((subject, &reason)));
+        }
+        let Some(left_out) = self.acceptor.should_log_close() else { return };
+        if let Some(subject) = subject {
+            tracing::warn!(%address, %listener, subject, reason, left_out, "a client's certificate is refused");
+        } else {
+            tracing::info!(%address, %listener, error = reason, left_out, "connection closed: the TLS handshake failed");
+        }
+    }
+
     async fn serve(self, stream: TcpStream, eviction_entry: NewConnection) {
         let bound = &self.bound;
         let address = self.address;
@@ -533,20 +552,15 @@ impl CountedConnection {
                 return;
             }
             Err(error) => {
-                self.acceptor.node.metrics.connections_refused.inc();
-                let refusal = error.downcast_ref::<Refusal>();
-                node.metrics.certificates_refused.inc_by(refusal.is_some().into());
-                let Some(left_out) = self.acceptor.should_log_close() else { return };
-                if let Some(Refusal { subject, reason }) = refusal {
-                    let reason = reason.to_string();
-                    tracing::warn!(%address, listener = %listener_name, subject, reason, left_out, "a client's certificate is refused");
-                } else {
-                    let error = format!("{error:#}");
-                    tracing::info!(%address, listener = %listener_name, error, left_out, "connection closed: the TLS handshake failed");
-                }
+                self.report_handshake(&error);
                 return;
             }
         };
+        if let Admitted::Tls(tls, Identification::Known(principal)) = &admitted
+            && tls.certificate().is_some()
+        {
+            node.audit_certificate(address, Ok(principal));
+        }
         let peer = |identification| Peer {
             listener: bound.kind,
             listener_name,

@@ -4,6 +4,7 @@
 //! into the queue are dropped, and their count is logged once the reader resumes. Code that exits the process calls
 //! [`flush`] first.
 
+pub(crate) mod audit;
 mod levels;
 
 use std::collections::VecDeque;
@@ -109,8 +110,9 @@ pub(crate) fn recent() -> String {
     String::from_utf8_lossy(LINES.recent.lock().make_contiguous()).into_owned()
 }
 
-/// Waits until all queued lines are written, or until a short timeout.
+/// Waits until all queued lines of the audit log and of this log are written, or until a short timeout for each.
 pub fn flush() {
+    audit::flush_all(FLUSH_TIMEOUT);
     LINES.flush(FLUSH_TIMEOUT);
 }
 

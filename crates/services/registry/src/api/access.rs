@@ -4,9 +4,6 @@
 //! them. In return, a new schema may refer only to what its author may read.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
-
-use chronik_schema::Json;
 
 use super::call::{Call, describe};
 use crate::error::{Code, Error};
@@ -17,7 +14,7 @@ use crate::state::{State, Version};
 const REFERRERS_MAX: usize = 10_000;
 
 /// What a caller wants to do. Each has the name of the Kafka operation that it needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Right {
     /// Read schemas and settings.
     Describe,
@@ -33,13 +30,10 @@ pub trait Access {
     /// Answers without logging a refusal. Used to filter listings.
     fn may(&self, right: Right, topic: Option<&str>) -> bool;
 
-    /// Answers, and logs and audits as for a Kafka request.
+    /// Answers, and logs and audits a refusal as for a Kafka request.
     fn authorize(&self, right: Right, topic: Option<&str>) -> bool {
         self.may(right, topic)
     }
-
-    /// Audits what a permitted request deletes or sets.
-    fn audit_request(&self, _right: Right, _topic: Option<&str>, _request: &dyn Display) {}
 }
 
 /// Allows everything.
@@ -94,27 +88,11 @@ impl Call<'_> {
         self.require_on(right, topic, &describe(scope))
     }
 
-    /// Audits the request, and each of its plain settings in a line of its own. Rules and metadata may hold secrets.
-    fn audit(&self, right: Right, topic: Option<&str>) {
-        let request = self.request;
-        let audit = |text: &dyn Display| self.caller.access.audit_request(right, topic, text);
-        audit(&format_args!("{} {}", request.method, request.target));
-        let body = str::from_utf8(&request.body)
-            .ok()
-            .filter(|_| ["/config", "/mode"].iter().any(|path| request.pattern.starts_with(path)));
-        let Some(body) = body.and_then(|text| Json::parse(text).ok()) else { return };
-        for key in ["compatibility", "mode", "alias", "normalize"] {
-            if let Some(value) = body.get(key) {
-                audit(&format_args!("{key}={value} in {}", request.target));
-            }
-        }
-    }
-
     /// Requires a right on a topic or the cluster, for the thing that `what` names.
     pub(super) fn require_on(&self, right: Right, topic: Option<&str>, what: &str) -> Result<(), Error> {
         if self.caller.access.authorize(right, topic) {
-            if matches!(right, Right::Delete | Right::AlterConfigs) {
-                self.audit(right, topic);
+            if right != Right::Describe {
+                self.rights_used.borrow_mut().insert((right, topic.map(str::to_owned)));
             }
             return Ok(());
         }

@@ -1,12 +1,13 @@
 //! One request while it is decided: its parameters, and the state with the records written so far.
 
 use std::borrow::Cow;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_schema::{Json, Schema};
 
-use super::{Caller, Request};
+use super::{Caller, Request, Right};
 use crate::error::{Code, Error};
 use crate::model::{Config, Level, Mode, SchemaId, VersionNumber, name};
 use crate::record::{Key, Record};
@@ -22,6 +23,8 @@ pub(super) struct Call<'a> {
     pub(super) warnings: Vec<String>,
     /// Whether a part of a batch was refused.
     pub(super) is_partial: bool,
+    /// The rights to change something that the request has been granted, each with its topic.
+    pub(super) rights_used: RefCell<BTreeSet<(Right, Option<String>)>>,
     /// The bytes of the response so far.
     pub(super) shown: Cell<usize>,
     pub(super) shown_max: usize,
@@ -36,6 +39,7 @@ impl<'a> Call<'a> {
             records: Vec::new(),
             warnings: Vec::new(),
             is_partial: false,
+            rights_used: RefCell::default(),
             shown: Cell::new(0),
             shown_max: SHOWN_BYTES_MAX,
         }

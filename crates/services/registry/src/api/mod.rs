@@ -6,6 +6,7 @@
 mod access;
 mod associate;
 mod associations;
+mod audit;
 mod call;
 mod compatibility;
 mod delete;
@@ -32,6 +33,7 @@ use crate::state::State;
 use call::Call;
 
 pub use access::{Access, Everything, Right, may_read};
+pub use audit::Audited;
 pub use forward::Forwarded;
 pub use request::Request;
 pub use route::{CONTENT_TYPE, negotiate, routes};
@@ -133,11 +135,13 @@ pub struct Outcome {
     /// Whether a part of a batch was refused, perhaps before its rights were checked. Another registry might accept
     /// that part, so the request must not be forwarded.
     pub is_partial: bool,
+    /// What the audit log gets, if the request changes something or was allowed to and has failed.
+    pub audited: Option<Audited>,
 }
 
 impl From<Response> for Outcome {
     fn from(response: Response) -> Outcome {
-        Outcome { response, records: Vec::new(), warnings: Vec::new(), is_partial: false }
+        Outcome { response, records: Vec::new(), warnings: Vec::new(), is_partial: false, audited: None }
     }
 }
 
@@ -174,12 +178,19 @@ pub fn handle(state: &State, request: &Request, caller: Caller<'_>) -> Outcome {
         }
         Ok(response)
     });
+    let audited = Audited::of(&call, response.is_ok());
     match response {
-        Err(error) => Response::from(error).into(),
+        Err(error) => Outcome { audited, ..Response::from(error).into() },
         Ok(response) if call.records.is_empty() => response.into(),
         Ok(response) => {
             call.records.extend(call.state.unkept_ids());
-            Outcome { response, records: call.records, warnings: call.warnings, is_partial: call.is_partial }
+            Outcome {
+                response,
+                records: call.records,
+                warnings: call.warnings,
+                is_partial: call.is_partial,
+                audited,
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The REST API of a Connect worker. What it says besides a connector's status may quote a secret, so the body of a
 //! refusal, or of an answer that cannot be parsed, is never passed on.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
@@ -9,6 +10,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use chronik_config::ConnectConfig;
 use chronik_net::url::{self, Body, Limits};
+use chronik_runtime::audit::{AuditRecord, Outcome};
+use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use serde::Deserialize;
 
@@ -23,6 +26,8 @@ const LIMITS: Limits = Limits { time: REQUEST_TIMEOUT, bytes: 16 << 20 };
 pub(super) struct Worker<'a> {
     visit: &'a Visit,
     config: &'a ConnectConfig,
+    /// The audit log's record of the change that is about to be sent.
+    record: Cell<Option<AuditRecord>>,
 }
 
 #[derive(Deserialize)]
@@ -94,10 +99,18 @@ impl<'a> Worker<'a> {
         })?;
         let (listener, principal) = visit.identity(&mut visit.client())?;
         let operation = if change.is_some() { Operation::Alter } else { Operation::DescribeConfigs };
-        node.authorize(listener, visit.address, principal, operation, change).map_err(|_| {
-            Failure::new(StatusCode::FORBIDDEN, format!("This needs the right {operation:?} on the cluster."))
-        })?;
-        Ok(Worker { visit, config })
+        let record =
+            node.authorize(listener, visit.address, principal, operation, change).map_err(|code| {
+                if code == ErrorCode::RequestTimedOut {
+                    let message = "The audit log has not yet taken your earlier changes. Try again.";
+                    return Failure::new(StatusCode::SERVICE_UNAVAILABLE, message);
+                }
+                Failure::new(
+                    StatusCode::FORBIDDEN,
+                    format!("This needs the right {operation:?} on the cluster."),
+                )
+            })?;
+        Ok(Worker { visit, config, record: Cell::new(record) })
     }
 
     /// Returns all connectors by their names.
@@ -117,6 +130,9 @@ impl<'a> Worker<'a> {
         let (status, body) =
             url::exchange_within(LIMITS, method, &url, Body::empty(login.as_deref()), &config.tls())
                 .with_context(|| self.failure("has not answered"))?;
+        if let Some(record) = self.record.take() {
+            record.end(&Outcome::of_status(status));
+        }
         let advice = match status {
             200..300 => return Ok(body),
             401 | 403 => "check chronik.console.connect.basic.auth.user.info",

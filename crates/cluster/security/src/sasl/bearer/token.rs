@@ -110,6 +110,12 @@ pub fn check(
     check_claims(&claims, config, now)
 }
 
+/// Returns the user whom a token names, without checking anything.
+pub fn claimed_user(token: &str, config: &BearerConfig) -> Option<String> {
+    let claims = json(token.split('.').nth(1)?).ok()?;
+    Some(format!("{}{}", config.user_prefix, claims[&*config.subject_claim].as_str()?))
+}
+
 fn check_claims(claims: &Value, config: &BearerConfig, now: Millis) -> Result<Identity, InvalidToken> {
     let skew = config.clock_skew_ms;
     let expires = time(&claims["exp"]).ok_or(InvalidToken::Expired)?;

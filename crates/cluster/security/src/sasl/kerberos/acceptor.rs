@@ -22,7 +22,7 @@ const TRIES_MAX: usize = 4;
 /// A client whose ticket was accepted.
 #[derive(Debug)]
 pub struct Accepted {
-    pub(super) client: Name,
+    pub client: Name,
     /// What the rules make of `client`.
     pub(super) user: String,
     /// The first component of the service's name.

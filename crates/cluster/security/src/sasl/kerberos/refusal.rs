@@ -43,6 +43,22 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// Returns whose ticket is refused, if that could be read.
+    pub fn client(&self) -> Option<&Name> {
+        use Refusal::{Authorization, Expired, Full, NoRule, NotYetValid, Replay, Skew, Transited};
+        match self {
+            Expired(name)
+            | NotYetValid(name)
+            | Transited(name)
+            | Skew(name, _)
+            | NoRule(name)
+            | Replay(name)
+            | Full(name)
+            | Authorization(name) => Some(name),
+            _ => None,
+        }
+    }
+
     /// Whether another attempt of an honest client may succeed.
     pub fn is_transient(&self) -> bool {
         matches!(self, Refusal::NoKeytab | Refusal::NotYetValid(_) | Refusal::Full(_))

@@ -75,6 +75,7 @@ impl Server {
         let mut fields = bare;
         let user = attribute(&mut fields, "n").and_then(reveal).filter(|user| !user.is_empty());
         let user = user.ok_or_else(refused)?;
+        accounts.note_claim(&user);
         let nonce = attribute(&mut fields, "r").filter(|nonce| !nonce.is_empty()).ok_or_else(refused)?;
         let by_token = fields.split(',').any(|extension| extension == "tokenauth=true");
         let (credential, principal, expires) = if by_token {

@@ -21,7 +21,7 @@ use bytes::{Buf, Bytes};
 use chronik_broker::{CloseReason, Connection, Identification, Node, NodeOptions, Peer, in_force};
 use chronik_config::NodeConfig;
 use chronik_fakes::disk::MemoryDisk;
-use chronik_runtime::audit::{AuditEvent, Outcome};
+use chronik_runtime::audit::{Act, AuditEvent};
 use chronik_runtime::env::{
     Blocking, Connecting, ConnectionError, Destination, Env, OwnedTask, Post, PostError, Posting, Reading,
     Stage, Task, Urgency,
@@ -198,9 +198,9 @@ impl Env for TestEnv {
     }
 
     fn audit(&self, event: &AuditEvent<'_>) {
-        let outcome = match event.outcome {
-            Outcome::Allowed(_) => "allowed",
-            Outcome::Refused { .. } => "refused",
+        let outcome = match event.act {
+            Act::Changed([_, ..]) => "allowed",
+            Act::Refused { .. } => "refused",
             _ => return,
         };
         self.audited.lock().unwrap().push(format!("{outcome} {}", event.api));

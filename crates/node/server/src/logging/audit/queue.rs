@@ -1,0 +1,158 @@
+//! The unwritten lines of the audit log, and the rules for what is dropped.
+//!
+//! Every limit is for one party, so that one party's flood costs no other a line. Only when many parties have a backlog
+//! together does each get less.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use chronik_runtime::audit::{Act, AuditEvent, FailedLogin, bounded};
+use chronik_runtime::owner::Party;
+
+use super::line;
+
+/// With this many unwritten bytes, a party's events are dropped, except for changes.
+const DROP_BYTES: usize = 4 << 20;
+/// With this many, its changes wait. It is more, so that logins and reads alone hold up no change.
+const BACKLOG_BYTES: usize = 8 << 20;
+/// With this many unwritten bytes of all parties, those limits are divided by [`CROWDED_DIVISOR`].
+const CROWDED_BYTES: usize = 64 << 20;
+const CROWDED_DIVISOR: usize = 256;
+
+/// The most refusals, failed logins or failed changes of one source in a second.
+const SOURCE_RATE: u32 = 20;
+/// The most failed logins in a second with names that are no user's: from one address, and from all.
+const ADDRESS_RATE: u32 = 100;
+const STRANGERS_RATE: u32 = 1000;
+/// The most sources whose drops are counted apart.
+const COUNTED_SOURCES_MAX: usize = 1000;
+
+/// A kind of event from one party.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Source {
+    event: &'static str,
+    party: Option<Party>,
+    /// Failed logins are told apart by their address and the name that they try.
+    address: Option<IpAddr>,
+    user: Option<String>,
+    is_made_up: bool,
+    has_rate: bool,
+}
+
+impl Source {
+    pub(super) fn of(event: &AuditEvent<'_>) -> Source {
+        let is_failure = !matches!(event.act, Act::LoggedIn { .. } | Act::Read(_));
+        let has_rate = is_failure && !matches!(event.party, Party::Service(_));
+        let source =
+            Source { party: Some(event.party.clone()), has_rate, ..Source::any(line::name(&event.act)) };
+        let Act::NotLoggedIn(FailedLogin { user, is_known, .. }) = event.act else { return source };
+        let user = user.map(|user| bounded(&user));
+        Source { address: Some(event.address), user, is_made_up: !is_known, ..source }
+    }
+
+    fn any(event: &'static str) -> Source {
+        Source { event, party: None, address: None, user: None, is_made_up: false, has_rate: true }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    lines: VecDeque<(Party, String)>,
+    /// The unwritten bytes of each party, which include the line that is being written.
+    unwritten: BTreeMap<Party, usize>,
+    bytes: usize,
+    second: u64,
+    /// The events that were admitted in that second.
+    admitted: BTreeMap<Source, u32>,
+    /// The drops that are not yet reported.
+    dropped: BTreeMap<Source, u64>,
+    pub(super) is_closed: bool,
+}
+
+impl Queue {
+    /// Decides whether an event that may be dropped gets its lines, and counts it if not.
+    pub(super) fn admit(&mut self, source: Source, now: Duration) -> bool {
+        if std::mem::replace(&mut self.second, now.as_secs()) != now.as_secs() {
+            self.admitted.clear();
+        }
+        let of_address = Source { user: None, is_made_up: false, party: None, ..source.clone() };
+        let rates = [
+            (&source, SOURCE_RATE),
+            (&of_address, ADDRESS_RATE),
+            (&Source::any(source.event), STRANGERS_RATE),
+        ];
+        let rates = &rates[..usize::from(source.has_rate) + 2 * usize::from(source.is_made_up)];
+        let is_full = source.party.as_ref().is_some_and(|party| self.exceeds(party, DROP_BYTES));
+        if !is_full
+            && rates.iter().all(|(source, rate)| self.admitted.get(source).is_none_or(|count| count < rate))
+        {
+            for (source, _) in rates {
+                *self.admitted.entry((*source).clone()).or_default() += 1;
+            }
+            return true;
+        }
+        let source = if source.is_made_up { of_address } else { source };
+        let has_room = self.dropped.len() < COUNTED_SOURCES_MAX || self.dropped.contains_key(&source);
+        *self.dropped.entry(if has_room { source } else { Source::any(source.event) }).or_default() += 1;
+        false
+    }
+
+    pub(super) fn has_backlog(&self, party: &Party) -> bool {
+        self.exceeds(party, BACKLOG_BYTES)
+    }
+
+    fn exceeds(&self, party: &Party, bytes: usize) -> bool {
+        let limit = if self.bytes < CROWDED_BYTES { bytes } else { bytes / CROWDED_DIVISOR };
+        self.unwritten.get(party).is_some_and(|unwritten| *unwritten >= limit)
+    }
+
+    pub(super) fn push(&mut self, party: &Party, lines: Vec<String>) {
+        for line in lines {
+            self.bytes += line.len();
+            *self.unwritten.entry(party.clone()).or_default() += line.len();
+            self.lines.push_back((party.clone(), line));
+        }
+    }
+
+    /// Returns the oldest line, which counts as unwritten until [`Queue::written`].
+    pub(super) fn take(&mut self) -> Option<(Party, String)> {
+        self.lines.pop_front()
+    }
+
+    pub(super) fn written(&mut self, party: &Party, bytes: usize) {
+        let unwritten = self.unwritten.get_mut(party).expect("a line is counted until it is written");
+        *unwritten -= bytes;
+        self.bytes -= bytes;
+        if *unwritten == 0 {
+            self.unwritten.remove(party);
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn has_drops(&self) -> bool {
+        !self.dropped.is_empty()
+    }
+
+    /// Queues a line for each source that has lost events since the previous report.
+    pub(super) fn report_drops(&mut self) {
+        // Behind a slow reader, the counts add up instead of the lines.
+        if self.unwritten.contains_key(&Party::Node) {
+            return;
+        }
+        let dropped = std::mem::take(&mut self.dropped);
+        let lines = dropped.iter().map(|(source, count)| {
+            line::of_drops(
+                source.event,
+                source.party.as_ref(),
+                source.address,
+                source.user.as_deref(),
+                *count,
+            )
+        });
+        self.push(&Party::Node, lines.collect());
+    }
+}

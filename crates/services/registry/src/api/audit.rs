@@ -1,0 +1,81 @@
+//! What the audit log records of a request.
+//!
+//! No route says whether it is audited, so none can forget it: every request that writes a record is, and so is one
+//! that was granted a right to change something and then failed. Registering a schema that exists is neither.
+
+use std::collections::BTreeSet;
+
+use chronik_schema::Json;
+
+use super::Right;
+use super::call::Call;
+
+/// The members of a body that are shown only by their names. They may hold secrets.
+const HIDDEN: [&str; 7] = [
+    "schema",
+    "metadata",
+    "ruleSet",
+    "defaultMetadata",
+    "overrideMetadata",
+    "defaultRuleSet",
+    "overrideRuleSet",
+];
+/// The members that are shown, at any depth.
+const SHOWN: [&str; 17] = [
+    "compatibility",
+    "compatibilityLevel",
+    "compatibilityPolicy",
+    "compatibilityGroup",
+    "mode",
+    "alias",
+    "normalize",
+    "validateFields",
+    "validateNewSchemas",
+    "schemaType",
+    "id",
+    "version",
+    "subject",
+    "resourceName",
+    "associationType",
+    "lifecycle",
+    "opType",
+];
+
+/// A change, as the audit log shows it.
+#[derive(Debug)]
+pub struct Audited {
+    /// The rights that the request has used, each on a topic or else on the cluster.
+    pub rights: BTreeSet<(Right, Option<String>)>,
+    /// The method and the target, and then the settings in the body.
+    pub values: Vec<String>,
+}
+
+impl Audited {
+    pub(super) fn of(call: &Call<'_>, has_succeeded: bool) -> Option<Audited> {
+        let mut rights = call.rights_used.take();
+        let is_audited = if has_succeeded { !call.records.is_empty() } else { !rights.is_empty() };
+        if !is_audited {
+            return None;
+        }
+        if rights.is_empty() {
+            rights.insert((Right::AlterConfigs, None));
+        }
+        let request = call.request;
+        let mut values = vec![format!("{} {}", request.method, request.target)];
+        let body = str::from_utf8(&request.body).ok().and_then(|text| Json::parse_first(text).ok());
+        let mut open: Vec<&Json> = body.iter().map(|(body, _)| body).collect();
+        while let Some(next) = open.pop() {
+            open.extend(next.as_array().into_iter().flatten().rev());
+            for (key, value) in next.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+                if HIDDEN.contains(&key.as_str()) {
+                    values.push(format!("{key}=[hidden]"));
+                } else if matches!(value, Json::Array(_) | Json::Object(_)) {
+                    open.push(value);
+                } else if SHOWN.contains(&key.as_str()) {
+                    values.push(format!("{key}={value}"));
+                }
+            }
+        }
+        Some(Audited { rights, values })
+    }
+}
