@@ -10,7 +10,7 @@ import time
 import urllib.parse
 
 from faults import hostile_data as data
-from faults.hostile_values import FIELDS, PREFIX, amount, integer, text, unfit_value, value
+from faults.hostile_values import FIELDS, PREFIX, amount, integer, text, unfit_values, value
 from harness import shares
 from harness.options import sized
 from harness.protocol import Connection, varint
@@ -130,11 +130,11 @@ class TopicUser:
         names = [topic.name + suffix for topic in self.topics for suffix in ("", "-value")] or [PREFIX]
         kind = "topic setting" if resource == shares.TOPIC else "group setting"
         for key in keys:
-            unfit = [unfit_value(self.rng, key) for _ in range(self.rng.choice([0, 1, 2]) if key.valid else 0)]
+            unfit = unfit_values(self.rng, key) if key.valid and self.rng.random() < 0.6 else []
             for drawn in [*unfit, *(value(self.rng, key, names) for _ in range(3))]:
                 settings = deck.switches(key) | {key.name: drawn}
                 self.note(f"set {settings} for {name:.40}")
-                if self.alter(kind, resource, name, settings):
+                if self.alter("unfit setting" if drawn in unfit else kind, resource, name, settings):
                     self.run.accepted_keys.add(key.name)
                     break
 

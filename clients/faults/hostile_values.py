@@ -78,14 +78,15 @@ def _number(rng, key):
     return rng.choice(ends) if rng.random() < 0.75 else amount(rng, max(*ends, 1))
 
 
-def unfit_value(rng, key):
-    """Draws a value that the key's range or type should not allow."""
-    if key.type == "double":
-        return rng.choice(DOUBLES)
+def unfit_values(rng, key):
+    """Returns the values that the key's range or type should not allow, in random order."""
     if key.type in BITS:
         top = 2**(BITS[key.type] - 1)
-        return str(rng.choice([top - 1, top, -top, min(_ends(key), default=0) - 1, max(_ends(key), default=0) + 1]))
-    return rng.choice(["", ",", text(rng, 32_767)])
+        values = [top, -top, min(_ends(key), default=0) - 1, max(_ends(key), default=top - 2) + 1]
+        values = values if " to " in key.valid or key.neighbours else values[:3]
+    else:
+        values = DOUBLES if key.type == "double" else [",", text(rng, 32_767)]
+    return rng.sample(values, len(values))
 
 
 def _word(rng, key, names):
