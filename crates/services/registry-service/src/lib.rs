@@ -268,7 +268,7 @@ impl Registry {
 fn end_audit(mut record: AuditRecord, answer: &Result<RegistryAnswer, Error>) {
     let outcome = match answer {
         Ok(RegistryAnswer::Response(response)) => {
-            let id = response.body.strip_prefix("{\"id\":").and_then(|rest| rest.split([',', '}']).next());
+            let id = response.body.split_once("\"id\":").and_then(|(_, rest)| rest.split([',', '}']).next());
             record.changes[0].values.extend(id.map(|id| format!("id={id}")));
             audit::Outcome::of_status(response.status)
         }

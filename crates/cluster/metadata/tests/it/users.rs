@@ -100,6 +100,8 @@ fn the_stored_groups_are_those_of_the_newest_token() {
     assert_eq!(after(token(10, "R&D")), "R&D");
     assert_eq!(after(token(20, "sales")), "sales");
     assert_eq!(after(token(10, "R&D")), "sales");
+    assert_eq!(after(token(22, "sales")), "sales");
+    assert_eq!(after(token(21, "R&D")), "sales");
     assert_eq!(after(GroupsChange::Leave("sales".to_owned())), "");
     assert_eq!(after(token(20, "sales")), "");
 }

@@ -159,7 +159,7 @@ fn write_whole(sink: &mut impl Write, mut line: &[u8]) {
             Ok(count @ 1..) => line = &line[count..],
             Err(error) if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
                 if !std::mem::replace(&mut has_failed, true) {
-                    tracing::error!(%error, "the audit log cannot be written; its lines wait in memory (chronik.audit.log)");
+                    tracing::error!(%error, "the audit log cannot be written: its lines wait (chronik.audit.log)");
                 }
                 thread::sleep(RETRY_INTERVAL);
             }
