@@ -172,7 +172,7 @@ pub(super) fn of_drops(
             line.with("principal", "User:ANONYMOUS").text("address", Some(address))
         }
         Some(Party::Service(call)) => line.with("api", *call),
-        Some(Party::Node | Party::Strangers) | None => line.text("user", user),
+        Some(Party::Node | Party::Strangers | Party::Queues(_)) | None => line.text("user", user),
     }
     .end()
 }
