@@ -85,12 +85,14 @@ impl Change {
 pub struct Outcome {
     /// If not, the change has certainly failed, and its lines may be dropped.
     pub may_have_effect: bool,
-    /// `ok`, `unknown`, or the error.
+    /// `ok`, `mixed`, `unknown`, or the error.
     pub text: Cow<'static, str>,
 }
 
 impl Outcome {
     pub const OK: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("ok") };
+    /// The request has named the same thing more than once, and only some of those entries have succeeded.
+    pub const MIXED: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("mixed") };
     /// The request was abandoned, for example because its client has left.
     pub const UNKNOWN: Outcome = Outcome { may_have_effect: true, text: Cow::Borrowed("unknown") };
 

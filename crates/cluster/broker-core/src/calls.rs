@@ -65,6 +65,16 @@ impl Handlers {
         assert!(self.0.insert(C::ROW.name, handler).is_none(), "{} has one handler", C::ROW.name);
     }
 
+    /// Answers the calls of `others` with a refusal instead.
+    pub(crate) fn refuse(&mut self, others: Handlers, refusal: &Refusal) {
+        for name in others.0.into_keys() {
+            let refusal = refusal.clone();
+            let handler: Box<Handler> =
+                Box::new(move |_, _, _| Box::pin(std::future::ready(refusal.clone().into())));
+            self.0.insert(name, handler);
+        }
+    }
+
     /// Returns `None` if this node does not run the service that answers the call.
     pub fn of(&self, row: &Row) -> Option<&Handler> {
         self.0.get(row.name).map(|handler| &**handler)

@@ -4,7 +4,7 @@
 //! Replay and live decisions apply records in the same way, so a new coordinator reaches the same state as its
 //! predecessor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
 use bytes::Bytes;
@@ -72,14 +72,19 @@ pub struct Machine<S: State> {
     state: S,
     /// The open transactions.
     pending: BTreeMap<ProducerId, Transaction<S::Key, S::Change>>,
+    /// The keys in `pending`, so that finding one does not visit every transaction.
+    writers: BTreeSet<(S::Key, ProducerId)>,
 }
+
+/// Sorts before the id of every producer.
+const FIRST_PRODUCER: ProducerId = ProducerId(i64::MIN);
 
 /// An open transaction: its producer's epoch, and its last change of each key.
 type Transaction<K, C> = (ProducerEpoch, BTreeMap<K, C>);
 
 impl<S: State> Default for Machine<S> {
     fn default() -> Self {
-        Machine { state: S::default(), pending: BTreeMap::new() }
+        Machine { state: S::default(), pending: BTreeMap::new(), writers: BTreeSet::new() }
     }
 }
 
@@ -118,10 +123,9 @@ impl<S: State> Machine<S> {
     pub fn pending_keys<'a>(
         &'a self,
         first: S::Key,
-        within: impl Fn(&&S::Key) -> bool + Copy + 'a,
+        within: impl Fn(&&S::Key) -> bool + 'a,
     ) -> impl Iterator<Item = &'a S::Key> {
-        let ranges = self.pending.values().map(move |(_, changes)| changes.range(first.clone()..));
-        ranges.flat_map(move |range| range.map(|(key, _)| key).take_while(within))
+        self.writers.range((first, FIRST_PRODUCER)..).map(|(key, _)| key).take_while(within)
     }
 
     /// Whether the producer has a transaction open, in this epoch.
@@ -151,7 +155,7 @@ impl<S: State> Machine<S> {
 
     /// Applies a transaction marker of the log.
     pub fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
-        let (_, changes) = self.pending.remove(&producer).unwrap_or_default();
+        let (_, changes) = self.take(producer).unwrap_or_default();
         changes.values().filter(|_| committed).for_each(|change| self.state.apply(change));
     }
 
@@ -159,12 +163,24 @@ impl<S: State> Machine<S> {
     fn write(&mut self, producer: Producer, key: S::Key, change: S::Change) -> Option<S::Change> {
         let (epoch, changes) = self.pending.entry(producer.id).or_default();
         *epoch = producer.epoch;
+        self.writers.insert((key.clone(), producer.id));
         changes.insert(key, change)
+    }
+
+    /// Removes an open transaction.
+    fn take(&mut self, producer: ProducerId) -> Option<Transaction<S::Key, S::Change>> {
+        let (epoch, changes) = self.pending.remove(&producer)?;
+        for key in changes.keys() {
+            self.writers.remove(&(key.clone(), producer));
+        }
+        Some((epoch, changes))
     }
 
     fn discard_pending(&mut self, change: &S::Change) -> Vec<(ProducerId, S::Change)> {
         let Some(key) = S::discards(change) else { return Vec::new() };
-        self.pending.iter_mut().filter_map(|(id, (_, changes))| Some((*id, changes.remove(key)?))).collect()
+        let of_key = (key.clone(), FIRST_PRODUCER)..=(key.clone(), ProducerId(i64::MAX));
+        let writers: Vec<ProducerId> = self.writers.extract_if(of_key, |_| true).map(|(_, id)| id).collect();
+        writers.into_iter().filter_map(|id| Some((id, self.pending_of(id).remove(key)?))).collect()
     }
 
     fn key(change: &S::Change) -> S::Key {
@@ -185,7 +201,7 @@ impl<S: State> Machine<S> {
                 Undo::Pending { producer: producer.id, key: Self::key(change), replaced, opened }
             }
             Entry::End(producer, committed) => {
-                let pending = self.pending.remove(producer);
+                let pending = self.take(*producer);
                 let changes = pending.iter().filter(|_| *committed).flat_map(|(_, changes)| changes.values());
                 let undo = changes.map(|change| self.change(change)).collect();
                 Undo::End(*producer, pending, undo)
@@ -205,11 +221,15 @@ impl<S: State> Machine<S> {
             Undo::Change(change, discarded) => {
                 self.state.apply(&change);
                 for (producer, change) in discarded {
+                    self.writers.insert((Self::key(&change), producer));
                     self.pending_of(producer).insert(Self::key(&change), change);
                 }
                 vec![change]
             }
             Undo::Pending { producer, key, replaced, opened } => {
+                if replaced.is_none() {
+                    self.writers.remove(&(key.clone(), producer));
+                }
                 let changes = self.pending_of(producer);
                 match replaced {
                     Some(replaced) => changes.insert(key, replaced),
@@ -223,6 +243,7 @@ impl<S: State> Machine<S> {
             }
             Undo::End(producer, pending, changes) => {
                 if let Some(pending) = pending {
+                    self.writers.extend(pending.1.keys().map(|key| (key.clone(), producer)));
                     let later = self.pending.insert(producer, pending);
                     assert!(later.is_none(), "the producer's next transaction was undone first");
                 }

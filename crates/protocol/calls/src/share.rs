@@ -38,7 +38,7 @@ crate::field::messages! {
         pub failing_keys: u64,
         /// `chronik.share.partition.max.lookahead.records`. Paused and blocked records beyond it use up the window.
         pub lookahead_max: u64,
-        /// Whether they have used it up, so that they hold up the records behind them.
+        /// Whether they have used it up, or their user's memory, so that they hold up the records behind them.
         pub is_full: bool,
     }
 

@@ -269,7 +269,7 @@ fn end_audit(mut record: AuditRecord, answer: &Result<RegistryAnswer, Error>) {
     let outcome = match answer {
         Ok(RegistryAnswer::Response(response)) => {
             let id = response.body.split_once("\"id\":").and_then(|(_, rest)| rest.split([',', '}']).next());
-            record.changes[0].values.extend(id.map(|id| format!("id={id}")));
+            record.changes[0].values.extend(id.map(|id| format!("got id={id}")));
             audit::Outcome::of_status(response.status)
         }
         Ok(RegistryAnswer::Forward(_)) => audit::Outcome { may_have_effect: true, text: "forwarded".into() },

@@ -98,7 +98,10 @@ impl Service for Schedules {
     }
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
-        calls::add_handlers(&self, handlers);
+        self.coordinators
+            .cluster
+            .supervisor
+            .add_calls(DELIVERY, handlers, |handlers| calls::add_handlers(&self, handlers));
     }
 
     fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {

@@ -66,8 +66,13 @@ impl Nesting {
     /// Parses a string that is at this place. Returns its value and what surrounds that, or `None` if it is not JSON.
     ///
     /// # Errors
-    /// Together with what surrounds it, the text is too deep or has too many values.
+    /// Together with what surrounds it, the text is too deep or has too many values. Or it is large, and itself in a
+    /// string: each level keeps a copy of it.
     pub fn parse(self, text: &str) -> Result<Option<(Json, Nesting)>, TooNested> {
+        const INNER_BYTES_MAX: usize = 4 << 20;
+        if self.texts > 0 && text.len() > INNER_BYTES_MAX {
+            return Err(TooNested);
+        }
         let mut parser = Parser { text, values: self.values, ..Parser::default() };
         match parser.value(self.depth) {
             Err(SyntaxError { problem: TOO_DEEP | TOO_MANY, .. }) => Err(TooNested),

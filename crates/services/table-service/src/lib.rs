@@ -140,7 +140,9 @@ impl Service for Tables {
     }
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
-        calls::add_handlers(&self, handlers);
+        self.cluster
+            .supervisor
+            .add_calls(COMMITTER, handlers, |handlers| calls::add_handlers(&self, handlers));
     }
 
     fn produce_hook(self: Arc<Self>) -> Option<Arc<dyn ProduceHook>> {

@@ -131,7 +131,7 @@ impl Service for Tiering {
     }
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
-        calls::add_handlers(&self, handlers);
+        self.cluster.supervisor.add_calls(CATALOG, handlers, |handlers| calls::add_handlers(&self, handlers));
     }
 
     fn metrics(&self) -> Page {

@@ -14,7 +14,9 @@ mod retention;
 mod totals;
 
 use std::iter;
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use regex::Regex;
 
 use super::java_regex::Translation;
@@ -31,10 +33,13 @@ pub use totals::{Footprint, Totals};
 pub(super) const RULES: &str = "chronik.topic.rules";
 
 /// The rules for topics.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct TopicPolicy {
-    rules: Vec<Rule>,
+    rules: Arc<[Rule]>,
 }
+
+/// The text that was parsed last, with its rules. Every change of a topic needs them, and patterns are slow to compile.
+static PARSED: Mutex<Option<(String, TopicPolicy)>> = Mutex::new(None);
 
 /// What a request would do to a topic.
 #[derive(Clone, Copy)]
@@ -98,6 +103,9 @@ impl TopicPolicy {
     }
 
     pub(super) fn parse(text: &str) -> Result<TopicPolicy, ConfigError> {
+        if let Some((_, policy)) = PARSED.lock().as_ref().filter(|(parsed, _)| parsed == text) {
+            return Ok(policy.clone());
+        }
         let mut rules: Vec<Rule> = Vec::new();
         for text in text.split(';').map(str::trim).filter(|text| !text.is_empty()) {
             let invalid = |why| ConfigError::Conflict(format!("{RULES} has an invalid rule `{text}`: {why}"));
@@ -107,7 +115,9 @@ impl TopicPolicy {
             }
             rules.push(rule);
         }
-        Ok(TopicPolicy { rules })
+        let policy = TopicPolicy { rules: rules.into() };
+        *PARSED.lock() = Some((text.to_owned(), policy.clone()));
+        Ok(policy)
     }
 
     /// Judges a change that `principal`, such as `User:alice`, asks for. `layers` has the defaults of settings.
@@ -132,9 +142,14 @@ impl TopicPolicy {
                         condition.subject.word()
                     ));
                 }
-                if let Some(evasion) = retention::evasion(condition, change, layers) {
+            }
+            let bounds = rule.conditions.iter().filter_map(|it| Some((it.text.clone(), it.upper_bound()?)));
+            let totals = rule
+                .total_bytes()
+                .map(|most| (format!("total.retention.bytes<={most}"), ("retention.bytes", most)));
+            for (text, bound) in bounds.chain(totals) {
+                if let Some(evasion) = retention::evasion(bound, change, layers) {
                     let name = &rule.name;
-                    let text = &condition.text;
                     return Err(format!(
                         "Topic {topic} would evade the rule `{name}`, which requires {text}, {evasion}."
                     ));

@@ -9,17 +9,15 @@ use crate::{Layers, Lookup, NoOverrides, Scope, TableConfig, TopicConfig, Value,
 
 /// A setting that a rule may bound, and those in the same unit that keep data beyond it.
 const DELAYS: &[(&str, &[&str])] = &[
-    (
-        "retention.ms",
-        &["segment.ms", "message.timestamp.after.max.ms", FILE_DELAY, TABLE_INTERVAL, SCHEDULE_DELAY],
-    ),
+    ("retention.ms", &["segment.ms", FUTURE_TIME, FILE_DELAY, TABLE_INTERVAL, SCHEDULE_DELAY]),
     ("local.retention.ms", &["segment.ms", FILE_DELAY]),
     ("retention.bytes", &["segment.bytes"]),
     ("local.retention.bytes", &["segment.bytes"]),
     ("delete.retention.ms", &[TABLE_INTERVAL]),
-    ("max.compaction.lag.ms", &[FILE_DELAY, TABLE_INTERVAL]),
-    ("chronik.table.retention.ms", &["chronik.table.snapshot.retention.ms", TABLE_INTERVAL]),
+    ("max.compaction.lag.ms", &[FUTURE_TIME, FILE_DELAY, TABLE_INTERVAL]),
+    ("chronik.table.retention.ms", &["chronik.table.snapshot.retention.ms", FUTURE_TIME, TABLE_INTERVAL]),
 ];
+const FUTURE_TIME: &str = "message.timestamp.after.max.ms";
 const FILE_DELAY: &str = "file.delete.delay.ms";
 const TABLE_INTERVAL: &str = "chronik.table.interval.ms";
 /// Its default is more than a year, so that is no excuse.
@@ -47,7 +45,7 @@ impl TopicPolicy {
             let interval_ms = table.interval_ms.min(ms.max(TableConfig::resolve(&NoOverrides).interval_ms));
             ms.saturating_add(interval_ms.saturating_mul(2))
         };
-        let counted = topic.retention_bytes.filter(|_| rules().any(super::Rule::sums_bytes));
+        let counted = topic.retention_bytes.filter(|_| rules().any(|rule| rule.total_bytes().is_some()));
         RetentionBounds {
             ms: least("retention.ms").map(with_grace),
             bytes: least("retention.bytes").into_iter().chain(counted).min(),
@@ -55,9 +53,12 @@ impl TopicPolicy {
     }
 }
 
-/// Returns how a change would keep data beyond what a condition allows, and the remedy.
-pub(super) fn evasion(condition: &Condition, change: TopicChange<'_>, layers: &Layers<'_>) -> Option<String> {
-    let (bounded, bound) = condition.upper_bound()?;
+/// Returns how a change would keep data beyond the upper bound of a setting, and the remedy.
+pub(super) fn evasion(
+    (bounded, bound): (&str, u64),
+    change: TopicChange<'_>,
+    layers: &Layers<'_>,
+) -> Option<String> {
     let (_, delays) = DELAYS.iter().find(|(key, _)| *key == bounded)?;
     let (before, after): (Option<&dyn Lookup>, _) = match change {
         TopicChange::Create { overrides, .. } => (None, overrides),

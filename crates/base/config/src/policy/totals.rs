@@ -113,8 +113,12 @@ impl Total {
 }
 
 impl Rule {
-    pub(super) fn sums_bytes(&self) -> bool {
-        self.totals.iter().any(|total| matches!(total, Total::Bytes(_)))
+    /// Returns the bound on `total.retention.bytes`.
+    pub(super) fn total_bytes(&self) -> Option<u64> {
+        self.totals
+            .iter()
+            .filter_map(|total| if let Total::Bytes(most) = total { Some(*most) } else { None })
+            .min()
     }
 }
 

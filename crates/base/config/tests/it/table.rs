@@ -41,6 +41,8 @@ const OTHERS: &[&str] = &[
     "allow.everyone.if.no.acl.found",
     "chronik.audit.log",
     "chronik.audit.reads",
+    "chronik.group.inline.assignment.max",
+    "chronik.services.paused",
     "chronik.sasl.oauthbearer.groups.claim.name",
     "chronik.sasl.oauthbearer.user.prefix",
     "chronik.console.tls.listener",

@@ -21,6 +21,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use chronik_calls::Refusal;
 use chronik_coordinator::engine::Engine;
 use chronik_runtime::current_task;
 use chronik_runtime::env::Env;
@@ -29,10 +30,11 @@ use chronik_runtime::panics::{self, Panic};
 use chronik_runtime::suspensions::Suspensions;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::Changes;
-use chronik_types::{Name, PartitionIndex, TopicId};
+use chronik_types::{ErrorCode, Name, PartitionIndex, TopicId};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
+use crate::calls::Handlers;
 pub use monitor::{Monitor, Problem, Reported};
 pub use plan::Plan;
 
@@ -224,6 +226,18 @@ impl Supervisor {
     pub fn is_paused(&self, kind: Kind) -> bool {
         let service = kind.name.split_once('-').map_or(kind.name, |(service, _)| service);
         service != NEVER_PAUSED && self.paused.iter().any(|paused| [service, "all"].contains(&&**paused))
+    }
+
+    /// Adds the handlers that depend on tasks of this kind. If those are paused, the calls are refused, since they would
+    /// wait in vain or report an empty state.
+    pub fn add_calls(&self, kind: Kind, handlers: &mut Handlers, add: impl FnOnce(&mut Handlers)) {
+        if !self.is_paused(kind) {
+            return add(handlers);
+        }
+        let mut paused = Handlers::default();
+        add(&mut paused);
+        let Problem { reason, remedy } = self.pause_problem();
+        handlers.refuse(paused, &Refusal::new(ErrorCode::InvalidRequest, format!("{reason}; {remedy}")));
     }
 
     fn pause_problem(&self) -> Problem {

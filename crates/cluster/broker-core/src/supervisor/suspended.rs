@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use chronik_calls::task::SUSPENDED;
+use chronik_coordinator::engine::Coordinator;
+use chronik_coordinator::group::Groups;
 use chronik_runtime::owner::Party;
 use chronik_runtime::suspensions::{Record, Suspect, Suspensions};
 use chronik_types::Name;
@@ -60,7 +62,8 @@ fn report(kind: Kind, suspect: &Suspect, record: &Record, now: Duration) -> Opti
         record.count,
         record.latest.message
     );
-    let deletion = if what == "group" { " Deleting the group also ends it." } else { "" };
+    let is_deletable = what == "group" && kind.name == Groups::NAME;
+    let deletion = if is_deletable { " Deleting the group also ends it." } else { "" };
     let remedy = format!(
         "this is a bug: report it with `chronik debug bundle`, and stop the client or undo the setting that causes it. \
          The suspension ends by itself, or with a restart of the broker.{deletion}"

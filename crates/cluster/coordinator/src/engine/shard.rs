@@ -419,7 +419,9 @@ impl<C: Coordinator> Shard<C> {
             let due = match next.flatten() {
                 None => return Poll::Ready(()),
                 Some(Next::Act(actions)) => {
-                    actions.into_iter().for_each(|action| broker.act(self, action));
+                    for action in actions {
+                        broker.act(self, action);
+                    }
                     continue;
                 }
                 Some(Next::Progress) => continue,

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use chronik_types::{ErrorCode, Name};
-use chronik_wire::messages::streams_group_heartbeat_request::TaskIds;
+use chronik_wire::messages::streams_group_heartbeat_request::{Subtopology, TaskIds};
 
 use super::api::{GroupError, GroupReply, GroupRequest, JoinGroup, OffsetCommit};
 use super::shard::{CONSUMER, join_error};
@@ -20,13 +20,15 @@ const MEMBER_BATCHES_MAX: usize = 4;
 pub(super) const GROUP_BATCHES_MAX: usize = 16;
 /// The most bytes of metadata in one offset commit, unless a batch is larger.
 const COMMIT_METADATA_BYTES_MAX: usize = 16 << 20;
-/// A group's id is in the key of each of its partitions. One that is longer than this may fill [`KEY_BYTES_MAX`].
+/// The records of a member: its metadata, its target and its assignment.
+pub(super) const MEMBER_RECORDS: usize = 3;
+/// A group's id is in the key of each of its records. One that is longer than this may fill [`KEY_BYTES_MAX`].
 const SHORT_ID_BYTES: usize = 256;
 const KEY_BYTES_MAX: usize = 4 << 20;
 
-/// Whether a group with this id may have state for so many partitions.
-pub(super) fn keys_fit(group: &str, partitions: impl FnOnce() -> usize) -> bool {
-    group.len() <= SHORT_ID_BYTES || group.len().saturating_mul(partitions()) <= KEY_BYTES_MAX
+/// Whether a group with this id may have so many records for its partitions, or for its members.
+pub(super) fn keys_fit(group: &str, records: impl FnOnce() -> usize) -> bool {
+    group.len() <= SHORT_ID_BYTES || group.len().saturating_mul(records()) <= KEY_BYTES_MAX
 }
 
 /// The error for a share group that [`keys_fit`] refuses.
@@ -111,10 +113,29 @@ fn entries(request: &GroupRequest) -> usize {
             let tasks = tasks.map(|tasks| nested(list(tasks.as_ref()), |ids: &TaskIds| ids.partitions.len()));
             let offsets =
                 [&request.task_offsets, &request.task_end_offsets].map(|of| list(of.as_ref()).len());
-            tasks.into_iter().chain(offsets).max().unwrap_or(0)
+            let subtopologies = request.topology.as_ref().map(|topology| &topology.subtopologies);
+            let topology = [names_in, settings_in].map(|count| nested(list(subtopologies), count));
+            tasks.into_iter().chain(offsets).chain(topology).max().unwrap_or(0)
         }
         _ => 0,
     }
+}
+
+/// Counts the topics of a subtopology, and its references to them.
+fn names_in(of: &Subtopology) -> usize {
+    let copartitioned = of.copartition_groups.iter().map(|group| {
+        let indexes = [&group.source_topics, &group.source_topic_regex, &group.repartition_source_topics];
+        indexes.map(Vec::len).iter().sum::<usize>().max(1)
+    });
+    let named = [&of.source_topics, &of.source_topic_regex, &of.repartition_sink_topics].map(Vec::len);
+    let internal = [&of.state_changelog_topics, &of.repartition_source_topics].map(Vec::len);
+    copartitioned.chain(named).chain(internal).sum()
+}
+
+/// Counts the settings of a subtopology's internal topics.
+fn settings_in(of: &Subtopology) -> usize {
+    let internal = of.state_changelog_topics.iter().chain(&of.repartition_source_topics);
+    internal.map(|topic| topic.topic_configs.len()).sum()
 }
 
 fn is_too_large(request: &JoinGroup, topics_max: usize, batch_bytes_max: usize) -> bool {
@@ -139,5 +160,7 @@ fn detach(bytes: &mut Bytes) {
 
 /// Sorting them again under the lock then takes one pass.
 fn sort(names: &mut Option<Vec<Name>>) {
-    names.iter_mut().for_each(|names| names.sort_unstable());
+    if let Some(names) = names {
+        names.sort_unstable();
+    }
 }

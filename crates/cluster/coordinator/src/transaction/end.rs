@@ -27,6 +27,9 @@ enum End {
     Already,
 }
 
+/// The most transactions that one tick aborts.
+const ABORTS_MAX: usize = 500;
+
 impl<T> Transactions<T> {
     pub(super) fn end_transaction(&mut self, at: &EventContext<'_>, request: EndTransaction, token: T) {
         let Some(known) = self.state().get(&request.id).cloned() else {
@@ -115,13 +118,17 @@ impl<T> Transactions<T> {
         self.write_end(at, id, prepared, None);
     }
 
-    pub(super) fn abort_timed_out(&mut self, at: &EventContext<'_>) {
+    ///
+    /// Returns whether there may be more than it has aborted.
+    pub(super) fn abort_timed_out(&mut self, at: &EventContext<'_>) -> bool {
         let is_late = |transaction: &Transaction| {
             let deadline = transaction.started.0.saturating_add(i64::from(transaction.timeout_ms));
             transaction.status == Status::Ongoing && deadline < at.now.0
         };
         let late = self.state().iter().filter(|(id, found)| is_late(found) && !self.suspended.contains(*id));
-        let late: Vec<(Name, Transaction)> = late.map(|(id, found)| (id.clone(), found.clone())).collect();
+        let late = late.take(ABORTS_MAX).map(|(id, found)| (id.clone(), found.clone()));
+        let late: Vec<(Name, Transaction)> = late.collect();
+        let has_more = late.len() == ABORTS_MAX;
         for (id, transaction) in late {
             tracing::info!(
                 transactional_id = %id, producer = %transaction.producer.id, timeout_ms = transaction.timeout_ms,
@@ -129,6 +136,7 @@ impl<T> Transactions<T> {
             );
             panics::attribute(&id, || self.fence(at, &id, &transaction));
         }
+        has_more
     }
 
     /// Completes a transaction once every partition has its marker. A late or repeated report is ignored.

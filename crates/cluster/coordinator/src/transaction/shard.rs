@@ -13,6 +13,11 @@ use crate::ledger::{Ledger, Log};
 use crate::machine::{Machine, State};
 use crate::view::EventContext;
 
+/// The most ids that one tick forgets.
+const FORGOTTEN_MAX: usize = 4000;
+/// The pause between the steps of a timer with much to do, in which requests have their turn.
+const STEP_PAUSE_MS: i64 = 10;
+
 /// The size of a record batch header.
 const BATCH_OVERHEAD: usize = 61;
 
@@ -136,12 +141,17 @@ impl<T> Transactions<T> {
             }
         }
         if at.clock >= self.next_timeout_check {
-            self.next_timeout_check = after(at, self.options.timeout_check_interval_ms);
-            self.abort_timed_out(at);
+            let pause_ms =
+                if self.abort_timed_out(at) { STEP_PAUSE_MS } else { self.options.timeout_check_interval_ms };
+            self.next_timeout_check = after(at, pause_ms);
         }
         if at.clock >= self.next_expiry {
-            self.next_expiry = after(at, self.options.expiration_check_interval_ms);
-            self.forget_unused(at);
+            let pause_ms = if self.forget_unused(at) {
+                STEP_PAUSE_MS
+            } else {
+                self.options.expiration_check_interval_ms
+            };
+            self.next_expiry = after(at, pause_ms);
         }
     }
 
@@ -237,18 +247,21 @@ impl<T> Transactions<T> {
         Ok(())
     }
 
-    fn forget_unused(&mut self, at: &EventContext<'_>) {
+    /// Returns whether there may be more than it has forgotten.
+    fn forget_unused(&mut self, at: &EventContext<'_>) -> bool {
         let is_unused = |transaction: &Transaction| {
             let is_idle = !transaction.status.is_prepared() && transaction.status != Status::Ongoing;
             is_idle && at.now.0.saturating_sub(transaction.updated.0) >= self.options.id_expiration_ms
         };
         let unused = self.state().iter().filter(|(_, transaction)| is_unused(transaction));
-        let unused: BTreeSet<Name> = unused.map(|(id, _)| id.clone()).collect();
+        let unused: BTreeSet<Name> = unused.take(FORGOTTEN_MAX).map(|(id, _)| id.clone()).collect();
+        let has_more = unused.len() == FORGOTTEN_MAX;
         for id in unused {
             debug_assert!(!self.is_ending(&id), "an id is kept until its markers are written");
             self.former_epochs.remove(&id);
             self.ledger.write(&[Change { id, transaction: None }], None);
         }
+        has_more
     }
 }
 

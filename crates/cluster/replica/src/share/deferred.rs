@@ -27,7 +27,8 @@ impl SharePartition {
             next_retry_ms: self.runs.paused().next().map(|(until, ..)| now.wall_time(until).0),
             blocked: totals.deferred.unsigned_abs() - paused,
             lookahead_max: self.rules.lookahead_max.into(),
-            is_full: totals.deferred > self.rules.lookahead_max.into() && self.room() <= 0,
+            is_full: totals.deferred > self.rules.lookahead_max.into() && self.room() <= 0
+                || totals.deferred > 0 && self.is_at_cap(),
             ..Status::default()
         };
         for (_, key) in self.keys(now) {

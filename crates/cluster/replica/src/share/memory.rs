@@ -1,7 +1,7 @@
 //! The memory of a share partition that defers records, which grows with its group's lookahead.
 //!
 //! The shell counts it in the node's budget. When that is short, the share partition is *capped*: it takes up another
-//! record or key only for one that it has finished. Nothing is dropped, and delivery goes on.
+//! record or key only for one that it has finished. Nothing is dropped.
 
 use chronik_types::share::StateBatch;
 
@@ -36,6 +36,12 @@ impl SharePartition {
         let keys = self.order.as_ref().map_or(0, |order| order.keys.len());
         let present = Cap { unfinished: self.unfinished().max(CAP_MIN as i64), keys: keys.max(CAP_MIN) };
         self.cap = is_capped.then_some(self.cap.unwrap_or(present));
+    }
+
+    /// Whether it is capped, and can take up no further record or key.
+    pub(super) fn is_at_cap(&self) -> bool {
+        let keys = self.order.as_ref().map_or(0, |order| order.keys.len());
+        self.cap.is_some_and(|cap| self.unfinished() >= cap.unfinished || keys >= cap.keys)
     }
 
     /// Returns the number of offsets that were taken up and are not finished.

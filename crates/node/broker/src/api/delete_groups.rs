@@ -4,13 +4,12 @@
 //! `GROUP_DELETION_FAILED`, which is `UNKNOWN_SERVER_ERROR` before, and an error message, which only that error has.
 
 use chronik_coordinator::group::DeleteGroup;
-use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
+use chronik_types::{ErrorCode, Name};
 use chronik_wire::messages::delete_groups_response::DeletableGroupResult;
-use futures_util::future::join_all;
 use indexmap::IndexSet;
 
-use super::groups::ask;
+use super::groups::{ask, ask_each};
 use crate::context::RequestContext;
 
 const FAILED: &str =
@@ -22,7 +21,7 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     // A repeated name would fail the second time, because the group is gone by then.
     let groups: IndexSet<_> = request.groups_names.into_iter().collect();
     let version = context.header.version;
-    let asked = groups.into_iter().map(|group_id| {
+    let asked = ask_each(groups.into_iter().collect(), |group_id: Name| {
         let deleted = ask(&context, Operation::Delete, DeleteGroup(group_id.clone()));
         async move {
             let (error_code, error_message) = match deleted.await {
@@ -33,5 +32,5 @@ async fn handle(context: RequestContext, request: Request) -> Response {
             DeletableGroupResult { group_id, error_code, error_message }
         }
     });
-    Response { results: join_all(asked).await, ..Default::default() }
+    Response { results: asked.await, ..Default::default() }
 }

@@ -7,9 +7,8 @@ use chronik_coordinator::group::{DescribeGroup, GroupError};
 use chronik_types::ErrorCode;
 use chronik_types::acl::Operation;
 use chronik_wire::messages::describe_groups_response::DescribedGroup;
-use futures_util::future::join_all;
 
-use super::groups::{ask, operations};
+use super::groups::{ask, ask_each, operations};
 use super::repeats::drop_repeats;
 use crate::context::RequestContext;
 
@@ -17,9 +16,8 @@ super::serve!(DescribeGroupsRequest => async handle);
 
 async fn handle(context: RequestContext, mut request: Request) -> Response {
     drop_repeats(&mut request.groups);
-    let asked =
-        request.groups.iter().map(|group| ask(&context, Operation::Describe, DescribeGroup(group.clone())));
-    let described = join_all(asked).await;
+    let describe = |group| ask(&context, Operation::Describe, DescribeGroup(group));
+    let described = ask_each(request.groups.clone(), describe).await;
     let groups = request.groups.into_iter().zip(described).map(|(group_id, described)| {
         let described = described.unwrap_or_else(|code| Err(code.into()));
         let mut group = described.unwrap_or_else(|error| refused(context.header.version, error));

@@ -21,7 +21,7 @@ use chronik_wire::messages::describe_share_group_offsets_response::{
 };
 use futures_util::future::join_all;
 
-use super::groups::ask;
+use super::groups::{ask, ask_each};
 use crate::context::RequestContext;
 
 super::serve!(DescribeShareGroupOffsetsRequest => async handle);
@@ -31,13 +31,13 @@ async fn handle(context: RequestContext, mut request: Request) -> Response {
     let mut seen = BTreeSet::new();
     request.groups.retain(|group| seen.insert(group.group_id.clone()));
     let context = &context;
-    let groups = request.groups.into_iter().map(|asked| async move {
+    let groups = ask_each(request.groups, |asked| async move {
         match describe(context, &asked.group_id, asked.topics).await {
             Ok(topics) => Group { group_id: asked.group_id, topics, ..Default::default() },
             Err(error_code) => Group { group_id: asked.group_id, error_code, ..Default::default() },
         }
     });
-    Response { groups: join_all(groups).await, ..Default::default() }
+    Response { groups: groups.await, ..Default::default() }
 }
 
 async fn describe(

@@ -4,8 +4,8 @@ use chronik_coordinator::transaction::{Describe, Transaction};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, Name, TopicPartition};
 use chronik_wire::messages::describe_transactions_response::{TopicData, TransactionState};
-use futures_util::future::join_all;
 
+use super::groups::ask_each;
 use super::repeats::drop_repeats;
 use crate::context::RequestContext;
 
@@ -13,8 +13,8 @@ super::serve!(DescribeTransactionsRequest => async handle);
 
 async fn handle(context: RequestContext, mut request: Request) -> Response {
     drop_repeats(&mut request.transactional_ids);
-    let described = request.transactional_ids.into_iter().map(|id| describe(&context, id));
-    Response { transaction_states: join_all(described).await, ..Default::default() }
+    let described = ask_each(request.transactional_ids, |id| describe(&context, id));
+    Response { transaction_states: described.await, ..Default::default() }
 }
 
 async fn describe(context: &RequestContext, id: Name) -> TransactionState {

@@ -85,6 +85,19 @@ pub(super) fn from_member<R>(context: &RequestContext, body: R) -> FromMember<R>
     }
 }
 
+/// Asks about each group or id that a request names, and returns the answers in that order. A question takes much more
+/// memory than its name, so only some are open at a time.
+pub(super) async fn ask_each<T, F: Future>(subjects: Vec<T>, ask: impl Fn(T) -> F) -> Vec<F::Output> {
+    const OPEN_MAX: usize = 1000;
+    let mut answers = Vec::with_capacity(subjects.len());
+    let mut subjects = subjects.into_iter();
+    while subjects.len() > 0 {
+        let open = futures_util::future::join_all(subjects.by_ref().take(OPEN_MAX).map(&ask));
+        answers.extend(open.await);
+    }
+    answers
+}
+
 /// Answers a request that describes the groups of one protocol, whose three APIs have the same shape but no types in
 /// common. `$call` makes the call for a group id, and `$authorize` checks the topics of a described group.
 macro_rules! describe_groups {
@@ -92,11 +105,11 @@ macro_rules! describe_groups {
         let mut ids = $request.group_ids;
         super::repeats::drop_repeats(&mut ids);
         let enabled = $enabled($context.cluster());
-        let asked = ids.iter().cloned().map($call).map(|call| {
+        let described = super::groups::ask_each(ids.iter().cloned().map($call).collect(), |call| {
             let described = enabled.map(|()| super::groups::ask(&$context, Operation::Describe, call));
             async { described?.await? }
         });
-        let described = futures_util::future::join_all(asked).await;
+        let described = described.await;
         let groups = ids.into_iter().zip(described).map(|(group_id, described)| {
             match described.and_then(|group| $authorize(&$context, &group).map(|()| group)) {
                 Ok(group) => {

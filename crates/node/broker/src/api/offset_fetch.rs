@@ -13,9 +13,8 @@ use chronik_wire::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
-use futures_util::future::join_all;
 
-use super::groups::ask_after_mirrors;
+use super::groups::{ask_after_mirrors, ask_each};
 use super::repeats::limit_repeats;
 use crate::context::RequestContext;
 
@@ -26,14 +25,16 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     let require_stable = request.require_stable;
     let mut wanted = if version >= 8 { request.groups } else { vec![only_group(request)] };
     drop_repeats(&mut wanted);
-    let answers = wanted.iter().map(|group| async {
+    let (context, wanted) = (&context, &wanted);
+    let answers = ask_each((0..wanted.len()).collect(), |at: usize| async move {
+        let group = &wanted[at];
         let group_id = group.group_id.clone();
-        match fetch(&context, group, require_stable).await {
+        match fetch(context, group, require_stable).await {
             Ok(topics) => OffsetFetchResponseGroup { group_id, topics, error_code: ErrorCode::None },
             Err(error_code) => OffsetFetchResponseGroup { group_id, topics: Vec::new(), error_code },
         }
     });
-    let mut groups = join_all(answers).await;
+    let mut groups = answers.await;
     match groups.pop_if(|_| version < 8) {
         Some(group) => of_one_group(version, group, &wanted[0]),
         None => Response { groups, ..Default::default() },

@@ -58,6 +58,8 @@ const INLINE_COMPRESSED_MAX: usize = 256;
 const RECOMPRESSED_WEIGHT: usize = 32;
 /// How much recompression may add to a request before that counts against the user's share of memory.
 const GROWTH_BYTES_FREE: usize = 4 << 20;
+/// By what factor it may enlarge a request before that counts against the byte quota. Ordinary records stay below this.
+const GROWTH_FACTOR_FREE: usize = 32;
 /// The most bytes of a request that hooks decode on the connection's thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
 /// The most partitions that a request appends to in one poll. Between polls its connection can give up the thread.
@@ -108,6 +110,17 @@ impl Produce {
             *stage = Stage::Refused(Failure::Code(ErrorCode::RequestTimedOut));
         }
         self.growth = Some(growth);
+    }
+
+    /// Charges the quota for what recompression has made of `sent` bytes beyond [`GROWTH_FACTOR_FREE`] times as many.
+    fn charge_growth(&mut self, context: &RequestContext, sent: usize) {
+        let sizes = self
+            .stages()
+            .map(|(.., stage)| if let Stage::Valid(_, batch, _) = stage { batch.size() } else { 0 });
+        let excess = sizes.sum::<usize>().saturating_sub(sent.saturating_mul(GROWTH_FACTOR_FREE));
+        if excess > 0 {
+            context.charge_bytes(excess);
+        }
     }
 
     /// Returns each batch, with the positions of its topic and its partition in the request.
@@ -168,9 +181,15 @@ fn check_all(context: &RequestContext, request: ProduceRequest, timeout: Duratio
         has_hooks: Cell::new(false),
         now: context.cluster().env.now(),
     };
+    let batches = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let sent: usize = batches.filter_map(|one| one.records.as_ref()).map(Bytes::len).sum();
     let topics = check.all(request.topics);
     let has_hooks = check.has_hooks.get();
-    let proceed = if has_hooks { check_deferred } else { join_transaction };
+    let next = if has_hooks { check_deferred } else { join_transaction };
+    let proceed = move |context: &RequestContext, mut produce: Produce| {
+        produce.charge_growth(context, sent);
+        next(context, produce)
+    };
     let mut produce = Produce { acks: request.acks, timeout, transactional_id, topics, growth: None };
     if !produce.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.stage.is_long()) {
         return proceed(context, produce);

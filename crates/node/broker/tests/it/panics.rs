@@ -178,7 +178,7 @@ fn a_suspended_group_takes_the_marker_of_its_transaction() {
 fn a_user_cannot_cause_reloads_without_end() {
     let mut world = World::new("group-coordinator", "endless");
     world.plant(true);
-    let codes = Vec::from_iter((0..20).map(|number| world.commit(&format!("endless{number}"), 1)));
+    let codes = (0..20).map(|number| world.commit(&format!("endless{number}"), 1)).collect::<Vec<_>>();
     assert_eq!(codes, [[CoordinatorNotAvailable; 8].as_slice(), &[CoordinatorLoadInProgress; 12]].concat());
     assert_eq!(world.suspended(), ["group-coordinator 127.0.0.1"]);
     world.client = Client::at(&world.node, Listener::Broker, [127, 0, 0, 2]).running(&world.env);

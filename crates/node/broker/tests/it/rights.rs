@@ -355,6 +355,20 @@ fn a_producer_does_not_escape_its_quota_by_sending_ahead_or_reconnecting() {
 }
 
 #[test]
+fn recompression_that_enlarges_much_counts_against_the_quota() {
+    let mut client = Client::new(&node(&MemoryDisk::new(1), &[]), Listener::Broker);
+    create(&mut client, "as-sent", &[]);
+    create(&mut client, "plain", &[("compression.type", "uncompressed")]);
+    limit(&mut client, "producer_byte_rate", 1000.0);
+    let mut builder = BatchBuilder::new(Compression::Zstd(3));
+    builder.push(NewRecord { value: Some(&vec![0; 500_000]), ..NewRecord::default() });
+    let records = builder.build();
+    let is_throttled =
+        |topic| client.call(9, &produce_request(topic, 1, records.clone())).throttle_time_ms > 0;
+    assert_eq!(["as-sent", "plain"].map(is_throttled), [false, true]);
+}
+
+#[test]
 fn a_consumer_does_not_escape_its_quota_by_reconnecting() {
     let (node, env) = crate::support::node_and_tasks(&MemoryDisk::new(1), &[]);
     let connect = || Client::new(&node, Listener::Broker);

@@ -129,7 +129,7 @@ impl RunningTasks {
         let closing = Closing(self);
         async move {
             let _closing = closing;
-            std::future::pending().await
+            std::future::pending::<()>().await;
         }
     }
 

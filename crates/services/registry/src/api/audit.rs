@@ -20,7 +20,9 @@ const HIDDEN: [&str; 7] = [
     "defaultRuleSet",
     "overrideRuleSet",
 ];
-/// The members that are shown, at any depth.
+/// The members whose own members count too. Any other could only be there to mislead a reader of the log.
+const NESTING: [&str; 3] = ["references", "requests", "associations"];
+/// The members that are shown.
 const SHOWN: [&str; 17] = [
     "compatibility",
     "compatibilityLevel",
@@ -70,7 +72,7 @@ impl Audited {
                 if HIDDEN.contains(&key.as_str()) {
                     values.push(format!("{key}=[hidden]"));
                 } else if matches!(value, Json::Array(_) | Json::Object(_)) {
-                    open.push(value);
+                    open.extend(NESTING.contains(&key.as_str()).then_some(value));
                 } else if SHOWN.contains(&key.as_str()) {
                     values.push(format!("{key}={value}"));
                 }

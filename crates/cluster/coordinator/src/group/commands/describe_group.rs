@@ -12,6 +12,9 @@ use crate::group::shard::{ClassicGroup, ClassicState};
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn describe_group(&self, name: &Name) -> Result<DescribedGroup, GroupError> {
+        if let Some(stored) = self.state().classic(name).filter(|_| self.suspended.contains(name)) {
+            return Ok(described(&ClassicGroup::<T>::restore(stored)));
+        }
         match self.existing(name) {
             Existing::Classic(group) => Ok(described(group)),
             Existing::Simple => {

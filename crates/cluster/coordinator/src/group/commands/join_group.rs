@@ -4,6 +4,8 @@
 //! member replaces and fences its old member id, without a rebalance if the group is stable and its protocol stays the
 //! same (KIP-345). During a rebalance, the response is held until the join phase ends.
 
+use std::slice;
+
 use chronik_types::ErrorCode;
 use chronik_types::Name;
 
@@ -220,9 +222,12 @@ impl<T> GroupShard<T> {
         self.answer(answers);
         self.update_member(&request, &id, token);
         self.renew_session(at, &name, &id);
+        // The member may have brought more metadata than the group's record can take.
+        let record = self.classic.get(&name).filter(|group| group.state == ClassicState::Stable);
+        let record = record.map(|group| group.record(&name)).filter(|it| self.fits(slice::from_ref(it)));
         let Some(group) = self.classic.get_mut(&name) else { return };
-        match group.state {
-            ClassicState::Stable if group.select_protocol() == group.protocol => {
+        match (group.state, record) {
+            (_, Some(record)) if group.select_protocol() == group.protocol => {
                 let is_leader = group.is_leader(&id);
                 let skips = request.version >= 9;
                 let mut answer = group.joined(&id, skips && is_leader);
@@ -232,11 +237,10 @@ impl<T> GroupShard<T> {
                     // not compute one.
                     answer.leader = leader_before.unwrap_or_else(|| "".into());
                 }
-                let record = group.record(&name);
                 let token = group.members.get_mut(&id).and_then(|member| member.joining.take());
                 self.ledger().write(&[record], token.map(|token| (token, GroupReply::JoinGroup(answer))));
             }
-            ClassicState::PreparingRebalance => self.complete_join_if_all(at, &name),
+            (ClassicState::PreparingRebalance, _) => self.complete_join_if_all(at, &name),
             _ => self.prepare_rebalance(at, &name),
         }
     }

@@ -32,7 +32,15 @@ impl<T> GroupShard<T> {
     pub fn all_groups(&self) -> Vec<ListedGroup> {
         let listed = |group_id: Name| {
             let (protocol_type, state, kind) = match self.existing(&group_id) {
-                Existing::Missing | Existing::Simple => (None, ClassicState::Empty.name(), "classic"),
+                // A suspended classic group is only in the records.
+                Existing::Missing | Existing::Simple => match self.state().classic(&group_id) {
+                    Some(stored) if !stored.members.is_empty() => {
+                        (Some(stored.protocol_type.clone()), ClassicState::Stable.name(), "classic")
+                    }
+                    stored => {
+                        (stored.map(|it| it.protocol_type.clone()), ClassicState::Empty.name(), "classic")
+                    }
+                },
                 Existing::Classic(group) => (group.protocol_type.clone(), group.state.name(), "classic"),
                 Existing::Modern(group) => {
                     let is_served = !self.suspended.contains(&group_id);

@@ -25,6 +25,7 @@ mod too_long;
 use chronik_types::Name;
 
 pub(in crate::group) use offset_commit::check_member_commit;
+pub(in crate::group) use offset_delete::TopicDeletion;
 pub(in crate::group) use offset_fetch::check_member_fetch;
 pub use offset_fetch::no_offset;
 pub(in crate::group) use rebalance::after;

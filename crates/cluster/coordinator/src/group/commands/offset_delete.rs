@@ -11,7 +11,7 @@ use chronik_wire::messages::OffsetDeleteRequest;
 use crate::group::GroupShard;
 use crate::group::kind::{Existing, Subscriptions};
 use crate::group::records::{Change, OffsetKey, OffsetValue};
-use crate::group::shard::ClassicState;
+use crate::group::shard::{ClassicState, TICK_WORK_MAX};
 
 impl<T> GroupShard<T> {
     pub(in crate::group) fn offset_delete(
@@ -71,23 +71,66 @@ impl<T> GroupShard<T> {
         Box::new(move |topic| group.is_some_and(|group| group.is_subscribed_to(topic)))
     }
 
-    /// Deletes all groups' offsets for deleted topics. Offsets of a newer topic with the same name are kept.
+    /// Deletes all groups' offsets for deleted topics. Offsets of a newer topic with the same name are kept. If they are
+    /// many, the next ticks delete the rest.
     pub fn topics_deleted(&mut self, topics: &[(TopicId, Name)]) {
-        self.forget_share_topics(topics);
-        // Offsets written by older brokers have no topic id.
-        let is_in =
-            |id: &TopicId, value: &OffsetValue| value.topic_id == *id || value.topic_id == TopicId::ZERO;
-        let mut changes = Vec::new();
-        for (id, topic) in topics {
-            for (group, offsets) in self.state().groups_with_offsets() {
-                let of = offsets.of_topic(topic).filter(|(_, value)| is_in(id, value));
-                changes.extend(of.map(|(partition, _)| tombstone(group, topic, partition)));
-            }
-            let pending =
-                self.pending_offsets().filter(|(key, value)| key.topic == *topic && is_in(id, value));
-            changes.extend(pending.map(|(key, _)| Change::Offset(key.clone(), None)));
+        if topics.is_empty() {
+            return;
         }
+        self.forget_share_topics(topics);
+        let deletion = TopicDeletion {
+            topics: topics.iter().map(|(id, name)| (name.clone(), *id)).collect(),
+            next_group: Name::default(),
+        };
+        let pending = self.pending_offsets().filter(|(key, value)| deletion.takes(&key.topic, value));
+        let changes = pending.map(|(key, _)| Change::Offset(key.clone(), None)).collect();
         self.write_many(changes);
+        self.topic_deletions.push_back(deletion);
+        self.continue_topic_deletions();
+    }
+
+    /// Visits about [`TICK_WORK_MAX`] offsets of deleted topics, or other topics of the groups.
+    pub(in crate::group) fn continue_topic_deletions(&mut self) {
+        let mut work = 0;
+        while work < TICK_WORK_MAX
+            && let Some(deletion) = self.topic_deletions.pop_front()
+        {
+            let mut changes = Vec::new();
+            let mut next_group = None;
+            for (group, offsets) in self.state().offsets.range(deletion.next_group.clone()..) {
+                if work + changes.len() >= TICK_WORK_MAX {
+                    next_group = Some(group.clone());
+                    break;
+                }
+                for topic in offsets.topics().inspect(|_| work += 1).filter(|topic| deletion.has(topic)) {
+                    let gone = offsets.of_topic(topic).filter(|(_, value)| deletion.takes(topic, value));
+                    changes.extend(gone.map(|(partition, _)| tombstone(group, topic, partition)));
+                }
+            }
+            work += changes.len();
+            self.write_many(changes);
+            if let Some(next_group) = next_group {
+                self.topic_deletions.push_front(TopicDeletion { next_group, ..deletion });
+            }
+        }
+    }
+}
+
+/// Deleted topics for which the groups from `next_group` on may still have offsets.
+pub(in crate::group) struct TopicDeletion {
+    topics: BTreeSet<(Name, TopicId)>,
+    next_group: Name,
+}
+
+impl TopicDeletion {
+    fn has(&self, topic: &Name) -> bool {
+        self.topics.range((topic.clone(), TopicId::ZERO)..).next().is_some_and(|(name, _)| name == topic)
+    }
+
+    fn takes(&self, topic: &Name, value: &OffsetValue) -> bool {
+        // Offsets written by older brokers have no topic id.
+        self.topics.contains(&(topic.clone(), value.topic_id))
+            || value.topic_id == TopicId::ZERO && self.has(topic)
     }
 }
 

@@ -12,6 +12,7 @@ use super::{
 use crate::group::GroupShard;
 use crate::group::api::GroupError;
 use crate::group::kind::Existing;
+use crate::group::limits::{MEMBER_RECORDS, keys_fit};
 use crate::group::records::Change;
 use crate::group::shard::ClassicState;
 use crate::view::EventContext;
@@ -56,6 +57,10 @@ impl<T> GroupShard<T> {
         let members = &draft.group().members;
         if members.len() >= max && !members.contains_key(id) {
             let message = format!("The group is full: group.{}.max.size is {max}.", P::KIND.name());
+            return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
+        }
+        if !members.contains_key(id) && !keys_fit(&draft.name, || MEMBER_RECORDS * (members.len() + 1)) {
+            let message = "The group is full: its id is too long for more members.";
             return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
         }
         Ok(())

@@ -8,6 +8,7 @@ use crate::group::GroupShard;
 use crate::group::api::GroupError;
 use crate::group::commands::after;
 use crate::group::kind::{Existing, with_policy};
+use crate::group::limits::MEMBER_RECORDS;
 use crate::group::shard::Timer;
 use crate::view::EventContext;
 
@@ -44,7 +45,7 @@ impl<T> GroupShard<T> {
         with_policy!(group.kind(), P => {
             let mut room = self.options.batch_bytes_max / 2;
             let fits = |other: &&Name| {
-                let tombstones = 3 * (name.len() + other.len() + TOMBSTONE_OVERHEAD);
+                let tombstones = MEMBER_RECORDS * (name.len() + other.len() + TOMBSTONE_OVERHEAD);
                 room.checked_sub(tombstones).inspect(|left| room = *left).is_some()
             };
             let others = self.timers.ended_sessions(name, at.clock).filter(|other| *other != id).take_while(fits);

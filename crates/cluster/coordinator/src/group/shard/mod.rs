@@ -9,7 +9,7 @@ mod classic;
 mod timers;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use chronik_types::{ErrorCode, LeaderEpoch, Millis};
@@ -22,7 +22,7 @@ use chronik_config::GroupConfig;
 use chronik_runtime::panics;
 use chronik_types::{Name, PartitionIndex};
 
-use super::commands::{after, too_long};
+use super::commands::{TopicDeletion, after, too_long};
 use super::coordinator::NAME;
 use super::kind::{AnyGroup, with_policy};
 use super::modern::Assignments;
@@ -64,6 +64,7 @@ pub struct GroupShard<T> {
     pub(super) suspended: BTreeSet<Name>,
     /// The groups that the running check for expired offsets has yet to visit.
     pub(super) expiring: BTreeSet<Name>,
+    pub(super) topic_deletions: VecDeque<TopicDeletion>,
     /// The version of the metadata image at which each modern group's metadata hash was last checked.
     pub(super) hashed: BTreeMap<Name, i64>,
     /// The in-memory state of the streams groups that have members.
@@ -91,6 +92,7 @@ impl<T> GroupShard<T> {
             timers: Timers::default(),
             suspended,
             expiring: BTreeSet::new(),
+            topic_deletions: VecDeque::new(),
             hashed: BTreeMap::new(),
             streams: BTreeMap::new(),
             streams_rebalances: Cell::new(0),
@@ -265,6 +267,7 @@ impl<T> GroupShard<T> {
     /// Fires due timers, up to [`TICK_WORK_MAX`]: session timeouts, rebalance timeouts and offset expiry. The resulting
     /// records and replies are then in the ledger.
     pub fn tick(&mut self, at: &EventContext<'_>) {
+        self.continue_topic_deletions();
         let mut work = 0;
         while work < TICK_WORK_MAX
             && let Some(timer) = self.timers.due(at.clock)
@@ -299,7 +302,7 @@ impl<T> GroupShard<T> {
 
     /// When [`GroupShard::tick`] has something to do, on the monotonic clock; a time that is past means now.
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.timers.next()
+        if self.topic_deletions.is_empty() { self.timers.next() } else { Some(Millis(0)) }
     }
 
     /// Returns the ledger of pending writes and waiting callers.

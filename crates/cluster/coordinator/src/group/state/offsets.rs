@@ -24,6 +24,11 @@ impl Offsets {
             .flat_map(|(topic, of)| of.iter().map(move |(partition, value)| (topic, *partition, value)))
     }
 
+    /// Iterates over the topics that have offsets.
+    pub fn topics(&self) -> impl Iterator<Item = &Name> {
+        self.0.keys()
+    }
+
     /// Iterates over the offsets of one topic.
     pub fn of_topic(&self, topic: &str) -> impl Iterator<Item = (PartitionIndex, &OffsetValue)> {
         self.0.get(topic).into_iter().flatten().map(|(partition, value)| (*partition, value))

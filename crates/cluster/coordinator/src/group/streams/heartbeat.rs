@@ -16,7 +16,7 @@ use chronik_wire::messages::streams_group_heartbeat_response::{Status, TaskIds};
 
 use super::endpoints::Endpoints;
 use super::request::{self, invalid};
-use super::target::{Input, assign, assignment_configs, tag};
+use super::target::{Input, assign, assignment_configs};
 use super::topology::{self, Topology};
 use super::{Live, Role, Streams, StreamsGroup, StreamsMember, StreamsStatus, TaskKey, in_role};
 use crate::group::GroupShard;
@@ -329,7 +329,8 @@ fn statuses(beat: &Beat<'_>, group: &StreamsGroup, member: &StreamsMember, live:
         );
     }
     all.extend(live.layout.problem.clone());
-    let missing = beat.config.rack_tags.iter().filter(|key| tag(&member.metadata, key).is_none());
+    let present: BTreeSet<&Name> = member.metadata.client_tags.iter().map(|tag| &tag.key).collect();
+    let missing = beat.config.rack_tags.iter().filter(|key| !present.contains(key));
     let missing: Vec<Name> = missing.cloned().collect();
     if beat.request.version >= 1 && !missing.is_empty() {
         all.push(StreamsStatus::MissingClientTags.with(format!(

@@ -25,7 +25,7 @@ pub(super) fn assignment_configs(config: &StreamsGroupConfig) -> Vec<KeyValue> {
 }
 
 /// Returns the member's value of a client tag.
-pub(super) fn tag<'a>(member: &'a StreamsMemberValue, key: &Name) -> Option<&'a Name> {
+fn tag<'a>(member: &'a StreamsMemberValue, key: &Name) -> Option<&'a Name> {
     member.client_tags.iter().find(|tag| tag.key == *key).map(|tag| &tag.value)
 }
 

@@ -71,6 +71,15 @@ fn members_join_sync_and_beat() {
 }
 
 #[test]
+fn a_suspended_group_is_shown_with_its_members() {
+    let (mut world, ..) = two();
+    world.shard.classic.clear();
+    world.shard.suspended.insert("g".into());
+    assert_eq!(&*world.shard.all_groups()[0].group_state, "Stable");
+    assert_eq!(world.shard.describe_group(&"g".into()).unwrap().members.len(), 2);
+}
+
+#[test]
 fn a_silent_member_is_out_and_the_others_rejoin() {
     let (mut world, one, two) = two();
     for _ in 0..3 {

@@ -83,6 +83,33 @@ fn offsets_expire_in_steps() {
 }
 
 #[test]
+fn the_offsets_of_a_deleted_topic_go_in_steps() {
+    let mut world = world();
+    for group in 0..20 {
+        let mut request = commit(&format!("g{group}"), -1, "", 1);
+        for_partitions(&mut request, 0..1000);
+        world.ask(request.into());
+    }
+    let id = commit("g", -1, "", 1).topics[0].topic_id;
+    world.with(|shard, _| shard.topics_deleted(&[(id, "a".into())]));
+    assert_eq!(world.shard.state().groups_with_offsets().len(), 16);
+    world.pass(0);
+    assert_eq!(world.shard.state().groups_with_offsets().len(), 0);
+}
+
+#[test]
+fn a_long_group_id_is_not_stored_for_many_members() {
+    let mut world = world();
+    let group = Name::from("g".repeat(32_000));
+    let joins = |id: &usize| {
+        let mut request = Consumer::new(&id.to_string(), &[]).request(0);
+        request.body.group_id = group.clone();
+        matches!(world.ask(request.into()), GroupReply::ConsumerHeartbeat(Ok(_)))
+    };
+    assert_eq!((0..100).take_while(joins).count(), 43);
+}
+
+#[test]
 fn a_request_may_name_every_partition_but_not_many_more() {
     let mut world = world();
     world.cluster.create("wide", 50_000);
@@ -126,7 +153,7 @@ fn a_transaction_keeps_one_offset_for_each_partition() {
     for offset in 0..10 {
         world.ask(OffsetCommit { producer: Some(producer), ..commit("g", -1, "", offset) }.into());
     }
-    assert_eq!(Vec::from_iter(world.shard.pending_offsets().map(|(_, value)| value.offset)), [Offset(9)]);
+    assert_eq!(world.shard.pending_offsets().map(|(_, value)| value.offset).collect::<Vec<_>>(), [Offset(9)]);
 }
 
 #[test]
@@ -139,7 +166,7 @@ fn the_metadata_of_classic_members_is_bounded() {
     };
     assert!(screened(&world, joining(1, 3, 1000)).is_ok());
     assert!(screened(&world, joining(1, 5, 1000)).is_err() && screened(&world, joining(1, 21, 0)).is_err());
-    let tokens = Vec::from_iter((1..=6).map(|fresh| world.start(joining(fresh, 3, 1000).into())));
+    let tokens = (1..=6).map(|fresh| world.start(joining(fresh, 3, 1000).into())).collect::<Vec<_>>();
     assert!(tokens[..5].iter().all(|token| world.waits(*token)));
     assert_eq!(JoinGroup::reply(world.answer(tokens[5])).unwrap().error_code, ErrorCode::GroupMaxSizeReached);
 }

@@ -192,6 +192,7 @@ fn a_capped_share_partition_stops_growing_and_loses_nothing() {
         world.machine.set_capped(true);
         assert_eq!(world.work(|_| true), 0);
         assert_eq!(world.machine.runs.totals().deferred, 64);
+        assert!(world.machine.is_at_cap());
         let memory = world.machine.deferral_memory().unwrap();
         assert!((10_000..32 << 10).contains(&memory), "{memory}");
         world.now += Duration::from_secs(11);

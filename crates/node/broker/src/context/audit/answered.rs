@@ -1,12 +1,13 @@
 //! Follows a change to its response, and audits each of its parts with that part's outcome.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::future::poll_fn;
 use std::task::Poll;
 
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::audit::{Act, Change, Outcome};
+use chronik_types::acl::Operation;
 use chronik_types::{ErrorCode, Name, PartitionIndex};
 use chronik_wire::Response;
 
@@ -60,6 +61,9 @@ impl Watched {
         for Part { target, is_permitted, key, values, partitions } in parts {
             // What the ACLs refuse has a line of its own. They may have changed since the request arrived.
             let outcome = |key: &Key| match codes.as_ref().map(|codes| codes.get(key)) {
+                Some(ErrorCode::None) if codes.as_ref().is_some_and(|codes| codes.mixed.contains(key)) => {
+                    Some(Outcome::MIXED)
+                }
                 Some(ErrorCode::None) => Some(Outcome::OK),
                 _ if !is_permitted => None,
                 Some(code) if is_denial(code) => None,
@@ -85,6 +89,9 @@ impl Watched {
             values.extend(response.map(results).unwrap_or_default());
         }
         let changes = changes.into_iter().map(|(((operation, resource, name), outcome), values)| {
+            // A listing changes nothing and needs no ACL, so its lines have a rate.
+            let may_have_effect = outcome.may_have_effect && operation != Operation::Describe;
+            let outcome = Outcome { may_have_effect, ..outcome };
             (Change { operation, resource, name, detail: None, values }, outcome)
         });
         self.context.audit(Act::Changed(&changes.collect::<Vec<_>>()));
@@ -150,6 +157,8 @@ fn results(response: &Response) -> Vec<String> {
 struct Codes {
     /// If an entry is repeated, its success counts.
     by_key: BTreeMap<Key, ErrorCode>,
+    /// The repeated entries that have both succeeded and failed.
+    mixed: BTreeSet<Key>,
     /// The code of what has no entry: success if anything has succeeded, and otherwise the first error.
     other: ErrorCode,
 }
@@ -161,10 +170,12 @@ impl Codes {
 
     fn of(image: &MetadataImage, response: &Response) -> Codes {
         let mut by_key = BTreeMap::new();
+        let mut mixed = BTreeSet::new();
         let mut add = |key: Key, code: ErrorCode| {
-            let known = by_key.entry(key).or_insert(code);
-            if code.is_none() {
-                *known = code;
+            let known = by_key.entry(key.clone()).or_insert(code);
+            if known.is_none() != code.is_none() {
+                *known = ErrorCode::None;
+                mixed.insert(key);
             }
         };
         entries(image, response, &mut add);
@@ -173,7 +184,7 @@ impl Codes {
         if !by_key.values().any(|code| code.is_none()) {
             response.errors(&mut |code| other = if other.is_none() { code } else { other });
         }
-        Codes { by_key, other }
+        Codes { by_key, mixed, other }
     }
 }
 

@@ -364,9 +364,11 @@ impl Reader<'_> {
         }
     }
 
-    /// A member that leaves by itself names only itself, and knows its id.
+    /// A member that leaves by itself names only itself, knows its id, and is rarely a static one.
     fn remove_members(&mut self, request: &m::LeaveGroupRequest) {
-        if request.members.len() > 1 || request.members.iter().any(|one| one.member_id.is_empty()) {
+        let mut members = request.members.iter();
+        if members.len() > 1 || members.any(|one| one.member_id.is_empty() || one.group_instance_id.is_some())
+        {
             let members =
                 request.members.iter().map(|one| one.group_instance_id.as_ref().unwrap_or(&one.member_id));
             let members: Vec<&str> = members.map(|id| &**id).collect();

@@ -8,6 +8,9 @@ use chronik_types::acl::{Operation, PatternType, Permission, ResourceType};
 
 pub(super) const DEFAULT: &str = "(default)";
 const HIDDEN: &str = "[hidden]";
+const LEVELS: [&str; 7] = ["OFF", "FATAL", "ERROR", "WARN", "INFO", "DEBUG", "TRACE"];
+/// The longest stored value that is shown beside a change. A request can name one key very often.
+const FORMER_BYTES_MAX: usize = 100;
 /// `PatternType.MATCH`, which only a filter can have.
 const MATCH: i8 = 2;
 
@@ -19,7 +22,10 @@ pub(super) fn shown(kind: ResourceKind, key: &str, value: Option<&str>) -> Strin
         ResourceKind::Group => Scope::Group,
         ResourceKind::ClientMetrics => Scope::ClientMetrics,
         ResourceKind::Broker | ResourceKind::Other(_) => Scope::Broker,
-        ResourceKind::BrokerLogger => return value.to_owned(),
+        ResourceKind::BrokerLogger => {
+            let is_level = LEVELS.iter().any(|level| level.eq_ignore_ascii_case(value.trim()));
+            return if is_level { value } else { HIDDEN }.to_owned();
+        }
     };
     find(scope, key).and_then(|key| key.shown(value.trim())).unwrap_or_else(|| {
         // A mirror's login names the files whose contents the brokers send to its source.
@@ -29,7 +35,7 @@ pub(super) fn shown(kind: ResourceKind, key: &str, value: Option<&str>) -> Strin
     })
 }
 
-/// Describes one operation on a key, with the start of the value that is stored now.
+/// Describes one operation on a key, with the value that is stored now.
 pub(super) fn of_operation(
     kind: ResourceKind,
     (key, operation, value): (&str, i8, Option<&str>),
@@ -42,7 +48,10 @@ pub(super) fn of_operation(
         Some(AlterOp::Subtract) => ("-=", value),
         None => ("?=", value),
     };
-    let before = stored.map(|stored| format!(" (was {:.100})", shown(kind, key, Some(stored))));
+    let before = stored.map(|stored| match stored.len() {
+        ..=FORMER_BYTES_MAX => format!(" (was {})", shown(kind, key, Some(stored))),
+        _ => " (was set)".to_owned(),
+    });
     format!("{key}{sign}{}{}", shown(kind, key, value), before.unwrap_or_default())
 }
 

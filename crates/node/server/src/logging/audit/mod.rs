@@ -88,13 +88,12 @@ impl AuditLog {
 
     fn offer(&self, event: &AuditEvent<'_>, lines: impl FnOnce() -> Vec<String>) {
         let source = Source::of(event);
-        let is_admitted = self.0.queue.lock().admit(source, self.0.since.elapsed());
-        if is_admitted {
-            self.push(&event.party, lines());
-        } else {
+        let is_admitted = self.0.queue.lock().admit(source.clone(), self.0.since.elapsed());
+        let lines = is_admitted.then(lines);
+        if !lines.is_some_and(|lines| self.0.queue.lock().push_admitted(source, &event.party, lines)) {
             DROPPED.fetch_add(1, Ordering::Relaxed);
-            self.0.changed.notify_all();
         }
+        self.0.changed.notify_all();
     }
 
     fn push(&self, party: &Party, lines: Vec<String>) {

@@ -16,7 +16,8 @@ use super::line;
 const DROP_BYTES: usize = 4 << 20;
 /// With this many, its changes wait. It is more, so that logins and reads alone hold up no change.
 const BACKLOG_BYTES: usize = 8 << 20;
-/// With this many unwritten bytes of all parties, those limits are divided by [`CROWDED_DIVISOR`].
+/// With this many unwritten bytes of all parties, those limits are divided by [`CROWDED_DIVISOR`]. No party counts with
+/// more than [`BACKLOG_BYTES`], which its last change may have exceeded by much.
 const CROWDED_BYTES: usize = 64 << 20;
 const CROWDED_DIVISOR: usize = 256;
 
@@ -62,6 +63,8 @@ pub(super) struct Queue {
     /// The unwritten bytes of each party, which include the line that is being written.
     unwritten: BTreeMap<Party, usize>,
     bytes: usize,
+    /// The part of `bytes` that counts towards [`CROWDED_BYTES`].
+    crowding: usize,
     second: u64,
     /// The events that were admitted in that second.
     admitted: BTreeMap<Source, u32>,
@@ -92,10 +95,26 @@ impl Queue {
             }
             return true;
         }
-        let source = if source.is_made_up { of_address } else { source };
+        self.count_drop(if source.is_made_up { of_address } else { source });
+        false
+    }
+
+    /// Queues the lines of an admitted event as far as its party has room. If that is not all, it counts as dropped, and
+    /// the result is false.
+    pub(super) fn push_admitted(&mut self, source: Source, party: &Party, lines: Vec<String>) -> bool {
+        for (place, line) in lines.into_iter().enumerate() {
+            if place > 0 && self.exceeds(party, DROP_BYTES) {
+                self.count_drop(source);
+                return false;
+            }
+            self.push(party, [line]);
+        }
+        true
+    }
+
+    fn count_drop(&mut self, source: Source) {
         let has_room = self.dropped.len() < COUNTED_SOURCES_MAX || self.dropped.contains_key(&source);
         *self.dropped.entry(if has_room { source } else { Source::any(source.event) }).or_default() += 1;
-        false
     }
 
     pub(super) fn has_backlog(&self, party: &Party) -> bool {
@@ -103,14 +122,16 @@ impl Queue {
     }
 
     fn exceeds(&self, party: &Party, bytes: usize) -> bool {
-        let limit = if self.bytes < CROWDED_BYTES { bytes } else { bytes / CROWDED_DIVISOR };
+        let limit = if self.crowding < CROWDED_BYTES { bytes } else { bytes / CROWDED_DIVISOR };
         self.unwritten.get(party).is_some_and(|unwritten| *unwritten >= limit)
     }
 
-    pub(super) fn push(&mut self, party: &Party, lines: Vec<String>) {
+    pub(super) fn push(&mut self, party: &Party, lines: impl IntoIterator<Item = String>) {
         for line in lines {
+            let unwritten = self.unwritten.entry(party.clone()).or_default();
+            self.crowding += line.len().min(BACKLOG_BYTES.saturating_sub(*unwritten));
             self.bytes += line.len();
-            *self.unwritten.entry(party.clone()).or_default() += line.len();
+            *unwritten += line.len();
             self.lines.push_back((party.clone(), line));
         }
     }
@@ -124,6 +145,7 @@ impl Queue {
         let unwritten = self.unwritten.get_mut(party).expect("a line is counted until it is written");
         *unwritten -= bytes;
         self.bytes -= bytes;
+        self.crowding -= bytes.min(BACKLOG_BYTES.saturating_sub(*unwritten));
         if *unwritten == 0 {
             self.unwritten.remove(party);
         }
@@ -153,6 +175,6 @@ impl Queue {
                 *count,
             )
         });
-        self.push(&Party::Node, lines.collect());
+        self.push(&Party::Node, lines);
     }
 }

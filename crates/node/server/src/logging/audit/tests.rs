@@ -103,6 +103,22 @@ fn a_flood_behind_a_stalled_reader_costs_others_nothing_and_loses_no_change() {
 }
 
 #[test]
+fn one_huge_request_leaves_the_others_their_share() {
+    let mut queue = Queue::default();
+    let [mallory, alice] = ["mallory", "alice"].map(|name| Party::User(name.into()));
+    let megabytes = |count| vec!["x".repeat(1 << 20); count];
+    assert!(!queue.push_admitted(Source::of(&event(&"mallory", refusal("x"))), &mallory, megabytes(70)));
+    assert!(queue.bytes() == 4 << 20 && queue.has_drops());
+    queue.push(&mallory, megabytes(70));
+    queue.push(&alice, megabytes(1));
+    assert!(queue.has_backlog(&mallory) && !queue.has_backlog(&alice));
+    while let Some((party, line)) = queue.take() {
+        queue.written(&party, line.len());
+    }
+    assert!(!queue.has_backlog(&mallory));
+}
+
+#[test]
 fn each_source_has_a_rate_of_its_own() {
     let mut queue = Queue::default();
     let mut admitted = |count, event: &dyn Fn(usize) -> Source| {
