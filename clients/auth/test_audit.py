@@ -148,7 +148,8 @@ def test_schemas_have_a_line_if_they_change(node):
     Log(node).line(name="shop", operation="DELETE", detail="DELETE /subjects/shop-value")
     lines = Log(node).lines(event="change", api="HTTP", principal="User:root", name="shop")
     assert [line["outcome"] for line in lines] == ["ok", "HTTP 409", "ok", "ok"]
-    assert lines[0]["detail"].endswith(f"\nid={schema_id}") and lines[2]["detail"].endswith('mode="READWRITE"')
+    assert lines[0]["detail"].endswith(f"\ngot id={schema_id}")
+    assert lines[2]["detail"].endswith('mode="READWRITE"')
 
 
 def test_a_check_of_a_mirror_says_where_which_secret_went(node, tmp_path):

@@ -144,8 +144,10 @@ impl AuditRecord {
     fn write(&mut self, outcome: &Outcome) {
         let changes: Vec<_> = self.changes.drain(..).map(|change| (change, outcome.clone())).collect();
         if !changes.is_empty() {
-            let (party, address, api, act) =
-                (self.party.clone(), self.address, self.api, Act::Changed(&changes));
+            let party = self.party.clone();
+            let address = self.address;
+            let api = self.api;
+            let act = Act::Changed(&changes);
             self.env.audit(&AuditEvent { party, principal: Some(&self.principal), address, api, act });
         }
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use chronik_types::Name;
 
+use crate::backoff::Backoff;
 use crate::owner::Party;
 use crate::panics::Panic;
 
@@ -17,8 +18,8 @@ use crate::panics::Panic;
 const SUBJECT_PANICS: u32 = 2;
 /// The panic at which a user is suspended. Only the first [`SUBJECT_PANICS`] of each subject count.
 const USER_PANICS: u32 = 8;
-/// How long the first suspension lasts.
-const FIRST_PAUSE: Duration = Duration::from_secs(30);
+/// How long suspensions last: 30 s at first, and at most a year.
+const PAUSES: Backoff = Backoff::from_millis(30_000, 365 * 86_400_000);
 /// For how long panics are remembered after the last one, or after the end of its suspension.
 const REMEMBERED: Duration = Duration::from_hours(24);
 /// The most suspects that are remembered.
@@ -124,7 +125,7 @@ impl Suspensions {
         let count = former.as_ref().map_or(1, |former| former.count.saturating_add(1));
         let mut kinds = former.map(|former| former.work).unwrap_or_default();
         kinds.insert(work);
-        let pause = |doublings: u32| (FIRST_PAUSE * (1 << doublings.min(20))).min(self.pause_max);
+        let pause = |doublings: u32| PAUSES.after(doublings).min(self.pause_max);
         let until = count.checked_sub(allowed).map(|doublings| now + pause(doublings));
         let forget_at = until.unwrap_or(now) + REMEMBERED;
         let record = Record { count, latest: panic.clone(), at: now, until, work: kinds, forget_at };

@@ -26,6 +26,8 @@ use crate::reply::{Reply, Started};
 
 /// How long forwarding is retried (`request.timeout.ms` is 30 s in Kafka's clients and brokers).
 const FORWARD_MAX: Duration = Duration::from_secs(30);
+/// The most that an envelope adds to a request, besides its principal.
+const ENVELOPE_OVERHEAD: usize = 256;
 /// The backoff between attempts.
 const BACKOFF: Duration = Duration::from_millis(20);
 
@@ -128,6 +130,14 @@ async fn forward(context: &RequestContext, frame: Bytes) -> Reply {
                 ));
             }
             let envelope = context.envelope(frame.clone());
+            // The controller would close the connection, which the requests of all users share.
+            let bytes =
+                frame.len() + envelope.request_principal.as_ref().map_or(0, Bytes::len) + ENVELOPE_OVERHEAD;
+            if bytes > cluster.config().network.request_bytes_max as usize {
+                return Reply::Close(
+                    "with its envelope, the request exceeds socket.request.max.bytes".into(),
+                );
+            }
             let channel = cluster.peers.channel(&to.host, to.port, Purpose::Forwarding);
             let answer = channel.ask(FORWARD_MAX, move |_| envelope);
             match cluster.unless_replaced(to.id, answer).await {

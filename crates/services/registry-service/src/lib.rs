@@ -269,6 +269,8 @@ fn end_audit(mut record: AuditRecord, answer: &Result<RegistryAnswer, Error>) {
     let outcome = match answer {
         Ok(RegistryAnswer::Response(response)) => {
             let id = response.body.split_once("\"id\":").and_then(|(_, rest)| rest.split([',', '}']).next());
+            // The response to a change of a config repeats its metadata, whose values are strings.
+            let id = id.and_then(|id| id.parse::<i32>().ok());
             record.changes[0].values.extend(id.map(|id| format!("got id={id}")));
             audit::Outcome::of_status(response.status)
         }

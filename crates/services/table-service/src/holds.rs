@@ -2,9 +2,10 @@
 //!
 //! A log of a topic with a table keeps everything until it is told. A full disk lifts that, and the table then records
 //! what it has missed; but not for a compacted topic, where it could not tell. Nor does a table hold records
-//! beyond what a rule of `chronik.topic.rules` allows their topic to keep.
+//! beyond what a rule of `chronik.topic.rules` allows their topic to keep. That counts from their arrival, since the
+//! timestamps of a backfill are old before the table could have read it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use chronik_runtime::wait::unless;
 use chronik_tier::Lineage;
 use chronik_tier::planner::{self, Limits, Local};
 use chronik_types::{Offset, PartitionIndex, TopicId};
+use parking_lot::Mutex;
 
 use crate::{Tables, config_of};
 
@@ -24,7 +26,32 @@ const PACE: Duration = Duration::from_millis(500);
 /// The most, for disks that fill up and for logs that are opened again.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
+/// The ends that a partition had at some recent times, oldest first.
+#[derive(Default)]
+struct Ends(VecDeque<(Duration, Offset)>);
+
+/// For each partition under a rule, its ends for the bound on time and for the bound on size.
+type Arrivals = BTreeMap<(TopicId, usize), [Ends; 2]>;
+
+impl Ends {
+    /// Notes the present end. Returns an offset below which all records have been here for `age`.
+    fn older_than(&mut self, age: Duration, now: Duration, end: Offset) -> Option<Offset> {
+        const MARKS: u32 = 8;
+        // The log may have been truncated.
+        self.0.iter_mut().for_each(|(_, former)| *former = end.min(*former));
+        if self.0.back().is_none_or(|(at, _)| now.saturating_sub(*at) >= age / MARKS) {
+            self.0.push_back((now, end));
+        }
+        let is_old = |(at, _): &&(Duration, Offset)| now.saturating_sub(*at) >= age;
+        while self.0.get(1).as_ref().is_some_and(is_old) {
+            self.0.pop_front();
+        }
+        self.0.front().filter(is_old).map(|(_, end)| *end)
+    }
+}
+
 pub(crate) async fn run(tables: Arc<Tables>) -> Result<Infallible, Problem> {
+    let arrivals = Arc::new(Mutex::new(Arrivals::new()));
     let mut before = BTreeSet::new();
     loop {
         let changed = tables.topics_changed.next();
@@ -36,10 +63,13 @@ pub(crate) async fn run(tables: Arc<Tables>) -> Result<Infallible, Problem> {
         }
         let all: Vec<_> = topics.union(&before).copied().collect();
         let here = Arc::clone(&tables);
+        let arrivals = Arc::clone(&arrivals);
         let hold_all = move || {
+            let mut arrivals = arrivals.lock();
+            let mut former = std::mem::take(&mut *arrivals);
             let policy = here.cluster.with_layers(&here.cluster.image(), TopicPolicy::resolve);
             for topic in all {
-                hold_topic(&here, &policy, topic);
+                hold_topic(&here, &policy, topic, [&mut former, &mut arrivals]);
             }
         };
         tables.cluster.run_maintenance(hold_all).await;
@@ -49,8 +79,8 @@ pub(crate) async fn run(tables: Arc<Tables>) -> Result<Infallible, Problem> {
     }
 }
 
-/// Blocks.
-fn hold_topic(tables: &Tables, policy: &TopicPolicy, topic_id: TopicId) {
+/// Moves the arrivals that are still needed from `former` to `kept`. Blocks.
+fn hold_topic(tables: &Tables, policy: &TopicPolicy, topic_id: TopicId, [former, kept]: [&mut Arrivals; 2]) {
     let image = tables.cluster.image();
     let count = image.state.topic(topic_id).map_or(0, |topic| topic.partitions.len());
     let mut bounds = None;
@@ -71,8 +101,13 @@ fn hold_topic(tables: &Tables, policy: &TopicPolicy, topic_id: TopicId) {
         let bounds = *bounds.get_or_insert_with(|| {
             policy.retention_bounds(&partition.name.topic, topic, &config_of(&image.state, topic_id))
         });
-        let is_bounded = topic.has_table && !topic.cleanup_compact && bounds != RetentionBounds::default();
-        let overdue = is_bounded.then(|| overdue_end(tables, &partition, (topic_id, at), bounds)).flatten();
+        let is_bounded = topic.has_table && !topic.cleanup_compact && bounds.ms.or(bounds.bytes).is_some();
+        let overdue = is_bounded.then(|| {
+            let key = (topic_id, at);
+            let ends = kept.entry(key).or_insert_with(|| former.remove(&key).unwrap_or_default());
+            overdue_end(tables, &partition, key, bounds, ends)
+        });
+        let overdue = overdue.flatten();
         partition.hold_retention(needed_from.max(overdue));
     }
 }
@@ -81,8 +116,26 @@ fn hold_topic(tables: &Tables, policy: &TopicPolicy, topic_id: TopicId) {
 fn overdue_end(
     tables: &Tables,
     partition: &Partition,
+    key: (TopicId, usize),
+    RetentionBounds { ms, bytes, grace_ms }: RetentionBounds,
+    [for_time, for_size]: &mut [Ends; 2],
+) -> Option<Offset> {
+    let end = partition.with_log(|_, high_watermark| high_watermark)?;
+    let now = tables.env().elapsed();
+    let overdue = |ends: &mut Ends, age_ms, limits| {
+        let arrived = ends.older_than(Duration::from_millis(age_ms), now, end)?;
+        Some(expired_end(tables, partition, key, limits)?.min(arrived))
+    };
+    let by_time = ms.and_then(|age_ms| overdue(for_time, age_ms, Limits { ms, bytes: None }));
+    by_time.max(bytes.and_then(|_| overdue(for_size, grace_ms, Limits { ms: None, bytes })))
+}
+
+/// Returns the offset below which retention with these limits would delete a partition's records. Blocks.
+fn expired_end(
+    tables: &Tables,
+    partition: &Partition,
     (topic_id, at): (TopicId, usize),
-    RetentionBounds { ms, bytes }: RetentionBounds,
+    Limits { ms, bytes }: Limits,
 ) -> Option<Offset> {
     let now = tables.cluster.clocks.now(tables.env());
     partition.with_log(|log, high_watermark| {
@@ -98,4 +151,19 @@ fn overdue_end(
             planner::expire(segments, &lineage, local, Limits { ms, bytes }, now).start
         })
     })?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_count_from_their_arrival() {
+        let mut ends = Ends::default();
+        let mut at =
+            |now| ends.older_than(Duration::from_secs(80), Duration::from_secs(now), Offset(now as i64));
+        let seen: Vec<_> = (0..200).map(&mut at).collect();
+        assert_eq!([seen[79], seen[80], seen[199]], [None, Some(Offset(0)), Some(Offset(110))]);
+        assert!(ends.0.len() <= 10);
+    }
 }

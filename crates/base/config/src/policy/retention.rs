@@ -30,6 +30,8 @@ const FILE_DELAY_MS_MAX: u64 = 3_600_000;
 pub struct RetentionBounds {
     pub ms: Option<u64>,
     pub bytes: Option<u64>,
+    /// The time for two of the table's commits, which `ms` includes.
+    pub grace_ms: u64,
 }
 
 impl TopicPolicy {
@@ -41,13 +43,13 @@ impl TopicPolicy {
             let bounds = rules().flat_map(|rule| &rule.conditions).filter_map(Condition::upper_bound);
             bounds.filter(|(bounded, _)| *bounded == key).map(|(_, most)| most).min()
         };
-        let with_grace = |ms: u64| {
-            let interval_ms = table.interval_ms.min(ms.max(TableConfig::resolve(&NoOverrides).interval_ms));
-            ms.saturating_add(interval_ms.saturating_mul(2))
-        };
+        let ms = least("retention.ms");
+        let default_ms = TableConfig::resolve(&NoOverrides).interval_ms;
+        let grace_ms = table.interval_ms.min(ms.unwrap_or(0).max(default_ms)).saturating_mul(2);
         let counted = topic.retention_bytes.filter(|_| rules().any(|rule| rule.total_bytes().is_some()));
         RetentionBounds {
-            ms: least("retention.ms").map(with_grace),
+            ms: ms.map(|ms| ms.saturating_add(grace_ms)),
+            grace_ms,
             bytes: least("retention.bytes").into_iter().chain(counted).min(),
         }
     }

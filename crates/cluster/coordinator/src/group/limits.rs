@@ -26,9 +26,9 @@ pub(super) const MEMBER_RECORDS: usize = 3;
 const SHORT_ID_BYTES: usize = 256;
 const KEY_BYTES_MAX: usize = 4 << 20;
 
-/// Whether a group with this id may have so many records for its partitions, or for its members.
-pub(super) fn keys_fit(group: &str, records: impl FnOnce() -> usize) -> bool {
-    group.len() <= SHORT_ID_BYTES || group.len().saturating_mul(records()) <= KEY_BYTES_MAX
+/// Whether the id of a group or a member is short enough for so many records.
+pub(super) fn keys_fit(id: &str, records: impl FnOnce() -> usize) -> bool {
+    id.len() <= SHORT_ID_BYTES || id.len().saturating_mul(records()) <= KEY_BYTES_MAX
 }
 
 /// The error for a share group that [`keys_fit`] refuses.

@@ -25,7 +25,8 @@ async fn handle(context: RequestContext, request: Request) -> Response {
     let require_stable = request.require_stable;
     let mut wanted = if version >= 8 { request.groups } else { vec![only_group(request)] };
     drop_repeats(&mut wanted);
-    let (context, wanted) = (&context, &wanted);
+    let context = &context;
+    let wanted = &wanted;
     let answers = ask_each((0..wanted.len()).collect(), |at: usize| async move {
         let group = &wanted[at];
         let group_id = group.group_id.clone();

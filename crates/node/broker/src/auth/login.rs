@@ -228,7 +228,8 @@ impl Login {
             KnownAccounts { acceptor, claim, ..KnownAccounts::new(cluster, logins, security, mechanism) };
         let step = exchange.server.step(message, &accounts);
         exchange.claim = accounts.claim.into_inner();
-        let (user, refusal) = (exchange.claim.user.clone(), exchange.claim.refusal.clone());
+        let user = exchange.claim.user.clone();
+        let refusal = exchange.claim.refusal.clone();
         let outcome = state.advance(cluster, security, exchange, step);
         let failure = match &outcome {
             _ if is_audited => None,

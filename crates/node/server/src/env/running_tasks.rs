@@ -88,7 +88,8 @@ impl RunningTasks {
             names.truncate(NAMED_MAX);
             names.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() }
         };
-        let (computing, running) = (named(COMPUTING), named(RUNNING));
+        let computing = named(COMPUTING);
+        let running = named(RUNNING);
         if !computing.is_empty() || !running.is_empty() {
             tracing::warn!(
                 computing,

@@ -514,7 +514,9 @@ struct CountedConnection {
 impl CountedConnection {
     /// Counts, audits and logs a TLS handshake that has failed.
     fn report_handshake(&self, error: &anyhow::Error) {
-        let (node, address, listener) = (&self.acceptor.node, self.address, &self.bound.endpoint.listener);
+        let node = &self.acceptor.node;
+        let address = self.address;
+        let listener = &self.bound.endpoint.listener;
         let refusal = error.downcast_ref::<Refusal>();
         let subject = refusal.map(|refusal| refusal.subject.as_str());
         let reason = refusal.map_or_else(|| format!("{error:#}"), |refusal| refusal.reason.to_string());

@@ -20,7 +20,7 @@ const HIDDEN: [&str; 7] = [
     "defaultRuleSet",
     "overrideRuleSet",
 ];
-/// The members whose own members count too. Any other could only be there to mislead a reader of the log.
+/// The members whose own members count too.
 const NESTING: [&str; 3] = ["references", "requests", "associations"];
 /// The members that are shown.
 const SHOWN: [&str; 17] = [
@@ -65,16 +65,18 @@ impl Audited {
         let request = call.request;
         let mut values = vec![format!("{} {}", request.method, request.target)];
         let body = str::from_utf8(&request.body).ok().and_then(|text| Json::parse_first(text).ok());
-        let mut open: Vec<&Json> = body.iter().map(|(body, _)| body).collect();
-        while let Some(next) = open.pop() {
-            open.extend(next.as_array().into_iter().flatten().rev());
+        // Each value comes with the member that it is in, so that none can pose as one of the body itself.
+        let mut open: Vec<(&str, &Json)> = body.iter().map(|(body, _)| ("", body)).collect();
+        while let Some((within, next)) = open.pop() {
+            open.extend(next.as_array().into_iter().flatten().rev().map(|item| (within, item)));
+            let dot = if within.is_empty() { "" } else { "." };
             for (key, value) in next.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
                 if HIDDEN.contains(&key.as_str()) {
-                    values.push(format!("{key}=[hidden]"));
+                    values.push(format!("{within}{dot}{key}=[hidden]"));
                 } else if matches!(value, Json::Array(_) | Json::Object(_)) {
-                    open.extend(NESTING.contains(&key.as_str()).then_some(value));
+                    open.extend(NESTING.contains(&key.as_str()).then_some((key.as_str(), value)));
                 } else if SHOWN.contains(&key.as_str()) {
-                    values.push(format!("{key}={value}"));
+                    values.push(format!("{within}{dot}{key}={value}"));
                 }
             }
         }

@@ -50,11 +50,11 @@ impl Table {
     /// Returns the tables that `brokers` report. Unless all committers are among those that answer, the settings of
     /// `topics` are read too.
     pub(crate) fn among(client: &mut Client, topics: &[Topic], brokers: &[NodeId]) -> Vec<Table> {
-        let (mut tables, answered) = reports(client, brokers, None);
+        let Reports { mut tables, answered, refusal } = reports(client, brokers, None);
         let is_heard = topics.iter().find(|topic| topic.name == TABLES_TOPIC).is_some_and(|catalog| {
             catalog.partitions.iter().all(|one| one.leader.is_some_and(|leader| answered.contains(&leader)))
         });
-        if !is_heard && !answered.is_empty() {
+        if !is_heard && (!answered.is_empty() || refusal.is_some()) {
             let names = topics.iter().filter(|topic| !topic.is_internal).map(|topic| &*topic.name);
             add_unreported(client, &mut tables, names);
         }
@@ -65,12 +65,15 @@ impl Table {
     /// Returns the table of this name, or else that of the topic of this name.
     ///
     /// # Errors
-    /// There is none, or the brokers cannot be listed.
+    /// There is none, the service is paused, or the brokers cannot be listed.
     pub fn named(client: &mut Client, name: &str) -> Result<Table> {
         let brokers = client.retry(Client::brokers)?;
-        let (mut tables, _) = reports(client, &brokers, None);
+        let Reports { mut tables, refusal, .. } = reports(client, &brokers, None);
         add_unreported(client, &mut tables, [name]);
         tables.retain(|one| one.status.name == name || one.status.topic == name);
+        if let Some(refusal) = refusal.filter(|_| tables.iter().all(|one| one.committer.is_none())) {
+            return Err(refusal.into());
+        }
         let best = tables.into_iter().min_by_key(|one| (one.status.name != name, !one.has_topic()));
         best.with_context(|| {
             format!(
@@ -86,7 +89,7 @@ impl Table {
         let is_unused = matches!(client.topic_now(TABLES_TOPIC, false), Err(Error::MissingTopic { .. }));
         let brokers = if is_unused { Vec::new() } else { client.brokers().unwrap_or_default() };
         let only = if let [name] = names { Some(*name) } else { None };
-        let (mut tables, _) = reports(&mut client, &brokers, only);
+        let mut tables = reports(&mut client, &brokers, only).tables;
         let names: BTreeSet<&str> = names.iter().copied().collect();
         tables.retain(|one| one.has_topic() && names.contains(&*one.status.topic));
         add_unreported(&mut client, &mut tables, names);
@@ -263,7 +266,7 @@ impl Table {
                 Some(known) => known,
                 None => {
                     let brokers = client.brokers()?;
-                    let found = reports(client, &brokers, Some(topic)).0.into_iter().find(is_it);
+                    let found = reports(client, &brokers, Some(topic)).tables.into_iter().find(is_it);
                     let leaderless = || Error::NoLeader {
                         subject: format!("the partition of {TABLES_TOPIC} with {subject}"),
                     };
@@ -275,21 +278,37 @@ impl Table {
     }
 }
 
-/// Returns what `brokers` report, and which of them have answered. Kafka's answer is that it has no tables.
-fn reports(client: &mut Client, brokers: &[NodeId], topic: Option<&str>) -> (Vec<Table>, BTreeSet<NodeId>) {
+struct Reports {
+    tables: Vec<Table>,
+    /// The brokers that have answered.
+    answered: BTreeSet<NodeId>,
+    /// The answer of a broker whose tables are paused.
+    refusal: Option<Error>,
+}
+
+/// Returns what `brokers` report. Kafka's answer is that it has no tables.
+fn reports(client: &mut Client, brokers: &[NodeId], topic: Option<&str>) -> Reports {
     let call = DescribeTables { topic: topic.map(str::to_owned) };
     // While a committer changes, both may report the table.
     let mut tables = BTreeMap::new();
     let mut answered = BTreeSet::new();
+    let mut refusal = None;
     for broker in brokers {
-        let Ok(found) = client.ask_if_served(Some(*broker), "the tables", &call) else { continue };
+        let found = match client.ask_if_served(Some(*broker), "the tables", &call) {
+            Ok(found) => found,
+            Err(paused @ Error::Refused { code: ErrorCode::InvalidRequest, .. }) => {
+                refusal = Some(paused);
+                continue;
+            }
+            Err(_) => continue,
+        };
         answered.insert(*broker);
         for status in found.unwrap_or_default() {
             let key = (status.topic.clone(), status.id.clone());
             tables.insert(key, Table { status, committer: Some(*broker) });
         }
     }
-    (tables.into_values().collect(), answered)
+    Reports { tables: tables.into_values().collect(), answered, refusal }
 }
 
 /// Adds a table without a committer for each of `topics` that should have one in `tables`.

@@ -59,8 +59,10 @@ impl<T> GroupShard<T> {
             let message = format!("The group is full: group.{}.max.size is {max}.", P::KIND.name());
             return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
         }
-        if !members.contains_key(id) && !keys_fit(&draft.name, || MEMBER_RECORDS * (members.len() + 1)) {
-            let message = "The group is full: its id is too long for more members.";
+        let fits = |id: &Name| keys_fit(id, || MEMBER_RECORDS * (members.len() + 1));
+        if !(members.contains_key(id) || fits(&draft.name) && fits(id)) {
+            let message =
+                "The group is full: its id, or that of the member, is too long for so many members.";
             return Err(GroupError::with_message(ErrorCode::GroupMaxSizeReached, message));
         }
         Ok(())

@@ -98,7 +98,7 @@ fn the_offsets_of_a_deleted_topic_go_in_steps() {
 }
 
 #[test]
-fn a_long_group_id_is_not_stored_for_many_members() {
+fn a_long_id_is_not_stored_for_many_members() {
     let mut world = world();
     let group = Name::from("g".repeat(32_000));
     let joins = |id: &usize| {
@@ -106,6 +106,8 @@ fn a_long_group_id_is_not_stored_for_many_members() {
         request.body.group_id = group.clone();
         matches!(world.ask(request.into()), GroupReply::ConsumerHeartbeat(Ok(_)))
     };
+    assert_eq!((0..100).take_while(joins).count(), 43);
+    let joins = |id: &usize| Consumer::new(&format!("{id:032000}"), &[]).beat(&mut world).is_ok();
     assert_eq!((0..100).take_while(joins).count(), 43);
 }
 

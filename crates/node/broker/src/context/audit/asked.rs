@@ -452,7 +452,8 @@ impl Reader<'_> {
     }
 
     fn alter_token(&mut self, mac: &[u8], verb: &str, period_ms: i64) {
-        let (image, config) = (self.context.image(), self.context.cluster().config());
+        let image = self.context.image();
+        let config = self.context.cluster().config();
         let ids = image.state.tokens().map(|token| &*token.token_id);
         let id =
             config.security.tokens.secret.as_ref().and_then(|secret| token_of(secret.reveal(), mac, ids));

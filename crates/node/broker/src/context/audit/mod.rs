@@ -71,14 +71,17 @@ impl RequestContext {
     }
 
     pub(super) fn audit(&self, act: Act<'_>) {
-        let (address, api) = (self.address, self.api_name());
+        let address = self.address;
+        let api = self.api_name();
         let event = AuditEvent { party: self.party(), principal: Some(&self.principal), address, api, act };
         self.cluster().env.audit(&event);
     }
 
     /// Audits that this request's client has logged in as `principal`.
     pub(crate) fn audit_login(&self, principal: &Principal, mechanism: &str) {
-        let (address, api, act) = (self.address, self.api_name(), Act::LoggedIn { mechanism });
+        let address = self.address;
+        let api = self.api_name();
+        let act = Act::LoggedIn { mechanism };
         let party = party_of(principal, address);
         self.cluster().env.audit(&AuditEvent { party, principal: Some(principal), address, api, act });
     }
@@ -93,7 +96,9 @@ impl RequestContext {
         let is_known =
             known.is_some_and(|(security, user)| password_stamp(self.cluster(), security, user).is_some());
         let failed = FailedLogin { mechanism, user, is_known, because };
-        let (address, api, act) = (self.address, self.api_name(), Act::NotLoggedIn(failed));
+        let address = self.address;
+        let api = self.api_name();
+        let act = Act::NotLoggedIn(failed);
         self.cluster().env.audit(&AuditEvent { party: Party::Strangers, principal: None, address, api, act });
     }
 
@@ -171,7 +176,8 @@ impl RequestContext {
     }
 
     fn record(&self, party: Party, changes: Vec<Change>) -> AuditRecord {
-        let (env, principal) = (Arc::clone(&self.cluster().env), self.principal.to_string());
+        let env = Arc::clone(&self.cluster().env);
+        let principal = self.principal.to_string();
         AuditRecord { env, party, principal, address: self.address, api: self.api_name(), changes }
     }
 
