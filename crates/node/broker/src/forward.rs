@@ -86,6 +86,9 @@ pub(crate) fn produce(context: &RequestContext, led: &Led, request: &ProduceRequ
     const VERSION: i16 = 13;
     let frame = encode_request(VERSION, 0, &context.header.client_id, request);
     let envelope = frame.map(|frame| context.envelope(frame.slice(4..)));
+    if envelope.as_ref().is_ok_and(|envelope| is_too_large(context, envelope)) {
+        return Box::pin(std::future::ready(Err(ErrorCode::MessageTooLarge.into())));
+    }
     let channel = Arc::clone(&led.channel);
     let client_id = Arc::clone(channel.client_id());
     // A broker's listener does not list Envelope, so there is no version to negotiate.
@@ -130,10 +133,7 @@ async fn forward(context: &RequestContext, frame: Bytes) -> Reply {
                 ));
             }
             let envelope = context.envelope(frame.clone());
-            // The controller would close the connection, which the requests of all users share.
-            let bytes =
-                frame.len() + envelope.request_principal.as_ref().map_or(0, Bytes::len) + ENVELOPE_OVERHEAD;
-            if bytes > cluster.config().network.request_bytes_max as usize {
+            if is_too_large(context, &envelope) {
                 return Reply::Close(
                     "with its envelope, the request exceeds socket.request.max.bytes".into(),
                 );
@@ -157,6 +157,12 @@ async fn forward(context: &RequestContext, frame: Bytes) -> Reply {
         let mut pause = cluster.env.sleep(BACKOFF);
         WaitOrDeadline { wait: &changed, deadline: &mut pause }.await;
     }
+}
+
+/// Whether the other node would close the connection, which the requests of all users share.
+fn is_too_large(context: &RequestContext, envelope: &EnvelopeRequest) -> bool {
+    let bytes = envelope.request_data.len() + envelope.request_principal.as_ref().map_or(0, Bytes::len);
+    bytes + ENVELOPE_OVERHEAD > context.cluster().config().network.request_bytes_max as usize
 }
 
 /// Serves the request on this node.

@@ -22,8 +22,8 @@ const FILE_DELAY: &str = "file.delete.delay.ms";
 const TABLE_INTERVAL: &str = "chronik.table.interval.ms";
 /// Its default is more than a year, so that is no excuse.
 const SCHEDULE_DELAY: &str = "chronik.schedule.max.delay.ms";
-/// How long files may outlast a rule on sizes.
-const FILE_DELAY_MS_MAX: u64 = 3_600_000;
+/// How long the deletion of a file, or a table's commit, may be put off under a rule on sizes.
+const DELAY_MS_MAX: u64 = 3_600_000;
 
 /// The age and the size beyond which a partition's records do not wait for its table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,8 @@ impl TopicPolicy {
         };
         let ms = least("retention.ms");
         let default_ms = TableConfig::resolve(&NoOverrides).interval_ms;
-        let grace_ms = table.interval_ms.min(ms.unwrap_or(0).max(default_ms)).saturating_mul(2);
+        let grace_ms =
+            table.interval_ms.min(ms.map_or(DELAY_MS_MAX, |ms| ms.max(default_ms))).saturating_mul(2);
         let counted = topic.retention_bytes.filter(|_| rules().any(|rule| rule.total_bytes().is_some()));
         RetentionBounds {
             ms: ms.map(|ms| ms.saturating_add(grace_ms)),
@@ -76,7 +77,8 @@ pub(super) fn evasion(
         in_force(name, after, layers).filter(|new| Some(new) != old.as_ref())
     };
     let amount = |value: Value| u64::try_from(value.as_integer()?).ok();
-    let by_time = bounded.ends_with("bytes").then_some((FILE_DELAY, FILE_DELAY_MS_MAX));
+    let by_time = [FILE_DELAY, TABLE_INTERVAL].map(|name| (name, DELAY_MS_MAX));
+    let by_time = by_time.into_iter().filter(|_| bounded.ends_with("bytes"));
     for (name, bound) in delays.iter().map(|name| (*name, bound)).chain(by_time) {
         let most = default(name).filter(|_| name != SCHEDULE_DELAY).and_then(amount).unwrap_or(0).max(bound);
         if let Some(value) = changed(name).and_then(amount).filter(|value| *value > most) {

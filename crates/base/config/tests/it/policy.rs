@@ -179,6 +179,7 @@ fn no_other_setting_defeats_a_rule_on_retention() {
         ("retention.bytes<=1000", "segment.bytes=2000000000", false),
         ("retention.bytes<=1000", "internal.segment.bytes=2000000000", false),
         ("retention.bytes<=1000", "file.delete.delay.ms=315360000000", false),
+        ("retention.bytes<=1000", "chronik.table=append chronik.table.interval.ms=3600001", false),
         ("total.retention.bytes<=1000", "file.delete.delay.ms=315360000000", false),
         ("chronik.table.retention.ms<=1000", "message.timestamp.after.max.ms=315360000000", false),
         ("chronik.table.retention.ms<=1000", "chronik.table.maintenance=false", false),
