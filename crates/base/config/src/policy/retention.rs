@@ -45,8 +45,8 @@ impl TopicPolicy {
         };
         let ms = least("retention.ms");
         let default_ms = TableConfig::resolve(&NoOverrides).interval_ms;
-        let grace_ms =
-            table.interval_ms.min(ms.map_or(DELAY_MS_MAX, |ms| ms.max(default_ms))).saturating_mul(2);
+        let interval_ms = table.interval_ms.min(ms.map_or(DELAY_MS_MAX, |ms| ms.max(default_ms)));
+        let grace_ms = interval_ms.saturating_add(interval_ms);
         let counted = topic.retention_bytes.filter(|_| rules().any(|rule| rule.total_bytes().is_some()));
         RetentionBounds {
             ms: ms.map(|ms| ms.saturating_add(grace_ms)),
