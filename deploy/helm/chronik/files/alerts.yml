@@ -179,7 +179,7 @@ groups:
           todo: "chronik schedule describe {{ $labels.topic }} --rejected"
       - alert: ChronikTaskFailing
         # The tasks that are left out have rules of their own.
-        expr: chronik_task_problems{task!~"mirror|schedule|tier-store"} > 0
+        expr: chronik_task_problems{task!~"mirror|schedule|tier-store",area!="suspended"} > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
