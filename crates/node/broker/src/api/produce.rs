@@ -58,7 +58,7 @@ const INLINE_COMPRESSED_MAX: usize = 256;
 const RECOMPRESSED_WEIGHT: usize = 32;
 /// How much recompression may add to a request before that counts against the user's share of memory.
 const GROWTH_BYTES_FREE: usize = 4 << 20;
-/// By what factor it may enlarge a request before that counts against the byte quota. Ordinary records stay below this.
+/// By what factor it may enlarge a request before that counts against the byte quota.
 const GROWTH_FACTOR_FREE: usize = 32;
 /// The most bytes of a request that hooks decode on the connection's thread.
 const INLINE_BYTES_MAX: usize = 256 << 10;
