@@ -7,6 +7,7 @@ pub mod codec;
 mod error_code;
 mod ids;
 pub mod java;
+pub mod marks;
 mod network;
 mod partition_map;
 pub mod planted;

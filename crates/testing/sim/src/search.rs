@@ -3,9 +3,10 @@
 //! Which seed detects it shifts with almost every code change, so the search may need many. It therefore runs as
 //! `chronik-sim --find-planted`, not in `cargo test`. It needs a build with debug assertions.
 
+use chronik_types::marks::{self, Mark};
 use chronik_types::planted::{self, PlantedFault};
 
-use crate::scenarios::{self, Scenario};
+use crate::scenarios::{self, Outcome, Scenario};
 
 /// How many seeds are tried for each fault.
 pub const SEEDS_MAX: u64 = 300;
@@ -147,4 +148,18 @@ pub fn first_seed(fault: PlantedFault, scenario: Scenario, words: &str) -> Optio
         let outcome = std::panic::catch_unwind(run);
         outcome.is_ok_and(|outcome| outcome.violations.iter().any(|text| text.contains(words)))
     })
+}
+
+/// Runs the seeds of a scenario from 0 until one has hit `mark`, and returns that seed.
+///
+/// # Panics
+/// A seed has a violation, or none of [`SEEDS_MAX`] hits the mark.
+pub fn run_until_hit(scenario: Scenario, mark: Mark) -> u64 {
+    let before = marks::hits(mark);
+    let hit = (0..SEEDS_MAX).find(|&seed| {
+        let Outcome { violations, history, .. } = scenarios::run(scenario, seed, false);
+        assert!(violations.is_empty(), "seed {seed}: {violations:#?}\n{}", history.join("\n"));
+        marks::hits(mark) > before
+    });
+    hit.unwrap_or_else(|| panic!("no seed hits {mark:?}: make the scenario cause that case"))
 }

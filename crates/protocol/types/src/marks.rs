@@ -1,0 +1,66 @@
+//! Coverage marks, with which a test proves that it has met the case it exists for.
+//!
+//! The code calls [`mark!`](crate::mark!) where it handles a race, and the test checks [`hits`]. A simulation runs all
+//! of its nodes in one thread, so the counts belong to the thread. Without debug assertions nothing is counted.
+
+use std::cell::Cell;
+
+thread_local! {
+    static HITS: [Cell<u64>; Mark::ALL.len()] = const { [const { Cell::new(0) }; Mark::ALL.len()] };
+}
+
+/// Counts a hit of the [`Mark`] of this name. With a condition, only if that holds; only builds with debug assertions
+/// evaluate it.
+#[macro_export]
+macro_rules! mark {
+    ($mark:ident) => {
+        $crate::mark!($mark, true)
+    };
+    ($mark:ident, $condition:expr) => {
+        if cfg!(debug_assertions) && $condition {
+            $crate::marks::hit($crate::marks::Mark::$mark);
+        }
+    };
+}
+
+/// Counts a hit in this thread.
+pub fn hit(mark: Mark) {
+    HITS.with(|hits| hits[mark as usize].update(|count| count + 1));
+}
+
+/// Returns how often this thread has hit `mark` so far.
+pub fn hits(mark: Mark) -> u64 {
+    HITS.with(|hits| hits[mark as usize].get())
+}
+
+macro_rules! marks {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        /// A case that only a particular order of events causes.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Mark {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Mark {
+            /// All marks.
+            pub const ALL: &[Mark] = &[$(Mark::$name,)*];
+        }
+    };
+}
+
+marks! {
+    /// A partition's log is appended to between the begin and the finish of a sync.
+    AppendDuringSync,
+    /// A log is truncated below the end that a running sync covers.
+    TruncationDuringSync,
+    /// A partition gets a new leader epoch between the begin and the finish of a sync.
+    NewEpochDuringSync,
+    /// The metadata log is appended to between the begin and the finish of a sync.
+    MetadataAppendDuringSync,
+    /// A log leaves the journal while the logs of the journal's previous file are being synced.
+    ReleaseDuringJournalStep,
+    /// A partition gets a new leader epoch while its truncation is being prepared.
+    NewEpochDuringTruncation,
+    /// A leader is asked about a mirror before it has learned of that mirror's latest change.
+    MirrorAskedEarly,
+}
