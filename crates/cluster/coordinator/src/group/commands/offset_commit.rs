@@ -46,13 +46,15 @@ impl<T> GroupShard<T> {
         {
             self.renew_session(at, &request.group_id, &request.member_id);
         }
-        let texts =
-            partitions(request).map(|(topic, partition)| topic.name.len() + metadata(partition).len());
-        let bytes = texts.sum::<usize>() + count * (request.group_id.len() + OFFSET_OVERHEAD);
+        let sizes = || {
+            let texts =
+                partitions(request).map(|(topic, partition)| topic.name.len() + metadata(partition).len());
+            texts.map(|bytes| bytes + request.group_id.len() + OFFSET_OVERHEAD)
+        };
         // Skip the exact size check if the upper bound is within the limit.
-        if bytes + BATCH_OVERHEAD > self.options.batch_bytes_max && !self.fits(&changes) {
+        if sizes().sum::<usize>() + BATCH_OVERHEAD > self.options.batch_bytes_max && !self.fits(&changes) {
             let is_divisible = request.producer.is_none() && count > ATOMIC_MAX;
-            if is_divisible && changes.chunks(1).all(|change| self.fits(change)) {
+            if is_divisible && sizes().all(|bytes| bytes + BATCH_OVERHEAD <= self.options.batch_bytes_max) {
                 self.write_many(changes);
                 return errors;
             }
@@ -95,10 +97,7 @@ impl<T> GroupShard<T> {
             at.now.0.saturating_add(request.retention_time_ms)
         };
         for (topic, partition) in partitions(request) {
-            // Java counts a text's length in UTF-16.
-            let text = metadata(partition);
-            let units = text.encode_utf16().count();
-            if units > self.options.offset_metadata_max_bytes || text.len() > TEXT_BYTES_MAX {
+            if is_too_long(metadata(partition), self.options.offset_metadata_max_bytes) {
                 errors.push(ErrorCode::OffsetMetadataTooLarge);
                 continue;
             }
@@ -141,6 +140,11 @@ impl<T> GroupShard<T> {
             Existing::Missing => Err(ErrorCode::IllegalGeneration),
         }
     }
+}
+
+/// Whether `text` has more than `max` units of UTF-16, in which Java counts. No character has more of them than bytes.
+fn is_too_long(text: &str, max: usize) -> bool {
+    text.len() > TEXT_BYTES_MAX || (text.len() > max && text.encode_utf16().nth(max).is_some())
 }
 
 /// Whether the client knows `STALE_MEMBER_EPOCH` and `GROUP_ID_NOT_FOUND` (KIP-848; in transactions KIP-1319).

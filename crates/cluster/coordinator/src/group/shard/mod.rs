@@ -367,8 +367,8 @@ impl<T> GroupShard<T> {
 
     /// Whether these changes fit in one batch.
     pub(super) fn fits(&self, changes: &[Change]) -> bool {
-        let bytes: usize = changes.iter().map(|change| change.encode().bytes()).sum();
-        bytes + BATCH_OVERHEAD <= self.options.batch_bytes_max
+        let room = self.options.batch_bytes_max.saturating_sub(BATCH_OVERHEAD);
+        changes.iter().try_fold(room, |room, change| room.checked_sub(change.encode().bytes())).is_some()
     }
 
     /// Writes changes as one batch.
