@@ -176,7 +176,7 @@ impl Queue {
             group = &*self.key.group, partition = %self.source.name,
             "__share_group_state has lost the state of a share partition: it begins again at share.auto.offset.reset"
         );
-        let initialize = Initialize { state_epoch: 0, start_offset: Offset::NONE };
+        let initialize = Initialize { state_epoch: 0, start_offset: Offset::NONE, user: None };
         self.coordinators.ask_share_state(None, self.key.clone(), initialize).await?;
         self.read_state().await
     }
@@ -209,7 +209,7 @@ impl Queue {
         let state_epoch = stored.state_epoch.saturating_add(1);
         let start_offset = kept.start_offset;
         self.coordinators
-            .ask_share_state(None, self.key.clone(), Initialize { state_epoch, start_offset })
+            .ask_share_state(None, self.key.clone(), Initialize { state_epoch, start_offset, user: None })
             .await?;
         let finished = kept
             .batches

@@ -31,7 +31,7 @@ impl Hosted for Groups {
         let of = Arc::clone(shard);
         shard.tasks().spawn(async move {
             let result: GroupRequest = match action {
-                GroupAction::Share(job) => share_jobs::run(&coordinators, job).await.into(),
+                GroupAction::Share(job) => share_jobs::run(&coordinators, of.writer_of(&job.group), job).await.into(),
                 GroupAction::Assign(job) => match assign(&coordinators.cluster, job).await {
                     Ok(assigned) => assigned.into(),
                     Err(panic) => return of.fail(&panic),

@@ -13,7 +13,7 @@ use chronik_coordinator::share_state::{Delete, Initialize, Summarize};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::unless;
 use chronik_types::share::SharePartitionKey;
-use chronik_types::{ErrorCode, Offset};
+use chronik_types::{ErrorCode, Name, Offset};
 use futures_util::future::join_all;
 
 use super::Coordinators;
@@ -22,16 +22,16 @@ const BACKOFF: Backoff = Backoff::from_millis(5, 1000);
 /// How long leaders are asked for end offsets. Those of a new topic need a moment to open their partitions.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// Runs a job to its end, and returns it with its results.
-pub(super) async fn run(coordinators: &Arc<Coordinators>, mut job: ShareJob) -> ShareJob {
+/// Runs a job for `user` to its end, and returns it with its results.
+pub(super) async fn run(coordinators: &Arc<Coordinators>, user: Option<Name>, mut job: ShareJob) -> ShareJob {
     let env = &coordinators.cluster.env;
     if let JobKind::Initialize { .. } = job.kind {
         look_up_ends(coordinators, &mut job).await;
         let limit_ms = coordinators.cluster.config().shares.initialize_retry_interval_ms;
         let limit = env.sleep(Duration::from_millis(limit_ms.unsigned_abs()));
-        unless(carry_out(coordinators, &mut job), limit).await;
+        unless(carry_out(coordinators, user.as_ref(), &mut job), limit).await;
     } else {
-        carry_out(coordinators, &mut job).await;
+        carry_out(coordinators, user.as_ref(), &mut job).await;
     }
     let image = coordinators.cluster.image();
     let mut failed = job.partitions.iter().filter(|one| !one.error.is_none());
@@ -81,18 +81,20 @@ fn starts_at_end(coordinators: &Coordinators, group: &str) -> bool {
 }
 
 /// Sends the requests of all partitions together, and stores each result as it arrives.
-async fn carry_out(coordinators: &Arc<Coordinators>, job: &mut ShareJob) {
+async fn carry_out(coordinators: &Arc<Coordinators>, user: Option<&Name>, job: &mut ShareJob) {
     let group = &job.group;
     let kind = job.kind;
     let calls = job.partitions.iter_mut().map(|one| async move {
         let key = SharePartitionKey { group: group.clone(), topic: one.topic, partition: one.index };
-        one.error = change_state(coordinators, key, kind, one.start).await.err().unwrap_or(ErrorCode::None);
+        one.error =
+            change_state(coordinators, user, key, kind, one.start).await.err().unwrap_or(ErrorCode::None);
     });
     join_all(calls.collect::<Vec<_>>()).await;
 }
 
 async fn change_state(
     coordinators: &Arc<Coordinators>,
+    user: Option<&Name>,
     key: SharePartitionKey,
     kind: JobKind,
     start: Start,
@@ -108,7 +110,8 @@ async fn change_state(
             {
                 return Ok(());
             }
-            let call = Initialize { state_epoch, start_offset: start_offset(&key.group) };
+            let call =
+                Initialize { state_epoch, start_offset: start_offset(&key.group), user: user.cloned() };
             match coordinators.ask_share_state(None, key, call).await {
                 // The state exists, in a later epoch.
                 Err(ErrorCode::FencedStateEpoch) => Ok(()),
@@ -116,7 +119,8 @@ async fn change_state(
             }
         }
         JobKind::Reset { state_epoch } => {
-            let call = Initialize { state_epoch, start_offset: start_offset(&key.group) };
+            let call =
+                Initialize { state_epoch, start_offset: start_offset(&key.group), user: user.cloned() };
             coordinators.ask_share_state(None, key, call).await
         }
         JobKind::Delete => coordinators.ask_share_state(None, key, Delete).await,

@@ -56,6 +56,10 @@ impl Containment {
         self.0.lock().note_writer(subject, user, |subject| coordinator.has(subject));
     }
 
+    pub(super) fn writer(&self, subject: &Name) -> Option<Party> {
+        self.0.lock().writer(subject).cloned()
+    }
+
     /// Counts a panic. `sender` is the user whose request it was, and `is_write` whether that may change anything.
     /// Whoever merely reads a subject is not to blame for its state. Returns whether anybody is.
     pub(super) fn note_panic(

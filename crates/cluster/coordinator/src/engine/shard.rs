@@ -195,6 +195,15 @@ impl<C: Coordinator> Shard<C> {
         &self.tasks
     }
 
+    /// Returns the name or the address of the user who has last written to a subject.
+    pub fn writer_of(&self, subject: &Name) -> Option<Name> {
+        match self.containment.writer(subject)? {
+            Party::User(name) => Some(name),
+            Party::Anonymous(address) => Some(address.to_string().into()),
+            _ => None,
+        }
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         matches!(*self.state.lock(), State::Closed)
     }
@@ -337,10 +346,11 @@ impl<C: Coordinator> Shard<C> {
     pub fn submit<B: Broker>(
         &self,
         broker: &B,
+        user: Option<&Party>,
         request: C::Request,
         timeout: Option<Duration>,
     ) -> Result<Pending<C>, ErrorCode> {
-        let Submission { pending, wants_sync } = self.handle(broker, None, request, timeout)?;
+        let Submission { pending, wants_sync } = self.handle(broker, user, request, timeout)?;
         if wants_sync {
             self.driver.wake();
         }

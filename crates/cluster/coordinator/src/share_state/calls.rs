@@ -1,14 +1,16 @@
 //! The calls of the share coordinator and their replies. Each call is about one share partition.
 
 use chronik_types::share::{SharePartitionKey, StateBatch};
-use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Name, Offset};
 
 /// Creates the state, or replaces it with an empty one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Initialize {
     pub state_epoch: i32,
     /// -1 leaves the choice to the partition's leader.
     pub start_offset: Offset,
+    /// The user for whom the group coordinator asks, against whom the panics of this group count. Kafka names none.
+    pub user: Option<Name>,
 }
 
 /// Returns the state, and fences the leaders of earlier epochs.

@@ -30,7 +30,7 @@ impl Context<'_> {
     pub(super) fn decide(&self, call: &Call) -> Decision {
         require(self.key.partition.0 >= 0, ErrorCode::InvalidRequest)?;
         match call {
-            Call::Initialize(call) => self.initialize(*call),
+            Call::Initialize(call) => self.initialize(call),
             Call::Read(call) => self.read(*call),
             Call::Write(call) => self.write(call),
             Call::Delete(_) => {
@@ -41,7 +41,7 @@ impl Context<'_> {
         }
     }
 
-    fn initialize(&self, Initialize { state_epoch, start_offset }: Initialize) -> Decision {
+    fn initialize(&self, &Initialize { state_epoch, start_offset, .. }: &Initialize) -> Decision {
         require(state_epoch >= 0 && start_offset >= Offset::NONE, ErrorCode::InvalidRequest)?;
         let stored_epoch = self.stored.map(|stored| stored.state_epoch);
         require(stored_epoch <= Some(state_epoch), ErrorCode::FencedStateEpoch)?;

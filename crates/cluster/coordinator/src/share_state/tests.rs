@@ -79,7 +79,7 @@ fn batch(first: i64, last: i64, state: DeliveryState, delivery_count: i16) -> St
 }
 
 fn initialize(state_epoch: i32, start: i64) -> Initialize {
-    Initialize { state_epoch, start_offset: Offset(start) }
+    Initialize { state_epoch, start_offset: Offset(start), user: None }
 }
 
 fn read(leader_epoch: i32) -> Read {

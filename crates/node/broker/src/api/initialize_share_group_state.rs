@@ -14,7 +14,11 @@ super::serve!(InitializeShareGroupStateRequest => async handle);
 
 async fn handle(context: RequestContext, request: Request) -> Response {
     let call = |data: &PartitionData| {
-        Some(Initialize { state_epoch: data.state_epoch, start_offset: data.start_offset })
+        Some(Initialize {
+            state_epoch: data.state_epoch,
+            start_offset: data.start_offset,
+            user: data.user.clone(),
+        })
     };
     let results = answer!(context, request, InitializeStateResult, call, |(), result| result);
     Response { results }

@@ -325,7 +325,7 @@ pub(super) fn write<'a>(
             CopyOffsets { group_id: name.clone(), offsets, is_last }.into()
         };
         let coordinators = &*mirror.coordinators;
-        coordinators.group_shard(name)?.submit(coordinators, request, Some(COMMIT_TIMEOUT)).map(Some)
+        coordinators.group_shard(name)?.submit(coordinators, None, request, Some(COMMIT_TIMEOUT)).map(Some)
     });
     async move {
         let reply = match submitted {
@@ -399,7 +399,7 @@ pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name], state: MirrorState)
                 .shards::<Groups>()
                 .get(index)
                 .ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-            shard.submit(coordinators, request, Some(COMMIT_TIMEOUT))?.get().await.map(drop)
+            shard.submit(coordinators, None, request, Some(COMMIT_TIMEOUT))?.get().await.map(drop)
         }
     });
     let outcomes = join_all(rewinds.collect::<Vec<_>>()).await;

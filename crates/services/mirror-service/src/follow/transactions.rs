@@ -227,7 +227,7 @@ impl Mirror {
         let coordinators = &*self.coordinators;
         let shard = coordinators.transaction_shard(&import.id)?;
         shard
-            .submit(coordinators, import.into(), Some(COMMIT_TIMEOUT))?
+            .submit(coordinators, None, import.into(), Some(COMMIT_TIMEOUT))?
             .get()
             .await
             .and_then(Import::reply)

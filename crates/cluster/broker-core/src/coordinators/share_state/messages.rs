@@ -76,7 +76,8 @@ pub(super) fn send(
             |partition, Call::Initialize(call)| initialize::PartitionData {
                 partition,
                 state_epoch: call.state_epoch,
-                start_offset: call.start_offset
+                start_offset: call.start_offset,
+                user: call.user.clone()
             },
             |_| Ok(StateReply::Done(()))
         ),

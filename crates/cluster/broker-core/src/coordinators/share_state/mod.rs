@@ -18,6 +18,7 @@ use chronik_replica::partition::persist_starts;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
+use chronik_runtime::owner::Party;
 use chronik_types::share::SharePartitionKey;
 use chronik_types::{ErrorCode, Offset};
 use futures_util::future::Either;
@@ -145,9 +146,14 @@ impl Coordinators {
         let timeout = Some(Duration::from_millis(self.cluster.config.load().shares.state.write_timeout_ms));
         let write =
             matches!(request.call, Call::Write(_)).then(|| (Arc::clone(self), self.cluster.env.elapsed()));
+        let user = if let Call::Initialize(call) = &request.call {
+            call.user.clone().map(Party::User)
+        } else {
+            None
+        };
         let asked = shard.and_then(|shard| match writes {
-            Some(writes) => self.ask_shard(writes, None, &shard, request, timeout),
-            None => shard.submit(&**self, request, timeout),
+            Some(writes) => self.ask_shard(writes, user.as_ref(), &shard, request, timeout),
+            None => shard.submit(&**self, user.as_ref(), request, timeout),
         });
         async move {
             let outcome = asked?.get().await?;
