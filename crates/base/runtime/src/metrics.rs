@@ -85,6 +85,8 @@ crate::metrics! {
         pub last_stable_offset_age: Gauge = "chronik_last_stable_offset_age_seconds",
             "Longest time that an open transaction has kept readers of committed records waiting";
         pub replicas_stalled: Gauge = "chronik_replicas_stalled", "Followers that have not fetched for several seconds";
+        pub committed_truncations: Counter = "chronik_committed_truncations_total",
+            "Times that a follower has truncated committed records, which its leader did not have";
         pub dirs_full: Gauge = "chronik_log_dirs_full", "Log directories that refuse writes because their disk is full";
         pub dirs_offline: Gauge = "chronik_log_dirs_offline", "Log directories that have failed";
         pub dirs_degraded: Gauge = "chronik_log_dirs_degraded", "Log directories whose syncs hang or are slow";

@@ -34,6 +34,7 @@ use chronik_wire::messages::{
 };
 use uuid::Uuid;
 
+use crate::holds::Holds;
 use crate::supervisor::Supervisor;
 
 /// The longest a response waits for all brokers to learn of a change, since one of them may have just died.
@@ -69,6 +70,7 @@ pub struct Cluster {
     /// The incarnation id, which identifies this run of the process.
     pub incarnation: Uuid,
     pub(crate) registration: Registration,
+    pub(crate) holds: Holds,
     /// The API versions of the controller that answered this node last; `None` if that was this node itself.
     pub controller_versions: ArcSwapOption<PeerVersions>,
 }

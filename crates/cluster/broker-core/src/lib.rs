@@ -11,6 +11,7 @@ pub mod controller;
 pub mod coordinators;
 pub mod failure_detector;
 pub mod grants;
+pub mod holds;
 pub mod jobs;
 pub mod lifecycle;
 pub mod limits;

@@ -102,6 +102,11 @@ impl<M: Machine, T> Leader<M, T> {
         (!changes.is_empty()).then_some(Batch { base_offset, epoch: self.epoch, changes })
     }
 
+    /// Returns the changes that `command` would make now, without making them.
+    pub fn preview(&self, now: Millis, command: M::Command) -> Vec<M::Change> {
+        self.machine.decide(DecisionContext { now, end: self.end }, command).changes
+    }
+
     /// Whether the last command has more steps.
     pub fn is_busy(&self) -> bool {
         self.unfinished.is_some()

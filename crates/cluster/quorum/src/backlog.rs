@@ -63,6 +63,8 @@ pub(super) struct Submitted {
     pub(super) command: Command,
     pub(super) subject: Subject,
     pub(super) pending: Arc<Pending>,
+    /// Set once it has waited for handovers: the elapsed time at which it is decided without them.
+    pub(super) decide_by: Option<Duration>,
 }
 
 /// The commands that are not decided to their end.

@@ -15,14 +15,15 @@ use std::time::Duration;
 
 use chronik_metadata::cluster::{
     Activate, Activated, Ask, BalanceLeaders, ClusterMachine, ClusterOptions, CommandReply, CreateMetaTopic,
-    ElectLeaderless, ElectUncleanLeaders, Elected, Heartbeat, META_TOPIC, MaintainInternalTopics,
-    RegisterBroker, RemoveExpiredTokens, Seed, Sessions,
+    ElectLeaderless, ElectMostComplete, ElectUncleanLeaders, Elected, Heartbeat, LogEnds, META_TOPIC,
+    MaintainInternalTopics, RegisterBroker, RemoveExpiredTokens, Seed, Sessions,
 };
 use chronik_metadata::leader::Leader;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex};
 
 use super::backlog::{Backlog, Pending, Subject, Submitted};
 use super::balancer::Balancer;
+use super::handover::Handovers;
 use super::room::RETRY;
 use super::silence::BrokerSilences;
 use super::{Quorum, State};
@@ -73,6 +74,9 @@ pub(super) struct ActiveController {
     pub(super) detached: BTreeSet<(NodeId, BrokerEpoch)>,
     pub(super) silences: BrokerSilences,
     pub(super) balancer: Balancer,
+    pub(super) handovers: Handovers,
+    /// What each broker has last reported of its replicas that await a comparison.
+    log_ends: BTreeMap<NodeId, (BrokerEpoch, Arc<LogEnds>)>,
     since: Duration,
     balanced_at: Duration,
     /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
@@ -189,6 +193,30 @@ impl Quorum {
         }
         self.settle(state);
         asked
+    }
+
+    /// Takes the log ends of a heartbeat that was accepted, and runs the elections that they complete.
+    pub fn report_log_ends(&self, id: NodeId, epoch: BrokerEpoch, ends: LogEnds) {
+        let mut state = self.state.lock();
+        let Some(controlling) = &mut state.controlling else { return };
+        if ends.is_empty() {
+            controlling.log_ends.remove(&id);
+            return;
+        }
+        controlling.log_ends.insert(id, (epoch, Arc::new(ends)));
+        let now = self.millis();
+        let running =
+            controlling.state().brokers().filter(|it| controlling.sessions.is_valid(it.id, it.epoch, now));
+        let running = running.map(|broker| {
+            let reported = controlling.log_ends.get(&broker.id).filter(|(epoch, _)| *epoch == broker.epoch);
+            (broker.id, reported.map(|(_, ends)| Arc::clone(ends)).unwrap_or_default())
+        });
+        let command = ElectMostComplete { broker: id, running: running.collect() };
+        // A report must not outlive its broker's registration in the queue. The next heartbeat repeats it.
+        if controlling.backlog.is_empty() {
+            drop(self.ask_locked(&mut state, command));
+        }
+        self.settle(state);
     }
 
     /// Spawns a task that expires sessions and does other timed work, as long as this node is the active controller in
@@ -377,6 +405,8 @@ impl Quorum {
             detached: BTreeSet::new(),
             silences: BrokerSilences::default(),
             balancer,
+            handovers: Handovers::default(),
+            log_ends: BTreeMap::new(),
             since: self.env.elapsed(),
             balanced_at: self.env.elapsed(),
             returning,
@@ -405,6 +435,7 @@ impl Quorum {
         state.elected = None;
         let Some(mut controlling) = state.controlling.take() else { return };
         controlling.backlog.refuse(ErrorCode::NotController, |_| true);
+        controlling.handovers.refuse(ErrorCode::NotController);
         for pending in controlling.leader.resign() {
             pending.refuse(ErrorCode::NotController);
         }
@@ -437,7 +468,10 @@ impl<A: Ask> Answer<A> {
         let command = command.into();
         let pending = Pending::new();
         let asked = Answer { pending: Arc::clone(&pending), answer: std::marker::PhantomData };
-        (Submitted { subject: Subject::of(&command, failure_timeout), command, pending }, asked)
+        (
+            Submitted { subject: Subject::of(&command, failure_timeout), command, pending, decide_by: None },
+            asked,
+        )
     }
 }
 

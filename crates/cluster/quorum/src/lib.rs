@@ -18,6 +18,7 @@ mod contacts;
 mod control;
 mod damage;
 mod features;
+mod handover;
 mod image_loader;
 mod inputs;
 mod inspect;

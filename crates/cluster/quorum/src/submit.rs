@@ -109,15 +109,21 @@ impl Quorum {
 
     /// Decides the first step of a command, ahead of those that wait.
     pub(super) fn decide(&self, state: &mut State, submitted: Submitted) {
-        let Submitted { mut command, subject, pending } = submitted;
         let Some(controlling) = &mut state.controlling else {
-            return pending.refuse(ErrorCode::NotController);
+            return submitted.pending.refuse(ErrorCode::NotController);
+        };
+        let Some(Submitted { mut command, subject, pending, .. }) = self.defer(controlling, submitted) else {
+            return;
         };
         controlling.prepare(&mut command, self.millis());
+        let steps = if let Command::Balance(steps) = &command { Some(steps.clone()) } else { None };
         // Raft appends records of its own, such as voter changes, so the log end may have moved.
         controlling.leader.advance_end(state.raft.log_end());
         let batch = controlling.leader.submit(self.env.now(), command, pending);
         self.propose(state, subject, batch);
+        if let Some(steps) = steps {
+            self.conclude_balance(state, steps);
+        }
     }
 
     /// Decides the next step of the unfinished command, or else the first command that waits.

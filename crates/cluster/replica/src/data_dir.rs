@@ -77,6 +77,7 @@ pub struct DataDir {
     newly_obstructed: Mutex<BTreeSet<TopicPartition>>,
     /// Notified when a read finds damage, or a log is found obstructed.
     pub found_damage: Changes,
+    pub losses: crate::lost::Losses,
     /// Bytes that have been synced since the last checkpoint began.
     synced_bytes: AtomicU64,
     on_failure: Mutex<Vec<Arc<Wait>>>,
@@ -116,6 +117,7 @@ impl DataDir {
             obstructed: Mutex::default(),
             newly_obstructed: Mutex::default(),
             found_damage: Changes::default(),
+            losses: crate::lost::Losses::new(disk),
             synced_bytes: AtomicU64::new(0),
             on_failure: Mutex::default(),
         })

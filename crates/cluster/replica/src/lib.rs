@@ -11,6 +11,7 @@ pub mod data_dir;
 pub mod dirs;
 pub mod entries;
 pub mod fetch_sessions;
+pub mod lost;
 pub mod moves;
 pub mod partition;
 pub mod partitions;

@@ -31,17 +31,38 @@ pub struct PartitionFetch {
 
 /// The time of a session's last fetch, shared with the partitions that the session follows without listing them.
 #[derive(Clone, Debug, Default)]
-pub struct LastFetch(Arc<AtomicU64>);
+pub struct LastFetch(Arc<FetchTimes>);
+
+/// In nanoseconds of elapsed time.
+#[derive(Debug, Default)]
+struct FetchTimes {
+    arrived: AtomicU64,
+    answered: AtomicU64,
+}
 
 impl LastFetch {
     pub(crate) fn set(&self, now: Duration) {
-        self.0.store(u64::try_from(now.as_nanos()).unwrap_or(u64::MAX), Ordering::Release);
+        self.0.arrived.store(nanos(now), Ordering::Release);
     }
 
     /// Returns the time of the last fetch, in elapsed time.
     pub fn get(&self) -> Duration {
-        Duration::from_nanos(self.0.load(Ordering::Acquire))
+        Duration::from_nanos(self.0.arrived.load(Ordering::Acquire))
     }
+
+    /// Notes when a follower's fetch is answered or, while it is parked, will be at the latest.
+    pub fn set_answered(&self, at: Duration) {
+        self.0.answered.store(nanos(at), Ordering::Release);
+    }
+
+    /// Returns the time from which the follower owes its next fetch.
+    pub(crate) fn next_due(&self) -> Duration {
+        Duration::from_nanos(self.0.answered.load(Ordering::Acquire))
+    }
+}
+
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// What happened to a partition.

@@ -61,6 +61,8 @@ marks! {
     ReleaseDuringJournalStep,
     /// A partition gets a new leader epoch while its truncation is being prepared.
     NewEpochDuringTruncation,
+    /// A producer goes on at a leader that may have been replaced, which lacks its latest batches.
+    GapAtReplacedLeader,
     /// A leader is asked about a mirror before it has learned of that mirror's latest change.
     MirrorAskedEarly,
 }

@@ -70,6 +70,20 @@ faults! {
     SkipJournalReplay,
     /// A broker that crashed says that it has lost nothing, although it synced late or its journal is damaged.
     ClaimNothingLost,
+    /// A killed broker whose disk shows no loss is elected without a comparison with the other eligible replicas.
+    TrustKilledReplica,
+    /// A batch is judged by its sequence number although the one before it has just been refused.
+    JudgeBatchAfterRefusal,
+    /// A leader that has just taken over reports a gap in a producer's sequence.
+    JudgeGapAtNewLeader,
+    /// A leader that may have been replaced reports a gap in a producer's sequence.
+    JudgeGapAtReplacedLeader,
+    /// A new leader remembers only five batches of a producer, including those of earlier leaders.
+    ForgetInheritedBatches,
+    /// A leader that may have been replaced acknowledges records that no follower has.
+    AcknowledgeInDoubt,
+    /// A planned change of leader does not wait for the records that were acknowledged with acks=1.
+    SkipHandover,
     /// A replica whose log directory is missing starts again empty, although it was the only copy.
     RecreateMissingLogs,
     /// A follower refuses a batch that begins before the start of its empty log.

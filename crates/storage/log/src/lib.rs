@@ -50,6 +50,8 @@ pub use log::{
     TruncatedFile, TruncatedTail, Truncation, WriteBack,
 };
 pub use options::{LogOptions, ProducerOptions, Tiering};
-pub use producers::{ProducerError, ProducerSummary, only_open_transactions, open_transactions};
+pub use producers::{
+    Circumstances, ProducerError, ProducerSummary, REORDERING_MAX, only_open_transactions, open_transactions,
+};
 pub use segment::AbortedSearch;
 pub use summaries::{Stamps, Summaries, Summary};

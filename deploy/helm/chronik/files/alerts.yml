@@ -108,6 +108,12 @@ groups:
         annotations:
           summary: "{{ $value }} replicas of {{ $labels.instance }} have stopped fetching from their leaders"
           todo: "The node's log has the reason"
+      - alert: ChronikCommittedRecordsTruncated
+        expr: increase(chronik_committed_truncations_total[1h]) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has truncated committed records that a new leader does not have"
+          todo: "chronik doctor"
       - alert: ChronikTransactionOpen
         expr: chronik_last_stable_offset_age_seconds > 1200
         for: 1m

@@ -75,7 +75,7 @@ impl BrokerCore {
         let Scanned { dirs, unclaimed, futures, markers, mut metadata } =
             scan::scan(storage, options.config.log_dirs.len(), options.reserve_bytes)?;
         if chronik_types::planted!(ClaimNothingLost) {
-            metadata.broker_epoch = dirs[0].data.bounds.epoch().unwrap_or(metadata.broker_epoch);
+            metadata.clean_epoch = dirs[0].data.bounds.epoch().unwrap_or(metadata.clean_epoch);
         }
         let dirs = Arc::new(dirs);
         let expiration_ms = config.load().requests.producer_id_expiration_ms;
@@ -171,6 +171,7 @@ impl BrokerCore {
             health,
             budget: Budget::new(limits.services_memory_bytes as usize),
             registration: Registration::default(),
+            holds: crate::holds::Holds::default(),
             controller_versions: arc_swap::ArcSwapOption::empty(),
         });
         let replicas = Arc::new(Replicas {
@@ -196,7 +197,8 @@ impl BrokerCore {
             cluster: Arc::clone(&cluster),
             replicas: Arc::clone(&replicas),
             readiness: Readiness::new(),
-            previous_epoch: metadata.broker_epoch,
+            previous_epoch: metadata.clean_epoch,
+            killed_epoch: metadata.lossless_epoch,
         });
         let coordinators = Arc::new(Coordinators {
             cluster: Arc::clone(&cluster),

@@ -46,7 +46,10 @@ pub(super) struct Scanned {
 pub(super) struct FoundMetadata {
     clean: bool,
     recovery_point: Offset,
-    pub(super) broker_epoch: BrokerEpoch,
+    /// The previous run's broker epoch if it stopped cleanly, or else -1.
+    pub(super) clean_epoch: BrokerEpoch,
+    /// The same, also if it was killed and its disks show no loss.
+    pub(super) lossless_epoch: BrokerEpoch,
 }
 
 /// Scans the directories for existing logs. The first `broker_dirs` directories are the
@@ -57,8 +60,13 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
     let mut dirs = Vec::new();
     let mut unclaimed = Unclaimed::default();
     let mut futures = FoundFutures::default();
-    let mut metadata =
-        FoundMetadata { clean: false, recovery_point: Offset::ZERO, broker_epoch: BrokerEpoch(-1) };
+    let mut metadata = FoundMetadata {
+        clean: false,
+        recovery_point: Offset::ZERO,
+        clean_epoch: BrokerEpoch(-1),
+        lossless_epoch: BrokerEpoch(-1),
+    };
+    let mut clean_epochs = Vec::new();
     let mut epochs = Vec::new();
     let mut markers = Markers::default();
     for (at, opened) in storage.dirs.into_iter().enumerate() {
@@ -69,9 +77,9 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
         found.files.iter().for_each(|name| markers.add_file(at, name));
         let mut unrecovered = 0;
         let mut entries = Vec::new();
-        // A killed run still counts as lossless if its directory can prove that. A log that did lose records is
-        // detected as damaged.
+        // A log that did lose records of a lossless run is detected as damaged.
         let killed_in = opened.log_dir.bounds().lossless_epoch().filter(|_| !found.clean);
+        clean_epochs.push(found.broker_epoch);
         epochs.push(found.broker_epoch.or(killed_in));
         for log in found.logs {
             if &*log.topic_partition.topic == "__cluster_metadata" {
@@ -118,8 +126,10 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
             checkpointing: parking_lot::Mutex::default(),
         });
     }
+    clean_epochs.truncate(broker_dirs);
     epochs.truncate(broker_dirs);
-    metadata.broker_epoch = last_epoch(&epochs);
+    metadata.clean_epoch = last_epoch(&clean_epochs);
+    metadata.lossless_epoch = last_epoch(&epochs);
     Ok(Scanned { dirs, unclaimed, futures, markers, metadata })
 }
 
@@ -147,7 +157,7 @@ fn log_replay(dir: &Path, replayed: &Replayed) {
     }
 }
 
-/// Returns the previous run's broker epoch if all directories agree that it ended without data loss, and otherwise -1
+/// Returns the previous run's broker epoch if all directories agree on it, and otherwise -1
 /// (`LogManager.readBrokerEpochFromCleanShutdownFiles`). The controller uses it to detect unclean shutdowns.
 fn last_epoch(of_dirs: &[Option<BrokerEpoch>]) -> BrokerEpoch {
     let first = of_dirs.first().copied().flatten();

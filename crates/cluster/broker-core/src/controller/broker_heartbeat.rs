@@ -5,14 +5,17 @@
 //! the broker as soon as it closes.
 //!
 //! Chronik's own tagged fields, which Kafka skips, carry the broker's clock and its health report on disks and peers.
-//! The response returns the median clock and the assessment of all reports ([`chronik_runtime::health`]).
+//! The response returns the median clock and the assessment of all reports ([`chronik_runtime::health`]). Others announce
+//! and confirm handovers, and carry the log ends for an election after an unclean stop.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_metadata::cluster::Heartbeat;
+use chronik_metadata::cluster::{Heartbeat, LogEnd};
 use chronik_runtime::health::{Assessment, Report};
 use chronik_types::{Millis, Offset};
+use chronik_wire::messages::broker_heartbeat_request::ReplicaLogEnd;
+use chronik_wire::messages::broker_heartbeat_response::Handover;
 use chronik_wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 use super::code_of;
@@ -24,6 +27,8 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         let failure_timeout = (self.failure_timeout_ms > 0).then(|| duration(self.failure_timeout_ms));
         let assessment =
             failure_timeout.and_then(|timeout| assess(&cluster, &self, timeout)).unwrap_or_default();
+        let ready: Vec<_> =
+            self.handed_over.iter().map(|one| ((one.topic_id, one.partition), one.leader_epoch)).collect();
         let command = Heartbeat {
             id: self.broker_id,
             epoch: self.broker_epoch,
@@ -34,8 +39,24 @@ impl ControllerRequest for BrokerHeartbeatRequest {
             cordoned_log_dirs: self.cordoned_log_dirs,
             shutdown_is_known: false,
         };
-        match code_of(cluster.quorum.heartbeat(command, failure_timeout).await) {
+        let status = code_of(cluster.quorum.heartbeat(command, failure_timeout).await);
+        let mut handovers = Vec::new();
+        if status.is_ok() && self.handover_interval_ms > 0 {
+            let log_end = |one: &ReplicaLogEnd| {
+                let end = LogEnd { last_epoch: one.last_epoch, offset: one.end_offset };
+                ((one.topic_id, one.partition), (one.leader_epoch, end))
+            };
+            let broker = (self.broker_id, self.broker_epoch);
+            cluster.quorum.report_log_ends(broker.0, broker.1, self.log_ends.iter().map(log_end).collect());
+            handovers =
+                cluster.quorum.exchange_handovers(broker, duration(self.handover_interval_ms), &ready);
+        }
+        match status {
             Ok(status) => BrokerHeartbeatResponse {
+                handovers: handovers
+                    .into_iter()
+                    .map(|(topic_id, partition)| Handover { topic_id, partition })
+                    .collect(),
                 is_caught_up: status.is_caught_up,
                 is_fenced: status.is_fenced,
                 should_shut_down: status.should_shut_down,

@@ -29,6 +29,7 @@ impl ControllerRequest for BrokerRegistrationRequest {
             rack: self.rack,
             log_dirs: self.log_dirs,
             previous_epoch: self.previous_broker_epoch,
+            killed_epoch: self.killed_broker_epoch,
             session_is_valid: false,
         };
         match cluster.quorum.register(command).await {

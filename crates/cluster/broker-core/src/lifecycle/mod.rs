@@ -5,6 +5,7 @@
 //! live broker.
 
 pub mod admission;
+mod elections;
 pub(crate) mod maintenance;
 pub mod readiness;
 
@@ -19,8 +20,9 @@ use chronik_metadata::cluster::{Broker, CHRONIK_FEATURE, SUPPORTED_FEATURES, TIE
 use chronik_metadata::image::MetadataImage;
 use chronik_runtime::blocking;
 use chronik_runtime::health::{Assessment, tick_interval};
-use chronik_runtime::wait::Wait;
+use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{BrokerEpoch, ErrorCode, Millis, Offset};
+use chronik_wire::messages::broker_heartbeat_request::HandedOver;
 use chronik_wire::messages::broker_registration_request::{Feature, Listener};
 use chronik_wire::messages::controller_registration_request as of_controller;
 use chronik_wire::messages::{
@@ -34,6 +36,8 @@ use crate::start_error::StartError;
 
 /// The backoff before retrying a request that found no controller or got a retriable error.
 const BACKOFF: Duration = Duration::from_millis(50);
+/// The pause between heartbeats while announced handovers remain.
+const HANDOVER_PAUSE: Duration = Duration::from_millis(10);
 /// The longest a controlled shutdown waits for other brokers to take over.
 const LEAVE_MAX: Duration = Duration::from_secs(30);
 /// The longest a broker that has handed over its partitions waits for clients to notice.
@@ -44,8 +48,10 @@ pub(crate) struct Lifecycle {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) readiness: Readiness,
-    /// The broker epoch of the previous run, if that ended without data loss.
+    /// The broker epoch of the previous run if that stopped cleanly, or else -1.
     pub(crate) previous_epoch: BrokerEpoch,
+    /// The broker epoch of the previous run if that was killed and its disks show no loss, or else -1.
+    pub(crate) killed_epoch: BrokerEpoch,
 }
 
 /// Why a registration attempt failed.
@@ -111,12 +117,20 @@ impl Lifecycle {
         self.catch_up().await;
         self.cluster.set_caught_up();
         self.readiness.reached(Stage::Opening);
-        self.replicas.begin_partitions().await;
+        unless(self.replicas.begin_partitions(), self.keep_session()).await;
         replication::start_directory_reports(&self.replicas);
         self.wait_until_unfenced().await;
         let beating = Arc::clone(self);
         self.cluster.tasks.spawn(async move { beating.run_heartbeats().await });
         Ok(())
+    }
+
+    /// Sends heartbeats while the logs are opened, so that the controller's elections wait for them. Never returns.
+    async fn keep_session(&self) {
+        loop {
+            self.cluster.env.sleep(Duration::from_millis(self.cluster.options.heartbeat_interval_ms)).await;
+            self.send_heartbeat(DesiredState::StayFenced).await;
+        }
     }
 
     /// Asks to be unfenced, but only once the controller has the replicas' directory assignments, which its elections
@@ -223,6 +237,7 @@ impl Lifecycle {
             rack: self.cluster.options.rack.clone(),
             log_dirs: self.replicas.broker_dirs().map(|dir| dir.data.id).collect(),
             previous_broker_epoch: self.previous_epoch,
+            killed_broker_epoch: self.killed_epoch,
             ..Default::default()
         }
     }
@@ -255,6 +270,14 @@ impl Lifecycle {
 
     /// Sends a heartbeat. Returns `None` if no controller accepted it.
     async fn send_heartbeat(&self, desired: DesiredState) -> Option<BrokerHeartbeatResponse> {
+        self.send_heartbeat_with(desired, Vec::new()).await
+    }
+
+    async fn send_heartbeat_with(
+        &self,
+        desired: DesiredState,
+        handed_over: Vec<HandedOver>,
+    ) -> Option<BrokerHeartbeatResponse> {
         let failed = self.replicas.broker_dirs().filter(|dir| dir.data.is_offline()).map(|dir| dir.data.id);
         let failed: Vec<_> = failed.collect();
         let image = self.cluster.image();
@@ -284,6 +307,9 @@ impl Lifecycle {
             failure_timeout_ms: failure_timeout.map_or(0, millis),
             sync_latency_ms: millis(report.sync_latency),
             unreachable_brokers: report.unreachable.iter().copied().collect(),
+            handover_interval_ms: millis(self.heartbeat_interval()),
+            handed_over,
+            log_ends: if desired == DesiredState::Serve { self.log_ends(&image) } else { Vec::new() },
         };
         let sent = self.cluster.env.elapsed();
         let answer = self
@@ -295,6 +321,7 @@ impl Lifecycle {
             ErrorCode::None => {
                 if !answer.is_fenced {
                     self.cluster.renew_session(sent, failure_timeout, answer.metadata_end_offset);
+                    self.cluster.end_doubt();
                 }
                 *self.cluster.health.assessment.lock() = Some((assessment(&answer), sent));
                 if answer.clock_ms > 0 {
@@ -318,25 +345,36 @@ impl Lifecycle {
 
     async fn run_heartbeats(&self) {
         let interval = Duration::from_millis(self.cluster.options.heartbeat_interval_ms);
+        let mut handed_over = Vec::new();
         // Stop during shutdown: a normal heartbeat would make the controller assign leadership to this broker again.
         while self.readiness.stage() != Stage::Leaving {
             let changed = self.cluster.quorum.leader_changed();
-            let announced = self.announced_timeout();
+            let longest = self.heartbeat_interval();
             let reported = self.cluster.images.end();
-            let heard = self.send_heartbeat(DesiredState::Serve).await;
+            let is_report = !handed_over.is_empty();
+            let heard = self.send_heartbeat_with(DesiredState::Serve, std::mem::take(&mut handed_over)).await;
             if heard.is_some() && self.lacks_directories() && self.register().await.is_err() {
                 tracing::debug!("the log directories are not registered yet");
             }
             let fenced = heard.as_ref().is_none_or(|answer| answer.is_fenced);
-            let wait = if fenced { BACKOFF.max(interval / 20) } else { interval };
-            let wait = announced.map_or(wait, |timeout| wait.min(tick_interval(timeout)));
+            let mut wait = if fenced { BACKOFF.max(interval / 20).min(longest) } else { longest };
+            if let Some(answer) = heard.filter(|answer| !answer.handovers.is_empty()) {
+                handed_over = self.hand_over(&answer.handovers, BACKOFF.min(wait)).await;
+                wait = if is_report || handed_over.is_empty() { HANDOVER_PAUSE } else { continue };
+            }
             self.until_next_heartbeat(&changed, wait, reported).await;
         }
     }
 
+    /// Returns the longest time between two heartbeats of a broker that serves.
+    fn heartbeat_interval(&self) -> Duration {
+        let interval = Duration::from_millis(self.cluster.options.heartbeat_interval_ms);
+        self.announced_timeout().map_or(interval, |timeout| interval.min(tick_interval(timeout)))
+    }
+
     /// Like [`Cluster::wait_for`], but ends early if metadata beyond `reported` is loaded during another broker's
     /// controlled shutdown. That broker may stop only when all others have reported that they know the new leaders. It
-    /// also ends early if this broker's cordons have changed.
+    /// also ends early if this broker's cordons have changed, or an election waits for its log ends.
     async fn until_next_heartbeat(&self, changed: &Wait, most: Duration, reported: Offset) {
         let mut deadline = self.cluster.env.sleep(most);
         let is_leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
@@ -345,6 +383,7 @@ impl Lifecycle {
             let is_news = |image: &MetadataImage| {
                 image.state.brokers().any(|one| is_leaving(one))
                     || self.replicas.unreported_cordons(image).is_some()
+                    || self.awaiting_comparison(image).next().is_some()
             };
             if self.cluster.images.end() > reported && is_news(&self.cluster.image()) {
                 return;
@@ -452,9 +491,13 @@ impl Lifecycle {
     /// Performs a controlled shutdown: hands partition leadership to other brokers, then resigns from leading the
     /// quorum. If it `lingers`, the broker stays unfenced for a heartbeat interval in between, and redirects its clients.
     pub(crate) async fn leave(&self, lingers: bool) {
+        let is_controlled = self.cluster.options.is_broker && self.cluster.options.controlled_shutdown;
+        if is_controlled && self.cluster.has_other_active_broker() {
+            // Heartbeats go on meanwhile, or the broker could be fenced for its silence.
+            self.cluster.hand_over_all(&self.replicas.partitions.all()).await;
+        }
         self.readiness.reached(Stage::Leaving);
         self.cluster.quorum.leave();
-        let is_controlled = self.cluster.options.is_broker && self.cluster.options.controlled_shutdown;
         if is_controlled && self.cluster.has_other_active_broker() {
             let deadline = self.cluster.env.elapsed() + LEAVE_MAX;
             tracing::info!("stopping: handing over partitions");

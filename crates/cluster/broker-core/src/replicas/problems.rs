@@ -1,9 +1,10 @@
 //! What only this broker knows to be wrong with it, beside its unserved replicas and the state of its directories. The
-//! commands and the console get it with DescribeStorage. Each problem also has a gauge and an alert rule.
+//! commands and the console get it with DescribeStorage. Each problem also has a metric and an alert rule.
 
 use std::collections::BTreeSet;
 
 use chronik_calls::storage::{BrokerProblem, Problems, UnservedReplica};
+use chronik_replica::lost::Loss;
 
 use super::Replicas;
 use super::replication::stalls;
@@ -26,6 +27,22 @@ impl Replicas {
         let leaders: BTreeSet<_> = stalls::all(self).iter().map(|stall| stall.leader).collect();
         for leader in leaders {
             add(format!("replicas have stopped fetching from broker {leader}"), "its log has the reason");
+        }
+        for (Loss { partition, offsets, path }, later) in
+            self.dirs.iter().filter_map(|dir| dir.data.losses.oldest())
+        {
+            let more =
+                if later > 0 { format!(", and records of up to {later} more logs") } else { String::new() };
+            let text = format!(
+                "it has truncated the committed offsets {} to {} of {partition}, which the leader lacks{more}: see {}",
+                offsets.start,
+                offsets.end.plus(-1),
+                path.display()
+            );
+            add(
+                text,
+                "`chronik recover` reads the saved records; remove their file when you are done with it",
+            );
         }
         for partition in self.coordinators.too_small(self.cluster.env.now()) {
             let text = format!("its coordinator refuses changes that are too large for {partition}");

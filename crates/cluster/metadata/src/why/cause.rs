@@ -79,6 +79,8 @@ pub enum Cause {
     PreferredElection,
     /// A replica that was not in sync was elected: records may be lost.
     UncleanElection,
+    /// The most complete of the eligible replicas was elected, after all of them had stopped uncleanly.
+    MostCompleteElected,
     /// Another replica was elected.
     Election,
     /// A broker put its replica into a log directory.
@@ -104,6 +106,7 @@ impl fmt::Display for Cause {
             Cause::LeadershipMoved => "leadership moved",
             Cause::PreferredElection => "preferred replica elected",
             Cause::UncleanElection => "unclean election: records may be lost",
+            Cause::MostCompleteElected => "most complete replica elected after unclean stops",
             Cause::Election => "election",
             Cause::DirectoryAssigned => "log directory assigned",
             Cause::EligibilityCleared => "min.insync.replicas changed",
@@ -119,6 +122,9 @@ pub(super) fn of(step: &Step, events: &[(Place, BrokerEvent)]) -> Cause {
     if before.is_unclean_election(after) {
         // Report an unclean election ahead of any other cause, because records may have been lost.
         return Cause::UncleanElection;
+    }
+    if before.awaits_comparison() && after.has_leader() && events.is_empty() {
+        return Cause::MostCompleteElected;
     }
     if step.balancer_reason.is_some() && !after.is_reassigning() {
         return if before.is_reassigning() { Cause::MoveCancelled } else { Cause::LeadershipMoved };
@@ -140,6 +146,7 @@ fn concerns(event: BrokerEvent, before: &Partition, after: &Partition) -> bool {
             let loses = |was: &[NodeId], is: &[NodeId]| was.contains(&broker) && !is.contains(&broker);
             loses(&before.isr, &after.isr)
                 || loses(&before.rare.elr, &after.rare.elr)
+                || loses(&after.rare.unverified, &before.rare.unverified)
                 || (before.leader == broker && after.leader != broker)
         }
     }

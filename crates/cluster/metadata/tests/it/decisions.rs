@@ -66,6 +66,7 @@ fn register(words: &mut Words<'_>) -> Command {
         rack: None,
         log_dirs: (1..=words.number()).map(|which| id(5, 1000 * which + i64::from(broker.0))).collect(),
         previous_epoch,
+        killed_epoch: BrokerEpoch(-1),
         session_is_valid,
     }
     .into()

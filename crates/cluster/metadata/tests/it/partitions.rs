@@ -1,9 +1,11 @@
 //! Scripted tests of partition changes: elections, reassignments, broker failures and eligible leader replicas.
 
+use std::sync::Arc;
+
 use crate::support::*;
 use chronik_config::AlterOp;
 use chronik_metadata::cluster::*;
-use chronik_types::{BrokerEpoch, ErrorCode, NodeId, PartitionIndex};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use expect_test::{Expect, expect};
 use uuid::Uuid;
 
@@ -44,6 +46,27 @@ impl Cluster {
             RegisterBroker { incarnation, previous_epoch, session_is_valid: false, ..registration(id) };
         self.ask(again).unwrap();
         self.beat(id);
+    }
+
+    /// Registers a new process of a broker that was killed, and whose disks show no loss.
+    fn restart_killed(&mut self, id: i32) {
+        let incarnation = Uuid::from_u128(1000 + self.leader.end().0 as u128);
+        let killed_epoch = self.epoch(id);
+        self.ask(RegisterBroker { incarnation, killed_epoch, session_is_valid: false, ..registration(id) })
+            .unwrap();
+        self.beat(id);
+    }
+
+    /// Has the logs of partition 0 compared. Each running broker comes with its last epoch and end, if it has reported.
+    fn compare(&mut self, running: &[(i32, Option<(i32, i64)>)]) -> Partition {
+        let key = (self.state().topic_id("t").unwrap(), PartitionIndex(0));
+        let epoch = self.partition("t", 0).leader_epoch;
+        let report =
+            |(last, end)| (key, (epoch, LogEnd { last_epoch: LeaderEpoch(last), offset: Offset(end) }));
+        let reports =
+            running.iter().map(|(id, end)| (NodeId(*id), Arc::new(end.map(report).into_iter().collect())));
+        self.ask(ElectMostComplete { broker: NodeId(running[0].0), running: reports.collect() });
+        self.partition("t", 0).clone()
     }
 
     fn propose(&mut self, index: i32, isr: &[i32]) -> Option<ErrorCode> {
@@ -241,6 +264,63 @@ fn replicas_that_left_below_the_minimum_stay_eligible() {
         30 PARTITION_CHANGE_RECORD v2 vdcyJi_rTpWiIKg5ex3Nrw-0 isr=[2, 3] elr=[]
     "#]],
     );
+}
+
+/// All three replicas are eligible and down. Broker 1 has led last.
+fn after_an_outage() -> Cluster {
+    let mut cluster = with_topic(3, &[&[1, 2, 3]]);
+    cluster.set("min.insync.replicas", "3");
+    [3, 2, 1].into_iter().for_each(|id| cluster.fence(id));
+    cluster
+}
+
+#[test]
+fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
+    let mut cluster = after_an_outage();
+    cluster.restart_killed(1);
+    cluster.fence(1);
+    cluster.restart(1, true);
+    assert!(!cluster.compare(&[(1, Some((0, 100)))]).has_leader(), "a clean restart verifies nothing");
+    cluster.restart(3, true);
+    assert_eq!(cluster.partition("t", 0).leader, NodeId(3));
+    assert_eq!(cluster.propose(0, &[3, 1]), None);
+    assert!(cluster.partition("t", 0).rare.unverified.is_empty());
+}
+
+#[test]
+fn of_killed_replicas_the_most_complete_is_elected() {
+    let mut cluster = after_an_outage();
+    [1, 2, 3].into_iter().for_each(|id| cluster.restart_killed(id));
+    assert!(!cluster.compare(&[(1, Some((0, 900))), (2, Some((1, 500))), (3, None)]).has_leader());
+    let elected = cluster.compare(&[(1, Some((0, 900))), (2, Some((1, 500))), (3, Some((1, 500)))]);
+    assert_eq!((elected.leader, elected.recovering), (NodeId(2), false));
+}
+
+#[test]
+fn an_election_without_the_other_eligible_replicas_is_unclean() {
+    let mut cluster = after_an_outage();
+    [1, 2, 3].into_iter().for_each(|id| cluster.restart_killed(id));
+    let before = cluster.compare(&[(2, Some((0, 5))), (3, Some((0, 5)))]);
+    assert!(!before.has_leader(), "the last leader is waited for");
+    assert!(before.is_unclean_election(&cluster.compare(&[(1, Some((0, 4))), (3, Some((0, 5)))])));
+
+    let mut cluster = after_an_outage();
+    cluster.restart_killed(2);
+    let before = cluster.partition("t", 0).clone();
+    cluster.elect(Election::Unclean, &[0]);
+    assert!(before.is_unclean_election(&cluster.partition("t", 0)));
+}
+
+#[test]
+fn the_only_eligible_replica_has_nobody_to_wait_for() {
+    let mut cluster = with_topic(2, &[&[1, 2], &[1]]);
+    cluster.fence(2);
+    cluster.fence(1);
+    cluster.restart_killed(1);
+    for index in [0, 1] {
+        let partition = cluster.partition("t", index);
+        assert_eq!((partition.leader, partition.recovering), (NodeId(1), false));
+    }
 }
 
 #[test]

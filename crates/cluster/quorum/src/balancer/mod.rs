@@ -222,9 +222,12 @@ impl Quorum {
     pub(crate) fn balance(&self, state: &mut State) {
         let now = self.env.elapsed();
         let is_held_up = state.is_waiting_for_disk();
-        let Some(ActiveController { balancer, leader, backlog, .. }) = &mut state.controlling else { return };
+        let Some(ActiveController { balancer, leader, backlog, handovers, .. }) = &mut state.controlling
+        else {
+            return;
+        };
         balancer.reconfigure(leader.machine_mut(), now);
-        if is_held_up || !backlog.is_empty() {
+        if is_held_up || !backlog.is_empty() || !handovers.is_empty() {
             return;
         }
         let steps = balancer.round(leader.machine(), &self.balance_metrics, now);
@@ -245,10 +248,19 @@ impl Quorum {
             });
         }
         if !steps.0.is_empty() {
-            drop(self.ask_locked(state, steps.clone()));
-            if let Some(ActiveController { balancer, leader, .. }) = &mut state.controlling {
-                balancer.moves.conclude(&rules(leader.machine()), steps, &self.balance_metrics, now);
-            }
+            drop(self.ask_locked(state, steps));
+        }
+    }
+
+    /// Tells the balancer that its steps have just been decided.
+    pub(crate) fn conclude_balance(&self, state: &mut State, steps: Balance) {
+        if let Some(ActiveController { balancer, leader, .. }) = &mut state.controlling {
+            balancer.moves.conclude(
+                &rules(leader.machine()),
+                steps,
+                &self.balance_metrics,
+                self.env.elapsed(),
+            );
         }
     }
 

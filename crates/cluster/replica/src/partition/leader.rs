@@ -7,17 +7,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_log::{AppendError, Appended, Log};
+use chronik_log::{AppendError, Appended, Circumstances, Log, REORDERING_MAX};
 use chronik_metadata::cluster::Nodes;
-use chronik_records::batch::{Header, Origin, Validated};
+use chronik_records::batch::{Header, Validated};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::wait::Wait;
 use chronik_types::{
     BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset, PartitionEpoch, ProducerEpoch,
 };
 
+use super::acknowledge::Unreplicated;
 use super::mirror::Appender;
-use super::sequence_gaps::SequenceGaps;
 use super::{AppendOptions, Fence, Partition, Refusal, Role, State};
 use crate::watch::{LastFetch, PartitionEvent};
 
@@ -45,7 +45,9 @@ pub(super) struct Leading {
     pub(super) others: Vec<Replica>,
     /// See [`LeaderAssignment`]. Such a copy does not make the partition under-replicated.
     pub(super) has_unfinished_copy: bool,
-    pub(super) sequence_gaps: SequenceGaps,
+    /// When this broker took the partition over, unless no other can have been the leader just before.
+    pub(super) took_over_at: Option<Duration>,
+    pub(super) unreplicated: Unreplicated,
 }
 
 /// The leader's view of a follower (`Replica`).
@@ -128,6 +130,10 @@ impl Leading {
 /// The result of an append on the leader.
 pub struct AppendOutcome {
     pub appended: Appended,
+    /// The leader epoch of the append.
+    pub epoch: LeaderEpoch,
+    /// Whether the partition has other replicas.
+    pub is_replicated: bool,
     /// The wait that must complete before an acks=all response, or `None` if there is nothing to wait for.
     pub committed: Option<Arc<Wait>>,
     /// Whether the caller should start a sync.
@@ -174,6 +180,13 @@ impl Partition {
         }
         let in_sync = |id: &NodeId| assignment.isr.contains(id).then_some(now);
         let others = assignment.others.iter().map(|id| Replica::new(*id, in_sync(id))).collect();
+        let (took_over_at, unreplicated) = match &state.role {
+            Role::Leader(former) => (former.took_over_at, former.unreplicated),
+            Role::Follower(former) if former.leader != NodeId::NONE || !assignment.others.is_empty() => {
+                (Some(now), Unreplicated::NONE)
+            }
+            Role::Follower(_) | Role::None => (None, Unreplicated::NONE),
+        };
         let leading = Leading {
             epoch_start: log.end_offset(),
             appender,
@@ -181,7 +194,8 @@ impl Partition {
             proposed: None,
             others,
             has_unfinished_copy: assignment.has_unfinished_copy,
-            sequence_gaps: SequenceGaps::after(&mut state.role, !assignment.others.is_empty()),
+            took_over_at,
+            unreplicated,
         };
         state.role = Role::Leader(Box::new(leading));
         state.raise_leader_epoch(assignment.leader_epoch);
@@ -211,16 +225,16 @@ impl Partition {
     /// Appends a batch as the leader. The conditions in the options are checked under the same lock.
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match, and once for a gap in
-    /// the sequence; `NOT_ENOUGH_REPLICAS`; `KAFKA_STORAGE_ERROR`; `INVALID_TXN_STATE` for an unverified transaction;
-    /// `INVALID_PRODUCER_EPOCH` for a late marker; `OUT_OF_ORDER_SEQUENCE_NUMBER`; and the log's append errors.
+    /// `NOT_LEADER_OR_FOLLOWER`, also if the fence's epoch or end offset does not match; `NOT_ENOUGH_REPLICAS`;
+    /// `KAFKA_STORAGE_ERROR`; `INVALID_TXN_STATE` for an unverified transaction; `INVALID_PRODUCER_EPOCH` for a late
+    /// marker; and the log's append errors.
     pub fn append(
         &self,
         batch: &mut Validated,
         options: AppendOptions,
         now: Millis,
     ) -> Result<AppendOutcome, Refusal> {
-        let AppendOptions { all, origin, fence, is_of_former_epoch, verified } = options;
+        let AppendOptions { all, origin, fence, is_of_former_epoch, verified, sent } = options;
         let mut state = self.open_state().map_err(Refusal::Code)?;
         let state = &mut *state;
         if fence.is_some_and(|fence| !state.holds(fence)) {
@@ -232,6 +246,7 @@ impl Partition {
         if all && leading.isr.len() < state.settings.min_in_sync(leading.replicas()) {
             return Err(Refusal::Code(ErrorCode::NotEnoughReplicas));
         }
+        let is_replicated = !leading.others.is_empty();
         // The settings change before the role does.
         let is_mirror = leading.appender == Appender::Mirror
             || state.settings.topic.writer == chronik_config::Writer::Mirror;
@@ -241,18 +256,18 @@ impl Partition {
         if !self.dir().takes_appends() {
             return Err(Refusal::Code(ErrorCode::KafkaStorageError));
         }
+        let mut circumstances = sent.map_or_else(Circumstances::default, |sent| Circumstances {
+            predecessor_error: sent.predecessor_error,
+            is_new_leader: leading.took_over_at.is_some_and(|at| sent.at < at + REORDERING_MAX),
+            may_be_replaced: is_replicated
+                && (sent.may_be_fenced || self.dir().is_handing_over() || leading.is_handing_over(sent.at)),
+            first_verified: None,
+        });
         self.abort_mirrored(state, now)?;
         let header = batch.header();
         let is_transactional = header.is_transactional();
         let producer = header.producer_id();
         let producer_epoch = header.producer_epoch();
-        let sequence = header.base_sequence();
-        if header.has_producer()
-            && sequence > 0
-            && state.log.as_ref().is_some_and(|log| !log.has_producer(producer))
-        {
-            state.check_gap(producer, sequence)?;
-        }
         if is_transactional {
             let is_open = state.log.as_ref().is_some_and(|log| log.has_transaction(producer, producer_epoch));
             if header.is_control() && is_open && is_of_former_epoch {
@@ -260,24 +275,19 @@ impl Partition {
             }
             if !header.is_control() && !is_open {
                 state.check_begin(producer, verified).map_err(Refusal::Code)?;
-            }
-            if origin == Origin::Client && !is_open && state.overtakes_first_batch(producer, sequence) {
-                return Err(Refusal::Code(ErrorCode::OutOfOrderSequenceNumber));
+                circumstances.first_verified = state.first_verified(producer);
             }
         }
         let epoch = state.leader_epoch;
         let Some(log) = &mut state.log else { return Err(Refusal::Code(ErrorCode::NotLeaderOrFollower)) };
         let end = log.end_offset();
         // Without acks=all the batch must at least outlive this process before it is acknowledged.
-        let mut append = |log: &mut Log| log.append(batch, epoch, origin, now);
+        let mut append = |log: &mut Log| log.append_under(circumstances, batch, epoch, origin, now);
         let appended = match if all { append(log) } else { log.write_through(append) } {
             Ok(appended) => appended,
             Err(error) => {
                 if let AppendError::Log(fault) = &error {
                     self.dir().failed(fault);
-                }
-                if error.code() == ErrorCode::OutOfOrderSequenceNumber {
-                    state.check_gap(producer, sequence)?;
                 }
                 return Err(error.into());
             }
@@ -287,7 +297,6 @@ impl Partition {
         if !appended.duplicate {
             state.dirty_bytes += batch.size() as u64;
             self.count_appended(batch.header());
-            state.close_gap(producer);
             if is_transactional {
                 // Keep a verification that the next transaction may already have started in the marker's own epoch.
                 let next = ProducerEpoch(producer_epoch.0.saturating_add(1));
@@ -302,7 +311,13 @@ impl Partition {
         if awaits_sync {
             state.waits.durable.push((until, Arc::clone(committed.insert(Wait::new()))));
         }
-        Ok(AppendOutcome { appended, committed, wants_sync: awaits_sync || state.wants_sync(until) })
+        Ok(AppendOutcome {
+            appended,
+            epoch,
+            is_replicated,
+            committed,
+            wants_sync: awaits_sync || state.wants_sync(until),
+        })
     }
 
     pub(super) fn count_appended(&self, batch: Header<'_>) {

@@ -8,6 +8,7 @@
 //! Only reconciliation with the metadata image sets the role ([`leader`], [`follower`]). Calls with a different leader
 //! epoch than the role's are refused.
 
+mod acknowledge;
 mod changes;
 mod follower;
 mod gauges;
@@ -19,7 +20,6 @@ mod mirror;
 mod nearest;
 mod read;
 mod rounds;
-mod sequence_gaps;
 mod sparse;
 mod stable;
 mod starts;
@@ -48,6 +48,7 @@ use crate::settings::Settings;
 use crate::view::ReplicaView;
 use crate::watch::{PartitionEvent, Watch};
 
+pub use acknowledge::{Acknowledgement, Standing};
 pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;
 pub use leader::{AppendOutcome, LeaderAssignment};
@@ -55,7 +56,7 @@ pub use nearest::FollowerState;
 pub use read::{Consumer, FollowerFetch, Readable, Reader, ReaderKind};
 pub use starts::persist_starts;
 pub use truncate::{PendingTruncation, Saved};
-pub use verification::{AppendOptions, Fence, Verification, Verified};
+pub use verification::{AppendOptions, Fence, Sent, Verification, Verified};
 
 pub(crate) use changes::Shared;
 use changes::{Locked, Tracked};
@@ -292,6 +293,13 @@ impl Partition {
     /// Returns the leader epoch of the current role.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.state.lock().leader_epoch
+    }
+
+    /// Returns the leader epoch of the log's last batch, or -1, and its end offset. `None` once it is closed.
+    pub fn log_end(&self) -> Option<(LeaderEpoch, Offset)> {
+        self.read_log(|log| {
+            (log.epoch_at(log.end_offset().plus(-1)).unwrap_or(LeaderEpoch::NONE), log.end_offset())
+        })
     }
 
     /// Handles a failed read at offset `at` that was planned in `epoch`, and returns the error code for the client.

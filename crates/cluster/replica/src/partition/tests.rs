@@ -1,5 +1,6 @@
 //! Scripts for one partition of three replicas: a leader and its followers, without a network.
 
+mod acknowledge;
 mod joining;
 mod marks;
 mod sequence_gaps;

@@ -7,11 +7,13 @@
 
 use std::fmt::Write;
 
-use chronik_log::{AppendError, Flush, LogError, TruncatedFile, Truncation};
+use chronik_config::Writer;
+use chronik_log::{AppendError, Flush, Log, LogError, TruncatedFile, Truncation};
 use chronik_records::batch::Verified;
 use chronik_types::{LeaderEpoch, Millis, NodeId, Offset};
 
 use super::{Partition, State};
+use crate::lost::Loss;
 
 /// The number of bytes copied at a time when saving truncated batches.
 const CHUNK: usize = 1 << 20;
@@ -156,6 +158,19 @@ impl Partition {
         };
         let Some((cut, flush)) = cut else { return Ok(None) };
         self.log_truncation(pending, &cut, high_watermark, is_kept);
+        // A mirror is truncated only at an operator's request.
+        if high_watermark > cut.from && self.settings().topic.writer != Writer::Mirror {
+            let path = |log: &Log| {
+                if is_kept { log.truncated_file(cut.from, pending.epoch) } else { log.dir().to_owned() }
+            };
+            let path = self.read_log(path).unwrap_or_default();
+            self.metrics.committed_truncations.inc();
+            self.dir().losses.note(Loss {
+                partition: self.name.clone(),
+                offsets: cut.from..high_watermark,
+                path,
+            });
+        }
         Ok(Some(flush))
     }
 

@@ -9,6 +9,7 @@
 //! first. Otherwise a batch that overtakes it would be appended, and the first one rejected permanently.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chronik_records::batch::Origin;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId};
@@ -39,12 +40,31 @@ pub struct AppendOptions {
     pub is_of_former_epoch: bool,
     /// The verification that allows the batch to begin a transaction in this partition.
     pub verified: Option<Verified>,
+    /// Set for a batch of a Produce request.
+    pub sent: Option<Sent>,
+}
+
+/// What a broker knows about a client's batch for judging its sequence number ([`chronik_log::Circumstances`]).
+#[derive(Clone, Copy)]
+pub struct Sent {
+    /// When it is appended, in elapsed time.
+    pub at: Duration,
+    pub predecessor_error: Option<ErrorCode>,
+    /// Whether the controller may have fenced this broker.
+    pub may_be_fenced: bool,
 }
 
 impl AppendOptions {
     /// Returns the options for a client's batch that does not begin a transaction.
     pub fn of_client(all: bool) -> AppendOptions {
-        AppendOptions { all, origin: Origin::Client, fence: None, is_of_former_epoch: false, verified: None }
+        AppendOptions {
+            all,
+            origin: Origin::Client,
+            fence: None,
+            is_of_former_epoch: false,
+            verified: None,
+            sent: None,
+        }
     }
 }
 
@@ -154,15 +174,9 @@ impl Partition {
 }
 
 impl State {
-    /// Whether a batch that begins a transaction has overtaken the first batch of a producer that the log does not
-    /// know.
-    pub(super) fn overtakes_first_batch(&self, producer: ProducerId, sequence: i32) -> bool {
-        self.rare
-            .verifications
-            .under_way
-            .get(&producer)
-            .is_some_and(|pending| sequence > pending.first_sequence)
-            && self.log.as_ref().is_some_and(|log| !log.has_producer(producer))
+    /// Returns the sequence number with which the producer's transaction must begin, while it is being verified.
+    pub(super) fn first_verified(&self, producer: ProducerId) -> Option<i32> {
+        self.rare.verifications.under_way.get(&producer).map(|pending| pending.first_sequence)
     }
 
     /// Checks that a batch with this verification may begin a transaction.

@@ -3,7 +3,8 @@
 //! v5 adds the log start offset, v8 record errors (KIP-467), v9 is flexible, v10 adds the current leader (KIP-951), v13
 //! names topics by id (KIP-516). acks=0 gets no response; on failure the connection is closed, since there is no other
 //! way to report it. acks=1 is answered when the batch is in the leader's log, acks=all when it is committed: on the
-//! disk of every in-sync replica, unless `flush.messages` says otherwise.
+//! disk of every in-sync replica, unless `flush.messages` says otherwise. Around a change of leader, acks=1 waits for the
+//! followers too ([`Cluster::await_acknowledgement`](chronik_broker_core::cluster::Cluster::await_acknowledgement)).
 //!
 //! All partitions are appended to, in request order, before any commit is awaited. A batch that decompresses to much
 //! more than its size is validated on a separate thread so that it delays no other client; the connection's next
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_broker_core::coordinators::membership;
+use chronik_broker_core::holds::Unacknowledged;
 use chronik_broker_core::produce::{Arrival, Forwarder, ProduceHook, RESERVED_EPOCHS, Refused, Route};
 use chronik_calls::zone::Path;
 use chronik_config::{TopicConfig, Writer};
@@ -31,7 +33,7 @@ use chronik_metadata::image::MetadataImage;
 use chronik_records::batch::{
     BatchError, Codec, Header, ValidateOptions, Validated, validate, validate_if_quick,
 };
-use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Verified};
+use chronik_replica::partition::{AppendOptions, AppendOutcome, Partition, Refusal, Sent, Verified};
 use chronik_runtime::budget::Kept;
 use chronik_runtime::heavy::Meter;
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
@@ -76,7 +78,13 @@ struct Awaited {
     wait: Arc<Wait>,
 }
 
-type AllAwaited = SmallVec<[Awaited; 1]>;
+/// What the response to a request waits for.
+#[derive(Default)]
+struct AllAwaited {
+    commits: SmallVec<[Awaited; 1]>,
+    /// The batches with acks=1 that followers are to copy, each with its topic's and partition's position.
+    unacknowledged: SmallVec<[(usize, usize, Unacknowledged); 1]>,
+}
 
 /// A request on its way from the first checks to the appends.
 struct Produce {
@@ -308,21 +316,33 @@ async fn commit(
 ) -> Reply {
     let mut timed_out = false;
     // Partitions tend to commit in the order of their appends, so waiting for the last one first saves wake-ups.
-    for Awaited { topic, partition, wait } in awaited.into_iter().rev() {
+    for Awaited { topic, partition, wait } in awaited.commits.into_iter().rev() {
         let outcome = if timed_out {
             wait.outcome().unwrap_or(ErrorCode::RequestTimedOut)
         } else {
             WaitOrDeadline { wait: &wait, deadline: &mut deadline }.await
         };
         timed_out |= outcome == ErrorCode::RequestTimedOut;
-        if outcome != ErrorCode::None {
-            let answer = &mut response.responses[topic].partition_responses[partition];
-            answer.error_code = outcome;
-            answer.base_offset = Offset::NONE;
-            answer.log_append_time_ms = -1;
-        }
+        conclude(&mut response.responses[topic].partition_responses[partition], outcome);
+    }
+    let cluster = context.cluster();
+    let held = awaited.unacknowledged.into_iter().filter(|(.., batch)| !cluster.may_acknowledge(batch));
+    let held = held.map(|(topic, partition, batch)| async move {
+        (topic, partition, cluster.await_acknowledgement(batch).await)
+    });
+    for (topic, partition, outcome) in join_all(held).await {
+        conclude(&mut response.responses[topic].partition_responses[partition], outcome);
     }
     with_leaders(&context, response)
+}
+
+/// Gives the answer for a batch that was appended the outcome of its wait.
+fn conclude(answer: &mut PartitionProduceResponse, outcome: ErrorCode) {
+    if outcome != ErrorCode::None {
+        answer.error_code = outcome;
+        answer.base_offset = Offset::NONE;
+        answer.log_append_time_ms = -1;
+    }
 }
 
 fn silent(response: &ProduceResponse) -> Reply {
@@ -506,7 +526,7 @@ fn append_all(context: &RequestContext, produce: Produce) -> Started {
         timeout: produce.timeout,
         in_transaction: produce.transactional_id.is_some(),
         responses: Vec::with_capacity(produce.topics.len()),
-        awaited: AllAwaited::new(),
+        awaited: AllAwaited::default(),
         forwarded: BTreeMap::new(),
         topics: produce.topics.into_iter(),
         current: None,
@@ -554,6 +574,8 @@ impl Appends {
             all: self.acks == -1,
             in_transaction: self.in_transaction,
             now: context.cluster().env.now(),
+            elapsed: context.cluster().env.elapsed(),
+            may_be_fenced: context.cluster().may_be_fenced(),
         };
         // A producer that expects no response may close its connection at once, which would drop the rest.
         let mut left = if self.acks == 0 { usize::MAX } else { APPENDS_IN_A_ROW_MAX };
@@ -565,24 +587,38 @@ impl Appends {
                     partitions.by_ref().take(left)
                 {
                     let partition = answers.len();
-                    let stage = append.in_order((key, index), sequence, stage);
+                    let refused_batches = &context.client.refused_batches;
+                    let predecessor_error = sequence.and_then(|sequence| {
+                        refused_batches.lock().arrived((key, index), sequence, append.elapsed)
+                    });
                     let appended = match (stage, forwarded_by) {
                         (Stage::Valid(log, batch, _), Some(hook)) => {
                             let sequence = sequence.map(|sequence| (key.clone(), sequence));
                             let forwarded =
                                 self.forwarded.entry(hook).or_insert_with(|| Forwarded::new(context, hook));
-                            forwarded.add(Place { topic, partition, sequence }, &log, batch).map(|()| None)
+                            let place = Place { topic, partition, sequence };
+                            forwarded.add(place, &log, batch, predecessor_error).map(|()| None)
                         }
-                        (stage, _) => append.place(stage).map(Some),
+                        (stage, _) => append.place(stage, predecessor_error).map(Some),
                     };
                     let mut answer = PartitionProduceResponse { index, ..Default::default() };
                     match appended {
-                        Ok(Some(AppendOutcome { appended, committed, .. })) => {
+                        Ok(Some((log, AppendOutcome { appended, epoch, is_replicated, committed, .. }))) => {
                             answer.base_offset = appended.first_offset;
                             answer.log_append_time_ms = appended.log_append_time.0;
                             answer.log_start_offset = appended.log_start_offset;
-                            if let Some(wait) = committed {
-                                self.awaited.push(Awaited { topic, partition, wait });
+                            self.awaited.commits.extend(committed.map(|wait| Awaited {
+                                topic,
+                                partition,
+                                wait,
+                            }));
+                            if self.acks == 1 && is_replicated {
+                                let batch = Unacknowledged {
+                                    partition: log,
+                                    epoch,
+                                    end: appended.last_offset.next(),
+                                };
+                                self.awaited.unacknowledged.push((topic, partition, batch));
                             }
                         }
                         Ok(None) => {}
@@ -590,11 +626,8 @@ impl Appends {
                             context.shared.metrics.batches_refused.inc();
                             answer = Append::refused(answer, failure);
                             if let Some(sequence) = sequence {
-                                context.client.refused_batches.lock().refused(
-                                    (key, index),
-                                    sequence,
-                                    answer.error_code,
-                                );
+                                let code = answer.error_code;
+                                refused_batches.lock().refused((key, index), sequence, code, append.elapsed);
                             }
                         }
                     }
@@ -625,8 +658,11 @@ impl Appends {
         if self.acks == 0 {
             return Started::Done(silent(&response));
         }
-        if self.awaited.is_empty() && places.is_empty() {
-            return Started::Done(with_leaders(context, response));
+        if self.awaited.commits.is_empty() && places.is_empty() {
+            self.awaited.unacknowledged.retain(|(.., batch)| !context.cluster().may_acknowledge(batch));
+            if self.awaited.unacknowledged.is_empty() {
+                return Started::Done(with_leaders(context, response));
+            }
         }
         let deadline = context.cluster().env.sleep(self.timeout);
         let awaited = std::mem::take(&mut self.awaited);
@@ -646,6 +682,7 @@ impl Appends {
                         (&key, answer.index),
                         sequence,
                         answer.error_code,
+                        context.cluster().env.elapsed(),
                     );
                 }
             }
@@ -666,7 +703,18 @@ impl Forwarded {
         Forwarded { forwarder: forwarder.expect("a hook that forwards has a forwarder"), places: Vec::new() }
     }
 
-    fn add(&mut self, place: Place, partition: &Arc<Partition>, batch: Validated) -> Result<(), Failure> {
+    fn add(
+        &mut self,
+        place: Place,
+        partition: &Arc<Partition>,
+        batch: Validated,
+        predecessor_error: Option<ErrorCode>,
+    ) -> Result<(), Failure> {
+        let is_next =
+            |code| partition.with_log(|log, _| log.lacks_predecessor(batch.header(), code)) == Some(false);
+        if let Some(code) = predecessor_error.filter(|code| !is_next(*code)) {
+            return Err(Failure::Code(code));
+        }
         self.forwarder.add(partition, batch).map_err(Failure::Explained)?;
         self.places.push(place);
         Ok(())
@@ -679,24 +727,16 @@ struct Append<'a> {
     /// Whether the request has a transactional id that the client is authorized to write with.
     in_transaction: bool,
     now: Millis,
+    elapsed: Duration,
+    may_be_fenced: bool,
 }
 
 impl Append<'_> {
-    /// Refuses an idempotent batch if the one before it was refused and has not been sent again.
-    fn in_order(
+    fn place(
         &self,
-        partition: (&TopicKey, PartitionIndex),
-        sequence: Option<Sequence>,
         stage: Stage,
-    ) -> Stage {
-        let batches = &self.context.client.refused_batches;
-        match (sequence.and_then(|sequence| batches.lock().arrived(partition, sequence)), stage) {
-            (Some(code), Stage::Valid(..)) => Stage::Refused(Failure::Code(code)),
-            (_, stage) => stage,
-        }
-    }
-
-    fn place(&self, stage: Stage) -> Result<AppendOutcome, Failure> {
+        predecessor_error: Option<ErrorCode>,
+    ) -> Result<(Arc<Partition>, AppendOutcome), Failure> {
         let (partition, mut batch, verified) = match stage {
             Stage::Valid(_, batch, _) if batch.header().is_transactional() && !self.in_transaction => {
                 return Err(Failure::Code(ErrorCode::TransactionalIdAuthorizationFailed));
@@ -705,21 +745,13 @@ impl Append<'_> {
             Stage::Refused(failure) => return Err(failure),
             Stage::Long(..) => unreachable!("it was finished, or nobody is there to be answered"),
         };
-        let placed = partition
-            .append(&mut batch, AppendOptions { verified, ..AppendOptions::of_client(self.all) }, self.now)
-            .map_err(|refusal| match refusal.code() {
-                // Another leader may have the batches in between, and librdkafka does not recover from this error.
-                ErrorCode::OutOfOrderSequenceNumber
-                    if self.context.cluster().may_be_fenced() || partition.dir().is_handing_over() =>
-                {
-                    Failure::Code(ErrorCode::NotLeaderOrFollower)
-                }
-                _ => Failure::Refused(refusal),
-            })?;
+        let sent = Some(Sent { at: self.elapsed, predecessor_error, may_be_fenced: self.may_be_fenced });
+        let options = AppendOptions { verified, sent, ..AppendOptions::of_client(self.all) };
+        let placed = partition.append(&mut batch, options, self.now).map_err(Failure::Refused)?;
         if placed.wants_sync {
             self.context.client.writes.appended_to(&partition);
         }
-        Ok(placed)
+        Ok((partition, placed))
     }
 
     fn refused(mut answer: PartitionProduceResponse, failure: Failure) -> PartitionProduceResponse {

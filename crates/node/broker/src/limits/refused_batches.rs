@@ -1,14 +1,14 @@
 //! The idempotent batches that a connection has sent behind one that was refused with a retriable error.
 //!
 //! A producer has up to five requests in flight. If the broker becomes the leader between two of them, the first is
-//! refused and the second arrives with a gap before it. Kafka answers `OUT_OF_ORDER_SEQUENCE_NUMBER`, and librdkafka
-//! then raises its epoch and renumbers what it retries, so that a batch which the old leader had appended is written
-//! twice. If the partition does not know the producer yet, the second batch even overtakes the first. Here a batch
-//! gets the error of its predecessor until that has been sent again. A transaction needs none of this: it is aborted.
+//! refused and the second arrives with a gap before it. The log judges the second knowing that
+//! ([`chronik_log::Circumstances`]). A transaction needs none of this: it is aborted.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
 
+use chronik_log::REORDERING_MAX;
 use chronik_records::batch::Header;
 use chronik_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 use chronik_wire::TopicKey;
@@ -43,22 +43,25 @@ impl Sequence {
     }
 }
 
-/// For each refused batch, its error, under the key of the batch that follows it.
+/// For each refused batch, its error and the time of that, under the key of the batch that follows it.
 #[derive(Default)]
-pub(crate) struct RefusedBatches(BTreeMap<u64, ErrorCode>);
+pub(crate) struct RefusedBatches(BTreeMap<u64, (ErrorCode, Duration)>);
 
 impl RefusedBatches {
-    /// Notes that a batch has arrived. Returns the error of its predecessor, if that has not been sent again.
+    /// Notes that a batch has arrived. Returns the error of its predecessor, if that was refused just now and has not been
+    /// sent again.
     pub(crate) fn arrived(
         &mut self,
         partition: (&TopicKey, PartitionIndex),
         batch: Sequence,
+        now: Duration,
     ) -> Option<ErrorCode> {
         if self.0.is_empty() {
             return None;
         }
         self.0.remove(&batch.key(partition, batch.next));
-        self.0.remove(&batch.key(partition, batch.first))
+        let (code, at) = self.0.remove(&batch.key(partition, batch.first))?;
+        (now < at + REORDERING_MAX).then_some(code)
     }
 
     /// Notes that a batch was not appended.
@@ -67,6 +70,7 @@ impl RefusedBatches {
         partition: (&TopicKey, PartitionIndex),
         batch: Sequence,
         code: ErrorCode,
+        now: Duration,
     ) {
         if !code.is_retriable() {
             return;
@@ -74,6 +78,6 @@ impl RefusedBatches {
         if self.0.len() == BATCHES_MAX {
             self.0.clear();
         }
-        self.0.insert(batch.key(partition, batch.next), code);
+        self.0.insert(batch.key(partition, batch.next), (code, now));
     }
 }

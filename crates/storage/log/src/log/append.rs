@@ -4,12 +4,12 @@
 
 use std::io::IoSlice;
 
-use chronik_types::{LeaderEpoch, Millis, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 
 use super::{Context, Log};
 use crate::disk::File;
 use crate::error::{AppendError, LogError};
-use crate::producers::{Duplicate, marker_in, marker_of};
+use crate::producers::{Circumstances, Duplicate, ProducerError, marker_in, marker_of};
 use crate::segment::Kind;
 use chronik_records::batch::{EndTxnMarker, Entry, Header, Origin, TimestampType, Validated, Verified};
 
@@ -60,6 +60,21 @@ impl Log {
         origin: Origin,
         now: Millis,
     ) -> Result<Appended, AppendError> {
+        self.append_under(Circumstances::default(), batch, epoch, origin, now)
+    }
+
+    /// Like [`Log::append`], with what else the leader knows for judging the batch's sequence number.
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_under(
+        &mut self,
+        circumstances: Circumstances,
+        batch: &mut Validated,
+        epoch: LeaderEpoch,
+        origin: Origin,
+        now: Millis,
+    ) -> Result<Appended, AppendError> {
         self.refuse_if_poisoned()?;
         if let Some(last) = self.epochs.latest()
             && epoch < last
@@ -68,7 +83,7 @@ impl Log {
         }
         let header = batch.header();
         let marker = if header.is_control() { marker_in(header, batch.body()) } else { None };
-        if let Some(original) = self.check_producer(header, marker, origin)? {
+        if let Some(original) = self.check_producer(header, marker, origin, circumstances)? {
             return Ok(self.duplicate(original));
         }
         // Nobody can make a marker smaller, or a batch that a follower gets. Those get a segment of their own.
@@ -144,8 +159,17 @@ impl Log {
 
     /// Returns the first offset and the highest timestamp of the batch for whose retry this one would be taken.
     pub fn original_of(&self, header: Header<'_>) -> Option<(Offset, Millis)> {
-        let original = self.producers.check(header, self.end).ok()??;
+        let original = self.producers.check(header, self.end, Circumstances::default()).ok()??;
         Some((original.first_offset, original.timestamp))
+    }
+
+    /// Whether a client's batch must wait for the one before it, which has just been refused with `error`.
+    pub fn lacks_predecessor(&self, header: Header<'_>, error: ErrorCode) -> bool {
+        let circumstances = Circumstances { predecessor_error: Some(error), ..Circumstances::default() };
+        matches!(
+            self.producers.check(header, self.end, circumstances),
+            Err(ProducerError::PredecessorMissing { .. })
+        )
     }
 
     /// Checks a batch against the producer state (`UnifiedLog.analyzeAndValidateProducerState`). Returns `Some` if it
@@ -155,6 +179,7 @@ impl Log {
         header: Header<'_>,
         marker: Option<EndTxnMarker>,
         origin: Origin,
+        circumstances: Circumstances,
     ) -> Result<Option<Duplicate>, AppendError> {
         if !header.has_producer() {
             return Ok(None);
@@ -165,9 +190,9 @@ impl Log {
             return Ok(None);
         }
         match origin {
-            Origin::Client => self.producers.check(header, self.end).or_else(|_| {
+            Origin::Client => self.producers.check(header, self.end, circumstances).or_else(|_| {
                 self.reload_retried(header)?;
-                Ok(self.producers.check(header, self.end)?)
+                Ok(self.producers.check(header, self.end, circumstances)?)
             }),
             Origin::Coordinator => Ok(self.producers.check_coordinator(header, self.end).map(|()| None)?),
         }

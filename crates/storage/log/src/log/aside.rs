@@ -27,6 +27,11 @@ pub struct TruncatedFile {
 }
 
 impl Log {
+    /// Returns the path of the file that [`Log::create_truncated_file`] creates.
+    pub fn truncated_file(&self, from: Offset, epoch: LeaderEpoch) -> PathBuf {
+        self.dir.join(format!("{:020}-{epoch}.{SUFFIX}", from.0))
+    }
+
     /// Creates the file for batches from `from` on, truncated for a leader in `epoch`. A file with that name
     /// is from an attempt that a crash interrupted, and is written again.
     ///
@@ -34,7 +39,7 @@ impl Log {
     /// The write buffer cannot be flushed, or the file cannot be created.
     pub fn create_truncated_file(&self, from: Offset, epoch: LeaderEpoch) -> Result<TruncatedFile, LogError> {
         self.flush_buffer()?;
-        let path = self.dir.join(format!("{:020}-{epoch}.{SUFFIX}", from.0));
+        let path = self.truncated_file(from, epoch);
         let file = self.files.disk().open(&path, Mode::Truncate).context("create", &path)?;
         let mut flush = self.flush_from(usize::MAX);
         flush.others.push(path.clone());

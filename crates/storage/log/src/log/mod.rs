@@ -277,11 +277,6 @@ impl Log {
         self.producers.has_unstable()
     }
 
-    /// Whether the log remembers the producer, and so checks its sequence numbers.
-    pub fn has_producer(&self, producer: ProducerId) -> bool {
-        self.producers.contains(producer)
-    }
-
     /// Whether the producer has a transaction open here, in this epoch.
     pub fn has_transaction(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
         self.producers.has_transaction(producer, epoch)

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 
 use chronik_types::{LeaderEpoch, Millis, Offset, ProducerEpoch, ProducerId};
 
+use super::sequence::Place;
 use super::{Duplicate, ProducerError, ProducerSummary};
 use chronik_records::batch::Header;
 
@@ -17,7 +18,7 @@ const BATCHES_MAX: usize = 5;
 /// How many more are remembered from earlier leader epochs: enough for two failovers in a row.
 const INHERITED_MAX: usize = 2 * BATCHES_MAX;
 /// No sequence number.
-const NO_SEQUENCE: i32 = -1;
+pub(super) const NO_SEQUENCE: i32 = -1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AppendedBatch {
@@ -80,6 +81,11 @@ impl Producer {
         }
     }
 
+    /// Returns the place of the producer's last record.
+    pub(super) fn last(&self) -> Place {
+        Place { epoch: self.epoch, sequence: self.last_sequence() }
+    }
+
     fn last_sequence(&self) -> i32 {
         self.batches.back().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
@@ -107,22 +113,6 @@ impl Producer {
             return Err(ProducerError::InvalidEpoch { offset, given, last: self.epoch });
         }
         Ok(())
-    }
-
-    pub(super) fn check_sequence(&self, header: Header<'_>, offset: Offset) -> Result<(), ProducerError> {
-        let producer_id = header.producer_id();
-        let given = header.base_sequence();
-        let last = self.last_sequence();
-        let fine = if header.producer_epoch() == self.epoch {
-            follows(last, given)
-        } else {
-            given == 0 || self.epoch == ProducerEpoch::NONE
-        };
-        if fine {
-            Ok(())
-        } else {
-            Err(ProducerError::OutOfOrderSequence { producer_id, offset, given, last })
-        }
     }
 
     pub(super) fn check_transaction(&self, header: Header<'_>, offset: Offset) -> Result<(), ProducerError> {
@@ -154,7 +144,8 @@ impl Producer {
         if self.leader_epoch != header.leader_epoch() {
             self.leader_epoch = header.leader_epoch();
             self.batches.drain(..self.batches.len().saturating_sub(INHERITED_MAX));
-            self.inherited = self.batches.len() as u8;
+            self.inherited =
+                if chronik_types::planted!(ForgetInheritedBatches) { 0 } else { self.batches.len() as u8 };
         }
         let inherited = usize::from(self.inherited);
         while self.batches.len() >= inherited + BATCHES_MAX {

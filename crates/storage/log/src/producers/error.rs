@@ -31,6 +31,16 @@ pub enum ProducerError {
         /// The last appended sequence number, or -1.
         last: i32,
     },
+    /// A gap in the sequence numbers that a retry can close.
+    #[error("producer {producer_id} must first send its batch before sequence number {given} again")]
+    PredecessorMissing {
+        /// The producer.
+        producer_id: ProducerId,
+        /// The batch's first sequence number.
+        given: i32,
+        /// The retriable error for the client.
+        code: ErrorCode,
+    },
     /// A batch outside of a transaction while the producer has one open.
     #[error(
         "producer {producer_id} has a transaction open, but its batch for offset {offset} is not part of it"
@@ -57,6 +67,7 @@ impl ProducerError {
         match self {
             ProducerError::InvalidEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             ProducerError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            ProducerError::PredecessorMissing { code, .. } => *code,
             ProducerError::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
             ProducerError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }

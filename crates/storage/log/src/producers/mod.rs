@@ -7,6 +7,7 @@
 mod by_id;
 mod entry;
 mod error;
+mod sequence;
 mod snapshot;
 mod summary;
 mod transactions;
@@ -18,8 +19,10 @@ use chronik_types::{Millis, Offset, ProducerEpoch, ProducerId, Sparse};
 use crate::index::AbortedTxn;
 use by_id::ById;
 use chronik_records::batch::{EndTxnMarker, Entry, Header, OwnedHeader};
-use entry::Producer;
+use entry::{NO_SEQUENCE, Producer};
 pub use error::ProducerError;
+pub use sequence::{Circumstances, REORDERING_MAX};
+use sequence::{Place, Verdict};
 pub use snapshot::{only_open_transactions, open_transactions};
 use transactions::Transactions;
 
@@ -64,23 +67,34 @@ pub(crate) struct Producers {
 }
 
 impl Producers {
-    pub(crate) fn contains(&self, id: ProducerId) -> bool {
-        self.entries.get(id).is_some()
-    }
-
     /// Checks whether a client's batch may be appended at `offset`. Returns `Ok(Some(..))` if it is a duplicate.
     pub(crate) fn check(
         &self,
         header: Header<'_>,
         offset: Offset,
+        circumstances: Circumstances,
     ) -> Result<Option<Duplicate>, ProducerError> {
-        let Some(entry) = self.entries.get(header.producer_id()) else { return Ok(None) };
-        if let Some(duplicate) = entry.find_duplicate(header) {
-            return Ok(Some(duplicate));
+        let producer_id = header.producer_id();
+        let entry = self.entries.get(producer_id);
+        if let Some(entry) = entry {
+            if let Some(duplicate) = entry.find_duplicate(header) {
+                return Ok(Some(duplicate));
+            }
+            entry.check_epoch(header.producer_epoch(), offset)?;
         }
-        entry.check_epoch(header.producer_epoch(), offset)?;
-        entry.check_sequence(header, offset)?;
-        entry.check_transaction(header, offset).map(|()| None)
+        let last = entry.map(Producer::last);
+        let given = header.base_sequence();
+        match sequence::decide(last, Place { epoch: header.producer_epoch(), sequence: given }, circumstances)
+        {
+            Verdict::Append => {
+                entry.map_or(Ok(()), |entry| entry.check_transaction(header, offset)).map(|()| None)
+            }
+            Verdict::Retry(code) => Err(ProducerError::PredecessorMissing { producer_id, given, code }),
+            Verdict::OutOfOrder => {
+                let last = last.map_or(NO_SEQUENCE, |last| last.sequence);
+                Err(ProducerError::OutOfOrderSequence { producer_id, offset, given, last })
+            }
+        }
     }
 
     /// Whether the producer has a transaction open, in this epoch.

@@ -49,7 +49,9 @@ impl Spec {
 
 fn check(producers: &Producers, spec: &Spec) -> Result<Option<Duplicate>, ErrorCode> {
     let bytes = spec.bytes();
-    producers.check(Header::parse(&bytes).unwrap(), Offset(spec.offset)).map_err(|error| error.code())
+    producers
+        .check(Header::parse(&bytes).unwrap(), Offset(spec.offset), Circumstances::default())
+        .map_err(|error| error.code())
 }
 
 fn append(producers: &mut Producers, spec: &Spec) {

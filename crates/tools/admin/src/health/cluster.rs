@@ -188,9 +188,10 @@ fn explain(facts: &Facts, trouble: Trouble, brokers: &[i32]) -> (String, &'stati
     let is_fenced = |id: &i32| facts.brokers.get(&NodeId(*id)).is_some_and(|broker| broker.fenced);
     let ids = joined(brokers, ", ");
     match trouble {
-        Trouble::Leaderless if brokers.is_empty() => {
-            ("no reads or writes, because the ISR is empty".to_owned(), "start the brokers that are down")
-        }
+        Trouble::Leaderless if brokers.is_empty() => (
+            "no reads or writes, because the ISR is empty".to_owned(),
+            "start the brokers that are down; if one is lost for good, run an unclean election, which may lose records",
+        ),
         Trouble::Leaderless => (
             format!("no reads or writes, because no broker of the ISR ({ids}) is available"),
             "start a broker of the ISR again",

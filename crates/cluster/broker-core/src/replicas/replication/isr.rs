@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::queue::Queue;
 use super::{ByKey, Key, lag_max};
+use crate::holds::DRAIN_MAX;
 use crate::replicas::Replicas;
 
 /// Pause before an unanswered proposal is repeated.
@@ -78,6 +79,7 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
                 proposed.insert(key, (partition, proposal));
             }
         }
+        replicas.cluster.hand_over(&leaving(&replicas, &proposed), DRAIN_MAX).await;
         while !proposed.is_empty() {
             let changed = replicas.cluster.quorum.leader_changed();
             proposed = once(&replicas, proposed).await;
@@ -87,6 +89,18 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
             }
         }
     }
+}
+
+/// Returns the partitions whose proposals may complete a reassignment that removes this broker.
+fn leaving(replicas: &Replicas, proposed: &ByKey<(Arc<Partition>, Proposal)>) -> Vec<Arc<Partition>> {
+    let image = replicas.cluster.image();
+    let leaving = proposed.iter().filter(|(key, (_, proposal))| {
+        let Some((.., registered)) = image.state.find(**key) else { return false };
+        let is_proposed = |added: &NodeId| proposal.isr.iter().any(|(id, _)| id == added);
+        registered.rare.removing_replicas.contains(&replicas.cluster.node_id())
+            && registered.rare.adding_replicas.iter().all(is_proposed)
+    });
+    leaving.map(|(_, (partition, _))| Arc::clone(partition)).collect()
 }
 
 fn own(replicas: &Replicas) -> (NodeId, BrokerEpoch) {

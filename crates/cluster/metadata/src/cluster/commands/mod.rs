@@ -23,6 +23,7 @@ mod delete_acls;
 mod delete_topics;
 mod elect_leaderless;
 mod elect_leaders;
+mod elect_most_complete;
 mod elect_unclean_leaders;
 mod fence_brokers;
 mod follow_groups;
@@ -78,6 +79,7 @@ pub use delete_acls::{DeleteAcls, DeletedAcls};
 pub use delete_topics::{DeleteTopics, DeletedTopic, TopicRef};
 pub use elect_leaderless::ElectLeaderless;
 pub use elect_leaders::{ElectLeaders, Election, ElectionResults};
+pub use elect_most_complete::{ElectMostComplete, LogEnd, LogEnds};
 pub use elect_unclean_leaders::ElectUncleanLeaders;
 pub use fence_brokers::FenceBrokers;
 pub use heartbeat::{BrokerStatus, Heartbeat};
@@ -350,6 +352,8 @@ commands! {
     FenceBrokers in fence_brokers -> Result<(), CommandError>;
     /// Finish the elections that the previous controller had begun.
     ElectLeaderless in elect_leaderless -> ();
+    /// Elect the most complete of the eligible replicas, after all of them have stopped uncleanly.
+    ElectMostComplete in elect_most_complete -> Elected;
     /// Continue one of the commands above, or the unregistration of a broker.
     NextStep in next_step -> std::convert::Infallible;
     /// Create topics.

@@ -3,7 +3,7 @@
 //! The reply is the new broker epoch, which is the end offset of the metadata log at registration. A process that
 //! registers again keeps its epoch. Requests with an older epoch are rejected. A new registration stays fenced until
 //! the broker has caught up with the metadata. If the previous process did not shut down cleanly, its replicas may have
-//! lost data, so they leave the ISR and the ELR.
+//! lost data, so they leave the ISR and the ELR. If its disks show no loss, they stay in the ELR as unverified.
 
 use std::collections::BTreeSet;
 
@@ -36,6 +36,8 @@ pub struct RegisterBroker {
     pub log_dirs: Vec<Uuid>,
     /// The broker's previous epoch if it shut down cleanly, or else -1.
     pub previous_epoch: BrokerEpoch,
+    /// The broker's previous epoch if it was killed and its disks show no loss, or else -1.
+    pub killed_epoch: BrokerEpoch,
     /// Whether the currently registered process sent a heartbeat within the session timeout. Filled in by the shell.
     pub session_is_valid: bool,
 }
@@ -53,10 +55,7 @@ pub(super) fn decide(
     let epoch = match same_process {
         Some(broker) => broker.epoch,
         None => {
-            // A broker that was unregistered counts as unclean: it may still be in an ELR, and we do not know what it
-            // has lost since.
-            let clean = existing.is_some_and(|broker| broker.epoch == command.previous_epoch);
-            let event = end_of_previous_incarnation(context, command.id, clean);
+            let event = end_of_previous_incarnation(context, &command, existing.map(|broker| broker.epoch));
             changes = with_partitions(context, changes, event, &command)?;
             BrokerEpoch(context.at.end.0)
         }
@@ -80,9 +79,24 @@ pub(super) fn decide(
 }
 
 /// The broker's previous incarnation leaves its leaderships and ISRs and, after an unclean shutdown, its ELRs.
-fn end_of_previous_incarnation(context: &Context<'_>, id: NodeId, clean: bool) -> Event {
-    let elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
-    if elr && !clean { Event::Crashed(id) } else { Event::Gone(vec![id]) }
+fn end_of_previous_incarnation(
+    context: &Context<'_>,
+    command: &RegisterBroker,
+    epoch: Option<BrokerEpoch>,
+) -> Event {
+    let has_elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
+    let is_killed = epoch == Some(command.killed_epoch);
+    if !has_elr
+        || epoch == Some(command.previous_epoch)
+        || (is_killed && chronik_types::planted!(TrustKilledReplica))
+    {
+        Event::Gone(vec![command.id])
+    } else if is_killed {
+        Event::Killed(command.id)
+    } else {
+        // That includes a broker that was unregistered: it may still be in an ELR, and may have lost anything since.
+        Event::Crashed(command.id)
+    }
 }
 
 /// `replaces` tells whether another process is registered with this id.

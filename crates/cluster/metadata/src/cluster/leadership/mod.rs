@@ -131,6 +131,8 @@ pub(crate) enum Event {
     DirectoriesFailed(NodeId, Vec<Uuid>),
     /// This broker shut down uncleanly and may have lost data, so it also leaves every ELR.
     Crashed(NodeId),
+    /// This broker shut down uncleanly, but its disks show no loss. It stays in the ELRs, as unverified.
+    Killed(NodeId),
     /// This broker is being unfenced and may lead again.
     Back(NodeId),
 }
@@ -143,7 +145,8 @@ impl Event {
             Event::ShuttingDown(node)
             | Event::Unregistered(node)
             | Event::DirectoriesFailed(node, _)
-            | Event::Crashed(node) => std::slice::from_ref(node),
+            | Event::Crashed(node)
+            | Event::Killed(node) => std::slice::from_ref(node),
             Event::Back(_) => &[],
         }
     }
@@ -180,7 +183,11 @@ pub(crate) fn changes_of<'a>(
         let mut isr = partition.isr.clone();
         isr.retain(|node| !leaving.contains(node));
         let target = Target::of(partition).isr(isr);
-        let target = if let Event::Crashed(node) = event { target.unclean_shutdown(*node) } else { target };
+        let target = match *event {
+            Event::Crashed(node) => target.unclean_shutdown(node),
+            Event::Killed(node) => target.killed(node),
+            _ => target,
+        };
         let change = target.change(topic.id, index, &topic_rules.of(topic), &acceptable)?;
         Some(((topic.id, index), change))
     })

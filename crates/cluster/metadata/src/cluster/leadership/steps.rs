@@ -108,6 +108,9 @@ fn concerned<'a>(
         Event::Crashed(id) | Event::Unregistered(id) => {
             partition.isr.contains(id) || partition.rare.elr.contains(id)
         }
+        Event::Killed(id) => {
+            partition.isr.contains(id) || (partition.replicas.len() > 1 && partition.rare.elr.contains(id))
+        }
         Event::DirectoriesFailed(id, failed) => {
             partition.directory(*id).is_some_and(|at| failed.contains(&at))
         }

@@ -5,6 +5,9 @@
 //! `min.insync.replicas` joins the ELR, since it still holds every acknowledged record, unless it shut down uncleanly.
 //! Leaders are chosen only from the ISR and the ELR, except in an unclean election, which marks the partition as
 //! recovering. If both are empty, the last leader is elected in that way even if the topic forbids unclean elections.
+//!
+//! A broker that was killed stays in the ELR if its disks show no loss, but as *unverified*: unless it is the only member,
+//! it is elected cleanly only as the most complete of them.
 
 use chronik_types::{NodeId, PartitionIndex, TopicId};
 use smallvec::SmallVec;
@@ -24,6 +27,9 @@ pub(crate) struct Target<'a> {
     adding: Nodes,
     recovering: bool,
     unclean_shutdown: Option<NodeId>,
+    killed: Option<NodeId>,
+    /// Set if the logs of the unverified replicas were compared: whether all of them were.
+    compared: Option<bool>,
     /// New or changed log directory assignments.
     directories: Vec<(NodeId, Uuid)>,
     preferred_first: bool,
@@ -43,6 +49,8 @@ impl<'a> Target<'a> {
             adding: partition.rare.adding_replicas.clone(),
             recovering: partition.recovering,
             unclean_shutdown: None,
+            killed: None,
+            compared: None,
             directories: Vec::new(),
             preferred_first: false,
             restates_replicas: false,
@@ -64,6 +72,18 @@ impl<'a> Target<'a> {
     /// Marks a replica as uncleanly shut down. It may have lost data, so it is excluded from the ELR.
     pub(crate) fn unclean_shutdown(mut self, node: NodeId) -> Self {
         self.unclean_shutdown = Some(node);
+        self
+    }
+
+    /// Marks a replica as unverified, if it is in the ELR.
+    pub(crate) fn killed(mut self, node: NodeId) -> Self {
+        self.killed = Some(node);
+        self
+    }
+
+    /// Lets an unverified replica lead. The election is unclean unless it was compared `with_all` of them.
+    pub(crate) fn compared(mut self, with_all: bool) -> Self {
+        self.compared = Some(with_all);
         self
     }
 
@@ -186,7 +206,10 @@ impl<'a> Target<'a> {
         assert!(leader == NodeId::NONE || self.isr.contains(&leader), "a leader is in its ISR");
         debug_assert!(leader == NodeId::NONE || acceptable(leader), "only a broker that may lead is elected");
         assert!(
-            !unclean || rules.unclean || self.partition.rare.last_known_elr[..] == [leader],
+            !unclean
+                || rules.unclean
+                || self.compared.is_some()
+                || self.partition.rare.last_known_elr[..] == [leader],
             "an election that may lose records needs the topic's consent, or takes the last leader"
         );
         if leader != self.partition.leader {
@@ -197,7 +220,10 @@ impl<'a> Target<'a> {
     /// Returns the new leader, and whether the election is unclean (may lose acknowledged records).
     fn candidate(&self, rules: &Rules, acceptable: &dyn Fn(NodeId) -> bool) -> (NodeId, bool) {
         let in_sync = |node: NodeId| self.isr.contains(&node) && acceptable(node);
-        let eligible = |node: NodeId| self.elr.contains(&node) && acceptable(node);
+        let in_elr = |node: NodeId| self.elr.contains(&node) && acceptable(node);
+        let is_trusted =
+            |node| self.elr.len() == 1 || self.compared == Some(true) || !self.is_unverified(node);
+        let eligible = |node: NodeId| in_elr(node) && is_trusted(node);
         let preferred = self.replicas.first().copied().filter(|_| self.preferred_first);
         let leads = Some(self.partition.leader).filter(|node| self.replicas.contains(node));
         let first = |may_lead: &dyn Fn(NodeId) -> bool| {
@@ -207,6 +233,12 @@ impl<'a> Target<'a> {
         let clean = if self.isr.is_empty() { first(&eligible) } else { first(&in_sync) };
         if let Some(node) = clean {
             return (node, false);
+        }
+        if self.isr.is_empty()
+            && (rules.unclean || self.compared.is_some())
+            && let Some(node) = first(&in_elr)
+        {
+            return (node, true);
         }
         if rules.elr
             && self.elr.is_empty()
@@ -221,6 +253,10 @@ impl<'a> Target<'a> {
             self.replicas.iter().copied().filter(|node| Some(*node) != self.partition.unfinished_copy());
         let survivor = survivors.find(|node| rules.unclean && acceptable(*node));
         survivor.map_or((NodeId::NONE, false), |node| (node, true))
+    }
+
+    fn is_unverified(&self, node: NodeId) -> bool {
+        self.killed == Some(node) || self.partition.rare.unverified.contains(&node)
     }
 
     /// Bumps the leader epoch if a replica is removed, or if the ISR shrinks and the metadata version requires a bump
@@ -252,6 +288,11 @@ impl<'a> Target<'a> {
         if self.elr != self.partition.rare.elr {
             record.eligible_leader_replicas = Some(self.elr.to_vec());
         }
+        let is_news =
+            |node: &NodeId| self.elr.contains(node) && !self.partition.rare.unverified.contains(node);
+        record
+            .unverified_replicas
+            .extend(self.killed.filter(|node| self.replicas.len() > 1 && is_news(node)));
         // While the partition is leaderless, `last_known_elr` holds only the last leader, for as long as that broker
         // has a replica.
         let known = &self.partition.rare.last_known_elr;
@@ -339,7 +380,7 @@ mod tests {
                 adding_replicas: nodes(words[7]).into(),
                 elr: nodes(words[8]).into(),
                 last_known_elr: nodes(words[9]).into(),
-                balancer_reason: None,
+                ..RareLists::default()
             }
             .into(),
             leader: NodeId(words[10].parse().unwrap()),

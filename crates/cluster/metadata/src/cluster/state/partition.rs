@@ -56,6 +56,9 @@ pub struct RareLists {
     pub elr: Nodes,
     /// Kafka's last known ELR. While the partition is leaderless, it holds the last leader.
     pub last_known_elr: Nodes,
+    /// The members of the ELR whose broker has restarted after an unclean stop. Their disks show no loss, but neither
+    /// would an old copy, so they are elected only after a comparison with the other members.
+    pub unverified: Nodes,
     /// Why automatic balancing has begun the reassignment in progress. An operator's has none.
     pub balancer_reason: Option<Name>,
 }
@@ -66,6 +69,7 @@ impl Emptiable for RareLists {
         adding_replicas: Nodes::new(),
         elr: Nodes::new(),
         last_known_elr: Nodes::new(),
+        unverified: Nodes::new(),
         balancer_reason: None,
     };
 
@@ -88,12 +92,18 @@ impl Partition {
     /// Whether the change to `after` elects a leader from outside the ISR and ELR, which may lose acknowledged records
     /// (`PartitionRegistration.electionWasClean`). Unlike in Kafka, electing the last known eligible replica does not
     /// count as unclean: it returns from a crash with whatever its disk kept, as the replica of any unreplicated
-    /// partition does.
+    /// partition does. Electing an unverified replica without the other eligible ones does count.
     pub fn is_unclean_election(&self, after: &Partition) -> bool {
         let may_lead = [&self.isr[..], &self.rare.elr, &self.rare.last_known_elr]
             .iter()
-            .any(|nodes| nodes.contains(&after.leader));
+            .any(|nodes| nodes.contains(&after.leader))
+            && !self.rare.unverified.contains(&after.leader);
         after.has_leader() && after.leader != self.leader && after.recovering && !may_lead
+    }
+
+    /// Whether the partition's next leader is to be found by comparing the logs of its eligible replicas.
+    pub fn awaits_comparison(&self) -> bool {
+        self.isr.is_empty() && self.rare.elr.len() > 1 && self.rare.unverified.len() == self.rare.elr.len()
     }
 
     /// Returns the new leader if `change` is an unclean election.
@@ -151,6 +161,7 @@ impl Partition {
                 adding_replicas: Nodes::from_slice(&record.adding_replicas),
                 elr: Nodes::from_slice(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
                 last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
+                unverified: Nodes::from_slice(&record.unverified_replicas),
                 balancer_reason: record.balancer_reason.clone(),
             }),
             leader: record.leader,
@@ -182,6 +193,7 @@ impl Partition {
             eligible_leader_replicas: some(&self.rare.elr),
             last_known_elr: some(&self.rare.last_known_elr),
             balancer_reason: self.rare.balancer_reason.clone(),
+            unverified_replicas: self.rare.unverified.to_vec(),
             ..Default::default()
         };
         Change::versioned(record, version.partition_record())
@@ -212,6 +224,12 @@ impl Partition {
         }
         if let Some(last_known) = &change.last_known_elr {
             self.rare.last_known_elr = Nodes::from_slice(last_known);
+        }
+        if !(self.rare.unverified.is_empty() && change.unverified_replicas.is_empty()) {
+            let is_unverified =
+                |id: &NodeId| self.rare.unverified.contains(id) || change.unverified_replicas.contains(id);
+            let unverified = self.rare.elr.iter().copied().filter(is_unverified).collect();
+            self.rare.unverified = unverified;
         }
         if change.replicas.is_some() || change.adding_replicas.is_some() || change.removing_replicas.is_some()
         {

@@ -147,6 +147,7 @@ pub fn registration(id: i32) -> RegisterBroker {
         rack: None,
         log_dirs: vec![directory(id)],
         previous_epoch: BrokerEpoch(-1),
+        killed_epoch: BrokerEpoch(-1),
         session_is_valid: true,
     }
 }

@@ -103,6 +103,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
     };
     if let ReaderKind::Follower(follower) = &mut limits.who {
         follower.heard = context.last_fetch.clone();
+        follower.heard.set_answered(follower.now + limits.max_wait);
         limits.requester.throttle.exempt();
     }
     let delay = client.pace.lock().fetch_arrived(replicas.cluster.env.elapsed()).min(limits.max_wait);

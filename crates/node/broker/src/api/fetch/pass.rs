@@ -396,7 +396,9 @@ impl Pass {
     pub(super) fn answer(self, limits: &Limits, context: &FetchContext) -> FetchResponse {
         let requester = &limits.requester;
         let is_consumer = matches!(limits.who, ReaderKind::Consumer(_));
-        if is_consumer {
+        if let ReaderKind::Follower(follower) = &limits.who {
+            follower.heard.set_answered(requester.cluster().env.elapsed());
+        } else {
             if let Some(debt) = requester.byte_debt() {
                 requester.throttle.throttle_for(debt);
                 // An incremental fetch keeps its session, and its partitions stay pending. A new session is closed,

@@ -187,7 +187,7 @@ fn the_start_and_the_epochs_survive_a_power_failure_at_any_step_of_local_retenti
         disk.clear_faults();
         let log = reopen(&disk, if seed % 2 == 0 { 12 } else { 0 }, false);
         assert_eq!((log.start_offset(), epochs(&log)), (Offset(0), vec![(1, 0), (2, 3), (3, 6), (4, 9)]));
-        assert!(log.has_producer(ProducerId(1)));
+        assert!(log.producers().any(|it| it.producer_id == ProducerId(1)));
         for offset in (log.local_start_offset().0..12).map(Offset) {
             let bytes = log.read(offset, 1, Offset(12), true).unwrap().load().unwrap();
             assert_eq!(Entries::new(&bytes).next().unwrap().unwrap().next_offset(), offset.next());
@@ -268,12 +268,12 @@ fn starting_behind_the_remote_part_is_all_or_nothing() {
         let mut log = open(&disk, opening(options(Some(TIERING)), 1, 0, false)).0;
         if !is_done && log.end_offset() != remote.end {
             assert!(
-                log.end_offset() <= Offset(2) && log.epochs().len() <= 1 && !log.has_producer(ProducerId(1))
+                log.end_offset() <= Offset(2) && log.epochs().len() <= 1 && log.producers().next().is_none()
             );
             log.start_behind(&remote, LATER).unwrap();
         }
         assert_eq!((offsets(&log), epochs(&log)), ([1, 9, 9], vec![(1, 1), (2, 3), (3, 6)]));
-        assert!(log.has_producer(ProducerId(1)));
+        assert!(log.producers().any(|it| it.producer_id == ProducerId(1)));
         log.append(&mut batch(1, 5), LeaderEpoch(4), Origin::Client, LATER).unwrap();
         log.close().unwrap();
         assert_eq!(offsets(&reopen(&disk, 10, true)), [0, 9, 10]);

@@ -1,0 +1,139 @@
+//! Holds the answers for acks=1 around a change of leader ([`chronik_replica::partition::Acknowledgement`]).
+//!
+//! A leader cannot tell being cut off from the death of its peers. So once the broker has held answers for
+//! `broker.session.timeout.ms`, it acknowledges as Kafka does, until it has been without doubt again. The time counts for
+//! the broker as a whole, so that a producer does not wait anew at each partition.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use chronik_replica::partition::{Acknowledgement, Partition, Standing};
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::wait::WaitOrDeadline;
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+
+use crate::cluster::Cluster;
+
+/// The pauses between the checks of a held answer. Its commit, or another leader, ends the wait at once.
+const RECHECK: Backoff = Backoff::from_millis(2, 50);
+/// The pauses between the checks of a handover.
+const DRAIN_RECHECK: Backoff = Backoff::from_millis(1, 20);
+/// The longest that a broker waits for its followers before it gives up partitions.
+pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(1);
+/// For how long a handover holds answers if no election follows.
+const HANDOVER_MAX: Duration = Duration::from_secs(5);
+/// For how long no answer must have been in doubt before the broker may hold answers again.
+const DOUBT_ENDS_AFTER: Duration = Duration::from_secs(1);
+const NEVER: u64 = u64::MAX;
+
+/// A batch that was appended with acks=1.
+pub struct Unacknowledged {
+    pub partition: Arc<Partition>,
+    pub epoch: LeaderEpoch,
+    /// The offset after its last record.
+    pub end: Offset,
+}
+
+/// When a broker has first and last been in doubt about an answer, in ms of elapsed time.
+pub(crate) struct Holds {
+    first: AtomicU64,
+    last: AtomicU64,
+    is_stopping: AtomicBool,
+}
+
+impl Default for Holds {
+    fn default() -> Holds {
+        Holds { first: AtomicU64::new(NEVER), last: AtomicU64::new(0), is_stopping: AtomicBool::new(false) }
+    }
+}
+
+impl Cluster {
+    /// Whether the batch may be acknowledged at once.
+    pub fn may_acknowledge(&self, batch: &Unacknowledged) -> bool {
+        self.check_acknowledgement(batch) == Ok(true)
+    }
+
+    /// Waits until the batch may be acknowledged. Returns `NOT_LEADER_OR_FOLLOWER` if another broker leads by then.
+    pub async fn await_acknowledgement(&self, batch: Unacknowledged) -> ErrorCode {
+        let committed = batch.partition.when_committed(batch.epoch, batch.end).ok().flatten();
+        let mut recheck = RECHECK;
+        loop {
+            // The batch may have been committed just before the leader changed.
+            match committed.as_ref().and_then(|wait| wait.outcome()) {
+                Some(ErrorCode::None | ErrorCode::NotEnoughReplicasAfterAppend) => return ErrorCode::None,
+                Some(code) => return code,
+                None => {}
+            }
+            match self.check_acknowledgement(&batch) {
+                Ok(true) => return ErrorCode::None,
+                Ok(false) => {}
+                Err(code) => return committed.and_then(|wait| wait.outcome()).unwrap_or(code),
+            }
+            let mut pause = recheck.sleep(&*self.env);
+            match &committed {
+                Some(wait) => _ = WaitOrDeadline { wait, deadline: &mut pause }.await,
+                None => pause.await,
+            }
+        }
+    }
+
+    fn check_acknowledgement(&self, batch: &Unacknowledged) -> Result<bool, ErrorCode> {
+        let acknowledgement = batch.partition.acknowledgement(batch.epoch, batch.end, || self.standing())?;
+        if matches!(acknowledgement, Acknowledgement::AfterDoubt | Acknowledgement::InDoubt) {
+            let now_ms = self.env.elapsed().as_millis() as u64;
+            self.holds.last.store(now_ms, Ordering::Release);
+            self.holds.first.fetch_min(now_ms, Ordering::AcqRel);
+        }
+        Ok(matches!(acknowledgement, Acknowledgement::Now | Acknowledgement::InDoubt))
+    }
+
+    fn standing(&self) -> Standing {
+        let now = self.env.elapsed();
+        let held_ms = (now.as_millis() as u64).saturating_sub(self.holds.first.load(Ordering::Acquire));
+        let is_stopping = self.holds.is_stopping.load(Ordering::Acquire);
+        // Without the failure detector, a leader is replaced no sooner than Kafka's.
+        let may_hold =
+            held_ms < self.options.session_timeout_ms && (is_stopping || self.failure_timeout().is_some());
+        Standing { now, may_be_fenced: self.may_be_fenced(), is_stopping, may_hold }
+    }
+
+    /// Lets the broker hold answers for a whole session again, unless it is still in doubt. To be called when the
+    /// controller has accepted a heartbeat.
+    pub(crate) fn end_doubt(&self) {
+        let last = Duration::from_millis(self.holds.last.load(Ordering::Acquire));
+        if self.env.elapsed() >= last + DOUBT_ENDS_AFTER {
+            self.holds.first.store(NEVER, Ordering::Release);
+        }
+    }
+
+    /// Begins the handover of `partitions`, and waits at most `limit` for [`Cluster::drain`].
+    pub(crate) async fn hand_over(&self, partitions: &[Arc<Partition>], limit: Duration) {
+        if chronik_types::planted!(SkipHandover) {
+            return;
+        }
+        let until = self.env.elapsed() + HANDOVER_MAX;
+        partitions.iter().for_each(|partition| partition.begin_handover(until));
+        self.drain(partitions, limit).await;
+    }
+
+    /// Like [`Cluster::hand_over`], for a broker that stops: it holds the answers of all partitions from now on.
+    pub(crate) async fn hand_over_all(&self, partitions: &[Arc<Partition>]) {
+        self.holds.is_stopping.store(true, Ordering::Release);
+        if !chronik_types::planted!(SkipHandover) {
+            self.drain(partitions, DRAIN_MAX).await;
+        }
+    }
+
+    /// Waits at most `limit` until the in-sync followers have all records that were acknowledged.
+    async fn drain(&self, mut partitions: &[Arc<Partition>], limit: Duration) {
+        let deadline = self.env.elapsed() + limit;
+        let mut recheck = DRAIN_RECHECK;
+        while let Some(first) = partitions.iter().position(|partition| partition.has_unreplicated_acks())
+            && self.env.elapsed() < deadline
+        {
+            partitions = &partitions[first..];
+            recheck.sleep(&*self.env).await;
+        }
+    }
+}

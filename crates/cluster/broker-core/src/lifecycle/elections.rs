@@ -1,0 +1,53 @@
+//! What a broker's heartbeats contribute to the controller's elections: handovers, and the ends of unverified logs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_metadata::cluster::Located;
+use chronik_metadata::image::MetadataImage;
+use chronik_replica::partition::Partition;
+use chronik_types::{LeaderEpoch, Offset};
+use chronik_wire::messages::broker_heartbeat_request::{HandedOver, ReplicaLogEnd};
+use chronik_wire::messages::broker_heartbeat_response::Handover;
+
+use super::Lifecycle;
+
+/// The most log ends in one heartbeat.
+const LOG_ENDS_MAX: usize = 16_384;
+
+impl Lifecycle {
+    /// Begins the announced handovers, and waits at most `limit` for the followers. Returns those that are ready.
+    pub(super) async fn hand_over(&self, announced: &[Handover], limit: Duration) -> Vec<HandedOver> {
+        // One that this broker is yet to lead is announced again.
+        let led = announced.iter().filter_map(|&Handover { topic_id, partition: index }| {
+            let partition = self.replicas.partitions.get(topic_id, index)?;
+            let leader_epoch = partition.leader_epoch();
+            partition.check_leads(leader_epoch).ok()?;
+            Some((partition, HandedOver { topic_id, partition: index, leader_epoch }))
+        });
+        let (partitions, reports): (Vec<Arc<Partition>>, Vec<HandedOver>) = led.unzip();
+        self.cluster.hand_over(&partitions, limit).await;
+        let is_ready = |it: &Partition| !it.has_unreplicated_acks() || chronik_types::planted!(SkipHandover);
+        reports.into_iter().zip(partitions).filter(|(_, it)| is_ready(it)).map(|(report, _)| report).collect()
+    }
+
+    /// Returns this broker's partitions whose next leader is found by comparing logs.
+    pub(super) fn awaiting_comparison<'a>(
+        &self,
+        image: &'a MetadataImage,
+    ) -> impl Iterator<Item = Located<'a>> {
+        let id = self.cluster.node_id();
+        image.state.leaderless().filter(move |(.., it)| it.awaits_comparison() && it.rare.elr.contains(&id))
+    }
+
+    /// Returns where the logs of those partitions end.
+    pub(super) fn log_ends(&self, image: &MetadataImage) -> Vec<ReplicaLogEnd> {
+        let ends = self.awaiting_comparison(image).take(LOG_ENDS_MAX).map(|(topic, index, registered)| {
+            let end = self.replicas.partitions.get(topic.id, index).and_then(|partition| partition.log_end());
+            let (last_epoch, end_offset) = end.unwrap_or((LeaderEpoch::NONE, Offset::NONE));
+            let leader_epoch = registered.leader_epoch;
+            ReplicaLogEnd { topic_id: topic.id, partition: index, leader_epoch, last_epoch, end_offset }
+        });
+        ends.collect()
+    }
+}

@@ -1,0 +1,76 @@
+//! Elects a leader for the partitions whose eligible replicas have all restarted after an unclean stop.
+//!
+//! A disk cannot show that it is not an old copy. So the brokers report where their logs end, and the replica with the
+//! highest leader epoch, and then the highest offset, is elected: it has every committed record that any of them has.
+//!
+//! The election waits for each eligible replica whose broker is running, and for the last leader. If it goes ahead without
+//! one that has failed again or cannot open its log, it is unclean.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chronik_types::{LeaderEpoch, NodeId, Offset};
+
+use super::{Change, Context, Decision, Elected};
+use crate::cluster::leadership::{Target, TopicRules, may_lead};
+use crate::cluster::{Partition, PartitionKey};
+
+/// Where a replica's log ends. A greater value is a more complete log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LogEnd {
+    /// The leader epoch of its last batch, or -1.
+    pub last_epoch: LeaderEpoch,
+    /// -1 if the log could not be opened.
+    pub offset: Offset,
+}
+
+/// A broker's reports, each with the leader epoch of the partition at that time.
+pub type LogEnds = BTreeMap<PartitionKey, (LeaderEpoch, LogEnd)>;
+
+/// Runs the elections that the reports of `broker` complete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ElectMostComplete {
+    pub broker: NodeId,
+    /// The latest reports of every broker that has a session.
+    pub running: BTreeMap<NodeId, Arc<LogEnds>>,
+}
+
+pub(super) fn decide(context: &Context<'_>, command: ElectMostComplete) -> Decision<Change, Elected> {
+    let topic_rules = TopicRules::open(context);
+    let reported = command.running.get(&command.broker).into_iter().flat_map(|reports| reports.keys());
+    let elections = reported.filter_map(|key| {
+        let (topic, index, partition) = context.state.find(*key).filter(|(.., it)| it.awaits_comparison())?;
+        let (leader, with_all) = most_complete(context, &command, *key, partition)?;
+        Target::of(partition)
+            .compared(with_all)
+            .change(topic.id, index, &topic_rules.of(topic), &|id| id == leader)
+    });
+    let changes: Vec<Change> = elections.collect();
+    Decision { reply: Elected { partitions: changes.len(), more: false }, changes }
+}
+
+/// Returns the replica to elect, and whether all eligible ones were compared. `None`: one must be waited for.
+fn most_complete(
+    context: &Context<'_>,
+    command: &ElectMostComplete,
+    key: PartitionKey,
+    partition: &Partition,
+) -> Option<(NodeId, bool)> {
+    let mut compared = Vec::new();
+    for &id in partition.replicas.iter().filter(|id| partition.rare.elr.contains(id)) {
+        let report = command.running.get(&id).and_then(|reports| reports.get(&key));
+        let report =
+            report.filter(|(epoch, _)| *epoch == partition.leader_epoch && may_lead(context, partition, id));
+        let has_disk = partition.directory(id).zip(context.state.broker(id));
+        let has_disk = has_disk.is_some_and(|(directory, broker)| broker.has_online_directory(directory));
+        let is_awaited = command.running.contains_key(&id) || partition.rare.last_known_elr.contains(&id);
+        match report {
+            Some((_, end)) if end.offset != Offset::NONE => compared.push((id, *end)),
+            None if has_disk && is_awaited => return None,
+            _ => {}
+        }
+    }
+    // Of equal ones, the last is the greatest.
+    let (leader, _) = compared.iter().rev().max_by_key(|(_, end)| *end)?;
+    Some((*leader, compared.len() == partition.rare.elr.len()))
+}

@@ -1,0 +1,166 @@
+//! Tells leaders of the elections that the controller plans, so that no record acknowledged with acks=1 is lost.
+//!
+//! A command that would take a partition from a running leader is set aside. The response to that leader's next heartbeat
+//! names the partition. The leader then acknowledges only what its followers have, and reports when they have all that
+//! it has acknowledged before. The command is decided, anew, once all its leaders have reported or its time is up.
+//!
+//! All of this is in memory. Other commands go on meanwhile, and fencing never waits. A leader's hold expires by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronik_metadata::cluster::{Command, Partition, PartitionKey};
+use chronik_metadata::records::{Change, Record};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId};
+
+use super::backlog::Submitted;
+use super::control::ActiveController;
+use super::{Quorum, State};
+
+/// How long a command waits for its leaders, beyond the time until their next heartbeats.
+const DRAIN_MAX: Duration = Duration::from_millis(750);
+/// The longest time until a heartbeat that is waited for.
+const INTERVAL_MAX: Duration = Duration::from_secs(3);
+/// For how long a leader's report counts. Its hold lasts seconds longer.
+const READY_FOR: Duration = Duration::from_secs(1);
+
+/// A partition, and the leader that is to give it up.
+type Handover = (NodeId, PartitionKey);
+
+/// The planned changes of leader.
+#[derive(Default)]
+pub(super) struct Handovers {
+    /// The brokers that take part, with the interval of their heartbeats. Kafka's do not.
+    brokers: BTreeMap<NodeId, (BrokerEpoch, Duration)>,
+    /// The commands that are set aside, each with the handovers that it still waits for.
+    deferred: Vec<(Submitted, BTreeSet<Handover>)>,
+    /// In which epoch, and when, leaders have reported that they are ready.
+    ready: BTreeMap<Handover, (LeaderEpoch, Duration)>,
+}
+
+impl Handovers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.deferred.is_empty()
+    }
+
+    pub(super) fn refuse(&mut self, code: ErrorCode) {
+        self.deferred.drain(..).for_each(|(submitted, _)| submitted.pending.refuse(code));
+    }
+}
+
+impl ActiveController {
+    /// Returns the handovers that `command` needs and that are not ready, and how long they may take.
+    fn missing_handovers(
+        &self,
+        command: &Command,
+        at: Millis,
+        now: Duration,
+    ) -> (BTreeSet<Handover>, Duration) {
+        let is_planned = matches!(
+            command,
+            Command::ElectLeaders(_)
+                | Command::BalanceLeaders(_)
+                | Command::Balance(_)
+                | Command::AlterPartitionReassignments(_)
+        );
+        if !is_planned || self.handovers.brokers.is_empty() {
+            return (BTreeSet::new(), Duration::ZERO);
+        }
+        let mut longest = Duration::ZERO;
+        let changes = self.leader.preview(at, command.clone());
+        let missing = changes.iter().filter_map(|change| {
+            let Change { record: Record::PartitionChange(record), .. } = change else { return None };
+            let key = (record.topic_id, record.partition_id);
+            let &Partition { leader, leader_epoch, .. } = self.state().find(key)?.2;
+            let (epoch, interval) = *self.handovers.brokers.get(&leader)?;
+            let is_ready = self
+                .handovers
+                .ready
+                .get(&(leader, key))
+                .is_some_and(|(epoch, at)| *epoch == leader_epoch && now < *at + READY_FOR);
+            let is_moved = record.leader.0 >= 0 && record.leader != leader;
+            if !is_moved || is_ready || self.state().broker(leader)?.epoch != epoch {
+                return None;
+            }
+            longest = longest.max(interval);
+            Some((leader, key))
+        });
+        (missing.collect(), longest.min(INTERVAL_MAX) + DRAIN_MAX)
+    }
+}
+
+impl Quorum {
+    /// Sets a command aside if it needs handovers and its time is not up. Otherwise returns it.
+    pub(super) fn defer(
+        &self,
+        controlling: &mut ActiveController,
+        mut submitted: Submitted,
+    ) -> Option<Submitted> {
+        let now = self.env.elapsed();
+        if submitted.decide_by.is_some_and(|deadline| now >= deadline) {
+            return Some(submitted);
+        }
+        let (missing, limit) = controlling.missing_handovers(&submitted.command, self.env.now(), now);
+        if missing.is_empty() {
+            return Some(submitted);
+        }
+        if submitted.decide_by.is_none() {
+            submitted.decide_by = Some(now + limit);
+            self.later(limit, Quorum::resume_deferred);
+        }
+        controlling.handovers.deferred.push((submitted, missing));
+        None
+    }
+
+    /// Submits the commands whose leaders are ready, or whose time is up.
+    fn resume_deferred(&self, state: &mut State) {
+        let now = self.env.elapsed();
+        let Some(ActiveController { handovers, .. }) = &mut state.controlling else { return };
+        let is_due = |(submitted, missing): &mut (Submitted, BTreeSet<Handover>)| {
+            missing.is_empty() || submitted.decide_by.is_none_or(|deadline| now >= deadline)
+        };
+        let due: Vec<_> = handovers.deferred.extract_if(.., is_due).collect();
+        for (submitted, missing) in due {
+            if let Some((leader, _)) = missing.first() {
+                tracing::info!(
+                    %leader, partitions = missing.len(),
+                    "leaders change before the followers have caught up: records acknowledged with acks=1 may be lost"
+                );
+            }
+            self.submit(state, submitted);
+        }
+    }
+
+    /// Takes the part of a heartbeat that is about handovers: the time until the next one, and the partitions that are
+    /// `ready`. Returns the partitions that the broker is to hand over.
+    pub fn exchange_handovers(
+        &self,
+        (id, epoch): (NodeId, BrokerEpoch),
+        interval: Duration,
+        ready: &[(PartitionKey, LeaderEpoch)],
+    ) -> Vec<PartitionKey> {
+        let now = self.env.elapsed();
+        let mut state = self.state.lock();
+        let is_registered =
+            |it: &&mut ActiveController| it.state().broker(id).is_some_and(|it| it.epoch == epoch);
+        let Some(ActiveController { handovers, .. }) = state.controlling.as_mut().filter(is_registered)
+        else {
+            return Vec::new();
+        };
+        handovers.brokers.insert(id, (epoch, interval));
+        handovers.ready.retain(|_, (_, at)| now < *at + READY_FOR);
+        if handovers.is_empty() {
+            return Vec::new();
+        }
+        for (_, missing) in &mut handovers.deferred {
+            let done = ready.iter().filter(|(key, _)| missing.remove(&(id, *key)));
+            handovers.ready.extend(done.map(|(key, epoch)| ((id, *key), (*epoch, now))));
+        }
+        self.resume_deferred(&mut state);
+        let deferred = state.controlling.iter().flat_map(|controlling| &controlling.handovers.deferred);
+        let own = deferred.flat_map(|(_, missing)| missing).filter(|(leader, _)| *leader == id);
+        let announced: BTreeSet<PartitionKey> = own.map(|(_, key)| *key).collect();
+        self.settle(state);
+        announced.into_iter().collect()
+    }
+}

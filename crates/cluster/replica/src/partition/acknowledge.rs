@@ -1,0 +1,139 @@
+//! When a leader may acknowledge records that its followers do not have yet (acks=1).
+//!
+//! Such records are lost if another replica is elected. So the leader holds its answers, until the in-sync followers have
+//! the records, while a change of leader is planned (a *handover*) and while it is *in doubt* whether it still leads.
+
+use std::time::Duration;
+
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
+
+use super::leader::{Leading, Replica};
+use super::{Partition, Role};
+
+/// How overdue the next fetch of every in-sync follower must be for the leader to suspect that it is cut off.
+const SILENCE_MAX: Duration = Duration::from_millis(300);
+
+/// The records that a leader has acknowledged ahead of its followers.
+#[derive(Clone, Copy)]
+pub(super) struct Unreplicated {
+    /// The end of the last of them.
+    end: Offset,
+    /// Until when a handover keeps the leader from adding to them, in elapsed time.
+    held_until: Duration,
+}
+
+impl Unreplicated {
+    pub(super) const NONE: Unreplicated = Unreplicated { end: Offset::NONE, held_until: Duration::ZERO };
+}
+
+/// What a broker knows about all partitions that it leads.
+#[derive(Clone, Copy, Debug)]
+pub struct Standing {
+    /// The elapsed time.
+    pub now: Duration,
+    /// Whether the controller may have fenced the broker.
+    pub may_be_fenced: bool,
+    /// Whether the broker is about to hand over all of its partitions.
+    pub is_stopping: bool,
+    /// Whether it may hold answers that no handover by the controller asks it to.
+    pub may_hold: bool,
+}
+
+/// Whether records may be acknowledged now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acknowledgement {
+    Now,
+    /// Not during the handover that the controller has announced.
+    AfterHandover,
+    /// Not while the leader is in doubt, or is stopping.
+    AfterDoubt,
+    /// Now, although the leader is in doubt, since it may hold them no longer.
+    InDoubt,
+}
+
+impl Partition {
+    /// Decides whether the records below `end`, which were appended in `epoch`, may be acknowledged with acks=1.
+    /// `standing` is called under the partition's lock, so that a handover sees every record that is acknowledged.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER` if another broker has been the leader since.
+    pub fn acknowledgement(
+        &self,
+        epoch: LeaderEpoch,
+        end: Offset,
+        standing: impl FnOnce() -> Standing,
+    ) -> Result<Acknowledgement, ErrorCode> {
+        let mut state = self.state.lock();
+        let state = &mut *state;
+        // A reassignment raises the epoch of a leader that stays.
+        let is_in_log = state.leader_epoch == epoch
+            || state
+                .log
+                .as_ref()
+                .and_then(|log| log.end_offset_for_epoch(epoch))
+                .is_some_and(|of| of.epoch == epoch && of.end_offset >= end);
+        let (Role::Leader(leading), true) = (&mut state.role, is_in_log) else {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        };
+        let standing = standing();
+        let is_alone = leading.in_sync_followers().next().is_none();
+        let acknowledgement = if end <= state.high_watermark || (!is_alone && leading.has_replicated(end)) {
+            return Ok(Acknowledgement::Now);
+        } else if !is_alone && leading.is_handing_over(standing.now) {
+            return Ok(Acknowledgement::AfterHandover);
+        } else if !leading.is_in_doubt(standing, self.dir().is_handing_over()) {
+            Acknowledgement::Now
+        } else if standing.may_hold {
+            return Ok(Acknowledgement::AfterDoubt);
+        } else {
+            Acknowledgement::InDoubt
+        };
+        leading.unreplicated.end = leading.unreplicated.end.max(end);
+        Ok(acknowledgement)
+    }
+
+    /// Acknowledges only what the in-sync followers have, until the elapsed time `until`.
+    pub fn begin_handover(&self, until: Duration) {
+        if let Role::Leader(leading) = &mut self.state.lock().role {
+            leading.unreplicated.held_until = leading.unreplicated.held_until.max(until);
+        }
+    }
+
+    /// Whether this replica leads, and has acknowledged records that an in-sync follower lacks.
+    pub fn has_unreplicated_acks(&self) -> bool {
+        let state = self.state.lock();
+        let Role::Leader(leading) = &state.role else { return false };
+        leading.unreplicated.end > state.high_watermark && !leading.has_replicated(leading.unreplicated.end)
+    }
+}
+
+impl Leading {
+    pub(super) fn is_handing_over(&self, now: Duration) -> bool {
+        now < self.unreplicated.held_until
+    }
+
+    fn in_sync_followers(&self) -> impl Iterator<Item = &Replica> {
+        self.others.iter().filter(|replica| self.is_in_maximal_isr(replica.id))
+    }
+
+    /// Unlike the high watermark, this also holds below `min.insync.replicas`.
+    fn has_replicated(&self, end: Offset) -> bool {
+        self.in_sync_followers().all(|replica| replica.end >= end)
+    }
+
+    fn is_in_doubt(&self, standing: Standing, is_withdrawing: bool) -> bool {
+        let next_fetch = self.in_sync_followers().map(Replica::next_fetch_due).max();
+        // Without in-sync followers, only fencing can replace the leader: by an eligible replica.
+        let may_be_replaced = standing.may_be_fenced && !self.others.is_empty()
+            || next_fetch.is_some_and(|due| is_withdrawing || standing.now >= due + SILENCE_MAX);
+        (may_be_replaced && !chronik_types::planted!(AcknowledgeInDoubt))
+            || (standing.is_stopping && next_fetch.is_some() && !chronik_types::planted!(SkipHandover))
+    }
+}
+
+impl Replica {
+    /// One that has not fetched in this epoch has been due since the epoch began, or since it joined the ISR.
+    fn next_fetch_due(&self) -> Duration {
+        self.heard.as_ref().map_or(self.caught_up.unwrap_or_default(), |heard| heard.next_due())
+    }
+}

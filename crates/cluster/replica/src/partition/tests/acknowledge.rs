@@ -1,0 +1,70 @@
+//! When records are acknowledged with acks=1.
+
+use super::Acknowledgement::{AfterDoubt, AfterHandover, InDoubt};
+use super::*;
+
+const NOW: Result<Acknowledgement, ErrorCode> = Ok(Acknowledgement::Now);
+const HEALTHY: Standing =
+    Standing { now: Duration::ZERO, may_be_fenced: false, is_stopping: false, may_hold: true };
+const FENCED: Standing = Standing { may_be_fenced: true, ..HEALTHY };
+const STOPPING: Standing = Standing { is_stopping: true, ..HEALTHY };
+/// The followers have owed their fetches for a second.
+const SILENT: Standing = Standing { now: Duration::from_secs(1), ..HEALTHY };
+
+/// A leader in epoch 1 with one record, and `min.insync.replicas=3`.
+fn leader(isr: &[i32]) -> Arc<Partition> {
+    let leader = partition(&MemoryDisk::new(1), settings(3, 1));
+    lead(&leader, 1, 1, isr);
+    append(&leader, &["a"], false).unwrap();
+    leader
+}
+
+fn ask(leader: &Partition, end: i64, standing: Standing) -> Result<Acknowledgement, ErrorCode> {
+    leader.acknowledgement(LeaderEpoch(1), Offset(end), || standing)
+}
+
+#[test]
+fn a_leader_in_doubt_waits_for_all_in_sync_followers() {
+    for standing in [FENCED, SILENT, STOPPING] {
+        let leader = leader(&[1, 2, 3]);
+        assert_eq!(ask(&leader, 1, HEALTHY), NOW);
+        assert_eq!(ask(&leader, 1, Standing { may_hold: false, ..standing }), Ok(InDoubt));
+        fetch(&leader, 2, 1, 1, 0).unwrap();
+        assert_eq!(ask(&leader, 1, standing), Ok(AfterDoubt));
+        fetch(&leader, 3, 1, 1, 0).unwrap();
+        assert_eq!(ask(&leader, 1, standing), NOW);
+    }
+}
+
+#[test]
+fn a_small_isr_alone_is_no_doubt() {
+    let alone = leader(&[1]);
+    let answers = [HEALTHY, SILENT, STOPPING, FENCED].map(|standing| ask(&alone, 1, standing));
+    assert_eq!(answers, [NOW, NOW, NOW, Ok(AfterDoubt)]);
+    let with_one = leader(&[1, 2]);
+    fetch(&with_one, 2, 1, 1, 0).unwrap();
+    assert_eq!((mark(&with_one), ask(&with_one, 1, FENCED)), (0, NOW));
+}
+
+#[test]
+fn a_handover_is_ready_when_the_followers_have_what_was_acknowledged_and_expires() {
+    let leader = leader(&[1, 2]);
+    assert!(!leader.has_unreplicated_acks());
+    assert_eq!(ask(&leader, 1, HEALTHY), NOW);
+    let until = Duration::from_millis(100);
+    leader.begin_handover(until);
+    append(&leader, &["b"], false).unwrap();
+    assert_eq!((ask(&leader, 2, HEALTHY), leader.has_unreplicated_acks()), (Ok(AfterHandover), true));
+    fetch(&leader, 2, 1, 1, 0).unwrap();
+    assert!(!leader.has_unreplicated_acks());
+    assert_eq!(ask(&leader, 2, Standing { now: until, ..HEALTHY }), NOW);
+}
+
+#[test]
+fn only_another_leader_fails_a_held_answer() {
+    let leader = leader(&[1, 2]);
+    lead(&leader, 2, 2, &[1, 2]);
+    assert_eq!(ask(&leader, 1, HEALTHY), NOW);
+    follow(&leader, 3);
+    assert_eq!(ask(&leader, 1, HEALTHY), Err(ErrorCode::NotLeaderOrFollower));
+}
