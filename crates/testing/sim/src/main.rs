@@ -38,7 +38,7 @@ const QUICK_SEEDS_MAX: u64 = 30;
 type Exercised = fn(&Tally) -> bool;
 
 /// The scenarios by name, each with the least number of seeds that `--quick` runs, and the events that it waits for.
-const SCENARIOS: [(&str, Scenario, u64, Exercised); 24] = [
+const SCENARIOS: [(&str, Scenario, u64, Exercised); 25] = [
     ("single-node", scenarios::single_node::run, 10, |sum| sum.crashes > 0 && sum.records > 100),
     ("cluster", scenarios::cluster::run, 14, |sum| with_failovers(sum, &[sum.topics, sum.records])),
     ("groups", scenarios::groups::run, 8, |sum| {
@@ -50,6 +50,7 @@ const SCENARIOS: [(&str, Scenario, u64, Exercised); 24] = [
     ("damage", scenarios::damage::run, 4, |sum| with_failovers(sum, &[sum.records])),
     ("long-full-disk", scenarios::long_full_disk::run, 1, |_| true),
     ("failover", scenarios::failover::run, 6, |_| true),
+    ("leader-changes", scenarios::leader_changes::run, 2, |_| true),
     ("gray-failure", scenarios::gray_failure::run, 1, |_| true),
     ("disk-moves", scenarios::disk_moves::run, 2, |sum| ![sum.moves, sum.crashes, sum.records].contains(&0)),
     ("lost-writes", scenarios::lost_writes::run, 1, |_| true),

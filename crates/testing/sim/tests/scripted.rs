@@ -38,9 +38,14 @@ fn the_seeds_that_have_found_races_pass() {
     run(scenarios::share::run, 795);
     // A leader learns of a failback after the mirror coordinator has asked it.
     run(scenarios::mirror::run, 947);
-    // A producer returns to a leader that was replaced while it hung, or while its disk was full.
-    run(scenarios::cluster::run, 240);
-    run(scenarios::cluster::run, 338);
+}
+
+#[test]
+fn a_producer_returns_to_a_leader_that_has_been_replaced() {
+    chronik_sim::search::run_until_hit(
+        scenarios::leader_changes::run,
+        chronik_types::marks::Mark::GapAtReplacedLeader,
+    );
 }
 
 const ONE_NODE: &str = "voter+broker";

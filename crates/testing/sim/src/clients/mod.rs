@@ -4,6 +4,7 @@
 //! checked by [`topics`]. [`voters`] changes the quorum, and [`moves`] reassigns partitions. A timeout means an unknown
 //! outcome, not a failure: the request may still take effect later.
 
+pub mod acks_one;
 pub mod admin;
 pub mod consume;
 pub mod groups;
@@ -48,6 +49,8 @@ pub struct Clients {
     pub think_time: Duration,
     /// Whether transactional records have keys, which a compacted topic requires.
     pub has_keys: bool,
+    /// Whether idempotent producers are [rude](produce).
+    pub is_rude: bool,
     /// The topic that producers write to.
     pub topic: Name,
     /// How the records of idempotent producers vary. Without a style they have no key, and all have one timestamp.
@@ -73,6 +76,7 @@ impl Clients {
             host: "c".into(),
             think_time: Duration::ZERO,
             has_keys: false,
+            is_rude: false,
             topic: produce::topic(),
             style: None,
             stop: Arc::default(),
@@ -84,6 +88,11 @@ impl Clients {
     /// Adds up to `think_time` of think time.
     pub fn with_pauses(self, think_time: Duration) -> Clients {
         Clients { think_time, ..self }
+    }
+
+    /// Makes idempotent producers [rude](produce).
+    pub fn rude(self) -> Clients {
+        Clients { is_rude: true, ..self }
     }
 
     /// Gives transactional records keys.

@@ -1,15 +1,14 @@
 //! Idempotent producers that retry unanswered batches.
 //!
-//! A producer keeps up to five batches in flight once its first is acknowledged. Before that, the partition has no
-//! sequence number to check against, and could reject the first batch on a full disk but accept the second, as Kafka
-//! would. After a broken connection, all unanswered batches are resent in order with the same sequence numbers, as by
-//! Kafka's clients. Errors that no client should ever see are violations.
+//! A producer keeps up to five batches in flight. After a broken connection, all unanswered batches are resent with the
+//! same sequence numbers. Errors that no client should ever see are violations.
 //!
-//! After a clean shutdown a broker remembers only a producer's last batch (Kafka's producer snapshots hold no more),
-//! and rejects retries of earlier ones. The producer then gives up, as Kafka's does, and a new one starts; the
-//! unanswered batches have an unknown outcome.
+//! A polite producer sends its first batch alone, and resends in order. A *rude* one does what real clients do: it has
+//! five batches in flight from the start, reads the answers to those behind a refused one, returns to a former leader as
+//! if its metadata were stale, and goes on at a new leader before it retries what the old one has not answered.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
@@ -22,6 +21,7 @@ use chronik_wire::messages::{CreateTopicsRequest, InitProducerIdRequest, Metadat
 use super::Clients;
 use super::records::{Oracle, Partition, RecordId};
 use crate::client::{Address, Lost, Session};
+use crate::network::Host;
 use crate::world::EPOCH_MS;
 
 /// The workload's topic.
@@ -29,6 +29,8 @@ pub const TOPIC: &str = "orders";
 const IN_FLIGHT_MAX: usize = 5;
 pub(crate) const PRODUCE: i16 = 11;
 const METADATA: i16 = 9;
+/// For how long after its predecessor has taken a batch a leader must count as new.
+const NEW_LEADER_MIN: Duration = Duration::from_secs(4);
 
 /// Records that have keys and various timestamps.
 #[derive(Clone, Copy, Debug)]
@@ -94,12 +96,16 @@ impl Clients {
 
     /// Connects to the broker that leads a partition.
     pub async fn open_leader_of(&self, topic: &Name, partition: Partition) -> Session {
+        self.find_and_open(topic, partition).await.1
+    }
+
+    async fn find_and_open(&self, topic: &Name, partition: Partition) -> (Address, Session) {
         loop {
             let mut session = self.open_any().await;
             if let Some((_, leader)) = find_leader(&mut session, topic, partition).await
                 && let Ok(session) = self.open(&leader).await
             {
-                return session;
+                return (leader, session);
             }
             self.pause().await;
         }
@@ -122,13 +128,29 @@ impl Clients {
     pub async fn produce(self, oracle: Oracle, partition: Partition) {
         self.does("get a producer id");
         let id = self.producer_id().await;
-        let mut producer =
-            Producer { oracle, partition, id, unanswered: VecDeque::new(), next: 0, in_flight_max: 1 };
+        let unanswered = VecDeque::new();
+        let mut producer = Producer {
+            oracle,
+            partition,
+            id,
+            unanswered,
+            next: 0,
+            leader: None,
+            former: None,
+            strays: false,
+        };
         loop {
             self.does("find the leader, to produce");
-            let mut session = self.open_leader(partition).await;
+            let (address, mut session) =
+                match producer.former.clone().filter(|_| std::mem::take(&mut producer.strays)) {
+                    Some(former) => match self.open(&former).await {
+                        Ok(session) => (former, session),
+                        Err(Lost) => continue,
+                    },
+                    None => self.find_and_open(&self.topic, partition).await,
+                };
             self.does("produce");
-            match producer.run_session(&self, &mut session).await {
+            match producer.run_session(&self, &mut session, &address).await {
                 Ok(()) => return,
                 Err(Lost) => self.pause().await,
             }
@@ -162,26 +184,45 @@ struct Producer {
     oracle: Oracle,
     partition: Partition,
     id: i64,
-    /// The first record number and record count of each unacknowledged batch.
-    unanswered: VecDeque<(u64, u64)>,
+    unanswered: VecDeque<Batch>,
     next: u64,
-    in_flight_max: usize,
+    /// The broker that has last acknowledged a batch, and the time at which it was known to lead.
+    leader: Option<(Address, Duration)>,
+    /// The one before it.
+    former: Option<Address>,
+    /// Whether the next session is with the former leader.
+    strays: bool,
+}
+
+struct Batch {
+    /// The number of its first record.
+    first: u64,
+    count: u64,
+    /// The brokers that it was sent to, and when.
+    sent: Vec<(Host, Duration)>,
 }
 
 impl Producer {
     /// Sends batches and receives responses until the clients stop and everything is acknowledged.
-    async fn run_session(&mut self, clients: &Clients, session: &mut Session) -> Result<(), Lost> {
+    async fn run_session(
+        &mut self,
+        clients: &Clients,
+        session: &mut Session,
+        to: &Address,
+    ) -> Result<(), Lost> {
+        if clients.is_rude && clients.world.chance(50) {
+            self.overtake(clients, session, to).await?;
+        }
         let mut sent = 0;
         loop {
-            let has_room = self.unanswered.len() < self.in_flight_max;
-            if sent < self.unanswered.len() || (!clients.is_stopping() && has_room) {
+            let in_flight_max = if clients.is_rude || self.leader.is_some() { IN_FLIGHT_MAX } else { 1 };
+            if sent < self.unanswered.len()
+                || (!clients.is_stopping() && self.unanswered.len() < in_flight_max)
+            {
                 if sent == self.unanswered.len() {
-                    let count = 1 + clients.world.below(3);
-                    self.unanswered.push_back((self.next, count));
-                    self.next += count;
+                    self.add_batch(clients);
                 }
-                let (first, count) = self.unanswered[sent];
-                session.send(PRODUCE, &request(clients, self.partition, self.id, first, count))?;
+                self.send(clients, session, to, sent)?;
                 sent += 1;
                 if clients.world.chance(60) {
                     clients.pause_briefly().await;
@@ -192,7 +233,7 @@ impl Producer {
                 return Ok(());
             }
             if sent > 0 {
-                self.answer(session).await?;
+                self.answer_oldest(clients, session, to, sent).await?;
                 sent -= 1;
                 if !clients.think_time.is_zero() {
                     clients.pause_briefly().await;
@@ -201,25 +242,104 @@ impl Producer {
         }
     }
 
-    /// Receives the response to the oldest batch.
-    async fn answer(&mut self, session: &mut Session) -> Result<(), Lost> {
-        let (first, count) = self.unanswered[0];
+    fn add_batch(&mut self, clients: &Clients) {
+        let count = 1 + clients.world.below(3);
+        self.unanswered.push_back(Batch { first: self.next, count, sent: Vec::new() });
+        self.next += count;
+    }
+
+    /// Sends the unanswered batch at position `at`.
+    fn send(
+        &mut self,
+        clients: &Clients,
+        session: &mut Session,
+        to: &Address,
+        at: usize,
+    ) -> Result<(), Lost> {
+        let batch = &mut self.unanswered[at];
+        batch.sent.push((to.host.clone(), clients.world.now()));
+        session.send(PRODUCE, &request(clients, self.partition, self.id, batch.first, batch.count))
+    }
+
+    /// Receives the response to the unanswered batch at position `at`. `may_be_out_of_order` excuses that error.
+    async fn answer(
+        &mut self,
+        session: &mut Session,
+        from: &Address,
+        at: usize,
+        may_be_out_of_order: impl FnOnce() -> bool,
+    ) -> Result<ErrorCode, Lost> {
         let response = session.receive::<ProduceRequest>(PRODUCE).await?;
         let answer = &response.responses[0].partition_responses[0];
+        let batch = &self.unanswered[at];
         match answer.error_code {
             ErrorCode::None => {
-                let id = RecordId { producer: self.id as u64, number: first };
-                self.oracle.acked(self.partition, answer.base_offset.0, id, count);
-                self.unanswered.pop_front();
-                self.in_flight_max = IN_FLIGHT_MAX;
-                Ok(())
+                let id = RecordId { producer: self.id as u64, number: batch.first };
+                self.oracle.acked(self.partition, answer.base_offset.0, id, batch.count);
+                // Even a leader that has been replaced acknowledges a duplicate.
+                let led_at = if let [(_, at)] = batch.sent[..] { at } else { Duration::ZERO };
+                let before = self.leader.replace((from.clone(), led_at)).map(|(address, _)| address);
+                self.former = before.filter(|before| before != from).or(self.former.take());
             }
-            code if code.is_retriable() => Err(Lost),
-            code => {
-                self.oracle.violated(format!("producer {} batch {first}: {code}", self.id));
-                Err(Lost)
-            }
+            ErrorCode::OutOfOrderSequenceNumber if may_be_out_of_order() => {}
+            code if code.is_retriable() => {}
+            code => self.oracle.violated(format!("producer {} batch {}: {code}", self.id, batch.first)),
         }
+        Ok(answer.error_code)
+    }
+
+    /// Receives the response to the oldest of the `sent` batches.
+    async fn answer_oldest(
+        &mut self,
+        clients: &Clients,
+        session: &mut Session,
+        from: &Address,
+        sent: usize,
+    ) -> Result<(), Lost> {
+        if self.answer(session, from, 0, || false).await? == ErrorCode::None {
+            self.unanswered.pop_front();
+            self.strays = clients.is_rude && self.former.is_some() && clients.world.chance(2);
+            return if self.strays { Err(Lost) } else { Ok(()) };
+        }
+        for at in (1..sent).filter(|_| clients.is_rude) {
+            self.answer(session, from, at, || false).await?;
+        }
+        Err(Lost)
+    }
+
+    /// At a new leader, sends new batches ahead of the unanswered ones. If it takes them, it has those, and must recognize
+    /// their retries, as for Java's producer. Otherwise it must not report the gap, which librdkafka can leave.
+    async fn overtake(&mut self, clients: &Clients, session: &mut Session, to: &Address) -> Result<(), Lost> {
+        let Some(&(_, led_at)) = self.leader.as_ref().filter(|(leader, _)| leader != to) else {
+            return Ok(());
+        };
+        let was_here = self.unanswered.iter().flat_map(|batch| &batch.sent).any(|(host, _)| *host == to.host);
+        if was_here || clients.is_stopping() || !(1..IN_FLIGHT_MAX).contains(&self.unanswered.len()) {
+            return Ok(());
+        }
+        let mut overtaken = Vec::new();
+        for _ in 0..=clients.world.below(7) {
+            let at = self.unanswered.len();
+            self.add_batch(clients);
+            self.send(clients, session, to, at)?;
+            let is_late = || clients.world.now() > led_at + NEW_LEADER_MIN;
+            if self.answer(session, to, at, is_late).await? != ErrorCode::None {
+                return Err(Lost);
+            }
+            self.unanswered.pop_back();
+            overtaken.extend(self.unanswered.drain(..));
+        }
+        // These are in the log, so they are given up if this session ends.
+        for batch in overtaken {
+            self.unanswered.push_back(batch);
+            let answer = match self.send(clients, session, to, 0) {
+                Ok(()) => self.answer(session, to, 0, || false).await,
+                Err(lost) => Err(lost),
+            };
+            self.unanswered.clear();
+            answer?;
+        }
+        Ok(())
     }
 }
 

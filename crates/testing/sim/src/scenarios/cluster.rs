@@ -46,7 +46,7 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
     let think_time = THINK_TIME[world.below(2) as usize];
     let mut work = Work {
-        clients: clients.with_pauses(think_time),
+        clients: clients.with_pauses(think_time).rude(),
         records: Oracle::default(),
         topics: Topics::default(),
         voter_changes: Arc::default(),

@@ -1,6 +1,6 @@
 //! A broker comes back without records that it had acknowledged. Either it returns before the other replicas, after
-//! losing power with `flush.messages` relaxed or with a damaged or lost journal, or its log directory is not mounted. It
-//! must not lead with what is left.
+//! losing power with `flush.messages` relaxed, with a damaged or lost journal or on an old copy of its disk, or its log
+//! directory is not mounted. It must not lead with what is left.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -27,6 +27,7 @@ const RELAXED: Configs =
 /// How long the victim runs before the next step of the scenario.
 const ALONE: Duration = Duration::from_secs(2);
 const UNMOUNTED: &str = "/unmounted";
+const COPY: &str = "/copy";
 const DEVICE: &str = "/device";
 
 /// Runs the scenario.
@@ -36,7 +37,16 @@ const DEVICE: &str = "/device";
 pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     let mut cluster = Cluster::new(world, Plan::separate_controller())?;
     let Some(victim) = world.pick(&cluster.plan.broker_ids()) else { return Ok(Vec::new()) };
-    match world.below(4) {
+    match world.below(5) {
+        4 => workload::run(cluster, 3, DURABLE, tally, |cluster, _| {
+            cluster.run_for(Duration::from_millis(500))?;
+            copy_folder(&cluster.nodes[&victim].disk, Path::new(DATA), Path::new(COPY))?;
+            come_back_first(cluster, victim, |disk| {
+                journal::note(&format!("n{victim} gets an old copy of its disk"));
+                disk.remove_dir_all(Path::new(DATA))?;
+                Ok(disk.rename(Path::new(COPY), Path::new(DATA))?)
+            })
+        }),
         0 => workload::run(cluster, 3, RELAXED, tally, |cluster, _| {
             come_back_first(cluster, victim, |_| Ok(()))
         }),
@@ -79,6 +89,22 @@ fn come_back_first(
     cluster.start(victim)?;
     cluster.run_for(ALONE)?;
     cluster.start_all()
+}
+
+/// Copies a folder durably, in one instant, as a snapshot of a volume does.
+fn copy_folder(disk: &MemoryDisk, from: &Path, to: &Path) -> Result<()> {
+    disk.create_dir_all(to)?;
+    for entry in disk.list(from)? {
+        if entry.is_dir {
+            copy_folder(disk, &from.join(&entry.name), &to.join(&entry.name))?;
+        } else {
+            let file = disk.open(&to.join(&entry.name), Mode::Truncate)?;
+            file.write_all_at(&mut [IoSlice::new(&disk.content(&from.join(&entry.name))?)], 0)?;
+            file.sync_data()?;
+        }
+    }
+    disk.sync_dir(to)?;
+    Ok(disk.sync_dir(to.parent().unwrap_or(to))?)
 }
 
 fn damage_journal(world: &World, disk: &MemoryDisk) -> Result<()> {

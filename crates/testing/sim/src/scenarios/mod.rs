@@ -13,6 +13,7 @@ pub mod flush_settings;
 pub mod full_disk;
 pub mod gray_failure;
 pub mod groups;
+pub mod leader_changes;
 pub mod long_full_disk;
 pub mod lost_writes;
 pub mod mirror;

@@ -1,0 +1,187 @@
+//! Leaders change in every way, one at a time, under rude idempotent producers and one with acks=1.
+//!
+//! With acks=1, an election, a stop and a move lose nothing. A leader that is killed or frozen loses only what it has
+//! acknowledged just before, and one that is cut off at most half a second more.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use chronik_types::{ErrorCode, NodeId};
+use chronik_wire::messages::ElectLeadersRequest;
+
+use super::cluster::{SETTLE_MAX, is_fully_replicated};
+use super::single_node::judge;
+use super::workload::PARTITIONS;
+use crate::clients::Clients;
+use crate::clients::acks_one::Acknowledged;
+use crate::clients::moves::reassign;
+use crate::clients::records::Oracle;
+use crate::cluster::{Cluster, Repair, Tally};
+use crate::journal;
+use crate::node::Death;
+use crate::plan::{Plan, host};
+use crate::world::World;
+
+const MS: Duration = Duration::from_millis(1);
+const CHANGES: usize = 5;
+/// The partition of the producer with acks=1, after those of the idempotent ones.
+const ACKS_ONE: i32 = PARTITIONS;
+/// What every disk takes longer, so that the followers are always some records behind.
+const DISK_DELAY: Duration = Duration::from_millis(10);
+/// How far behind they can then be.
+const LAG_MAX: Duration = Duration::from_millis(300);
+
+struct Run {
+    cluster: Cluster,
+    clients: Clients,
+    /// The times within which an acknowledgement with acks=1 is no promise.
+    excused: Vec<Range<Duration>>,
+}
+
+/// Runs the scenario.
+///
+/// # Errors
+/// An invariant is violated, or the cluster does not settle.
+pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    let mut plan = Plan::separate_controller();
+    // A leader holds its answers for a session, which must outlast the faults.
+    plan.common.insert("broker.session.timeout.ms".to_owned(), "9000".to_owned());
+    let cluster = Cluster::new(world, plan)?;
+    let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
+    let mut run = Run { cluster, clients: clients.with_pauses(30 * MS).rude(), excused: Vec::new() };
+    let records = Oracle::default();
+    let found = run.all(&records);
+    *tally = run.cluster.tally.clone();
+    tally.records = records.acked_count() as u64;
+    let violations = records.violations();
+    if violations.is_empty() { found } else { Ok(violations) }
+}
+
+impl Run {
+    fn all(&mut self, records: &Oracle) -> Result<Vec<String>> {
+        self.cluster.start_all()?;
+        self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
+        self.delay_disks();
+        let acknowledged = Acknowledged::default();
+        for partition in 0..PARTITIONS {
+            let written = records.clone();
+            self.clients.run("c1", |here| async move {
+                here.create_topic(PARTITIONS + 1, 3).await;
+                here.produce(written, partition).await;
+            });
+        }
+        self.clients.run("c2", |here| here.produce_with_acks_one(acknowledged.clone(), ACKS_ONE));
+        for _ in 0..CHANGES {
+            let before = acknowledged.times().len();
+            self.cluster.expect_within(SETTLE_MAX, "whole, and taking records", |cluster| {
+                is_fully_replicated(cluster) && acknowledged.times().len() > before + 10
+            })?;
+            self.change_leader()?;
+        }
+        self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
+        self.clients.stop();
+        self.cluster.expect_within(SETTLE_MAX, "clients have finished", |_| !self.clients.are_busy())?;
+        self.cluster.run_for(LAG_MAX)?;
+        judge(&mut self.clients, records, &Arc::default());
+        let kept = Arc::new(Mutex::new(BTreeSet::new()));
+        let numbers = Arc::clone(&kept);
+        let oracle = records.clone();
+        self.clients.run("c2", |here| async move {
+            let log = here.read_all(&oracle, ACKS_ONE).await;
+            numbers
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .extend(log.iter().map(|(_, id)| id.number));
+        });
+        self.cluster.expect_within(SETTLE_MAX, "everything is read", |_| !self.clients.are_busy())?;
+        let kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let promised =
+            (0..).zip(acknowledged.times()).filter(|(_, at)| !self.excused.iter().any(|it| it.contains(at)));
+        let lost = promised.filter(|(number, _)| !kept.contains(number)).take(3);
+        Ok(lost
+            .map(|(number, at)| format!("acks=1: record {number}, acknowledged at {at:?}, is lost"))
+            .collect())
+    }
+
+    fn delay_disks(&mut self) {
+        self.cluster.plan.broker_ids().into_iter().for_each(|id| self.cluster.delay_disk(id, DISK_DELAY));
+    }
+
+    /// Takes the partition with acks=1 from its leader, and with a fault also that broker's other partitions.
+    fn change_leader(&mut self) -> Result<()> {
+        let world = self.cluster.world.clone();
+        let leader = self.cluster.partitions().get(ACKS_ONE as usize).context("the topic exists")?.leader;
+        let mut others = self.cluster.plan.broker_ids();
+        others.retain(|id| *id != leader);
+        let now = world.now();
+        let mut excuse = |beyond| self.excused.push(now.saturating_sub(LAG_MAX)..now + beyond);
+        let lasts = world.duration(2000 * MS, 3500 * MS);
+        match world.below(6) {
+            0 => return self.assign([&others[..], &[leader]].concat()),
+            1 => {
+                // The first removes a follower, the second adds that and removes the leader.
+                self.assign(vec![leader, others[0]])?;
+                self.assign(others.clone())?;
+                return self.assign([&others[..], &[leader]].concat());
+            }
+            2 => self.cluster.stop(leader),
+            3 => {
+                excuse(50 * MS);
+                self.cluster.crash_for_a_while(leader, Death::Killed);
+            }
+            4 => {
+                excuse(50 * MS);
+                self.cluster.set_paused(leader, true);
+                self.cluster.repair_in(lasts, Repair::Resume(leader));
+            }
+            _ => {
+                excuse(500 * MS);
+                journal::note(&format!("n{leader} is cut off from the other nodes"));
+                for other in self.cluster.nodes.keys().filter(|id| **id != leader) {
+                    self.cluster.network.cut(&host(leader), &host(*other));
+                    self.cluster.network.cut(&host(*other), &host(leader));
+                }
+                self.cluster.repair_in(lasts * 3 / 2, Repair::Network);
+            }
+        }
+        self.cluster.expect_within(SETTLE_MAX, "another leader", |cluster| !cluster.is_in_sync(leader))?;
+        self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
+        self.delay_disks();
+        Ok(())
+    }
+
+    /// Gives the partition with acks=1 these replicas, and elects the first.
+    fn assign(&mut self, replicas: Vec<NodeId>) -> Result<()> {
+        journal::note(&format!("the replicas are to be {replicas:?}"));
+        self.cluster.tally.moves += 1;
+        let is_done = Arc::new(AtomicBool::new(false));
+        let done = Arc::clone(&is_done);
+        let wanted = replicas.clone();
+        self.clients.run("c3", |here| async move {
+            while !matches!(
+                reassign(&mut here.open_any().await, ACKS_ONE, Some(wanted.clone())).await,
+                Ok(ErrorCode::None)
+            ) {
+                here.pause().await;
+            }
+            let election =
+                ElectLeadersRequest { topic_partitions: None, timeout_ms: 3000, ..Default::default() };
+            while !done.load(Ordering::Relaxed) {
+                drop(here.open_any().await.call(2, &election).await);
+                here.pause().await;
+            }
+        });
+        let outcome = self.cluster.expect_within(SETTLE_MAX, "reassigned", |cluster| {
+            let partitions = cluster.partitions();
+            partitions
+                .get(ACKS_ONE as usize)
+                .is_some_and(|it| it.replicas[..] == replicas && it.is_led_by_preferred())
+        });
+        is_done.store(true, Ordering::Relaxed);
+        outcome
+    }
+}
