@@ -6,12 +6,13 @@ Controllers and brokers are separate nodes, so no client loses its own connectio
 import os
 import time
 
+import pytest
 from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import NewTopic
 
 from harness import client, load
 from harness.options import sized
-from harness.proc import wait_until
+from harness.proc import free_ports, wait_until
 
 
 class Creator(load.Background):
@@ -56,3 +57,33 @@ def test_every_acknowledged_topic_exists_on_all_brokers(servers):
         wait_until(f"broker {id_} has every topic", lambda: admin.list_topics(timeout=60).topics.keys() >= set(created))
         ids.append([str(one.topic_id) for one in client.results(admin.describe_topics(TopicCollection(created[:200])))])
     assert ids[0] == ids[1]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("hazard", ["an address that refuses", "a second process with the same id"])
+def test_a_new_controller_leaves_living_brokers_alone(servers, hazard):
+    def epochs():
+        [found] = client.ask_any(cluster.bootstrap, "Metadata", 7, topics=[{"name": topic}])["topics"]
+        return sorted((one["partition_index"], one["leader_epoch"], one["isr_nodes"]) for one in found["partitions"])
+
+    cluster = servers.cluster(brokers=(4, 5), listeners={"INTERNAL": "PLAINTEXT"})
+    for id_, node in cluster.nodes.items():
+        if id_ in cluster.brokers and "address" in hazard:
+            # Controllers know the inter-broker listener only by its default name.
+            node.properties |= {"inter.broker.listener.name": "INTERNAL", "advertised.listeners": ",".join(
+                [f"PLAINTEXT://localhost:{free_ports(1)[0]}", node.urls(["INTERNAL"])])}
+    cluster.bootstrap = ",".join(cluster.nodes[id_].address("INTERNAL") for id_ in cluster.brokers)
+    topic = client.create_topic(cluster.start().bootstrap, "steady", assignment=[[4, 5], [5, 4]])
+    if "process" in hazard:
+        copied = ("node.id", "process.roles", "cluster.id", "controller.quorum.voters",
+                  "controller.quorum.bootstrap.servers")
+        twin = servers.broker({key: value for key, value in cluster.nodes[4].properties.items() if key in copied})
+        twin.properties["listeners"] = twin.urls(["PLAINTEXT"])
+        twin.format_options = []
+        twin.launch()
+    before = epochs()
+    for _ in range(10):
+        (node := cluster.nodes[cluster.leader()]).stop()
+        node.start()
+        client.create_topic(cluster.bootstrap, "later")
+    assert epochs() == before

@@ -75,7 +75,7 @@ pub enum Destination {
     Broker,
     /// A controller.
     Controller,
-    /// A bare port: no request is sent, the connection only checks that something listens.
+    /// A bare port, without TLS or a login: the connection only shows that a process listens.
     Port,
 }
 

@@ -99,6 +99,7 @@ impl Quorum {
         self.image.store(published.image.clone());
         log_meta_assignment(&published);
         (state.subscriber)(published);
+        self.watch_listeners(state);
         self.images.notify();
     }
 }

@@ -23,15 +23,13 @@ use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, Millis, NodeId, Offset,
 
 use super::backlog::{Backlog, Pending, Subject, Submitted};
 use super::balancer::Balancer;
+use super::liveness::{SETTLE, SETTLE_AFTER_OUTAGE, succeeds};
 use super::room::RETRY;
 use super::silence::BrokerSilences;
 use super::{Quorum, State};
 
 /// How long a new controller waits for all brokers of a new cluster before it creates `__meta` without them.
 const META_GRACE: Duration = Duration::from_secs(5);
-/// The longest a new controller waits to learn which brokers are alive before it fences any, so that brokers that died
-/// together are fenced together.
-const SETTLE: Duration = Duration::from_millis(100);
 /// How long a restarted broker must have been in sync before it leads its preferred partitions again. One that
 /// crashes again and again does not get them back.
 const RETURN_DELAY: Duration = Duration::from_secs(5);
@@ -73,7 +71,10 @@ pub(super) struct ActiveController {
     pub(super) detached: BTreeSet<(NodeId, BrokerEpoch)>,
     pub(super) silences: BrokerSilences,
     pub(super) balancer: Balancer,
-    since: Duration,
+    /// When this node became the active controller.
+    pub(super) since: Duration,
+    /// Whether a new process of a known broker has registered, or tried to.
+    pub(super) has_seen_restart: bool,
     balanced_at: Duration,
     /// Brokers that have restarted and wait for their leaderships, each with the time since which it is in sync.
     returning: BTreeMap<NodeId, Option<Duration>>,
@@ -85,20 +86,6 @@ impl ActiveController {
     /// The machine's speculative state.
     pub(super) fn state(&self) -> &chronik_metadata::cluster::ClusterState {
         self.leader.machine().state()
-    }
-
-    /// Whether this controller is new and has yet to hear from some unfenced broker other than `except`.
-    pub(super) fn is_settling(&self, now: Duration, except: Option<NodeId>) -> bool {
-        let silent = |id: NodeId| Some(id) != except;
-        let mut unfenced = self.state().brokers().filter(|broker| !broker.fenced && silent(broker.id));
-        now.saturating_sub(self.since) < SETTLE
-            && unfenced.any(|broker| self.sessions.is_unheard(broker.id, broker.epoch))
-    }
-
-    /// Whether a broker's process may be dead: its heartbeat connection closed, or this controller has never had a
-    /// heartbeat from it.
-    pub(super) fn may_be_dead(&self, id: NodeId, epoch: BrokerEpoch) -> bool {
-        self.detached.contains(&(id, epoch)) || self.sessions.metadata_offset(id) == Some(Offset::NONE)
     }
 
     /// Whether a restarted broker has now been in sync for [`RETURN_DELAY`]. It is true once for each restart.
@@ -142,19 +129,19 @@ impl Quorum {
         let mut state = self.state.lock();
         let id = command.id;
         let incarnation = command.incarnation;
-        if let Some(controlling) = &mut state.controlling {
+        if let State { controlling: Some(controlling), listeners, .. } = &mut *state {
             let before = controlling.state().broker(id).filter(|broker| broker.incarnation != incarnation);
-            let before = before.map(|broker| broker.epoch);
+            let predecessor = before.filter(|broker| succeeds(&command, broker)).map(|broker| broker.epoch);
             if before.is_some() {
                 controlling.returning.insert(id, None);
             }
-            if let Some(epoch) = before
-                && controlling.sessions.is_unheard(id, epoch)
-            {
-                // A new incarnation is registering, so the previous process is gone.
-                controlling.sessions.lost(id, epoch);
+            if let Some(epoch) = predecessor {
+                controlling.has_seen_restart = true;
+                if controlling.sessions.is_unheard(id, epoch) {
+                    controlling.sessions.lost(id, epoch);
+                }
             }
-            if controlling.is_settling(self.env.elapsed(), Some(id)) {
+            if controlling.is_settling(listeners, self.env.elapsed(), Some(id)) {
                 return Answer::refused(ErrorCode::RequestTimedOut);
             }
         }
@@ -180,6 +167,7 @@ impl Quorum {
             controlling.sessions.heard(id, epoch, command.metadata_offset, self.millis());
             controlling.detached.remove(&(id, epoch));
         }
+        state.listeners.heard(id, epoch, self.env.elapsed());
         // This may be the last heartbeat that a new controller was waiting for before fencing the dead brokers.
         self.fence_expired(&mut state);
         let (submitted, asked) = Answer::to(command, failure_timeout);
@@ -364,7 +352,6 @@ impl Quorum {
             ClusterMachine::new(state.controller_options.cluster.clone(), state.builder.state().clone());
         let timeout_ms = i64::try_from(state.controller_options.session_timeout_ms).unwrap_or(i64::MAX);
         let sessions = Sessions::start(machine.state(), timeout_ms, self.millis());
-        let unfenced: Vec<_> = machine.state().brokers().filter(|broker| !broker.fenced).cloned().collect();
         // The previous controller may have been waiting to give these brokers their leaderships back.
         let idle = machine.state().brokers().filter(|broker| !machine.state().leads(broker.id));
         let returning = idle.map(|broker| (broker.id, None)).collect();
@@ -378,21 +365,22 @@ impl Quorum {
             silences: BrokerSilences::default(),
             balancer,
             since: self.env.elapsed(),
+            has_seen_restart: false,
             balanced_at: self.env.elapsed(),
             returning,
             unclean_at: self.env.elapsed(),
             tokens_at: self.env.elapsed(),
         });
         self.leaders.notify();
-        for broker in unfenced {
-            self.probe(state, broker.id, broker.epoch);
-        }
+        self.watch_listeners(state);
         let bootstrap = state.store.bootstrap().to_vec();
         // Like Kafka, begin at the newest levels if formatting has left no records.
         let activate = if bootstrap.is_empty() { Activate::default() } else { Activate { bootstrap } };
         let activated = self.ask_locked(state, activate);
         self.watch(elected.epoch);
-        self.later(SETTLE, |this, state| this.fence_expired(state));
+        for delay in [SETTLE, SETTLE_AFTER_OUTAGE] {
+            self.later(delay, |this, state| this.fence_expired(state));
+        }
         self.tasks.spawn(async move {
             if let Ok(Activated::NewCluster) = activated.await {
                 tracing::info!("a new cluster was formed");

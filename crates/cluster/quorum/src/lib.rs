@@ -21,6 +21,7 @@ mod features;
 mod image_loader;
 mod inputs;
 mod inspect;
+mod listener_watch;
 mod liveness;
 mod messages;
 pub mod metadata_batch;
@@ -64,6 +65,7 @@ pub use control::{Answer, ControllerOptions};
 pub use image_loader::ImageLoader;
 pub use inputs::Boot;
 pub use inspect::MetadataBatch;
+use listener_watch::ListenerWatches;
 use net::Slot;
 use room::Room;
 use silence::LeaderSilence;
@@ -116,6 +118,7 @@ struct State {
     /// The first of `actions` is being written to `quorum-state`.
     is_persisting: bool,
     leader_silence: Option<LeaderSilence>,
+    listeners: ListenerWatches,
     timer: Timer,
     /// Inbound requests that raft has not answered yet.
     inbound: BTreeMap<Token, Arc<Slot>>,
@@ -183,6 +186,7 @@ impl Quorum {
             persisted,
             is_persisting: false,
             leader_silence: None,
+            listeners: ListenerWatches::default(),
             timer: Timer::default(),
             inbound: BTreeMap::new(),
             next_token: 0,

@@ -1,103 +1,103 @@
 //! Broker liveness, as tracked by the active controller.
 //!
 //! A broker is fenced when its session times out ([`chronik_metadata::cluster::Sessions`]), or at once when its process is
-//! known to be dead. The controller probes a broker's listener when the heartbeat connection closes, and probes all
-//! unfenced brokers when it becomes active. A refused connection means that the process is dead.
+//! known to be dead. That takes two signs at the same time: the broker has no connection for its heartbeats, and its
+//! listener has closed (`listener_watch.rs`).
 
-use std::future::poll_fn;
-use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_metadata::cluster::FenceBrokers;
-use chronik_runtime::backoff::Backoff;
-use chronik_runtime::env::{Connecting, ConnectionError, Destination, Task};
-use chronik_runtime::wait::unless;
+use chronik_metadata::cluster::{Broker, FenceBrokers, RegisterBroker};
 use chronik_types::{BrokerEpoch, NodeId, Offset};
 
+use super::control::ActiveController;
+use super::listener_watch::{Listener, ListenerWatches};
 use super::{Answer, Quorum, State};
 
-/// The pause between two probes.
-const PROBE_BACKOFF: Backoff = Backoff::from_millis(2, 200);
-/// How long a probe waits to be refused or reset. It grows, so that a distant host can answer too.
-const PROBE_TIMEOUT: Backoff = Backoff::from_millis(100, 10_000);
+/// For how long the closing of a listener counts as a sign of death. An election of the quorum fits into this time.
+const CLOSED_MAX: Duration = Duration::from_secs(3);
+/// The longest a new controller waits to learn which brokers are alive before it fences any, so that brokers that died
+/// together are fenced together.
+pub(super) const SETTLE: Duration = Duration::from_millis(100);
+/// The same after an outage, in which no voter may have seen the brokers die. A living Chronik broker finds a new
+/// controller within this time.
+pub(super) const SETTLE_AFTER_OUTAGE: Duration = Duration::from_millis(1500);
 
-/// Connects to a listener while its process `may_be_dead`, and returns the error if the connection is refused.
-///
-/// An exiting process still accepts connections, and resets them when its sockets are closed. A handshake that meets
-/// the closing of the listener may get no reset at all, so silence does not show that the process is alive.
-async fn refusal(
-    mut connect: impl FnMut() -> Connecting,
-    sleep: impl Fn(Duration) -> Task,
-    may_be_dead: impl Fn() -> bool,
-) -> Option<ConnectionError> {
-    let mut backoff = PROBE_BACKOFF;
-    let mut timeout = PROBE_TIMEOUT;
-    loop {
-        let connecting = connect();
-        let probe = async {
-            let mut link = connecting.await?;
-            Ok::<_, ConnectionError>(poll_fn(|cx| link.poll_receive(cx)).await)
+/// Whether a registering process has a log directory or an address of the registered one, and so has taken its place.
+/// Otherwise it may be a second process with the same node id.
+pub(super) fn succeeds(new: &RegisterBroker, known: &Broker) -> bool {
+    let has_address =
+        |host: &str, port| known.endpoints.iter().any(|at| *at.host == *host && at.port == port);
+    new.log_dirs.iter().any(|dir| known.log_dirs.contains(dir))
+        || new.endpoints.iter().any(|at| has_address(&at.host, at.port))
+}
+
+impl ActiveController {
+    /// Whether a broker's process may be dead: its heartbeat connection closed, or this controller has never had a
+    /// heartbeat from it.
+    pub(super) fn may_be_dead(&self, id: NodeId, epoch: BrokerEpoch) -> bool {
+        self.detached.contains(&(id, epoch)) || self.sessions.metadata_offset(id) == Some(Offset::NONE)
+    }
+
+    /// Whether this controller is new and has yet to hear from some unfenced broker other than `except`.
+    pub(super) fn is_settling(
+        &self,
+        listeners: &ListenerWatches,
+        now: Duration,
+        except: Option<NodeId>,
+    ) -> bool {
+        let age = now.saturating_sub(self.since);
+        let mut others = self.state().brokers().filter(|broker| Some(broker.id) != except);
+        age < SETTLE_AFTER_OUTAGE
+            && others.any(|broker| {
+                self.sessions.is_unheard(broker.id, broker.epoch)
+                    && (age < SETTLE || self.is_missing(listeners, broker))
+            })
+    }
+
+    /// Whether a broker has not come back from an outage: others have restarted, and it is unheard and refuses
+    /// connections.
+    fn is_missing(&self, listeners: &ListenerWatches, broker: &Broker) -> bool {
+        self.has_seen_restart
+            && broker.is_chronik()
+            && self.sessions.is_unheard(broker.id, broker.epoch)
+            && listeners.listener(broker.id, broker.epoch) != Listener::Unsuspected
+    }
+
+    /// Ends the sessions of the brokers whose processes are gone.
+    pub(super) fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration) {
+        let is_dead = |broker: &Broker| {
+            let (id, epoch) = (broker.id, broker.epoch);
+            match listeners.listener(id, epoch) {
+                Listener::Closed(at) if now < at + CLOSED_MAX => self.may_be_dead(id, epoch),
+                _ => now >= self.since + SETTLE_AFTER_OUTAGE && self.is_missing(listeners, broker),
+            }
         };
-        if let Some(Err(broken)) = unless(probe, sleep(timeout.fail())).await {
-            return broken.gone.then_some(broken);
-        }
-        sleep(backoff.fail()).await;
-        if !may_be_dead() {
-            return None;
+        let suspected = listeners.suspected().filter_map(|id| self.state().broker(id));
+        let dead: Vec<_> = suspected.filter(|broker| is_dead(broker)).map(|it| (it.id, it.epoch)).collect();
+        for (id, epoch) in dead {
+            if self.sessions.lost(id, epoch) {
+                tracing::info!(broker = %id, %epoch, "a broker's process is gone");
+            }
         }
     }
 }
 
 impl Quorum {
-    /// Handles the closing of a broker's heartbeat connection by probing whether its process is still alive.
+    /// Handles the closing of a broker's heartbeat connection.
     pub fn detached(&self, id: NodeId, epoch: BrokerEpoch) {
         let mut state = self.state.lock();
         let Some(controlling) = &mut state.controlling else { return };
         if controlling.sessions.is_valid(id, epoch, self.millis()) {
             controlling.detached.insert((id, epoch));
-            self.probe(&state, id, epoch);
+            self.later(Duration::ZERO, |this, state| this.fence_expired(state));
         }
-    }
-
-    /// Connects to the broker's listener, and ends the broker's session if the connection is refused.
-    pub(super) fn probe(&self, state: &State, id: NodeId, epoch: BrokerEpoch) {
-        let Some(controlling) = &state.controlling else { return };
-        let broker = controlling.state().broker(id).filter(|broker| broker.epoch == epoch && !broker.fenced);
-        let listener = &state.controller_options.inter_broker_listener;
-        let at = broker.and_then(|broker| {
-            let endpoints = &broker.endpoints;
-            endpoints.iter().find(|at| *at.name == **listener).or_else(|| endpoints.first()).cloned()
-        });
-        let Some(at) = at else { return };
-        let env = Arc::clone(&self.env);
-        let this = self.this.clone();
-        self.tasks.spawn(async move {
-            let in_doubt = |this: Arc<Quorum>| {
-                let state = this.state.lock();
-                state.controlling.as_ref().is_some_and(|controlling| {
-                    controlling.sessions.is_valid(id, epoch, this.millis())
-                        && controlling.may_be_dead(id, epoch)
-                })
-            };
-            let refused = refusal(
-                || env.connect(&at.host, at.port, Destination::Port),
-                |duration| env.sleep(duration),
-                || this.upgrade().is_some_and(in_doubt),
-            );
-            let Some((broken, this)) = refused.await.zip(this.upgrade()) else { return };
-            let mut state = this.state.lock();
-            let Some(controlling) = &mut state.controlling else { return };
-            // A broker that has sent a heartbeat meanwhile is alive, so fence this one only if it is still in doubt.
-            if controlling.may_be_dead(id, epoch) && controlling.sessions.lost(id, epoch) {
-                tracing::info!(broker = %id, %epoch, reason = %broken, "a broker's process is gone");
-                this.fence_expired(&mut state);
-                this.settle(state);
-            }
-        });
     }
 
     /// Fences the brokers whose sessions are over.
     pub(super) fn fence_expired(&self, state: &mut State) {
+        if let Some(controlling) = &mut state.controlling {
+            controlling.end_dead_sessions(&state.listeners, self.env.elapsed());
+        }
         if state.is_waiting_for_disk() {
             // The fencing record could not be written. The sessions stay expired, so this is retried later.
             return;
@@ -106,7 +106,7 @@ impl Quorum {
         // The last step of an unfinished command leads here again.
         let Some(controlling) = state.controlling.as_ref().filter(|it| !it.leader.is_busy()) else { return };
         let brokers = controlling.sessions.expired(now);
-        if brokers.is_empty() || controlling.is_settling(self.env.elapsed(), None) {
+        if brokers.is_empty() || controlling.is_settling(&state.listeners, self.env.elapsed(), None) {
             return;
         }
         let losses: Vec<bool> =
@@ -136,41 +136,5 @@ impl Quorum {
         // A failure during this node's own shutdown is expected: when all nodes stop at once, the last brokers cannot
         // complete a controlled shutdown.
         served && (was_heard || !is_new) && !state.is_leaving
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::{pending, ready};
-    use std::task::{Context, Poll};
-
-    use bytes::Bytes;
-    use chronik_runtime::env::{Link, Stage};
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    struct HalfOpen;
-
-    impl Link for HalfOpen {
-        fn send(&mut self, _: Bytes) {}
-
-        fn poll_receive(&mut self, _: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
-            Poll::Pending
-        }
-    }
-
-    #[test]
-    fn a_probe_without_an_answer_is_repeated_until_the_broker_is_heard() {
-        for may_be_dead in [true, false] {
-            let attempts: [Connecting; 3] = [
-                Box::pin(pending()),
-                Box::pin(ready(Ok(Box::new(HalfOpen) as Box<dyn Link>))),
-                Box::pin(ready(Err(ConnectionError::gone(Stage::Connect, "refused")))),
-            ];
-            let mut attempts = attempts.into_iter();
-            let refused = refusal(|| attempts.next().unwrap(), |_| Box::pin(ready(())), || may_be_dead);
-            assert_eq!(refused.now_or_never().unwrap().is_some(), may_be_dead);
-        }
     }
 }

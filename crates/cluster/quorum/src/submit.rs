@@ -14,6 +14,7 @@ use chronik_types::{ErrorCode, Millis, Offset};
 
 use super::backlog::{Subject, Submitted};
 use super::control::ActiveController;
+use super::liveness::succeeds;
 use super::{Quorum, State};
 use crate::metadata_batch;
 
@@ -26,7 +27,8 @@ impl ActiveController {
                 // A session counts only if this controller has had a heartbeat on it. After a full cluster restart
                 // every broker is a new incarnation and should not wait for its predecessor's session to expire.
                 command.session_is_valid = self.state().broker(id).is_some_and(|known| {
-                    self.sessions.is_valid(id, known.epoch, now) && !self.may_be_dead(id, known.epoch)
+                    self.sessions.is_valid(id, known.epoch, now)
+                        && !(self.may_be_dead(id, known.epoch) && succeeds(command, known))
                 });
             }
             Command::Heartbeat(command) => {

@@ -64,6 +64,7 @@ struct State {
     down: BTreeSet<Host>,
     cuts: BTreeSet<(Host, Host)>,
     firewalled: BTreeSet<Host>,
+    rejected_port: Option<u16>,
     slow: BTreeMap<(Host, Host), Duration>,
     listeners: BTreeMap<(Host, u16), (Life, Accept)>,
     wires: BTreeMap<u64, Wire>,
@@ -132,6 +133,7 @@ impl Network {
             down: BTreeSet::new(),
             cuts: BTreeSet::new(),
             firewalled: BTreeSet::new(),
+            rejected_port: None,
             slow: BTreeMap::new(),
             listeners: BTreeMap::new(),
             wires: BTreeMap::new(),
@@ -166,6 +168,11 @@ impl Network {
         self.lock().firewalled.insert(Arc::clone(host));
     }
 
+    /// Refuses new connections between nodes to this port, as if nothing listened. Existing ones stay.
+    pub fn reject(&self, port: u16) {
+        self.lock().rejected_port = Some(port);
+    }
+
     /// Adds latency to all traffic from `from` to `to`.
     pub fn slow_down(&self, from: &Host, to: &Host, by: Duration) {
         self.lock().slow.insert((Arc::clone(from), Arc::clone(to)), by);
@@ -176,6 +183,7 @@ impl Network {
         let mut state = self.lock();
         state.cuts.clear();
         state.firewalled.clear();
+        state.rejected_port = None;
         state.slow.clear();
     }
 
@@ -253,8 +261,9 @@ impl Network {
             if !self.passes(&from, &to) || !self.passes(&to, &from) || !self.lock().admits(&from, life, &to) {
                 continue;
             }
+            let is_rejected = life != CLIENTS && from != to && self.lock().rejected_port == Some(port);
             let accepting = self.lock().listeners.get(&(Arc::clone(&to), port)).cloned();
-            let accepting = accepting.filter(|(other, _)| self.world.is_alive(*other));
+            let accepting = accepting.filter(|(other, _)| self.world.is_alive(*other) && !is_rejected);
             let socket = accepting.map(|(other, accept)| {
                 let id = self.lock().insert([(Arc::clone(&from), life), (Arc::clone(&to), other)]);
                 let accepted = self.lock().wires[&id].ends[1].lifetime.clone();

@@ -1,0 +1,291 @@
+//! Watches a listener of each unfenced broker, to learn at once when the broker's process ends.
+//!
+//! A refused connection alone proves nothing: controllers need not be able to reach brokers, and an advertised address
+//! may lead to a firewall or to another process. So every voter keeps a connection to each broker open, and a listener
+//! counts as [`Listener::Closed`] only if such a connection has just ended and the next one is refused. A listener
+//! without TLS must also have confirmed the cluster id and the node id. `liveness.rs` draws the conclusions.
+
+use std::collections::BTreeMap;
+use std::future::{Future, poll_fn};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_config::SecurityProtocol;
+use chronik_metadata::cluster::Broker;
+use chronik_metadata::records::EndpointRecord;
+use chronik_runtime::backoff::Backoff;
+use chronik_runtime::env::{ConnectionError, Destination, Env, Link, Stage, Task};
+use chronik_runtime::tasks::Tasks;
+use chronik_runtime::wait::unless;
+use chronik_types::{BrokerEpoch, ErrorCode, NodeId};
+use chronik_wire::client::{PeerVersions, api_versions_request, encode_request};
+use chronik_wire::messages::ApiVersionsRequest;
+
+use super::{Quorum, State};
+
+/// The pause between two connections. A healthy connection is replaced after the longest pause, which is before a
+/// broker would close it for not logging in, and shows whether new connections still get through.
+const PAUSE: Backoff = Backoff::from_millis(2, 5000);
+/// How long a connection may take to open. It grows, so that a distant host can answer too.
+const OPENING_TIMEOUT: Backoff = Backoff::from_millis(100, 10_000);
+/// The longest time between the end of a connection and a refusal that are both due to the end of a process.
+const EXIT_MAX: Duration = Duration::from_secs(1);
+/// The first version of ApiVersions that names the cluster and the broker.
+const IDENTIFYING_VERSION: i16 = 5;
+
+/// What a voter knows of a broker's listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Listener {
+    /// It accepts connections, or nothing is known.
+    Unsuspected,
+    /// It refuses connections, for a reason that is unknown.
+    Refusing,
+    /// It ended a connection at this time, and has refused the next one.
+    Closed(Duration),
+}
+
+/// The brokers that this node watches.
+#[derive(Default)]
+pub(super) struct ListenerWatches(BTreeMap<(NodeId, BrokerEpoch), Watch>);
+
+struct Watch {
+    listener: Listener,
+    tasks: Arc<Tasks>,
+}
+
+impl ListenerWatches {
+    pub(super) fn listener(&self, id: NodeId, epoch: BrokerEpoch) -> Listener {
+        self.0.get(&(id, epoch)).map_or(Listener::Unsuspected, |watch| watch.listener)
+    }
+
+    /// Returns the brokers whose listeners refuse connections.
+    pub(super) fn suspected(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().filter(|(_, watch)| watch.listener != Listener::Unsuspected).map(|((id, _), _)| *id)
+    }
+
+    /// Notes a heartbeat. One that comes well after the listener has closed shows that the process has outlived it.
+    pub(super) fn heard(&mut self, id: NodeId, epoch: BrokerEpoch, now: Duration) {
+        if let Some(watch) = self.0.get_mut(&(id, epoch))
+            && matches!(watch.listener, Listener::Closed(at) if now > at + OPENING_TIMEOUT.pause())
+        {
+            watch.listener = Listener::Refusing;
+        }
+    }
+}
+
+impl Quorum {
+    /// Starts and ends watches, so that a voter has one for each other unfenced broker of the current image.
+    pub(super) fn watch_listeners(&self, state: &mut State) {
+        let image = self.image();
+        let own = state.raft.key().id;
+        let is_voter = state.raft.voters().iter().any(|voter| voter.key.id == own);
+        let is_wanted = |broker: &Broker| is_voter && broker.id != own && !broker.fenced;
+        state.listeners.0.retain(|(id, epoch), watch| {
+            let stays = image.state.broker(*id).is_some_and(|it| it.epoch == *epoch && is_wanted(it));
+            if !stays {
+                watch.tasks.cancel();
+            }
+            stays
+        });
+        for broker in image.state.brokers().filter(|broker| is_wanted(broker)) {
+            if !state.listeners.0.contains_key(&(broker.id, broker.epoch)) {
+                let watch = self.start_watch(state, broker);
+                state.listeners.0.insert((broker.id, broker.epoch), watch);
+            }
+        }
+    }
+
+    fn start_watch(&self, state: &State, broker: &Broker) -> Watch {
+        let options = &state.controller_options;
+        let mut endpoints = broker.endpoints.clone();
+        endpoints.sort_by_key(|endpoint| *endpoint.name != *options.inter_broker_listener);
+        let (id, epoch) = (broker.id, broker.epoch);
+        let cluster_id = Some(options.cluster.cluster_id.as_str().into());
+        let question = ApiVersionsRequest { cluster_id, node_id: id, ..api_versions_request() };
+        let env = Arc::clone(&self.env);
+        let this = self.this.clone();
+        let report = move |listener| {
+            let Some(this) = this.upgrade() else { return };
+            let mut state = this.state.lock();
+            let Some(watch) = state.listeners.0.get_mut(&(id, epoch)) else { return };
+            if std::mem::replace(&mut watch.listener, listener) != listener {
+                this.fence_expired(&mut state);
+                this.settle(state);
+            }
+        };
+        let tasks = self.tasks.child();
+        if !endpoints.is_empty() {
+            tasks.spawn(async move {
+                let open = |turn: usize| open(&*env, &endpoints[turn % endpoints.len()], &question);
+                watch(open, |duration| env.sleep(duration), || env.elapsed(), report).await;
+            });
+        }
+        Watch { listener: Listener::Unsuspected, tasks }
+    }
+}
+
+/// Connects to a listener, and asks whether it is the broker's. A controller need not have the certificates for a TLS
+/// listener, so there the connection itself must do.
+async fn open(
+    env: &dyn Env,
+    endpoint: &EndpointRecord,
+    question: &ApiVersionsRequest,
+) -> Result<Box<dyn Link>, ConnectionError> {
+    let mut link = env.connect(&endpoint.host, endpoint.port, Destination::Port).await?;
+    let tls = [SecurityProtocol::Ssl, SecurityProtocol::SaslSsl].map(SecurityProtocol::code);
+    if tls.contains(&endpoint.security_protocol) {
+        return Ok(link);
+    }
+    let request = encode_request(IDENTIFYING_VERSION, 0, "listener-watch", question);
+    link.send(request.map_err(|error| ConnectionError::new(Stage::Parse, error))?);
+    let frame = poll_fn(|cx| link.poll_receive(cx)).await?;
+    match PeerVersions::decode(IDENTIFYING_VERSION, frame) {
+        // Kafka before 4.4 does not know the question.
+        Ok((ErrorCode::None | ErrorCode::UnsupportedVersion, _)) => Ok(link),
+        _ => Err(ConnectionError::new(Stage::Parse, "another process listens at this address")),
+    }
+}
+
+/// Keeps a connection to one of a broker's listeners open, and reports what becomes of it. `open` gets a number that
+/// selects the listener. Never returns.
+///
+/// An exiting process still accepts connections, and resets them when its sockets are closed. A handshake that meets
+/// the closing of the listener may get no reset at all. So after the end of a connection, new ones are opened in quick
+/// succession, whether they succeed or not.
+async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>(
+    mut open: impl FnMut(usize) -> Opening,
+    sleep: impl Fn(Duration) -> Task,
+    now: impl Fn() -> Duration,
+    mut report: impl FnMut(Listener),
+) {
+    let (mut pause, mut timeout, mut turn) = (PAUSE, OPENING_TIMEOUT, 0);
+    let mut held: Option<Box<dyn Link>> = None;
+    let mut ended_at = None;
+    let mut is_closed = false;
+    loop {
+        let exit_at = ended_at.filter(|at| now() < *at + EXIT_MAX);
+        let opened = unless(open(turn), sleep(timeout.fail())).await;
+        let is_refused = matches!(&opened, Some(Err(error)) if error.gone && error.stage == Stage::Connect);
+        if let Some(Ok(link)) = opened {
+            is_closed = false;
+            timeout.reset();
+            report(Listener::Unsuspected);
+            let wait = if exit_at.is_some() { pause.fail() } else { PAUSE.after(u32::MAX) };
+            let link = held.insert(link);
+            if unless(poll_fn(|cx| link.poll_receive(cx)), sleep(wait)).await.is_none() {
+                continue;
+            }
+            held = None;
+        } else {
+            if is_refused && !is_closed {
+                is_closed = exit_at.is_some();
+                report(exit_at.map_or(Listener::Refusing, Listener::Closed));
+            }
+            // The end of the process may be on its way to the old connection.
+            let has_ended = match held.take() {
+                Some(mut link) => unless(poll_fn(|cx| link.poll_receive(cx)), sleep(OPENING_TIMEOUT.pause()))
+                    .await
+                    .is_some(),
+                None => false,
+            };
+            if !has_ended {
+                turn += usize::from(exit_at.is_none());
+                sleep(pause.fail()).await;
+                continue;
+            }
+        }
+        if ended_at.replace(now()).is_some_and(|before| now() < before + EXIT_MAX) {
+            sleep(pause.fail()).await;
+        } else {
+            (pause, timeout) = (PAUSE, OPENING_TIMEOUT);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::task::{Context, Poll};
+
+    use bytes::Bytes;
+    use chronik_runtime::env::Connecting;
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// A connection that ends when it has been waited on so many times.
+    struct EndsAfter(u32);
+
+    impl Link for EndsAfter {
+        fn send(&mut self, _: Bytes) {}
+
+        fn poll_receive(&mut self, _: &mut Context<'_>) -> Poll<Result<Bytes, ConnectionError>> {
+            let Some(left) = self.0.checked_sub(1) else {
+                return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed")));
+            };
+            self.0 = left;
+            Poll::Pending
+        }
+    }
+
+    /// Whether the listener counts as closed after these attempts to connect.
+    fn is_closed_after(attempts: &str) -> bool {
+        let clock = Arc::new(AtomicU64::new(0));
+        let sleep = |duration: Duration| -> Task {
+            let clock = Arc::clone(&clock);
+            Box::pin(async move {
+                clock.fetch_add(duration.as_millis() as u64, Ordering::Relaxed);
+            })
+        };
+        let link = |waits| -> Connecting { Box::pin(ready(Ok(Box::new(EndsAfter(waits)) as Box<dyn Link>))) };
+        let failure = |error| -> Connecting { Box::pin(ready(Err(error))) };
+        let mut attempts = attempts.split(' ');
+        let is_over = std::cell::Cell::new(false);
+        let open = |_| match attempts.next() {
+            Some("ends") => link(0),
+            Some("ends-later") => link(1),
+            Some("stays") => link(u32::MAX),
+            Some("refused") => failure(ConnectionError::gone(Stage::Connect, "refused")),
+            Some("reset") => failure(ConnectionError::gone(Stage::Transfer, "reset")),
+            Some("stranger") => failure(ConnectionError::new(Stage::Parse, "another process")),
+            silent => {
+                is_over.set(silent.is_none());
+                Box::pin(pending())
+            }
+        };
+        let sleep = |duration| -> Task { if is_over.get() { Box::pin(pending()) } else { sleep(duration) } };
+        let mut last = Listener::Unsuspected;
+        let now = || Duration::from_millis(clock.load(Ordering::Relaxed));
+        assert!(watch(open, sleep, now, |listener| last = listener).now_or_never().is_none());
+        matches!(last, Listener::Closed(_))
+    }
+
+    #[test]
+    fn a_process_has_ended_if_its_connection_ends_and_the_next_is_refused() {
+        for attempts in [
+            "ends refused",
+            "ends refused refused",
+            "ends reset ends refused",
+            "ends silent stays refused",
+            "ends-later refused refused",
+            "refused stranger ends refused",
+        ] {
+            assert!(is_closed_after(attempts), "{attempts}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_alone_proves_nothing() {
+        for attempts in [
+            "refused refused",
+            "stranger refused",
+            "stays refused refused",
+            "ends reset reset",
+            "ends refused stays",
+            "ends silent silent silent silent refused",
+        ] {
+            assert!(!is_closed_after(attempts), "{attempts}");
+        }
+    }
+}
