@@ -37,7 +37,7 @@ fn handle(context: &RequestContext, request: Request) -> Response {
         let values = quotas.iter().map(|(key, value)| ValueData { key: key.clone(), value: *value });
         EntryData { entity: entity.collect(), values: values.collect() }
     });
-    Response { error_message: None, entries: Some(entries.collect()), ..Default::default() }
+    Response { entries: Some(entries.collect()), ..Default::default() }
 }
 
 fn matches(component: &ComponentData, entity: &QuotaEntity) -> bool {

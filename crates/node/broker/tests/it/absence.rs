@@ -193,7 +193,8 @@ fn a_client_of_any_version_that_asks_the_wrong_broker_is_told_so() {
         let mut request = fetch_request("orders", 0);
         request.topics[0].topic_id = TopicId(id);
         let response = client.call(version, &request);
-        assert_eq!(response.responses[0].partitions[0].error_code, refused);
+        let answer = &response.responses[0].partitions[0];
+        assert_eq!((answer.error_code, answer.current_leader.leader_id == OTHER), (refused, version >= 16));
         let endpoint = response.node_endpoints.first().map(|at| (at.node_id, &*at.host, at.port));
         assert_eq!(endpoint, (version >= 16).then_some((OTHER, "dead", 9092)));
     }

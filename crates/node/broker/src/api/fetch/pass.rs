@@ -161,7 +161,7 @@ impl Pass {
                 }
                 Err(code) => {
                     self.is_urgent = true;
-                    (refused(scan.image, &key, code), true)
+                    (refused(scan.image, &key, code, scan.limits.requester.header.version), true)
                 }
             };
         let has_changed = session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
@@ -562,9 +562,12 @@ fn reported_state(answer: &FetchedPartition) -> ReportedState {
 }
 
 /// Builds a partition's error response, with the current leader if the client asked the wrong broker (KIP-951).
-fn refused(image: &MetadataImage, key: &PartitionKey, code: ErrorCode) -> FetchedPartition {
+///
+/// Versions 12 to 15 have that field only for the quorum. They cannot give the leader's address, so a client would be
+/// sent to a broker that it may not know.
+fn refused(image: &MetadataImage, key: &PartitionKey, code: ErrorCode, version: i16) -> FetchedPartition {
     let mut answer = FetchedPartition::refused(key.partition, code);
-    if matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
+    if version >= 16 && matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
         let topic = match &key.topic {
             SessionTopic::Name(name) => image.state.topic_named(name),
             SessionTopic::Id(id) => image.state.topic(*id),
