@@ -64,7 +64,7 @@ pub use connect::ConnectConfig;
 pub use coordinator::CoordinatorConfig;
 pub use describe::{
     Described, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster, describe_group,
-    describe_new_topic, describe_topic, is_extension,
+    describe_new_topic, describe_topic,
 };
 pub use error::ConfigError;
 pub use finding::{Finding, Occasion, Severity, Validator};

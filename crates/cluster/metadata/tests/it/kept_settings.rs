@@ -35,7 +35,8 @@ fn alter(cluster: &mut Cluster, resource: &ConfigResource, line: &str) -> Result
 }
 
 fn replace(cluster: &mut Cluster, resource: &ConfigResource, line: &str) -> Result<(), CommandError> {
-    let wanted = line.split_once('=').map(|(key, value)| (name(key), Some(name(value))));
+    let wanted = line.split(' ').filter_map(|word| word.split_once('='));
+    let wanted = wanted.map(|(key, value)| (name(key), Some(name(value))));
     let resources = vec![(resource.clone(), Vec::from_iter(wanted))];
     cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false }).remove(0).1
 }
@@ -48,27 +49,62 @@ fn a_limit_that_kafka_reads_only_from_its_file_is_not_set_while_a_node_runs_kafk
     assert_eq!(refusal.code, ErrorCode::InvalidConfig);
 }
 
+/// Returns the topic `a` or the group `g`, whichever has this setting.
+fn owner_of(setting: &str) -> ConfigResource {
+    let is_of_group = setting.starts_with("chronik.share.") || setting.starts_with("errors.");
+    if is_of_group { ConfigResource::new(ResourceKind::Group, "g") } else { ConfigResource::topic("a") }
+}
+
 #[test]
-fn the_legacy_api_removes_only_ordinary_settings() {
-    let mut cluster = cluster();
-    for (resource, ordinary, kept) in [
-        (ConfigResource::topic("a"), "retention.ms=5", "chronik.schedule.target=b chronik.grant.schedule=x"),
-        (
-            ConfigResource::topic("b"),
-            "retention.ms=5",
-            "chronik.table=append confluent.value.schema.validation=true",
-        ),
-        (
-            ConfigResource::new(ResourceKind::Group, "g"),
-            "share.auto.offset.reset=earliest",
-            "chronik.share.order=key errors.deadletterqueue.topic.name=dlq.g chronik.grant.dead.letters=x",
-        ),
+fn the_legacy_api_removes_what_it_leaves_out() {
+    for (omitted, named) in [
+        ("chronik.value.validation=id", "retention.ms=5"),
+        ("confluent.value.schema.validation=true", ""),
+        ("chronik.leader.rack=r", ""),
+        ("chronik.table=off chronik.table.unwrap=debezium chronik.grant.table=x", ""),
+        ("chronik.table.interval.ms=500 chronik.table.snapshot.retention.ms=5", "chronik.table=append"),
+        ("chronik.schedule.max.delay.ms=5", "chronik.schedule.target=b"),
+        ("chronik.schedule.target=b chronik.grant.schedule=x", "chronik.schedule.delete.on.disable=true"),
+        ("chronik.share.order=none chronik.share.retry.backoff.multiplier=3", ""),
+        ("chronik.share.retry.backoff.max.ms=9", "chronik.share.retry.backoff.ms=5"),
     ] {
-        alter(&mut cluster, &resource, kept).unwrap();
+        let (mut cluster, resource) = (cluster(), owner_of(omitted));
+        let before =
+            if named.contains("on.disable") { omitted.to_owned() } else { format!("{omitted} {named}") };
+        alter(&mut cluster, &resource, before.trim()).unwrap();
+        replace(&mut cluster, &resource, named).unwrap();
+        let left = cluster.state().config(&resource).into_iter().flatten();
+        assert_eq!(left.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" "), named);
+    }
+}
+
+#[test]
+fn the_legacy_api_refuses_a_harmful_removal_and_names_the_command() {
+    for (omitted, named) in [
+        ("chronik.schedule.target=b", "retention.ms=5"),
+        ("chronik.table=append", "retention.ms=5"),
+        ("chronik.table.exclude=password", "chronik.table=append"),
+        ("chronik.table.unwrap=debezium", "chronik.table=upsert"),
+        ("chronik.table.bad.records=skip", "chronik.table=append"),
+        ("chronik.table.maintenance=false", "chronik.table=append"),
+        ("chronik.table.snapshot.retention.ms=86400000", "chronik.table=append"),
+        ("chronik.share.order=key", "share.auto.offset.reset=earliest"),
+        ("chronik.share.retry.backoff.ms=5", "share.auto.offset.reset=earliest"),
+        ("chronik.share.retry.backoff.multiplier=3", "chronik.share.retry.backoff.ms=5"),
+        ("errors.deadletterqueue.topic.name=dlq.g", "share.auto.offset.reset=earliest"),
+        ("errors.deadletterqueue.copy.record.enable=true", "errors.deadletterqueue.topic.name=dlq.g"),
+    ] {
+        let (mut cluster, resource) = (cluster(), owner_of(omitted));
+        alter(&mut cluster, &resource, &format!("{omitted} {named}")).unwrap();
         let before = cluster.state().config(&resource).cloned();
-        replace(&mut cluster, &resource, ordinary).unwrap();
-        replace(&mut cluster, &resource, "").unwrap();
+        let refusal = replace(&mut cluster, &resource, named).unwrap_err();
+        let command = format!("alter {} --unset {}", resource.name, omitted.split('=').next().unwrap());
+        assert!(
+            refusal.code == ErrorCode::InvalidConfig && refusal.message.unwrap().contains(&command),
+            "{omitted}"
+        );
         assert_eq!(cluster.state().config(&resource), before.as_ref());
+        replace(&mut cluster, &resource, &format!("{omitted} {named}")).unwrap();
     }
 }
 

@@ -310,7 +310,17 @@ fn stored_state_is_no_setting() {
             let shown = [describe_topic(&before, &layers, names), describe_cluster(&layers, names)].concat();
             assert!(shown.iter().all(|one| !stored::is_key(&one.name)));
         }
-        let kept = vec![(name("min.insync.replicas"), Some(name("1")))];
+        let mut kept = vec![(name("min.insync.replicas"), Some(name("1")))];
+        if resource == ConfigResource::all_brokers() {
+            let resources = vec![(resource.clone(), kept.clone())];
+            let mut results =
+                cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false });
+            assert!(
+                results.remove(0).1.unwrap_err().message.unwrap().contains("`chronik mirror delete old`")
+            );
+        }
+        let of_mirror = before.iter().filter(|(key, _)| key.starts_with("chronik.mirror."));
+        kept.extend(of_mirror.map(|(key, value)| (key.clone(), Some(value.clone()))));
         let resources = vec![(resource.clone(), kept)];
         cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false }).remove(0).1.unwrap();
         for key in keys {

@@ -1,8 +1,13 @@
 //! AlterConfigs (33): the legacy API, which replaces all overrides of a resource.
 //!
-//! Its clients send the keys that they know, so leaving one out is no decision to end what the brokers have promised.
+//! Keys that a request leaves out are removed, as in Kafka. But tools send only the keys that they know of, so the
+//! request is refused if a removal would lose or expose data, or deliver records early. It is never half done.
 
-use chronik_config::{GrantKind, MirrorConfig, Resource, TopicConfig, Writer, is_extension, stored};
+use std::collections::BTreeMap;
+
+use chronik_config::{
+    Lookup, MirrorConfig, Resource, Schedule, Scope, TableMode, TopicConfig, Writer, find, stored,
+};
 use chronik_types::ErrorCode;
 
 use super::alter_configs::{ConfigResults, accept, check_distinct, check_resource};
@@ -11,10 +16,12 @@ use super::{Change, CommandError, Context, Decision, each_once};
 use crate::cluster::{ConfigResource, configuration};
 use crate::records::Name;
 
+const SCHEDULE_CONSENT: &str = "chronik.schedule.delete.on.disable";
+
 /// A key and the value that it shall have.
 pub type ConfigValue = (Name, Option<Name>);
 
-/// Replace whole configurations: Kafka's keys that are not named go back to their defaults.
+/// Replace whole configurations: keys that are not named go back to their defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplaceConfigs {
     /// Who asks, such as `User:alice`; `None` is this node.
@@ -53,11 +60,11 @@ fn replace_one(
     let is_new = |(key, value): &&ConfigValue| overrides.get(key) != value.as_ref();
     let mut altered: Vec<ConfigValue> = wanted.iter().filter(is_new).cloned().collect();
     let is_named = |key: &str| wanted.iter().any(|(named, _)| **named == *key);
-    let is_gone = |key: &&Name| {
-        let is_replaced = |grant: GrantKind| is_named(grant.setting());
-        !is_named(key) && GrantKind::of_key(key).map_or(!is_kept(kind, key), is_replaced)
-    };
-    altered.extend(overrides.keys().filter(is_gone).map(|key| (key.clone(), None)));
+    let omitted: Vec<&Name> = overrides.keys().filter(|key| !is_named(key) && !is_unreadable(key)).collect();
+    for key in &omitted {
+        check_removal(resource, kind, key, &overrides, wanted)?;
+    }
+    altered.extend(omitted.into_iter().map(|key| (key.clone(), None)));
     if kind == Resource::Topic
         && altered.iter().any(|(key, _)| &**key == "max.message.bytes")
         && TopicConfig::resolve(&overrides, &configuration::layers(context)).writer == Writer::Restore
@@ -71,11 +78,80 @@ fn replace_one(
     accept(context, policy, resource, kind, altered)
 }
 
-/// Whether a key stays if the request leaves it out. A client cannot read stored state or a mirror's login at all.
-fn is_kept(kind: Resource, key: &str) -> bool {
-    match kind {
-        Resource::Topic => is_extension(key),
-        Resource::Group => is_extension(key) || key.starts_with("errors.deadletterqueue."),
-        _ => stored::is_key(key) || MirrorConfig::owns(key),
+/// Whether a key is stored state or a mirror's login. No client can read these, and so none can send them back.
+fn is_unreadable(key: &str) -> bool {
+    stored::is_key(key) || MirrorConfig::split(key).is_some_and(|(_, setting)| setting == "client")
+}
+
+/// Refuses to remove a key that the request leaves out, if that would do harm.
+fn check_removal(
+    resource: &ConfigResource,
+    kind: Resource,
+    key: &str,
+    before: &dyn Lookup,
+    wanted: &[ConfigValue],
+) -> Result<(), CommandError> {
+    let after: BTreeMap<&str, &str> =
+        wanted.iter().filter_map(|(key, value)| Some((&**key, value.as_deref()?))).collect();
+    let name = &resource.name;
+    let (scope, command) = match kind {
+        Resource::Topic => (Scope::Topic, format!("chronik topic alter {name} --unset {key}")),
+        Resource::Group => (Scope::Group, format!("chronik group alter {name} --unset {key}")),
+        _ => (Scope::Broker, format!("chronik config set --unset {key}")),
+    };
+    let value = before.get(key).unwrap_or_default().trim();
+    let default = find(scope, key).and_then(|key| key.default).unwrap_or_default();
+    let is_above_default =
+        matches!((value.parse::<f64>(), default.parse()), (Ok(own), Ok(usual)) if own > usual);
+    let harm =
+        harm_of_removing(key, is_above_default, &after).filter(|_| !value.eq_ignore_ascii_case(default));
+    let Some(harm) = harm else { return Ok(()) };
+    let command = match (key, MirrorConfig::split(key)) {
+        (Schedule::TARGET, _) => format!("{command} --set {SCHEDULE_CONSENT}=true"),
+        (_, Some((mirror, "bootstrap.servers"))) => format!("chronik mirror delete {mirror}"),
+        _ => command,
+    };
+    let message = format!(
+        "The request leaves out {key}, and without it {harm}. Nothing was changed. Add {key}={value} to the request, \
+         or remove the setting with `{command}`."
+    );
+    Err(CommandError::new(ErrorCode::InvalidConfig, message))
+}
+
+/// Returns what would go wrong if `key` went back to its default, beside the settings `after`.
+fn harm_of_removing(key: &str, is_above_default: bool, after: &dyn Lookup) -> Option<&'static str> {
+    let is_set =
+        |key: &str, off: &str| after.get(key).is_some_and(|value| !value.trim().eq_ignore_ascii_case(off));
+    let has_table = TableMode::of(after).is_some();
+    match key {
+        Schedule::TARGET if !is_set(SCHEDULE_CONSENT, "false") => Some("the pending records would be lost"),
+        TableMode::KEY => Some("retention would delete records that the table does not have"),
+        "chronik.table.exclude" => Some("the table would show the excluded fields"),
+        "chronik.table.unwrap"
+        | "chronik.table.value"
+        | "chronik.table.value.subject"
+        | "chronik.table.bad.records"
+            if has_table =>
+        {
+            Some("the table could lose rows, or show data that it leaves out")
+        }
+        "chronik.table.maintenance" if has_table => Some("the table's old snapshots would be deleted"),
+        "chronik.table.snapshot.retention.ms" if has_table && is_above_default => {
+            Some("the table's old snapshots would be deleted")
+        }
+        "chronik.share.order" => {
+            Some("records would be delivered before earlier ones of their key are finished")
+        }
+        "chronik.share.retry.backoff.ms" => Some("records would be delivered again without a pause"),
+        "chronik.share.retry.backoff.max.ms" | "chronik.share.retry.backoff.multiplier"
+            if is_above_default && is_set("chronik.share.retry.backoff.ms", "0") =>
+        {
+            Some("records would be delivered again after shorter pauses")
+        }
+        "errors.deadletterqueue.topic.name" => Some("rejected records would leave no dead letter"),
+        "errors.deadletterqueue.copy.record.enable" if is_set("errors.deadletterqueue.topic.name", "") => {
+            Some("dead letters would lack their records")
+        }
+        _ => MirrorConfig::split(key).map(|_| "a mirror would stop or change what it copies"),
     }
 }
