@@ -25,19 +25,18 @@ pub(crate) struct PendingDeletion {
 }
 
 impl Reconcile {
-    /// Queues a log for deletion with the default delay, because its topic's settings are unknown.
+    /// Queues a log that is not open for deletion.
     pub(super) fn delete_files(&mut self, at: usize, name: &TopicPartition) {
-        let delay_ms = self.plain.topic.file_delete_delay_ms;
-        self.pending_deletions.entry((at, delay_ms)).or_default().names.insert(name.clone());
+        self.pending_deletions.entry(at).or_default().names.insert(name.clone());
     }
 
-    /// Renames the directories of all logs queued for deletion, and removes them after their delay
+    /// Renames the directories of all logs queued for deletion, and removes them after the broker's delay
     /// (`LogManager.asyncDelete`). If the node stops first, its next start removes them. Logs that cannot leave the
     /// journal on a full disk are removed all the same, to make room, and stay queued so that their names are not
     /// reused.
     pub(super) fn start_deletions(&mut self) {
-        for ((at, delay_ms), PendingDeletion { names, bytes }) in std::mem::take(&mut self.pending_deletions)
-        {
+        let delay_ms = self.plain.topic.file_delete_delay_ms;
+        for (at, PendingDeletion { names, bytes }) in std::mem::take(&mut self.pending_deletions) {
             let dir = &self.dirs[at];
             for name in &names {
                 dir.entries.lock().remove(name);
@@ -61,14 +60,14 @@ impl Reconcile {
             }
             if is_full {
                 dir.awaits_room.store(true, Ordering::Release);
-                self.pending_deletions.insert((at, delay_ms), PendingDeletion { names, bytes: 0 });
+                self.pending_deletions.insert(at, PendingDeletion { names, bytes: 0 });
             }
         }
     }
 
     /// Whether a deleted log still has this name in the directory with index `at`.
     pub(super) fn awaits_deletion(&self, at: usize, name: &TopicPartition) -> bool {
-        self.pending_deletions.range((at, 0)..(at + 1, 0)).any(|(_, pending)| pending.names.contains(name))
+        self.pending_deletions.get(&at).is_some_and(|pending| pending.names.contains(name))
     }
 
     /// Removes in the background what the start has found marked as deleted.

@@ -83,8 +83,8 @@ pub(crate) struct Reconcile {
     pub(crate) deleted: BTreeSet<TopicId>,
     /// Partitions per log directory, to place new ones. A move is counted just after its switch.
     pub(crate) load: Vec<isize>,
-    /// Logs queued for deletion, by directory index and delete delay in ms. Each group is renamed together.
-    pub(crate) pending_deletions: BTreeMap<(usize, u64), PendingDeletion>,
+    /// Logs queued for deletion, by directory index. Each group is renamed together.
+    pub(crate) pending_deletions: BTreeMap<usize, PendingDeletion>,
     /// `chronik.log.dirs.lost`.
     pub(crate) lost_dirs: Vec<Uuid>,
     /// The ids of the tiered topics and missing directories for which an error was already logged.
@@ -607,12 +607,11 @@ impl Reconcile {
         self.discard_futures((id, index));
         self.markers.remove(&self.dirs, (id, index));
         let bytes = self.partitions.get(id, index).and_then(|it| it.view()).map_or(0, |view| view.bytes);
-        let open = self.partitions.get(id, index).zip(self.close_partition(id, index));
+        let open = self.close_partition(id, index);
         self.dirs.iter().for_each(|dir| dir.data.bounds.forget(id, index));
-        let Some((partition, at)) = open else { return };
-        let delay_ms = partition.settings().topic.file_delete_delay_ms;
+        let Some(at) = open else { return };
         let name = TopicPartition { topic: name.clone(), partition: index };
-        let pending = self.pending_deletions.entry((at, delay_ms)).or_default();
+        let pending = self.pending_deletions.entry(at).or_default();
         pending.names.insert(name);
         pending.bytes += bytes;
     }

@@ -41,12 +41,11 @@ fn delete_on_a_full_disk(disk: &MemoryDisk, client: &mut Client) {
 }
 
 #[test]
-fn a_deleted_topics_files_are_removed_after_their_delay() {
+fn a_deleted_topics_files_are_removed_after_the_brokers_delay() {
     let disk = MemoryDisk::new(1);
     let (node, tasks) = node_and_tasks(&disk, &[]);
     let mut client = Client::new(&node, Listener::Broker);
-    for (topic, configs) in [("at-once", &[("file.delete.delay.ms", "0")][..]), ("later", &[]), ("last", &[])]
-    {
+    for (topic, configs) in [("eager", &[("file.delete.delay.ms", "0")][..]), ("later", &[]), ("last", &[])] {
         create(&mut client, topic, configs);
         assert_eq!(produce(&mut client, topic, batch(&["a"])), Ok(0));
     }
@@ -56,8 +55,8 @@ fn a_deleted_topics_files_are_removed_after_their_delay() {
         folders(&disk)
     };
     let names = |topics: &[&str]| topics.iter().map(|topic| (*topic).to_owned()).collect::<Vec<_>>();
-    assert_eq!(delete("at-once"), (names(&["last", "later"]), names(&[])));
-    assert_eq!(delete("later"), (names(&["last"]), names(&["later"])));
+    assert_eq!(delete("eager"), (names(&["last", "later"]), names(&["eager"])));
+    assert_eq!(delete("later"), (names(&["last"]), names(&["eager", "later"])));
     tasks.wake_all();
     assert_eq!(folders(&disk), (names(&["last"]), names(&[])));
     assert_eq!(delete("last"), (names(&[]), names(&["last"])));
