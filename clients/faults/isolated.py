@@ -70,21 +70,45 @@ class Disk:
         self.throttle(bytes_=2)
 
 
-class IsolatedCluster(Cluster):
+class NetworkedCluster(Cluster):
+    """Three nodes with a network namespace each, on the machine's own disk."""
+
     def __init__(self, servers, properties):
-        self.network, self.disks, nodes = Network(servers, NODES), {}, {}
-        # (node id, directory name) for each flipped bit.
-        self.flipped, self._undo = set(), contextlib.ExitStack()
+        self.network, nodes = Network(servers, NODES), {}
         for id_ in NODES:
-            self.disks[id_] = disk = Disk(servers, servers.directory / f"disk-{id_}")
-            nodes[id_] = node = servers.broker(properties, listeners={}, host=self.network.address(id_), ports=PORTS)
-            node.data, node.prefix = disk.mount / "data", ["nsenter", f"--net=/run/netns/{self.network.namespace(id_)}"]
-            # This runs before the node is killed: a process that waits for its disk cannot be killed.
-            servers.defer(disk.throttle)
+            nodes[id_] = servers.broker(properties, listeners={}, host=self.network.address(id_), ports=PORTS)
+            nodes[id_].prefix = ["nsenter", f"--net=/run/netns/{self.network.namespace(id_)}"]
         super().__init__(servers.directory, nodes)
 
     def pause(self, id_):
         self.nodes[id_].process.send_signal(signal.SIGSTOP)
+
+    def cut_off(self, id_):
+        """Drops all packets between this node and the others. Clients still reach it."""
+        for other in set(NODES) - {id_}:
+            self.network.cut(id_, other)
+            self.network.cut(other, id_)
+
+    def heal(self):
+        """Ends every fault, and launches the nodes that are down."""
+        self.network.heal()
+        for node in self.nodes.values():
+            node.process.send_signal(signal.SIGCONT)
+            if not node.alive:
+                node.launch()
+
+
+class IsolatedCluster(NetworkedCluster):
+    def __init__(self, servers, properties):
+        # Disks are made first, so that they are removed after their nodes have ended.
+        self.disks = {id_: Disk(servers, servers.directory / f"disk-{id_}") for id_ in NODES}
+        # (node id, directory name) for each flipped bit.
+        self.flipped, self._undo = set(), contextlib.ExitStack()
+        super().__init__(servers, properties)
+        for id_, disk in self.disks.items():
+            self.nodes[id_].data = disk.mount / "data"
+            # This runs before the node is killed: a process that waits for its disk cannot be killed.
+            servers.defer(disk.throttle)
 
     def exhaust_descriptors(self, id_, left):
         """Lets the node open only `left` more files, and then opens more connections to it than that."""
@@ -98,12 +122,8 @@ class IsolatedCluster(Cluster):
                 self._undo.enter_context(connect(node.bootstrap, 0.2))
 
     def heal(self):
-        """Ends every fault, and launches the nodes that are down."""
-        self.network.heal()
         self._undo.close()
-        for id_, node in self.nodes.items():
-            self.disks[id_].filler.unlink(missing_ok=True)
-            self.disks[id_].throttle()
-            node.process.send_signal(signal.SIGCONT)
-            if not node.alive:
-                node.launch()
+        for disk in self.disks.values():
+            disk.filler.unlink(missing_ok=True)
+            disk.throttle()
+        super().heal()

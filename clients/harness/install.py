@@ -262,6 +262,11 @@ def java_with(libs, main, *args):
     return ["java", "-Xmx512m", *LIGHT_JVM, *opens, "-cp", path, main, *args]
 
 
+def java_with_old_client(main, *args):
+    """Returns the command for a program that uses Kafka's client of `old-client-pom.xml`."""
+    return ["java", "-Xmx256m", *LIGHT_JVM, "-cp", f"{jars('old-client')}/*:{java_classes(main)}", main, *args]
+
+
 def streams_tests():
     """Returns the folder with the jars of the newest Kafka Streams that still has StreamsEosTest, and of its client."""
     artifacts = [f"-Dartifact=org.apache.kafka:kafka-{name}:{STREAMS_TESTS_VERSION}{kind}"
@@ -486,6 +491,14 @@ def franz_go_tests():
 
 def sarama():
     return _go("sarama", "build", ".", module="sarama") / "sarama"
+
+
+def go_history():
+    return _go("history", "build", ".", module="history") / "history"
+
+
+def aiokafka():
+    return pip("aiokafka", "aiokafka==0.15.0")
 
 
 def kfake():

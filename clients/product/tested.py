@@ -14,6 +14,30 @@ This page is generated from the test suites. Each program runs unmodified, in th
 a test. Those marked * run only before a release, and the others in CI too.
 [What has never been tried](../use/untried.md) has its own page.
 """
+TAIL = """## Faults of clients
+
+These were seen with Apache Kafka 4.4.0 too.
+
+| client | what goes wrong | what to do |
+| --- | --- | --- |
+| KafkaJS 2.2.4 | A `send` to several partitions reports success but drops a record, if that record's partition has \
+just moved to a broker that has already answered the same `send`. | Send to one partition at a time, or change client. |
+| @platformatic/kafka 2.12.1 | A consumer that reads a backlog gets aborted records. | Do not rely on its \
+read-committed mode. |
+| @platformatic/kafka 2.12.1 | A producer that reuses a transactional id is fenced. | Pass `producerId: -1n` and \
+`producerEpoch: -1`. |
+| kafka-go 0.4.51 | The application gets transaction markers and aborted records, even with `ReadCommitted`. | Do not \
+read transactional topics with it. |
+| kafka-go 0.4.51 | It gets no partition in a group whose leader is a librdkafka client. | Give it a group of its own. |
+| rskafka 0.6.0 | A fetch that contains a transaction marker fails. | Do not read transactional topics with it. |
+| FastStream 0.7.8 | It skips a record with a binary or null header, and commits past it. | Write headers as text. |
+
+## Defaults that can lose records
+
+Sarama, aiokafka, @platformatic/kafka and Java's client 2.8 send `acks=1` unless you change that. A record can then be
+lost when its leader fails. Of the tested clients, only Java's 4.4, franz-go and kafka-python are idempotent by default;
+the others can write a record twice when they retry. Set `acks=all` and switch idempotence on.
+"""
 
 
 def pinned(file, before):
@@ -39,13 +63,19 @@ def sections():
         "Clients": [
             ("Apache Kafka's Java clients", kafka, "producers, groups, transactions, share groups",
              "compat/transactions"),
-            ("confluent-kafka for Python", confluent, "the same, and administration", "compat/confluent_kafka"),
+            ("Apache Kafka's old Java clients", maven("java/old-client-pom.xml", "kafka-clients"),
+             "producers, groups and transactions while leaders change", "faults/histories*"),
+            ("confluent-kafka for Python", confluent, "producers, groups, transactions, share groups, administration",
+             "compat/confluent_kafka"),
             ("librdkafka", installed(r'RDKAFKA_SYS_VERSION = ".*\+'), "its own tests", "compat/librdkafka*"),
             ("kafka-python", pinned("requirements.txt", "kafka-python=="), "producing, groups, administration",
              "compat/kafka_python"),
             ("franz-go", pinned("programs/franz-go/go.mod", "franz-go v"),
              "producing, groups; its own tests before a release", "compat/franz_go"),
-            ("sarama", pinned("programs/sarama/go.mod", "sarama v"), "reading from followers", "compat/zones*"),
+            ("sarama", pinned("programs/sarama/go.mod", "sarama v"),
+             "producers, groups and transactions while leaders change; reading from followers", "faults/histories*"),
+            ("aiokafka", installed("aiokafka=="), "producers, groups and transactions while leaders change",
+             "faults/histories*"),
             ("KafkaJS", pinned("programs/kafkajs/package.json", '"kafkajs": "'), "producing, groups, logins",
              "compat/kafkajs"),
             ("kcat", "1.7.1", "metadata, producing, consuming, Kerberos", "compat/kcat"),
@@ -119,4 +149,4 @@ def page():
             assert (CLIENTS / file).exists(), f"{name}: there is no suite {suite}"
             lines.append(f"| [{name}](../../clients/{file}){' *' * suite.endswith('*')} | {version} | {checked} |")
         lines.append("")
-    return "\n".join(lines)
+    return "\n".join([*lines, TAIL])

@@ -1,0 +1,111 @@
+"""Eight real clients write and read while leaders change, and what they were told is compared with the topics.
+
+The suite prints a table of client by fault. A cell has the records that were acknowledged (for a group: read), what
+went wrong, and the longest stall. The table is kept in `target/histories`, so after a run with `--broker kafka` the
+next one also lists each figure that is worse than Kafka's. `histories.py` describes the clients' roles.
+"""
+
+import json
+import os
+import signal
+import time
+
+import pytest
+from confluent_kafka.admin import NewTopic
+
+from faults import histories, leader_changes
+from faults.isolated import NetworkedCluster
+from harness import client, install, load, proc
+from harness.brokers import NODES, REPLICATED
+from harness.options import options
+
+pytestmark = [pytest.mark.long, pytest.mark.root]
+FAULTS = os.environ.get("CHRONIK_FAULTS", "elect=10,restart=3,kill=3,pause=3,cut=3")
+PROPERTIES = {**REPLICATED, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+RESULTS = install.ROOT / "target/histories"
+
+
+@pytest.fixture
+def cluster(servers):
+    made = NetworkedCluster(servers, PROPERTIES)
+    for node in made.nodes.values():
+        # After each start, Kafka's optimizing compiler would take the processors from the clients.
+        node.java_options = ["-XX:TieredStopAtLevel=1"]
+    return made.start()
+
+
+def wait_for_progress(running):
+    since = time.time() + 1
+
+    def check():
+        idle = [role for history in running for role in history.idle_roles(since)]
+        assert not idle, f"these make no progress: {idle}"
+
+    proc.eventually(check)
+
+
+def is_promised(key, count):
+    """Whether a count must be 0. KafkaJS drops records whose leader changes, with any broker."""
+    name, role, _ = key.split()
+    if role == "group":
+        return count in ("lost", "reordered", "uncommitted")
+    return role != "default" and count not in ("acknowledged", "errors") and name != "kafkajs"
+
+
+def report(table):
+    RESULTS.mkdir(parents=True, exist_ok=True)
+    (RESULTS / f"{options.kind}.json").write_text(json.dumps(table.cells))
+    print("", histories.render(table.cells), sep="\n")
+    for occurrences in table.errors.values():
+        print(f"{len(occurrences)} errors like {occurrences[0]}")
+    if options.kind == "chronik" and (kafkas := RESULTS / "kafka.json").exists():
+        print("Worse than Kafka:", *histories.worse(table.cells, json.loads(kafkas.read_text())), sep="\n")
+
+
+def test_what_clients_are_told_is_true(servers, cluster):
+    commands = {name: command() for name, command in histories.CLIENTS.items()}
+    topics = [NewTopic(f"{name}-{role}", histories.PARTITIONS, 3) for name in commands for role in histories.WRITERS]
+    client.administer(cluster.bootstrap, lambda admin: admin.create_topics(topics))
+    running = [histories.History(servers, cluster.bootstrap, name, command) for name, command in commands.items()]
+    wait_for_progress(running)
+    client.wait_in_sync(cluster)
+    starts = {}
+    for fault, times in (entry.split("=") for entry in FAULTS.split(",")):
+        starts[fault] = time.time()
+        for turn in range(int(times)):
+            print(f"{time.time():.1f} {fault}")
+            getattr(leader_changes, fault)(cluster, NODES[turn % len(NODES)])
+            wait_for_progress(running)
+    table = histories.Table(starts, end=time.time())
+    # What was written up to the table's end gets time to arrive everywhere.
+    for _ in range(5):
+        wait_for_progress(running)
+    for history in running:
+        history.program.process.send_signal(signal.SIGSTOP)
+    for history in running:
+        history.idle_roles(0)
+        table.judge(history, cluster.bootstrap)
+    report(table)
+    broken = [f"{key}: {cell[count]} {count}" for key, cell in table.cells.items() for count in histories.COUNTS
+              if cell[count] and is_promised(key, count)]
+    assert options.kind == "kafka" or not broken
+
+
+@pytest.mark.chronik_only
+def test_librdkafka_keeps_its_order_while_its_threads_race(servers, cluster):
+    """librdkafka has a thread for each broker. After a change of leader, one may send newer batches before the other
+    has put a refused one back into the queue. Small batches, and producers that are new in each round, make that
+    likely. With Kafka it can duplicate and lose records (findings/librdkafka-idempotent-duplicate.sh)."""
+    topic, stopped = client.create_topic(cluster.bootstrap, "race", 12, replicas=3), []
+    config = {"linger.ms": 0, "batch.num.messages": 2}
+    client.wait_in_sync(cluster)
+    for _ in range(int(os.environ.get("CHRONIK_KILLS", 50))):
+        writers = [load.Writer(servers, cluster.bootstrap, load.partitions(topic, 12), len(stopped) + number,
+                               rate=1000, size=20, config=config) for number in range(3)]
+        for _ in range(2):
+            leader_changes.elect(cluster)
+        for writer in writers:
+            writer.stop()
+            del writer.producer
+        stopped += writers
+    load.verify(cluster.bootstrap, topic, stopped)
