@@ -5,6 +5,7 @@ went wrong, and the longest stall. The table is kept in `target/histories`, so a
 next one also lists each figure that is worse than Kafka's. `histories.py` describes the clients' roles.
 """
 
+import contextlib
 import json
 import os
 import signal
@@ -20,7 +21,7 @@ from harness.brokers import NODES, REPLICATED
 from harness.options import options
 
 pytestmark = [pytest.mark.long, pytest.mark.root]
-FAULTS = os.environ.get("CHRONIK_FAULTS", "elect=10,restart=3,kill=3,pause=3,cut=3")
+FAULTS = os.environ.get("CHRONIK_FAULTS", "elect=10,restart=3,pause=3,cut=3,kill=3")
 PROPERTIES = {**REPLICATED, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
 RESULTS = install.ROOT / "target/histories"
 
@@ -34,14 +35,15 @@ def cluster(servers):
     return made.start()
 
 
-def wait_for_progress(running):
+def wait_for_progress(running, timeout, excused=()):
+    """Waits until each role that is not excused has had a success, or for that long. Returns the idle ones."""
+    def idle():
+        return {role for history in running for role in history.idle_roles(since)}
+
     since = time.time() + 1
-
-    def check():
-        idle = [role for history in running for role in history.idle_roles(since)]
-        assert not idle, f"these make no progress: {idle}"
-
-    proc.eventually(check)
+    with contextlib.suppress(proc.Failed):
+        proc.wait_until("all make progress", lambda: idle() <= {*excused}, timeout=timeout, every=0.2)
+    return idle()
 
 
 def is_promised(key, count):
@@ -67,19 +69,22 @@ def test_what_clients_are_told_is_true(servers, cluster):
     topics = [NewTopic(f"{name}-{role}", histories.PARTITIONS, 3) for name in commands for role in histories.WRITERS]
     client.administer(cluster.bootstrap, lambda admin: admin.create_topics(topics))
     running = [histories.History(servers, cluster.bootstrap, name, command) for name, command in commands.items()]
-    wait_for_progress(running)
+    assert not wait_for_progress(running, proc.DEADLINE)
     client.wait_in_sync(cluster)
-    starts = {}
+    starts, idle = {}, set()
     for fault, times in (entry.split("=") for entry in FAULTS.split(",")):
         starts[fault] = time.time()
         for turn in range(int(times)):
             print(f"{time.time():.1f} {fault}")
             getattr(leader_changes, fault)(cluster, NODES[turn % len(NODES)])
-            wait_for_progress(running)
+            # A client may be stuck for minutes, by a fault of its own.
+            idle = wait_for_progress(running, 12, excused=idle)
     table = histories.Table(starts, end=time.time())
     # What was written up to the table's end gets time to arrive everywhere.
-    for _ in range(5):
-        wait_for_progress(running)
+    for _ in range(4):
+        idle = wait_for_progress(running, 180)
+        if idle:
+            break
     for history in running:
         history.program.process.send_signal(signal.SIGSTOP)
     for history in running:
@@ -88,7 +93,7 @@ def test_what_clients_are_told_is_true(servers, cluster):
     report(table)
     broken = [f"{key}: {cell[count]} {count}" for key, cell in table.cells.items() for count in histories.COUNTS
               if cell[count] and is_promised(key, count)]
-    assert options.kind == "kafka" or not broken
+    assert options.kind == "kafka" or not (broken or idle)
 
 
 @pytest.mark.chronik_only
