@@ -418,6 +418,11 @@ impl Cluster {
         self.registration.unfenced_until.store(until, Ordering::Release);
     }
 
+    /// Notes that the controller has fenced this broker, or is about to.
+    pub(crate) fn note_fencing(&self) {
+        self.registration.unfenced_until.store(0, Ordering::Release);
+    }
+
     /// Whether no controller has accepted a heartbeat for `broker.session.timeout.ms`.
     pub(crate) fn has_session_expired(&self) -> bool {
         self.env.elapsed().as_millis() as u64 >= self.registration.session_end.load(Ordering::Acquire)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use chronik_replica::partition::{Acknowledgement, Partition, Standing};
+use chronik_replica::partition::{Acknowledgement, HANDOVER_PAUSE_MAX, Partition, Standing};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::WaitOrDeadline;
 use chronik_types::{ErrorCode, LeaderEpoch, Offset};
@@ -18,11 +18,9 @@ use crate::cluster::Cluster;
 /// The pauses between the checks of a held answer. Its commit, or another leader, ends the wait at once.
 const RECHECK: Backoff = Backoff::from_millis(2, 50);
 /// The pauses between the checks of a handover.
-const DRAIN_RECHECK: Backoff = Backoff::from_millis(1, 20);
+const DRAIN_RECHECK: Backoff = Backoff::from_millis(1, 8);
 /// The longest that a broker waits for its followers before it gives up partitions.
 pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(1);
-/// For how long a handover holds answers if no election follows.
-const HANDOVER_MAX: Duration = Duration::from_secs(5);
 /// For how long no answer must have been in doubt before the broker may hold answers again.
 const DOUBT_ENDS_AFTER: Duration = Duration::from_secs(1);
 const NEVER: u64 = u64::MAX;
@@ -39,12 +37,19 @@ pub struct Unacknowledged {
 pub(crate) struct Holds {
     first: AtomicU64,
     last: AtomicU64,
+    /// The time after which no partition is paused.
+    paused_until: AtomicU64,
     is_stopping: AtomicBool,
 }
 
 impl Default for Holds {
     fn default() -> Holds {
-        Holds { first: AtomicU64::new(NEVER), last: AtomicU64::new(0), is_stopping: AtomicBool::new(false) }
+        Holds {
+            first: AtomicU64::new(NEVER),
+            last: AtomicU64::new(0),
+            paused_until: AtomicU64::new(0),
+            is_stopping: AtomicBool::new(false),
+        }
     }
 }
 
@@ -107,31 +112,48 @@ impl Cluster {
         }
     }
 
-    /// Begins the handover of `partitions`, and waits at most `limit` for [`Cluster::drain`].
+    /// Whether any partition may be [paused](Partition::is_paused).
+    pub fn has_paused_partitions(&self) -> bool {
+        (self.env.elapsed().as_millis() as u64) < self.holds.paused_until.load(Ordering::Acquire)
+    }
+
+    /// Waits until none of `partitions` is paused: it has another leader, or its handover takes too long.
+    pub async fn await_pauses(&self, partitions: &[Arc<Partition>]) {
+        self.await_all(partitions, HANDOVER_PAUSE_MAX, |partition, now| !partition.is_paused(now)).await;
+    }
+
+    /// Begins the handover of `partitions`, and waits at most `limit` until they are ready for it.
     pub(crate) async fn hand_over(&self, partitions: &[Arc<Partition>], limit: Duration) {
-        if chronik_types::planted!(SkipHandover) {
+        if partitions.is_empty() || chronik_types::planted!(SkipHandover) {
             return;
         }
-        let until = self.env.elapsed() + HANDOVER_MAX;
-        partitions.iter().for_each(|partition| partition.begin_handover(until));
-        self.drain(partitions, limit).await;
+        let now = self.env.elapsed();
+        self.holds.paused_until.fetch_max((now + HANDOVER_PAUSE_MAX).as_millis() as u64, Ordering::AcqRel);
+        for partition in partitions {
+            partition.begin_handover(now);
+        }
+        self.await_all(partitions, limit, Partition::is_ready_for_handover).await;
     }
 
-    /// Like [`Cluster::hand_over`], for a broker that stops: it holds the answers of all partitions from now on.
+    /// Like [`Cluster::hand_over`], for a broker that stops: its hold does not expire, and covers future partitions too.
     pub(crate) async fn hand_over_all(&self, partitions: &[Arc<Partition>]) {
         self.holds.is_stopping.store(true, Ordering::Release);
-        if !chronik_types::planted!(SkipHandover) {
-            self.drain(partitions, DRAIN_MAX).await;
-        }
+        self.hand_over(partitions, DRAIN_MAX).await;
     }
 
-    /// Waits at most `limit` until the in-sync followers have all records that were acknowledged.
-    async fn drain(&self, mut partitions: &[Arc<Partition>], limit: Duration) {
+    /// Waits at most `limit` until `is_done` has been true of each partition.
+    async fn await_all(
+        &self,
+        mut partitions: &[Arc<Partition>],
+        limit: Duration,
+        is_done: fn(&Partition, Duration) -> bool,
+    ) {
         let deadline = self.env.elapsed() + limit;
         let mut recheck = DRAIN_RECHECK;
-        while let Some(first) = partitions.iter().position(|partition| partition.has_unreplicated_acks())
-            && self.env.elapsed() < deadline
-        {
+        loop {
+            let now = self.env.elapsed();
+            let first = partitions.iter().position(|partition| !is_done(partition, now));
+            let Some(first) = first.filter(|_| now < deadline) else { return };
             partitions = &partitions[first..];
             recheck.sleep(&*self.env).await;
         }

@@ -62,6 +62,7 @@ impl ActiveController {
                 | Command::BalanceLeaders(_)
                 | Command::Balance(_)
                 | Command::AlterPartitionReassignments(_)
+                | Command::UnregisterBroker(_)
         );
         if !is_planned || self.handovers.brokers.is_empty() {
             return (BTreeSet::new(), Duration::ZERO);

@@ -27,7 +27,9 @@ impl Lifecycle {
         });
         let (partitions, reports): (Vec<Arc<Partition>>, Vec<HandedOver>) = led.unzip();
         self.cluster.hand_over(&partitions, limit).await;
-        let is_ready = |it: &Partition| !it.has_unreplicated_acks() || chronik_types::planted!(SkipHandover);
+        let now = self.cluster.env.elapsed();
+        let is_ready =
+            |it: &Partition| it.is_ready_for_handover(now) || chronik_types::planted!(SkipHandover);
         reports.into_iter().zip(partitions).filter(|(_, it)| is_ready(it)).map(|(report, _)| report).collect()
     }
 

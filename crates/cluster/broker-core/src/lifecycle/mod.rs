@@ -311,6 +311,9 @@ impl Lifecycle {
             handed_over,
             log_ends: if desired == DesiredState::Serve { self.log_ends(&image) } else { Vec::new() },
         };
+        if request.want_fence {
+            self.cluster.note_fencing();
+        }
         let sent = self.cluster.env.elapsed();
         let answer = self
             .cluster
@@ -319,7 +322,9 @@ impl Lifecycle {
             .ok()?;
         match answer.error_code {
             ErrorCode::None => {
-                if !answer.is_fenced {
+                if answer.is_fenced {
+                    self.cluster.note_fencing();
+                } else {
                     self.cluster.renew_session(sent, failure_timeout, answer.metadata_end_offset);
                     self.cluster.end_doubt();
                 }
@@ -330,6 +335,7 @@ impl Lifecycle {
                 Some(answer)
             }
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
+                self.cluster.note_fencing();
                 tracing::info!(broker = %self.cluster.node_id(), "the controller does not know this registration: registering again");
                 if let Err(Attempt::Refused(reason)) = self.register().await {
                     tracing::error!(reason, "the controller refuses to register this broker again");

@@ -2,6 +2,9 @@
 //!
 //! Such records are lost if another replica is elected. So the leader holds its answers, until the in-sync followers have
 //! the records, while a change of leader is planned (a *handover*) and while it is *in doubt* whether it still leads.
+//!
+//! A record that is still unanswered when the leader changes is sent again, and may then be in the log twice. So a handover
+//! begins with a short pause, in which producers without idempotence wait before their records are appended.
 
 use std::time::Duration;
 
@@ -13,17 +16,34 @@ use super::{Partition, Role};
 /// How overdue the next fetch of every in-sync follower must be for the leader to suspect that it is cut off.
 const SILENCE_MAX: Duration = Duration::from_millis(300);
 
+/// For how long a handover holds answers if no election follows.
+const HANDOVER_MAX: Duration = Duration::from_secs(5);
+/// The longest pause at the begin of a handover: time for the other leaders' next heartbeats, and for the election.
+pub const HANDOVER_PAUSE_MAX: Duration = Duration::from_millis(400);
+
 /// The records that a leader has acknowledged ahead of its followers.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Unreplicated {
     /// The end of the last of them.
     end: Offset,
-    /// Until when a handover keeps the leader from adding to them, in elapsed time.
+    handover: Option<Box<Handover>>,
+}
+
+/// Times are in elapsed time.
+#[derive(Clone, Copy)]
+struct Handover {
+    paused_until: Duration,
+    /// The log's end when the pause began.
+    end: Offset,
     held_until: Duration,
 }
 
 impl Unreplicated {
-    pub(super) const NONE: Unreplicated = Unreplicated { end: Offset::NONE, held_until: Duration::ZERO };
+    pub(super) const NONE: Unreplicated = Unreplicated { end: Offset::NONE, handover: None };
+
+    fn pause(&self, now: Duration) -> Option<&Handover> {
+        self.handover.as_deref().filter(|handover| now < handover.paused_until)
+    }
 }
 
 /// What a broker knows about all partitions that it leads.
@@ -92,24 +112,40 @@ impl Partition {
         Ok(acknowledgement)
     }
 
-    /// Acknowledges only what the in-sync followers have, until the elapsed time `until`.
-    pub fn begin_handover(&self, until: Duration) {
-        if let Role::Leader(leading) = &mut self.state.lock().role {
-            leading.unreplicated.held_until = leading.unreplicated.held_until.max(until);
+    /// Begins a handover at the elapsed time `now`, or prolongs its hold. Does nothing for a sole replica.
+    pub fn begin_handover(&self, now: Duration) {
+        let mut state = self.state.lock();
+        let state = &mut *state;
+        let (Role::Leader(leading), Some(log)) = (&mut state.role, &state.log) else { return };
+        let held_until = now + HANDOVER_MAX;
+        match &mut leading.unreplicated.handover {
+            Some(handover) if now < handover.held_until => handover.held_until = held_until,
+            _ if leading.others.is_empty() => {}
+            handover => {
+                let paused_until = now + HANDOVER_PAUSE_MAX;
+                *handover = Some(Box::new(Handover { paused_until, end: log.end_offset(), held_until }));
+            }
         }
     }
 
-    /// Whether this replica leads, and has acknowledged records that an in-sync follower lacks.
-    pub fn has_unreplicated_acks(&self) -> bool {
+    /// Whether a batch without a producer id is to wait before it is appended.
+    pub fn is_paused(&self, now: Duration) -> bool {
+        matches!(&self.state.lock().role, Role::Leader(leading) if leading.unreplicated.pause(now).is_some())
+    }
+
+    /// Whether the in-sync followers have every record that was acknowledged and, during a pause, all from before it.
+    pub fn is_ready_for_handover(&self, now: Duration) -> bool {
         let state = self.state.lock();
-        let Role::Leader(leading) = &state.role else { return false };
-        leading.unreplicated.end > state.high_watermark && !leading.has_replicated(leading.unreplicated.end)
+        let Role::Leader(leading) = &state.role else { return true };
+        let paused_at = leading.unreplicated.pause(now).map_or(Offset::NONE, |pause| pause.end);
+        let end = leading.unreplicated.end.max(paused_at);
+        end <= state.high_watermark || leading.has_replicated(end)
     }
 }
 
 impl Leading {
     pub(super) fn is_handing_over(&self, now: Duration) -> bool {
-        now < self.unreplicated.held_until
+        self.unreplicated.handover.as_ref().is_some_and(|handover| now < handover.held_until)
     }
 
     fn in_sync_followers(&self) -> impl Iterator<Item = &Replica> {

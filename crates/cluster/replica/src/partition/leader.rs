@@ -181,7 +181,7 @@ impl Partition {
         let in_sync = |id: &NodeId| assignment.isr.contains(id).then_some(now);
         let others = assignment.others.iter().map(|id| Replica::new(*id, in_sync(id))).collect();
         let (took_over_at, unreplicated) = match &state.role {
-            Role::Leader(former) => (former.took_over_at, former.unreplicated),
+            Role::Leader(former) => (former.took_over_at, former.unreplicated.clone()),
             Role::Follower(former) if former.leader != NodeId::NONE || !assignment.others.is_empty() => {
                 (Some(now), Unreplicated::NONE)
             }

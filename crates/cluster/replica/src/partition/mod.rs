@@ -48,7 +48,7 @@ use crate::settings::Settings;
 use crate::view::ReplicaView;
 use crate::watch::{PartitionEvent, Watch};
 
-pub use acknowledge::{Acknowledgement, Standing};
+pub use acknowledge::{Acknowledgement, HANDOVER_PAUSE_MAX, Standing};
 pub use follower::{CopyError, CopyOutcome, Fetched, Position};
 pub use isr::Proposal;
 pub use leader::{AppendOutcome, LeaderAssignment};

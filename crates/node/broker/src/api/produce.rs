@@ -520,7 +520,30 @@ impl Check<'_> {
     }
 }
 
-fn append_all(context: &RequestContext, produce: Produce) -> Started {
+/// Lets batches without a producer id wait while their partitions are about to get other leaders, and then appends.
+fn append_all(context: &RequestContext, mut produce: Produce) -> Started {
+    if produce.acks == 0 || !context.cluster().has_paused_partitions() {
+        return append_now(context, produce);
+    }
+    let now = context.cluster().env.elapsed();
+    let paused = produce.stages().filter_map(|(.., stage)| match stage {
+        Stage::Valid(log, batch, _) if !batch.header().has_producer() && log.is_paused(now) => {
+            Some(Arc::clone(log))
+        }
+        _ => None,
+    });
+    let paused: Vec<_> = paused.collect();
+    if paused.is_empty() {
+        return append_now(context, produce);
+    }
+    let context = context.clone();
+    Started::Preparing(Box::pin(async move {
+        context.cluster().await_pauses(&paused).await;
+        append_now(&context, produce)
+    }))
+}
+
+fn append_now(context: &RequestContext, produce: Produce) -> Started {
     let mut appends = Appends {
         acks: produce.acks,
         timeout: produce.timeout,

@@ -79,8 +79,8 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
                 proposed.insert(key, (partition, proposal));
             }
         }
-        replicas.cluster.hand_over(&leaving(&replicas, &proposed), DRAIN_MAX).await;
         while !proposed.is_empty() {
+            replicas.cluster.hand_over(&leaving(&replicas, &proposed), DRAIN_MAX).await;
             let changed = replicas.cluster.quorum.leader_changed();
             proposed = once(&replicas, proposed).await;
             if !proposed.is_empty() {

@@ -14,7 +14,9 @@ use super::next_step::{Outcome, with_partitions};
 use super::{CommandError, Context, Decision};
 use super::{check_features, supported_levels};
 use crate::cluster::leadership::Event;
-use crate::cluster::{Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES};
+use crate::cluster::{
+    Broker, ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, RESERVED_DIRECTORIES, chronik_version,
+};
 use crate::records::{EndpointRecord, FeatureRangeRecord, Name};
 
 /// Registers a broker process.
@@ -55,7 +57,7 @@ pub(super) fn decide(
     let epoch = match same_process {
         Some(broker) => broker.epoch,
         None => {
-            let event = end_of_previous_incarnation(context, &command, existing.map(|broker| broker.epoch));
+            let event = end_of_previous_incarnation(context, &command, existing);
             changes = with_partitions(context, changes, event, &command)?;
             BrokerEpoch(context.at.end.0)
         }
@@ -82,14 +84,14 @@ pub(super) fn decide(
 fn end_of_previous_incarnation(
     context: &Context<'_>,
     command: &RegisterBroker,
-    epoch: Option<BrokerEpoch>,
+    previous: Option<&Broker>,
 ) -> Event {
     let has_elr = context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0;
-    let is_killed = epoch == Some(command.killed_epoch);
-    if !has_elr
-        || epoch == Some(command.previous_epoch)
-        || (is_killed && chronik_types::planted!(TrustKilledReplica))
-    {
+    let is_clean = previous.is_some_and(|it| it.epoch == command.previous_epoch);
+    let is_killed = previous.is_some_and(|it| it.epoch == command.killed_epoch);
+    if is_clean && previous.is_some_and(Broker::is_chronik) && chronik_version(&command.features) == 0 {
+        Event::BackToKafka(command.id)
+    } else if !has_elr || is_clean || (is_killed && chronik_types::planted!(TrustKilledReplica)) {
         Event::Gone(vec![command.id])
     } else if is_killed {
         Event::Killed(command.id)

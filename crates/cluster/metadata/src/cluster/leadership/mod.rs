@@ -133,6 +133,8 @@ pub(crate) enum Event {
     Crashed(NodeId),
     /// This broker shut down uncleanly, but its disks show no loss. It stays in the ELRs, as unverified.
     Killed(NodeId),
+    /// As `Gone`, for a broker that now runs Kafka. It cannot report its logs, so its unverified replicas leave the ELR.
+    BackToKafka(NodeId),
     /// This broker is being unfenced and may lead again.
     Back(NodeId),
 }
@@ -146,7 +148,8 @@ impl Event {
             | Event::Unregistered(node)
             | Event::DirectoriesFailed(node, _)
             | Event::Crashed(node)
-            | Event::Killed(node) => std::slice::from_ref(node),
+            | Event::Killed(node)
+            | Event::BackToKafka(node) => std::slice::from_ref(node),
             Event::Back(_) => &[],
         }
     }
@@ -185,6 +188,9 @@ pub(crate) fn changes_of<'a>(
         let target = Target::of(partition).isr(isr);
         let target = match *event {
             Event::Crashed(node) => target.unclean_shutdown(node),
+            Event::BackToKafka(node) if partition.rare.unverified.contains(&node) => {
+                target.unclean_shutdown(node)
+            }
             Event::Killed(node) => target.killed(node),
             _ => target,
         };

@@ -108,6 +108,7 @@ fn concerned<'a>(
         Event::Crashed(id) | Event::Unregistered(id) => {
             partition.isr.contains(id) || partition.rare.elr.contains(id)
         }
+        Event::BackToKafka(id) => partition.isr.contains(id) || partition.rare.unverified.contains(id),
         Event::Killed(id) => {
             partition.isr.contains(id) || (partition.replicas.len() > 1 && partition.rare.elr.contains(id))
         }

@@ -49,15 +49,20 @@ fn a_small_isr_alone_is_no_doubt() {
 #[test]
 fn a_handover_is_ready_when_the_followers_have_what_was_acknowledged_and_expires() {
     let leader = leader(&[1, 2]);
-    assert!(!leader.has_unreplicated_acks());
+    assert!(leader.is_ready_for_handover(Duration::ZERO));
     assert_eq!(ask(&leader, 1, HEALTHY), NOW);
-    let until = Duration::from_millis(100);
-    leader.begin_handover(until);
     append(&leader, &["b"], false).unwrap();
-    assert_eq!((ask(&leader, 2, HEALTHY), leader.has_unreplicated_acks()), (Ok(AfterHandover), true));
+    leader.begin_handover(Duration::ZERO);
+    assert_eq!(ask(&leader, 2, HEALTHY), Ok(AfterHandover));
+    let states = || [Duration::ZERO, HANDOVER_PAUSE_MAX].map(|now| leader.is_ready_for_handover(now));
+    assert_eq!(states(), [false, false]);
     fetch(&leader, 2, 1, 1, 0).unwrap();
-    assert!(!leader.has_unreplicated_acks());
-    assert_eq!(ask(&leader, 2, Standing { now: until, ..HEALTHY }), NOW);
+    assert_eq!(states(), [false, true], "the unanswered record is waited for only during the pause");
+    assert!(leader.is_paused(Duration::ZERO));
+    leader.begin_handover(HANDOVER_PAUSE_MAX);
+    assert!(!leader.is_paused(HANDOVER_PAUSE_MAX), "an announcement that is repeated prolongs only the hold");
+    let expired = Standing { now: Duration::from_secs(6), may_hold: false, ..HEALTHY };
+    assert_eq!(ask(&leader, 2, expired), Ok(InDoubt));
 }
 
 #[test]
