@@ -63,6 +63,24 @@ impl Outbox {
         matches!(self.chunks.front(), Some(Chunk::File(..)))
     }
 
+    /// Whether any of the bytes are in a file.
+    pub fn has_files(&self) -> bool {
+        self.files().next().is_some()
+    }
+
+    /// Whether any of the bytes are in a deleted file, whose space stays in use until they are sent or dropped.
+    pub fn has_deleted_file(&self) -> bool {
+        let is_deleted = |file| rustix::fs::fstat(file).is_ok_and(|stat| stat.st_nlink == 0);
+        self.files().any(|range| range.source.descriptor().is_none_or(is_deleted))
+    }
+
+    fn files(&self) -> impl Iterator<Item = &FileRange> {
+        self.chunks.iter().filter_map(|chunk| match chunk {
+            Chunk::File(range, _) => Some(range),
+            Chunk::Memory(_) => None,
+        })
+    }
+
     /// Passes the first chunks to `write`, with whether a file range follows them, and removes as many bytes as it
     /// reports written.
     ///
@@ -177,6 +195,18 @@ mod tests {
         let mut received = Vec::new();
         let (sent, _) = tokio::join!(sending, client.read_to_end(&mut received));
         (sent, received)
+    }
+
+    #[test]
+    fn a_deleted_file_is_noticed() {
+        let (file, path) = tempfile::NamedTempFile::new().unwrap().into_parts();
+        let mut frame = Outgoing::single(Bytes::new());
+        frame.files.push((0, FileRange { source: Arc::new(Evicted(file)), position: 0, len: 1 }));
+        let mut outbox = Outbox::default();
+        outbox.push_frame(frame);
+        assert!(outbox.has_files() && !outbox.has_deleted_file());
+        path.close().unwrap();
+        assert!(outbox.has_deleted_file());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -41,6 +41,9 @@ const TIME_SLICE: Duration = Duration::from_millis(5);
 const STALL_INTERVAL: Duration = Duration::from_secs(2);
 const STALL_BYTES: usize = 64 << 10;
 
+/// A client that takes none of its responses for this long is disconnected if they keep a deleted segment open.
+const DELETED_FILE_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Ended {
@@ -50,6 +53,9 @@ pub(crate) enum Ended {
     /// The client stalled in the middle of a large request whose memory other connections need.
     #[error("stopped in the middle of a large request")]
     Stalled,
+    /// The client does not read a response whose records have been deleted since.
+    #[error("did not read records that have been deleted since")]
+    HoldsDeletedFile,
     /// The connection was idle for `connections.max.idle.ms`, or its client did not log in within [`LOGIN_MAX`].
     #[error("idle for too long")]
     Idle,
@@ -92,6 +98,7 @@ pub(crate) async fn serve<T: Transport>(
         eviction_entry: Some(limits.eviction_entry),
         is_logged_in,
         arriving: None,
+        unread_files: None,
         low_water: LowWater::default(),
         idle: idle_max.map(Idle::new),
         idle_max: limits.idle_max,
@@ -122,6 +129,8 @@ struct Socket<T> {
     /// Whether the client is authenticated.
     is_logged_in: bool,
     arriving: Option<Box<Arriving>>,
+    /// Runs while responses in files wait for the client.
+    unread_files: Option<Pin<Box<Sleep>>>,
     low_water: LowWater,
     idle: Option<Idle>,
     /// The idle timeout that applies once the client is authenticated.
@@ -185,6 +194,7 @@ impl<T: Transport> Socket<T> {
         match turned {
             Ok(Step::Forward) => Poll::Ready(None),
             Ok(Step::Stuck) if self.check_stalled(cx) => Poll::Ready(Some(Ended::Stalled)),
+            Ok(Step::Stuck) if self.check_deleted_file(cx) => Poll::Ready(Some(Ended::HoldsDeletedFile)),
             Ok(Step::Stuck) => self.poll_idle(cx).map(Some),
             Err(ended) => Poll::Ready(Some(ended)),
         }
@@ -318,6 +328,7 @@ impl<T: Transport> Socket<T> {
         if written == 0 {
             return Ok(Step::Stuck);
         }
+        self.unread_files = None;
         self.touch();
         Ok(Step::Forward)
     }
@@ -354,6 +365,22 @@ impl<T: Transport> Socket<T> {
             }
             (arriving.bytes, arriving.unread) = (0, unread);
             arriving.timer.as_mut().reset(Instant::now() + STALL_INTERVAL);
+        }
+        false
+    }
+
+    /// Returns whether the client has stopped reading a response that keeps a deleted segment's space in use.
+    fn check_deleted_file(&mut self, cx: &mut Context<'_>) -> bool {
+        if !self.outgoing.has_files() {
+            return false;
+        }
+        let timer =
+            self.unread_files.get_or_insert_with(|| Box::pin(tokio::time::sleep(DELETED_FILE_INTERVAL)));
+        while timer.as_mut().poll(cx).is_ready() {
+            if self.outgoing.has_deleted_file() {
+                return true;
+            }
+            timer.as_mut().reset(Instant::now() + DELETED_FILE_INTERVAL);
         }
         false
     }
