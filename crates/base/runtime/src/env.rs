@@ -14,6 +14,7 @@ use bytes::Bytes;
 use chronik_types::{Millis, Name};
 
 use crate::audit::AuditEvent;
+use crate::blocking::Steps;
 use crate::owner::{Owner, Party};
 use crate::store::Store;
 
@@ -219,6 +220,11 @@ pub trait Env: Send + Sync + 'static {
     /// Runs blocking work. With [`Urgency::Inline`] the environment may run it before returning, but callers must not
     /// rely on that either way.
     fn block(&self, urgency: Urgency, work: Blocking);
+
+    /// Like [`Env::block`]. Time may pass between the steps, and other work may run.
+    fn block_in_steps(&self, urgency: Urgency, steps: Steps) {
+        self.block(urgency, Box::new(|| steps.run()));
+    }
 
     /// Runs [`Urgency::Heavy`] work for `owner`. It should not wait for the backlog of another owner.
     fn block_for(&self, _owner: &Owner, work: Blocking) {

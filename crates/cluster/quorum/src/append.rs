@@ -1,9 +1,12 @@
 //! Appends to the metadata log. Batches go to the page cache at once, and one sync covers all batches appended since
 //! the last.
 
-use chronik_log::AppendError;
+use std::sync::Arc;
+
+use chronik_log::{AppendError, SyncJob, Synced};
 use chronik_raft::AppendBatch;
 use chronik_records::batch::{HeaderMut, verify};
+use chronik_runtime::blocking::{Steps, end_step};
 use chronik_runtime::critical::Locked;
 use chronik_runtime::env::Urgency;
 
@@ -71,7 +74,7 @@ impl Quorum {
             self.env.block(Urgency::Control, persist);
         }
         if let Some(this) = syncer {
-            self.env.block(Urgency::Control, Box::new(move || this.sync_until_clean()));
+            self.env.block_in_steps(Urgency::Control, Steps::new(this.sync_until_clean()));
         }
         if let Some(this) = continuer {
             self.env.block(Urgency::Control, Box::new(move || this.continue_work()));
@@ -91,27 +94,43 @@ impl Quorum {
         self.settle(state);
     }
 
-    fn sync_until_clean(&self) {
+    /// Syncs the log until nothing has been appended during a sync. The lock is not held while the disk works.
+    async fn sync_until_clean(self: Arc<Self>) {
         loop {
-            let mut state = self.state.lock();
-            state.dirty = false;
-            assert!(state.syncing, "one job at a time syncs the metadata log");
-            if let Some(job) = state.log.begin_sync() {
-                drop(state);
-                let synced = job.run();
-                state = self.state.lock();
-                if let Err(error) = state.log.finish_sync(synced) {
-                    return self.env.halt(&format!("metadata log cannot be synced: {error}"));
-                }
-                // Record the new log bounds before raft is told that the records are durable.
-                state.store.record_log_bounds(&state.log);
+            let mut synced = None;
+            if let Some(job) = self.begin_sync() {
+                end_step().await;
+                synced = Some(job.run());
+                end_step().await;
             }
-            self.report_durable(&mut state);
-            if !state.dirty {
-                state.syncing = false;
-                return self.settle(state);
+            if !self.finish_sync(synced) {
+                return;
             }
-            self.settle(state);
         }
+    }
+
+    fn begin_sync(&self) -> Option<SyncJob> {
+        let mut state = self.state.lock();
+        assert!(state.syncing, "one job at a time syncs the metadata log");
+        state.dirty = false;
+        state.log.begin_sync()
+    }
+
+    /// Tells raft what is durable, after a sync or if there was nothing to sync. Returns whether another is due.
+    fn finish_sync(&self, synced: Option<Synced>) -> bool {
+        let mut state = self.state.lock();
+        if let Some(synced) = synced {
+            if let Err(error) = state.log.finish_sync(synced) {
+                self.env.halt(&format!("metadata log cannot be synced: {error}"));
+                return false;
+            }
+            // Record the new log bounds before raft is told that the records are durable.
+            state.store.record_log_bounds(&state.log);
+        }
+        self.report_durable(&mut state);
+        let is_due = state.dirty;
+        state.syncing = is_due;
+        self.settle(state);
+        is_due
     }
 }

@@ -130,7 +130,10 @@ impl Quorum {
         let is_superseded = state.store.latest_id().is_some_and(|latest| latest.offset >= id.offset);
         match written {
             // A newer snapshot was fetched meanwhile, and the log now starts at that one.
-            Ok(()) if is_superseded => self.apply_snapshot_retention(&mut state),
+            Ok(()) if is_superseded => {
+                self.apply_snapshot_retention(&mut state);
+                self.settle(state);
+            }
             Ok(()) => {
                 tracing::debug!(end = %id.offset, epoch = %id.epoch, "took a snapshot of the metadata");
                 state.store.note_snapshot(id);
@@ -157,7 +160,10 @@ impl Quorum {
             return;
         }
         self.step(state, Event::LogStartMoved { start: oldest.offset });
-        match state.log.apply_retention(self.env.now(), oldest.offset) {
+        let removal = state.log.apply_retention(self.env.now(), oldest.offset);
+        // A segment that has rolled for its deletion stays open until the next sync.
+        state.dirty |= state.log.needs_sync();
+        match removal {
             Ok(None) => {}
             Ok(Some(job)) => self.env.block(
                 Urgency::Maintenance,

@@ -278,11 +278,12 @@ fn set_listed(dir: &Dir, unlisted: &[(Arc<Partition>, LogCheckpoint)]) -> Result
 
 /// Checkpoints the logs of `partitions` together. Errors are reported to the directory.
 fn checkpoint_together(Dir { data: dir, log_dir, .. }: &Dir, partitions: &[Arc<Partition>]) {
+    let is_paced = partitions.len() <= dir.policy().write_back_logs_max;
     let begun = map_parallel(&**log_dir.files().disk(), partitions.iter().collect(), |partition| {
         // A log that has moved meanwhile is on another file system.
         let job = partition.with_log(|log, _| partition.is_in(dir).then(|| log.begin_checkpoint()))??;
         let mut job = job.inspect_err(|error| dir.failed(error)).ok()??;
-        if dir.device.as_ref().is_some_and(|device| device.paces(partitions.len())) {
+        if is_paced {
             scheduler::Work::Checkpoint.run(|| job.write_back());
         }
         Some((partition, job))

@@ -178,6 +178,7 @@ impl Cleaner {
             self.metrics.cleaner_bytes.inc_by(io_bytes);
             let stays = partition.settings().topic.cleanup_compact
                 && !partition.is_moving()
+                && !cleaning.has_lost_input()
                 && partition.with_log(|_, _| ()).is_some();
             match step {
                 Ok(Step::More) if stays => {}

@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use chronik_log::disk::policy::{Policy, PolicySource};
 use chronik_log::disk::scheduler::Device;
 use chronik_log::disk::{Disk, FileSystem, Mode, is_full, replace_file, require};
 use chronik_log::{Journal, LogBounds, LogDir, LogError};
+use chronik_runtime::blocking::{Steps, end_step};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::{Changes, Wait};
 use chronik_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -21,9 +23,6 @@ use uuid::Uuid;
 
 use crate::settings::Settings;
 use crate::sync_rounds::{Queue, SyncRounds};
-
-/// The number of synced bytes that triggers an early checkpoint, which bounds the work of recovery after a crash.
-const RECOVERED_BYTES_MAX: u64 = 128 << 20;
 
 /// Up to this many small logs get their index, epoch and snapshot files like any other log. If there are more, they
 /// stay bare ([`chronik_log::Log::is_bare`]).
@@ -49,6 +48,7 @@ pub struct DataDir {
     /// The schedulers of the directory's device, and of the journal's if that is another.
     pub device: Option<Arc<Device>>,
     pub journal_device: Option<Arc<Device>>,
+    policy_source: Arc<dyn PolicySource>,
     /// The last known bounds of the directory's logs.
     pub bounds: Arc<LogBounds>,
     offline: AtomicBool,
@@ -93,6 +93,7 @@ impl DataDir {
         Arc::new(DataDir {
             whole: disk.whole(&path),
             whole_for_checkpoints: disk.whole(&path),
+            policy_source: disk.policy_source(&path, dir.journal().and_then(|journal| journal.device())),
             path,
             journal: dir.journal().cloned(),
             rounds: Default::default(),
@@ -143,14 +144,9 @@ impl DataDir {
         &self.rounds[queue as usize]
     }
 
-    /// Whether a small sync takes less time than handing it to another thread is worth.
-    pub(crate) fn has_quick_syncs(&self) -> bool {
-        self.journal_device.as_deref().or(self.device.as_deref()).is_none_or(Device::is_quick)
-    }
-
-    /// Whether the device is too short of bytes to take both the journal and the logs.
-    pub fn writes_once(&self) -> bool {
-        self.journal_device.is_none() && self.device.as_deref().is_some_and(Device::writes_once)
+    /// Returns how records here become durable under the present load.
+    pub fn policy(&self) -> Policy {
+        self.policy_source.policy()
     }
 
     /// The number of logs here that have batches and no files yet.
@@ -162,7 +158,26 @@ impl DataDir {
     pub(crate) fn maintain_journal(self: &Arc<Self>, env: &dyn Env) {
         if self.journal.as_deref().is_some_and(Journal::claim_maintenance) {
             let this = Arc::clone(self);
-            env.block(Urgency::Maintenance, Box::new(move || this.with_journal(Journal::maintain)));
+            env.block_in_steps(Urgency::Maintenance, Steps::new(async move { _ = this.run_journal().await }));
+        }
+    }
+
+    /// Passes a [`Journal::TICK`] to the journal, and does the work that is due, as a part of [`Steps`]. Returns true
+    /// after a journal file has been emptied or was due to be.
+    pub async fn tick_journal(&self) -> bool {
+        let Some(journal) = &self.journal else { return false };
+        journal.tick() && self.run_journal().await && journal.take_was_emptied()
+    }
+
+    /// Takes the journal's steps until none is due. Returns false if one has failed.
+    async fn run_journal(&self) -> bool {
+        loop {
+            let mut has_stepped = None;
+            self.with_journal(|journal| journal.maintain().map(|was_due| has_stepped = Some(was_due)));
+            if has_stepped != Some(true) {
+                return has_stepped.is_some();
+            }
+            end_step().await;
         }
     }
 
@@ -255,9 +270,7 @@ impl DataDir {
     /// Whether so much has been synced that the recovery points are to be written before their time
     /// (`log.flush.offset.checkpoint.interval.ms`).
     pub fn needs_early_checkpoint(&self) -> bool {
-        // A checkpoint takes several operations for each log, which a saturated device would take from producers.
-        let factor = if self.device.as_deref().is_some_and(Device::is_saturated) { 4 } else { 1 };
-        self.synced_bytes.load(Ordering::Relaxed) > RECOVERED_BYTES_MAX * factor
+        self.synced_bytes.load(Ordering::Relaxed) > self.policy().checkpoint_after_bytes
     }
 
     /// Resets the per-checkpoint counters at the start of a checkpoint.

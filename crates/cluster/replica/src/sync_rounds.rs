@@ -26,7 +26,7 @@ pub(crate) trait Owner: Send + Sync {
     /// Begins the sync, unless there is nothing that a round of this queue could do. Also returns its bytes.
     fn begin_sync(&self, queue: Queue, now: Millis) -> Option<(SyncJob, u64)>;
 
-    /// Takes the log's sync lock, which is held until the outcome is known. Closing the log waits for it.
+    /// Takes the log's sync lock, which is held while the job runs and until a failure is reported. Closing the log waits for it.
     fn sync_lock(&self) -> MutexGuard<'_, ()>;
 
     /// Takes the outcome of the job, and notes the log's bounds in memory.

@@ -59,8 +59,10 @@ marks! {
     MetadataAppendDuringSync,
     /// A log leaves the journal while the logs of the journal's previous file are being synced.
     ReleaseDuringJournalStep,
-    /// A partition gets a new leader epoch while its truncation is being prepared.
+    /// A follower is about to hand truncations to another thread.
+    TruncationBegins,
+    /// A follower's truncation has finished while one for a later leader epoch was queued.
     NewEpochDuringTruncation,
-    /// A leader is asked about a mirror before it has learned of that mirror's latest change.
-    MirrorAskedEarly,
+    /// A partition's leader has reported its status before it learned of a failback.
+    LeaderUnawareOfFailback,
 }

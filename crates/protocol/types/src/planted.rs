@@ -68,6 +68,18 @@ faults! {
     TrustDamagedLog,
     /// The journal is removed at start instead of being replayed.
     SkipJournalReplay,
+    /// The durable offset is the log's end when a sync finishes, and not when it began.
+    DurableAtFinish,
+    /// A log's sync leaves out its folder, so that a new segment may lose its name.
+    SkipFolderSync,
+    /// The journal drops its entries without syncing the logs that they cover.
+    DropEntriesUnsynced,
+    /// The journal's entries stay valid when their log is truncated or deleted.
+    SkipCancellation,
+    /// A log keeps its former segment open until something is appended to the new one.
+    KeepRolledSegmentOpen,
+    /// A follower goes on waiting for a queued truncation that an earlier one has made obsolete.
+    AwaitObsoleteTruncation,
     /// A broker that crashed says that it has lost nothing, although it synced late or its journal is damaged.
     ClaimNothingLost,
     /// A replica whose log directory is missing starts again empty, although it was the only copy.
@@ -176,6 +188,8 @@ faults! {
     ReplaceOnlyInMemory,
     /// A schedule delivers records up to a second before they are due.
     DeliverScheduledEarly,
+    /// A failback ends although a partition's leader has not yet learned of it.
+    EndFailbackEarly,
     /// A copy goes on at its end without asking whether the source still has its last batch, or its last epoch.
     SkipAnchor,
     /// A mirror truncates its log wherever the source's differs, without being asked to.

@@ -61,7 +61,9 @@ impl Mirror {
 /// Whether a partition has done its part of a recovery. A leader that has not yet learned of a failback expects no
 /// truncation either, but it has no answer from the source.
 pub(crate) fn has_recovered(status: &PartitionStatus) -> bool {
-    status.is_compared && (status.source_end.is_some() || status.failure.is_some())
+    let has_asked_source = status.source_end.is_some() || status.failure.is_some();
+    chronik_types::mark!(LeaderUnawareOfFailback, status.is_compared && !has_asked_source);
+    status.is_compared && (has_asked_source || chronik_types::planted!(EndFailbackEarly))
 }
 
 pub(crate) fn names(topics: &[String]) -> Vec<Name> {

@@ -474,7 +474,7 @@ impl LogDir {
         let logs: Vec<_> = logs.into_iter().collect();
         if let Some(journal) = &self.journal {
             for (name, _) in &logs {
-                journal.buffers().abandon(&name.to_string());
+                journal.abandon(&name.to_string());
             }
         }
         self.rename_deleted(logs)

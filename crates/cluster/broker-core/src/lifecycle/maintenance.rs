@@ -105,13 +105,12 @@ fn tick_journals(replicas: &Arc<Replicas>) {
                 if !dir.is_unusable() {
                     let dir = Arc::clone(&dir);
                     let checkpoints = Arc::clone(&checkpoints);
-                    let tick = move |journal: &Journal| {
-                        if journal.tick()? {
+                    let tick = async move {
+                        if dir.tick_journal().await {
                             checkpoints.summarize();
                         }
-                        Ok(())
                     };
-                    env.block(Urgency::Maintenance, Box::new(move || dir.with_journal(tick)));
+                    env.block_in_steps(Urgency::Maintenance, blocking::Steps::new(tick));
                 }
             }
         });

@@ -24,7 +24,8 @@ impl Volumes {
         for dir in replicas.dirs.iter().map(|dir| &dir.data) {
             for (device, content) in [(&dir.device, "logs"), (&dir.journal_device, "journal")] {
                 let Some(device) = device else { continue };
-                let usage = || Usage { writes_once: dir.writes_once(), ..device.usage() };
+                let writes_once = dir.policy().bypass_journal_from_bytes.is_some();
+                let usage = || Usage { writes_once, ..device.usage() };
                 let new = || Volume { usage: usage(), dirs: Vec::new() };
                 let volume = volumes.entry(device.name()).or_insert_with(new);
                 volume.dirs.push((dir.path.display().to_string(), content));

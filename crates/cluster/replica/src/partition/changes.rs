@@ -65,6 +65,8 @@ struct Stamp {
     generation: Option<u64>,
     /// The log end offset, the durable offset and the number of segments.
     log: Option<(Offset, Offset, usize)>,
+    /// A roll that retention follows at once changes none of the above.
+    has_unsynced_roll: bool,
     /// The address of the settings. They are replaced at most once under a lock, by settings that exist beside them.
     settings: usize,
     role: (bool, LeaderEpoch),
@@ -79,6 +81,7 @@ impl Stamp {
             entry: state.checkpoint(),
             generation: state.log.as_ref().map(Log::generation),
             log: state.log.as_ref().map(|log| (log.end_offset(), log.durable_offset(), log.segment_count())),
+            has_unsynced_roll: state.log.as_ref().is_some_and(Log::has_unsynced_roll),
             settings: Arc::as_ptr(&state.settings).addr(),
             role: (matches!(state.role, Role::Leader(_)), state.leader_epoch),
             partition_epoch: state.partition_epoch,

@@ -479,6 +479,7 @@ impl State {
     fn raise_leader_epoch(&mut self, epoch: LeaderEpoch) {
         assert!(epoch >= self.leader_epoch, "a partition's leader epoch never falls");
         if epoch > self.leader_epoch {
+            chronik_types::mark!(NewEpochDuringSync, self.log.as_ref().is_some_and(Log::is_syncing));
             self.end_truncation(self.leader_epoch);
         }
         self.leader_epoch = epoch;

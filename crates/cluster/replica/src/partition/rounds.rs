@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use chronik_log::SyncJob;
+use chronik_log::{SyncJob, Synced};
+use chronik_runtime::blocking::{Steps, end_step};
 use chronik_runtime::env::{Env, Urgency};
 
 use crate::data_dir::DataDir;
@@ -13,10 +13,6 @@ use crate::sync_rounds::{Owner, Queue};
 /// Followers leave a backlog of logs without files. A new leader creates this many, more than a usual replication
 /// factor, which slows producers down to the rate at which the disk takes new logs.
 const CREATED_FOR_EACH_LEADER: usize = 4;
-
-/// The bounds of the time for which a round waits for more appends. A shorter wait is left out.
-const GATHER_MIN: Duration = Duration::from_millis(8);
-const GATHER_MAX: Duration = Duration::from_millis(24);
 
 /// Queues logs for the next round. With [`Urgency::Inline`] and no round running, it ends before this returns.
 pub(super) fn join(
@@ -34,13 +30,13 @@ pub(super) fn join(
 /// Runs a round, and queues the next one behind other work.
 fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) {
     let after = Arc::clone(env);
-    let run = move || {
+    let round = async move {
         if queue == Queue::Files {
             gather(&dir);
         }
         let began = after.elapsed();
         let logs = dir.rounds(queue).begin();
-        sync(&dir, queue, &logs, &*after);
+        sync(&dir, queue, &logs, &*after).await;
         let mut again = [Vec::new(), Vec::new()];
         for log in logs {
             if let Some(next) = log.end_round() {
@@ -56,38 +52,59 @@ fn start(dir: Arc<DataDir>, queue: Queue, urgency: Urgency, env: &Arc<dyn Env>) 
             start(dir, queue, Urgency::Background, &after);
         }
     };
-    env.block(urgency, Box::new(run));
+    env.block_in_steps(urgency, Steps::new(round));
 }
 
 /// On a saturated device, waits for the appends that follow the last round's acknowledgements. Otherwise producers would
 /// split into two groups that alternate, and each log would cost twice the operations.
 fn gather(dir: &DataDir) {
     let rounds = dir.rounds(Queue::Files);
-    let longest = GATHER_MAX.min(rounds.last_round() / 3);
-    if let Some(device) = dir.device.as_ref().filter(|device| longest >= GATHER_MIN && device.is_saturated())
-    {
+    if let Some((device, longest)) = dir.device.as_ref().zip(dir.policy().gather_time(rounds.last_round())) {
         device.gather(longest, || rounds.arrivals.load(Ordering::Relaxed));
     }
 }
 
-fn sync(dir: &DataDir, queue: Queue, logs: &[Arc<dyn Owner>], env: &dyn Env) {
+/// Syncs the logs in three steps, between which they may be appended to, truncated, closed or given another role.
+async fn sync(dir: &DataDir, queue: Queue, logs: &[Arc<dyn Owner>], env: &dyn Env) {
     let now = env.now();
     let (owners, (jobs, bytes)): (Vec<_>, (Vec<_>, Vec<_>)) =
-        logs.iter().filter_map(|log| Some((log, log.begin_sync(queue, now)?))).unzip();
+        logs.iter().filter_map(|log| Some((&**log, log.begin_sync(queue, now)?))).unzip();
+    if jobs.is_empty() {
+        return;
+    }
+    end_step().await;
     let new = jobs.iter().filter(|job| job.creates_files()).count();
     if queue == Queue::Files && new > 0 {
         dir.with_journal(|journal| journal.create_logs(CREATED_FOR_EACH_LEADER * new));
     }
-    let _locks: Vec<_> = owners.iter().map(|owner| owner.sync_lock()).collect();
-    if queue == Queue::Files
-        && dir.device.as_ref().is_some_and(|device| device.is_long_sync(bytes.iter().sum()))
-    {
-        SyncJob::write_back(&jobs);
+    let is_sliced = queue == Queue::Files && bytes.iter().sum::<u64>() > dir.policy().slice_above_bytes;
+    let succeeded = run(dir, &owners, jobs, is_sliced);
+    end_step().await;
+    for (owner, synced) in succeeded {
+        owner.finish_sync(synced);
     }
-    let outcomes = SyncJob::run_together(jobs, dir.whole.as_deref());
-    owners.iter().zip(outcomes).for_each(|(owner, synced)| owner.finish_sync(synced));
     if queue == Queue::Files {
         // The bounds are recorded before the round answers its requests. A journal entry has them already.
         dir.bounds.write_noted();
     }
+}
+
+/// Runs the jobs, and returns the outcomes of those that succeed. The others are finished under their logs' sync locks,
+/// so that closing a log cannot miss a failure.
+fn run<'a>(
+    dir: &DataDir,
+    owners: &[&'a dyn Owner],
+    jobs: Vec<SyncJob>,
+    is_sliced: bool,
+) -> Vec<(&'a dyn Owner, Synced)> {
+    let _locks: Vec<_> = owners.iter().map(|owner| owner.sync_lock()).collect();
+    if is_sliced {
+        SyncJob::write_back(&jobs);
+    }
+    let outcomes = owners.iter().copied().zip(SyncJob::run_together(jobs, dir.whole.as_deref()));
+    let mut outcomes: Vec<_> = outcomes.collect();
+    for (owner, failed) in outcomes.extract_if(.., |(_, synced)| !synced.has_succeeded()) {
+        owner.finish_sync(failed);
+    }
+    outcomes
 }

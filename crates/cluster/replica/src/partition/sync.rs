@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_log::disk::policy::Policy;
 use chronik_log::{LogBounds, SyncJob, Synced};
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::wait::Wait;
@@ -14,14 +15,11 @@ use super::{Partition, Role, State, rounds};
 use crate::data_dir::DataDir;
 use crate::sync_rounds::{Owner, Queue};
 
-/// A sync of more bytes than this is left to another thread, so that the connection can go on reading.
-const INLINE_SYNC_BYTES: u64 = 64 << 10;
+/// A round that waits for more appends counts only the requests to sync at least this many bytes.
+const ARRIVAL_BYTES_MIN: u64 = 8 << 10;
 /// While more logs than this wait for their files, a follower's sync does not: its fetcher would hold up the other
 /// partitions of that leader.
 const UNCREATED_AWAITED_MAX: usize = 256;
-
-/// Fewer bytes use the journal even if the device is short of bytes: a log's own sync writes about as many again.
-const WRITE_ONCE_BYTES_MIN: u64 = 8 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sync {
@@ -42,6 +40,21 @@ struct Group {
     creates_files: bool,
 }
 
+/// The policies of the log directories that have been asked for theirs, so that many logs ask only once.
+#[derive(Default)]
+struct Policies(Vec<(Arc<DataDir>, Policy)>);
+
+impl Policies {
+    fn of(&mut self, dir: &Arc<DataDir>) -> Policy {
+        let known = self.0.iter().find(|(known, _)| Arc::ptr_eq(known, dir)).map(|(_, policy)| *policy);
+        known.unwrap_or_else(|| {
+            let policy = dir.policy();
+            self.0.push((Arc::clone(dir), policy));
+            policy
+        })
+    }
+}
+
 /// Like [`Partition::sync`] for each partition.
 pub fn sync_together(partitions: impl IntoIterator<Item = Arc<Partition>>, env: &Arc<dyn Env>) {
     start_syncs(partitions, true, env);
@@ -56,9 +69,11 @@ pub fn make_durable_together(partitions: Vec<Arc<Partition>>, env: &Arc<dyn Env>
 
 fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: bool, env: &Arc<dyn Env>) {
     let mut groups: Vec<Group> = Vec::new();
+    let mut policies = Policies::default();
     for partition in partitions {
+        let policy = policies.of(&partition.dir());
         let mut state = partition.state.lock();
-        partition.choose_path(&mut state);
+        partition.choose_path(&mut state, &policy);
         let Some(queue) = state.request_sync() else { continue };
         let known = groups.iter().position(|group| group.queue == queue && partition.is_in(&group.dir));
         let at = known.unwrap_or_else(|| {
@@ -82,8 +97,7 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
     }
     let may_block = may_block && groups.len() == 1;
     for Group { dir, queue, logs, bytes, is_awaited, creates_files } in groups {
-        let is_quick =
-            bytes <= INLINE_SYNC_BYTES && !creates_files && !dir.is_degraded() && dir.has_quick_syncs();
+        let is_quick = bytes < policies.of(&dir).inline_below_bytes && !creates_files && !dir.is_degraded();
         let urgency = if may_block && is_awaited && is_quick { Urgency::Inline } else { Urgency::Background };
         rounds::join(&dir, queue, logs, urgency, env);
     }
@@ -91,13 +105,12 @@ fn start_syncs(partitions: impl IntoIterator<Item = Arc<Partition>>, may_block: 
 
 impl Partition {
     /// Lets the next sync bypass the journal, if that saves bytes which the device lacks.
-    fn choose_path(&self, state: &mut State) {
-        let Some(log) = state.log.as_mut().filter(|_| state.dirty_bytes >= WRITE_ONCE_BYTES_MIN) else {
-            return;
-        };
-        let dir = self.dir();
-        dir.rounds(Queue::Files).arrivals.fetch_add(1, Ordering::Relaxed);
-        if dir.writes_once() {
+    fn choose_path(&self, state: &mut State, policy: &Policy) {
+        if state.dirty_bytes >= ARRIVAL_BYTES_MIN {
+            self.dir().rounds(Queue::Files).arrivals.fetch_add(1, Ordering::Relaxed);
+        }
+        let is_bypassed = policy.bypass_journal_from_bytes.is_some_and(|bytes| state.dirty_bytes >= bytes);
+        if let Some(log) = state.log.as_mut().filter(|_| is_bypassed) {
             log.bypass_journal();
         }
     }

@@ -366,7 +366,9 @@ fn reset(group: &Name, starts: &Changes) -> CopyShareOffsets {
 pub(crate) async fn rewind(mirror: &Mirror, topics: &[Name], state: MirrorState) -> Result<(), Error> {
     // A group coordinator that has not yet learned of a failback would leave the offsets as they are.
     let known = |topic: &Name| mirror.cluster().image().state.mirrored(topic).map(|of| of.state);
-    if let Some(topic) = topics.iter().find(|topic| known(topic) != Some(state)) {
+    if let Some(topic) = topics.iter().find(|topic| known(topic) != Some(state))
+        && !chronik_types::planted!(EndFailbackEarly)
+    {
         return Err(Error::NotInState(topic.clone(), state));
     }
     let mut ends = Ends::new();

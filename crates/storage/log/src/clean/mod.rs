@@ -19,7 +19,6 @@ mod upgrade;
 
 use std::collections::VecDeque;
 use std::io;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -69,7 +68,8 @@ pub struct Cleaning {
     pub(crate) options: Arc<LogOptions>,
     /// The log's generation when the job was created.
     pub(crate) generation: u64,
-    /// The input segments, from the log's first to the last cleanable one.
+    /// The input segments, from the log's first to the last cleanable one. Those that have been copied are dropped, or
+    /// their replaced files would stay open until the whole job ends.
     pub(crate) sources: Vec<Source>,
     pub(crate) first_dirty: Offset,
     pub(crate) aborted: Vec<AbortedTxn>,
@@ -87,9 +87,9 @@ pub(crate) enum Phase {
     Starting { at: usize, base: Offset, aborted: AbortedSearch },
     /// The offset map is being built.
     Mapping { at: usize, cursor: Cursor, transactions: Transactions },
-    /// Segment groups are being copied. The first group is in progress if `output` is set.
+    /// Segment groups are being copied, each of so many sources. The first group is in progress if `output` is set.
     Copying {
-        groups: VecDeque<Range<usize>>,
+        groups: VecDeque<usize>,
         at: usize,
         cursor: Cursor,
         transactions: Transactions,
@@ -128,6 +128,12 @@ impl Cleaning {
     /// Returns the log's generation at the time the job was created.
     pub fn generation(&self) -> u64 {
         self.generation
+    }
+
+    /// Whether retention or a truncation has removed an input segment. The job cannot succeed then, and keeps the
+    /// segment's space in use until it is abandoned.
+    pub fn has_lost_input(&self) -> bool {
+        self.sources.first().into_iter().chain(self.sources.last()).any(|source| source.files.is_retired())
     }
 
     /// Keeps the tombstones and transaction markers from `offset` on, for a follower that has not fetched them yet. To
@@ -211,29 +217,29 @@ impl Cleaning {
     }
 
     /// Groups adjacent segments whose data and indexes fit into one segment (`Cleaner.groupSegmentsBySize`).
-    fn groups(&self) -> Result<VecDeque<Range<usize>>, LogError> {
+    fn groups(&self) -> Result<VecDeque<usize>, LogError> {
         let end = self.map.latest().next();
         let count = self.sources.partition_point(|source| source.files.base() < end);
         let index_max = u64::from(self.options.segment_index_bytes);
-        let mut groups: VecDeque<Range<usize>> = VecDeque::new();
+        let mut groups: VecDeque<usize> = VecDeque::new();
         let mut sum = [0; 3];
         for (at, source) in self.sources[..count].iter().enumerate() {
             let indexes = [Kind::OffsetIndex, Kind::TimeIndex].map(|kind| self.index_len(source, kind));
             let [offsets, times] = indexes;
             let sizes = [u64::from(source.size), offsets?, times?];
             if let Some(group) = groups.back_mut() {
-                let base = self.sources[group.start].files.base();
+                let base = self.sources[at - *group].files.base();
                 let fits = sum[0] + sizes[0] <= u64::from(self.options.segment_bytes)
                     && sum[1] + sizes[1] <= index_max
                     && sum[2] + sizes[2] <= index_max
                     && source.next.0 - 1 - base.0 <= i64::from(i32::MAX);
                 if fits {
-                    group.end = at + 1;
+                    *group += 1;
                     sum.iter_mut().zip(sizes).for_each(|(sum, size)| *sum += size);
                     continue;
                 }
             }
-            groups.push_back(at..at + 1);
+            groups.push_back(1);
             sum = sizes;
         }
         Ok(groups)
@@ -253,20 +259,19 @@ impl Cleaning {
         let Phase::Copying { groups, at, cursor, transactions, output } = &mut self.phase else {
             return Ok(Step::More);
         };
-        let Some(group) = groups.front().cloned() else { return Ok(Step::Done(self.map.latest().next())) };
+        let Some(&count) = groups.front() else { return Ok(Step::Done(self.map.latest().next())) };
         let out = match output {
             Some(output) => output,
             None => {
-                (*at, *cursor) = (group.start, Cursor::default());
-                self.upgrade
-                    .begin(self.sources[group.clone()].iter().map(|source| u64::from(source.size)).sum());
-                let first = &self.sources[group.start];
+                (*at, *cursor) = (0, Cursor::default());
+                self.upgrade.begin(self.sources[..count].iter().map(|source| u64::from(source.size)).sum());
+                let first = &self.sources[0];
                 let base = first.files.base();
                 let made = Output::create(&self.files, &self.dir, base, first.begun, CLEANED, &self.options)?;
                 output.insert(Box::new(made))
             }
         };
-        while *at < group.end {
+        while *at < count {
             let source = &self.sources[*at];
             let scan = Scan { files: &self.files, source, cursor, io_bytes: &mut self.io_bytes, until };
             let map = &self.map;
@@ -286,12 +291,12 @@ impl Cleaning {
         }
         groups.pop_front();
         let Some(finished) = output.take() else { return Ok(Step::More) };
-        let originals = &self.sources[group];
+        let originals: Vec<_> = self.sources.drain(..count).collect();
         if originals.len() == 1 && !finished.has_changed {
             finished.discard(&self.files, &self.dir)?;
             return Ok(Step::More);
         }
-        let cleaned = finished.finish(&self.files, &self.dir, originals, self.generation)?;
+        let cleaned = finished.finish(&self.files, &self.dir, &originals, self.generation)?;
         Ok(Step::Cleaned(cleaned))
     }
 }

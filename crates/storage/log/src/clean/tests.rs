@@ -85,6 +85,25 @@ fn clean(log: &mut Log, now: i64, keys: usize) -> Offset {
 }
 
 #[test]
+fn a_cleaning_keeps_no_removed_segment_open() {
+    let disk = MemoryDisk::new(1);
+    let mut log = open(&disk, LogOptions { segment_bytes: 100, ..options() });
+    for _ in 0..4 {
+        put(&mut log, 0, &[("a", Some("1"))]);
+        seal(&mut log, 0);
+    }
+    let mut cleaning = begin(&mut log, 0, 10).unwrap();
+    let first = std::iter::repeat_with(|| cleaning.step(1).unwrap()).find(|step| !matches!(step, Step::More));
+    let Some(Step::Cleaned(cleaned)) = first else { panic!("{first:?}") };
+    log.swap_in(cleaned).unwrap().unwrap().run().unwrap();
+    assert_eq!(disk.deleted_open_files(), []);
+    assert!(!cleaning.has_lost_input());
+    log.delete_records(Offset(2));
+    log.apply_retention(Millis(0), log.end_offset()).unwrap().unwrap().run().unwrap();
+    assert!(cleaning.has_lost_input());
+}
+
+#[test]
 fn old_messages_stay_as_they_are_when_their_segment_has_no_room_to_grow() {
     let old = include_bytes!("../../tests/fixtures/old-formats/magic1-none.log");
     let mut log = open(&MemoryDisk::new(1), options());

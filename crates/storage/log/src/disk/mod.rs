@@ -8,6 +8,7 @@
 #[cfg(test)]
 #[path = "../../../../testing/fakes/src/disk/mod.rs"]
 pub mod memory;
+pub mod policy;
 pub mod real;
 mod real_file;
 pub mod scheduler;
@@ -254,6 +255,11 @@ pub trait Disk: Send + Sync + Debug {
     /// Returns the scheduler of the device that holds `path`, if the disk is a real one.
     fn device(&self, _path: &Path) -> Option<Arc<scheduler::Device>> {
         None
+    }
+
+    /// Returns what gives the policy of the log directory `dir`, whose journal may be in `journal_dir`.
+    fn policy_source(&self, _dir: &Path, _journal_dir: Option<&Path>) -> Arc<dyn policy::PolicySource> {
+        Arc::new(policy::Policy::default())
     }
 
     /// Bytes that can still be written to the file system that holds `path`, and its size.

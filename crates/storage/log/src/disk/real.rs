@@ -16,6 +16,7 @@ use chronik_types::Millis;
 use rustix::fs::{AtFlags, FileType, OFlags};
 use rustix::io::Errno;
 
+use super::policy::{Policy, PolicySource};
 use super::real_file::RealFile;
 use super::scheduler::{Device, Work};
 use super::{
@@ -81,13 +82,26 @@ struct RealFileSystem {
 
 impl FileSystem for RealFileSystem {
     fn sync(&self, count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        let joins_producers = Work::current().is_background() && self.device.syncs_all();
+        let joins_producers = Work::current().is_background() && self.device.policy().joins_whole_syncs;
         if count <= SHORT_STEP_LOGS && !joins_producers {
             each();
             return Ok(());
         }
         let _request = self.device.begin_sync_of_all();
         self.whole.sync()
+    }
+}
+
+/// The device of a log directory, and that of its journal if it is another.
+#[derive(Debug)]
+struct Devices {
+    logs: Arc<Device>,
+    journal: Option<Arc<Device>>,
+}
+
+impl PolicySource for Devices {
+    fn policy(&self) -> Policy {
+        Policy::decide(&self.logs.load(), self.journal.as_deref().map(Device::load).as_ref())
     }
 }
 
@@ -224,6 +238,12 @@ impl Disk for RealDisk {
 
     fn device(&self, path: &Path) -> Option<Arc<Device>> {
         fs::metadata(path).ok().map(|found| Device::of(found.dev()))
+    }
+
+    fn policy_source(&self, dir: &Path, journal_dir: Option<&Path>) -> Arc<dyn PolicySource> {
+        let Some(logs) = self.device(dir) else { return Arc::new(Policy::default()) };
+        let journal = journal_dir.and_then(|dir| self.device(dir)).filter(|other| !Arc::ptr_eq(other, &logs));
+        Arc::new(Devices { logs, journal })
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {

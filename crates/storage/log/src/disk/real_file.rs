@@ -156,7 +156,9 @@ impl File for RealFile {
 
     fn write_back(&self) -> io::Result<()> {
         // These write a bounded amount, to files that the next sync of the file system visits anyway.
-        if matches!(Work::current(), Work::Journal | Work::Checkpoint) && self.device().syncs_all() {
+        if matches!(Work::current(), Work::Journal | Work::Checkpoint)
+            && self.device().policy().joins_whole_syncs
+        {
             return Ok(());
         }
         let Some(Range { mut start, end }) = self.take_dirty() else {

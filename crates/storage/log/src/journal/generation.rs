@@ -98,10 +98,12 @@ impl Gathered {
         last.is_some_and(|last| last.segment >= below) || last == self.logs.get(log).map(|log| log.last)
     }
 
-    /// Notes that the log's entries for segments that begin below `below` are cancelled.
+    /// Notes that the log's entries for segments that begin below `below` are cancelled. Their files are synced,
+    /// and are closed so that deleting them frees their space.
     fn uncover(&mut self, log: &str, below: Offset) {
         if let Some(log) = self.logs.get_mut(log) {
             log.first_segment = log.first_segment.max(below);
+            log.unsynced.files.retain(|(segment, _)| *segment >= below);
         }
     }
 }
@@ -144,8 +146,8 @@ impl Generation {
         }
         log.unsynced.is_new |= entry.is_first;
         for file in files {
-            if log.unsynced.files.last().is_none_or(|last| !Arc::ptr_eq(last, file)) {
-                log.unsynced.files.push(Arc::clone(file));
+            if log.unsynced.files.last().is_none_or(|(_, last)| !Arc::ptr_eq(last, file)) {
+                log.unsynced.files.push((entry.segment, Arc::clone(file)));
             }
         }
         Some(end)
@@ -216,6 +218,13 @@ impl Generation {
         Ok(true)
     }
 
+    /// Closes the files of a deleted log without syncing them.
+    pub(super) fn abandon(&self, log: &str) {
+        if let Some(log) = self.gathered.lock().logs.get_mut(log) {
+            log.unsynced.files.clear();
+        }
+    }
+
     /// Makes the entries up to `end` durable. Blocks.
     pub(super) fn commit(&self, end: usize, syncer: &Syncer) -> Result<(), SyncError> {
         let written = &mut *self.written.lock();
@@ -277,7 +286,9 @@ impl Generation {
             gathered.logs[first..].values().take(count).map(|log| log.unsynced.clone()).collect();
         drop(gathered);
         syncer.flush(&logs, work)?;
-        work.run(|| syncer.sync(&logs, true))?;
+        if !chronik_types::planted!(DropEntriesUnsynced) {
+            work.run(|| syncer.sync(&logs, true))?;
+        }
         let gathered = &mut *self.gathered.lock();
         gathered.synced = gathered.synced.max(first + logs.len());
         gathered.logs[first..].values_mut().take(count).for_each(|log| log.unsynced.files.clear());

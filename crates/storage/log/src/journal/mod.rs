@@ -112,9 +112,9 @@ struct State {
     has_refused: bool,
     /// The file length in bytes that the free disk space allows, or 0 once the journal is closed.
     room: usize,
-    /// [`Journal::maintain`] is about to run, is running, or has failed since the last tick.
+    /// The steps of [`Journal::maintain`] are about to run, are running, or one has failed since the last tick.
     is_claimed: bool,
-    /// A file has been emptied, or found empty when it was due, since [`Journal::tick`] last said so.
+    /// A file has been emptied, or found empty when it was due, since [`Journal::take_was_emptied`].
     was_emptied: bool,
     /// See [`Observed::age`]. Time is counted in ticks.
     age: Duration,
@@ -269,7 +269,8 @@ impl Journal {
         self.buffers().take_obstructions()
     }
 
-    /// Returns true if the caller must run [`Journal::maintain`] in the background. Call this after syncs.
+    /// Returns true if the caller must run [`Journal::maintain`] in the background until nothing is due. Call this after
+    /// syncs.
     #[must_use]
     pub fn claim_maintenance(&self) -> bool {
         let mut state = self.state.lock();
@@ -278,22 +279,20 @@ impl Journal {
         is_due
     }
 
-    /// Does the background work that is due: creates the files of new logs, and syncs logs to make room. Blocks.
+    /// Takes one step of the background work: creates the files of new logs, or syncs logs to make room. Returns false if
+    /// none was due. Blocks.
     ///
     /// # Errors
     /// `Io`, after which the directory should go offline. `DiskFull` or `Exhausted` if a write buffer could not be
     /// flushed; a disk that has no room for the journal itself is not an error.
-    pub fn maintain(&self) -> Result<(), LogError> {
-        while self.rotating(|rotation| self.step(rotation))? {}
-        Ok(())
+    pub fn maintain(&self) -> Result<bool, LogError> {
+        self.rotating(|rotation| self.step(rotation))
     }
 
-    /// Call this after each [`Journal::TICK`]. Notes the time and the free disk space, and goes on like
-    /// [`Journal::maintain`]. Returns true after a file has been emptied or was due to be. Blocks.
-    ///
-    /// # Errors
-    /// As [`Journal::maintain`].
-    pub fn tick(&self) -> Result<bool, LogError> {
+    /// Call this after each [`Journal::TICK`]. Notes the time and the free disk space. Returns true if the caller must go
+    /// on with [`Journal::maintain`]. Blocks.
+    #[must_use]
+    pub fn tick(&self) -> bool {
         self.buffers().tick(self.files.disk().space(&self.dir).ok());
         {
             let state = &mut *self.state.lock();
@@ -304,11 +303,12 @@ impl Journal {
             }
         }
         // Another thread may be at work, which can take seconds.
-        let Some(rotation) = self.rotation.try_lock() else { return Ok(false) };
-        self.measure_room(&rotation);
-        drop(rotation);
-        self.maintain()?;
-        Ok(std::mem::take(&mut self.state.lock().was_emptied))
+        self.rotation.try_lock().map(|rotation| self.measure_room(&rotation)).is_some()
+    }
+
+    /// Whether a file has been emptied, or was due to be, since the last call.
+    pub fn take_was_emptied(&self) -> bool {
+        std::mem::take(&mut self.state.lock().was_emptied)
     }
 
     /// Syncs all covered logs, and goes on with an empty file if the disk has room for one. Blocks.
@@ -362,7 +362,7 @@ impl Journal {
                 || state.is_oversized()
                 || has_buffers && !buffers.has_room(0) && (used_percent > 0 || state.previous.is_some()),
             has_paused: has_buffers && buffers.has_paused(),
-            prefers_long_steps: self.syncer.device.as_ref().is_some_and(|device| device.prefers_long_steps()),
+            takes_long_steps: self.syncer.policy_source.policy().takes_long_steps,
             has_large_logs: state.current.as_deref().is_some_and(Generation::has_large_logs),
             has_uncreated: buffers.new_count() > 0,
         })

@@ -29,8 +29,8 @@ pub(super) struct Observed {
     pub(super) lacks_room: bool,
     /// There are write buffers, and no log has appended for a tick.
     pub(super) has_paused: bool,
-    /// See [`crate::disk::scheduler::Device::prefers_long_steps`].
-    pub(super) prefers_long_steps: bool,
+    /// See [`crate::disk::policy::Policy::takes_long_steps`].
+    pub(super) takes_long_steps: bool,
     /// Some logs have many bytes in the current file.
     pub(super) has_large_logs: bool,
     /// Some logs have batches and no files.
@@ -63,7 +63,7 @@ pub(super) fn next_step(seen: &Observed) -> Option<Step> {
     let behind =
         |covered| seen.unsynced.saturating_sub(covered * goal.saturating_sub(seen.used_percent) / goal);
     match seen.covered {
-        Some(_) if seen.prefers_long_steps => Some(Step::Sync(STEP_LOGS_MAX)),
+        Some(_) if seen.takes_long_steps => Some(Step::Sync(STEP_LOGS_MAX)),
         Some(covered) if is_urgent || seen.age >= AGE_MAX || seen.has_paused => {
             Some(Step::Sync(step_logs(covered)))
         }
@@ -98,7 +98,7 @@ mod tests {
             (Observed { has_large_logs: true, used_percent: 75, ..used }, Some(Step::Switch)),
             (syncing, sync(4)),
             (Observed { previous_percent: 12, ..syncing }, sync(10)),
-            (Observed { prefers_long_steps: true, ..syncing }, sync(2048)),
+            (Observed { takes_long_steps: true, ..syncing }, sync(2048)),
             (Observed { unsynced: 50, ..syncing }, None),
             (Observed { unsynced: 50, used_percent: 39, ..syncing }, sync(10)),
             (Observed { unsynced: 50, age: AGE_MAX, ..syncing }, sync(32)),

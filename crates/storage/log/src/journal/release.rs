@@ -56,6 +56,14 @@ impl Journal {
         )
     }
 
+    /// Drops the write buffer and closes the files of a deleted log that a full disk keeps from being released. Its
+    /// entries stay.
+    pub(crate) fn abandon(&self, log: &str) {
+        self.buffers().abandon(log);
+        let state = self.state.lock();
+        state.previous.iter().chain(&state.current).for_each(|generation| generation.abandon(log));
+    }
+
     fn plan(&self, logs: &[impl AsRef<str>], below: Offset) -> Release {
         let (current, previous) = {
             let state = self.state.lock();
@@ -83,6 +91,10 @@ impl Journal {
         self.syncer.flush(&release.unsynced, Work::Foreground)?;
         self.syncer.sync(&release.unsynced, false)?;
         self.bounds.write_noted();
+        chronik_types::mark!(ReleaseDuringJournalStep, release.previous.is_some());
+        if chronik_types::planted!(SkipCancellation) {
+            return Ok(true);
+        }
         current.cancel(&release.last_entries, below, release.previous.as_deref())
     }
 }

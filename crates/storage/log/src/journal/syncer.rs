@@ -4,10 +4,12 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use chronik_types::Offset;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use crate::disk::scheduler::{Device, Work};
+use crate::disk::policy::PolicySource;
+use crate::disk::scheduler::Work;
 use crate::disk::{Disk, File, FileSystem, is_no_folder, map_parallel, sync_all_in_parallel};
 use crate::error::SyncError;
 use crate::segment::{WriteBuffers, unless_abandoned};
@@ -19,8 +21,9 @@ pub(super) struct LogFiles {
     pub(super) name: Arc<str>,
     /// Whether that folder may not be durable.
     pub(super) is_new: bool,
-    /// Files and write buffers. Closing a file could lose the error that its sync would report.
-    pub(super) files: SmallVec<[Arc<dyn File>; 1]>,
+    /// Files and write buffers, each with the base offset of its segment. Closing a file before its sync could lose the
+    /// error that the sync would report.
+    pub(super) files: SmallVec<[(Offset, Arc<dyn File>); 1]>,
 }
 
 /// Syncs the logs of a directory.
@@ -28,7 +31,7 @@ pub(super) struct LogFiles {
 pub(super) struct Syncer {
     disk: Arc<dyn Disk>,
     dir: Arc<Path>,
-    pub(super) device: Option<Arc<Device>>,
+    pub(super) policy_source: Arc<dyn PolicySource>,
     /// A private handle, because the kernel reports a failed write only once per handle.
     whole: Option<Arc<dyn FileSystem>>,
     pub(super) buffers: Arc<WriteBuffers>,
@@ -42,15 +45,16 @@ impl Syncer {
         let whole = disk.whole(dir);
         let buffers = WriteBuffers::new(files, whole.is_some(), options.bytes_max, options.busy_appends);
         buffers.set_space(disk.space(dir).ok());
-        Syncer { device: disk.device(dir), disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
+        let policy_source = disk.policy_source(dir, options.dir.as_deref());
+        Syncer { policy_source, disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
     }
 
     /// Flushes the logs' write buffers. Background work also writes each back at once, so that no sync of the file
     /// system finds much to write. Blocks.
     pub(super) fn flush(&self, logs: &[LogFiles], work: Work) -> Result<(), SyncError> {
         let is_paced =
-            work != Work::Foreground && self.device.as_ref().is_some_and(|device| device.paces(logs.len()));
-        let flush = |file: &Arc<dyn File>| {
+            work != Work::Foreground && logs.len() <= self.policy_source.policy().write_back_logs_max;
+        let flush = |(_, file): &(Offset, Arc<dyn File>)| {
             // An append may wait for the flush, which therefore takes no turns.
             unless_abandoned(Work::Foreground.run(|| file.flush())).map_err(SyncError::of_flush)?;
             if !is_paced {
@@ -78,7 +82,7 @@ impl Syncer {
     fn sync_files(&self, logs: &[LogFiles], has_closed: bool) -> io::Result<()> {
         let disk = &*self.disk;
         let sync = |log: &LogFiles| {
-            log.files.iter().try_for_each(|file| file.sync_data())?;
+            log.files.iter().try_for_each(|(_, file)| file.sync_data())?;
             match if log.is_new { disk.sync_dir(&self.dir.join(&*log.name)) } else { Ok(()) } {
                 // The log has been deleted, or its folder could not be created.
                 Err(error) if is_no_folder(&error) => Ok(()),

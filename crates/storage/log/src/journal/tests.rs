@@ -37,6 +37,17 @@ fn journal(dir: &LogDir) -> &Journal {
     dir.journal().unwrap()
 }
 
+fn maintain(dir: &LogDir) {
+    while journal(dir).maintain().unwrap() {}
+}
+
+/// Lets a tick pass, and returns whether a file has been emptied.
+fn tick(dir: &LogDir) -> bool {
+    assert!(journal(dir).tick());
+    maintain(dir);
+    journal(dir).take_was_emptied()
+}
+
 fn open(dir: &LogDir, index: i32) -> Result<Log, LogError> {
     open_in(dir, index, &Folder::Unknown)
 }
@@ -145,7 +156,7 @@ fn its_files_are_recycled_and_stay_within_the_limit() {
         for _ in 0..300 {
             journaled += usize::from(write(&mut log, 6000));
             if journal(dir).claim_maintenance() {
-                journal(dir).maintain().unwrap();
+                maintain(dir);
             }
         }
         let files = disk.list(Path::new("/d/chronik-journal")).unwrap();
@@ -158,7 +169,7 @@ fn its_files_are_recycled_and_stay_within_the_limit() {
 fn a_file_grows_in_place_while_the_disk_has_room() {
     survives(53, |disk, dir, mut log| {
         (0..50).for_each(|_| assert!(write(&mut log, 6000)));
-        journal(dir).maintain().unwrap();
+        maintain(dir);
         assert_eq!(disk.list(Path::new("/d/chronik-journal")).unwrap().len(), 1);
     });
     survives(6, |disk, _, mut log| {
@@ -177,9 +188,29 @@ fn it_gives_its_room_back_before_the_disk_is_full() {
         assert_eq!(disk.list(Path::new("/d/chronik-journal")).unwrap(), []);
         assert!(!write(&mut log, 10));
         disk.set_capacity(u64::MAX);
-        journal(dir).tick().unwrap();
+        tick(dir);
         assert!(write(&mut log, 10));
     });
+}
+
+#[test]
+fn it_keeps_no_deleted_file_open() {
+    let disk = MemoryDisk::new(1);
+    let (dir, mut log) = three_records(&disk);
+    log.roll(Millis(0)).unwrap();
+    assert!(!write(&mut log, 10) && write(&mut log, 10));
+    log.delete_records(Offset(3));
+    log.apply_retention(Millis(0), Offset(3)).unwrap().unwrap().run().unwrap();
+    assert_eq!(disk.deleted_open_files(), []);
+    drop(log);
+    let mut other = open(&dir, 1).unwrap();
+    assert!(write(&mut other, 10));
+    drop(other);
+    let log = |index| [(TopicPartition::new("t", index), Uuid::from_u128(1))];
+    for deleted in [dir.mark_all_deleted(log(0)), dir.mark_all_deleted_without_room(log(1))] {
+        disk.remove_dir_all(&deleted.unwrap()[0]).unwrap();
+        assert_eq!(disk.deleted_open_files(), []);
+    }
 }
 
 #[test]
@@ -204,7 +235,7 @@ fn it_is_kept_when_a_segment_could_not_be_synced() {
 #[test]
 fn an_unused_journal_counts_as_emptied_every_ten_seconds() {
     let (dir, _) = start(&MemoryDisk::new(1));
-    assert_eq!((0..40).filter(|_| journal(&dir).tick().unwrap()).count(), 2);
+    assert_eq!((0..40).filter(|_| tick(&dir)).count(), 2);
 }
 
 #[test]

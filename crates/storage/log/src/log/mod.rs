@@ -164,10 +164,16 @@ impl Log {
         self.sync.durable
     }
 
-    /// Whether records before the active segment are not durable yet. Until they are, their files stay open, even if
-    /// retention has removed them, and they are not compacted.
+    /// Whether a sync is due because of a segment that is no longer active. Until then its records are not compacted,
+    /// and its file stays open, so that deleting it frees no space.
     pub fn has_unsynced_roll(&self) -> bool {
-        self.segments.last().is_some_and(|active| self.sync.durable < active.base())
+        self.sync.holds_former_file()
+            || self.segments.last().is_some_and(|active| self.sync.durable < active.base())
+    }
+
+    /// Whether a sync has begun and not finished.
+    pub fn is_syncing(&self) -> bool {
+        !self.sync.is_idle()
     }
 
     /// Whether something has been written that no sync covers, whether finished or running.

@@ -212,11 +212,9 @@ impl Log {
     ) -> Result<Option<RemovalJob>, LogError> {
         self.refuse_if_poisoned()?;
         let count = self.expired_segments(now, high_watermark, !self.is_tiered())?;
+        let count = self.roll_if_all_expire(count, now)?;
         if count == 0 {
             return Ok(None);
-        }
-        if count == self.segments.len() {
-            self.roll(now)?;
         }
         self.leave_journal_below(self.segments[count - 1].base().next())?;
         let mut job = RemovalJob::new(self.files.disk(), &self.dir);
@@ -243,13 +241,23 @@ impl Log {
         }
         self.refuse_if_poisoned()?;
         let count = self.expired_segments(now, high_watermark, true)?;
+        let count = self.roll_if_all_expire(count, now)?;
         if count > 0 {
-            if count == self.segments.len() {
-                self.roll(now)?;
-            }
             self.raise_start(self.segments[count].base());
         }
         Ok(())
+    }
+
+    /// Rolls if the `count` expired segments include the active one. Returns how many can be deleted now: a roll needs
+    /// space, so on a full disk the closed segments go first.
+    fn roll_if_all_expire(&mut self, count: usize, now: Millis) -> Result<usize, LogError> {
+        if count == 0 || count < self.segments.len() {
+            return Ok(count);
+        }
+        match self.roll(now) {
+            Err(error) if error.is_disk_full() && count > 1 && !self.sync.poisoned => Ok(count - 1),
+            rolled => rolled.map(|()| count),
+        }
     }
 
     /// Returns the end of the local segments that a retention of `ms` and `bytes` would delete, if nothing held them.

@@ -135,6 +135,9 @@ impl Log {
         self.sync_before_roll()?;
         let old = self.segments.len() - 1;
         self.begin_segment(base, now)?;
+        if !chronik_types::planted!(KeepRolledSegmentOpen) {
+            self.sync.left_segment();
+        }
         let old = &mut self.segments[old];
         old.gauge = None;
         let old_base = old.base();

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_types::{Emptiable, Offset, Sparse};
+use chronik_types::{Emptiable, Offset, Sparse, TopicId};
 use smallvec::SmallVec;
 
 use super::Log;
@@ -65,6 +65,8 @@ pub(super) enum WriteThrough {
 struct Pending {
     /// Files with data that no sync in progress covers. They are held open until a sync job takes them.
     dirty: SmallVec<[Arc<dyn File>; 1]>,
+    /// Whether one of them is no longer the active segment's. It may be deleted at any time.
+    has_former_file: bool,
     /// A copy of each append since the last job began, unless `needs_files`, and their size in bytes.
     appended: Vec<Bytes>,
     appended_len: usize,
@@ -74,6 +76,7 @@ struct Pending {
 impl Emptiable for Pending {
     const EMPTY: &'static Self = &Pending {
         dirty: SmallVec::new_const(),
+        has_former_file: false,
         appended: Vec::new(),
         appended_len: 0,
         under_way: SmallVec::new_const(),
@@ -173,11 +176,25 @@ impl SyncState {
     /// Records that the log was durably truncated to `end`, which may have changed the active segment.
     pub(super) fn truncated(&mut self, end: Offset) {
         self.durable = self.durable.min(end);
+        chronik_types::mark!(TruncationDuringSync, self.pending.under_way.iter().any(|sync| sync.end > end));
         for under_way in &mut self.pending.under_way {
             under_way.end = under_way.end.min(end);
         }
         self.pending.shrink();
         self.needs_files = true;
+        self.left_segment();
+    }
+
+    /// Records that another segment may have become the active one, by a roll or a truncation.
+    pub(super) fn left_segment(&mut self) {
+        if !self.pending.dirty.is_empty() {
+            self.pending.has_former_file = true;
+        }
+    }
+
+    /// Whether the file of a former segment is held open for the next sync.
+    pub(super) fn holds_former_file(&self) -> bool {
+        self.pending.has_former_file
     }
 
     /// Whether a sync would have something to do.
@@ -250,6 +267,11 @@ pub struct Synced {
 }
 
 impl Synced {
+    /// Whether the job has made its records durable.
+    pub fn has_succeeded(&self) -> bool {
+        self.result.is_ok()
+    }
+
     /// Returns the failure of a sync in the log directory `dir`, for when its log is no longer there to take it.
     pub fn into_error(self, dir: &Path) -> Option<LogError> {
         let Err(SyncError::Failed(source)) = self.result else { return None };
@@ -380,7 +402,7 @@ impl Log {
         let sync = &mut self.sync;
         let id = sync.pending.under_way.last().map_or(0, |last| last.id + 1);
         sync.pending.under_way.push(UnderWay { id, end: self.end, done: false });
-        sync.holds_descriptors = false;
+        (sync.holds_descriptors, sync.pending.has_former_file) = (false, false);
         if entry.is_none() {
             sync.write_through = WriteThrough::Earlier;
         }
@@ -392,6 +414,9 @@ impl Log {
             dirs.extend(self.dir.ancestors().take(2).map(Arc::from));
         } else if entry.is_none() && dir_is_dirty {
             dirs.push(self.dir.clone());
+        }
+        if chronik_types::planted!(SkipFolderSync) {
+            dirs.clear();
         }
         SyncJob { id, end: self.end, disk: self.files.disk().clone(), files, dirs, entry, new_log }
     }
@@ -451,6 +476,12 @@ impl Log {
         // After a failed sync the kernel has dropped the dirty pages, so a later success proves nothing.
         self.refuse_if_poisoned()?;
         self.sync.finish(synced.job.id);
+        let is_metadata = self.topic_id == TopicId::METADATA;
+        chronik_types::mark!(AppendDuringSync, synced.job.end < self.end && !is_metadata);
+        chronik_types::mark!(MetadataAppendDuringSync, synced.job.end < self.end && is_metadata);
+        if chronik_types::planted!(DurableAtFinish) {
+            self.sync.durable = self.end;
+        }
         self.assert_offsets();
         Ok(self.sync.durable)
     }

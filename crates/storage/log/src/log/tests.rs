@@ -322,6 +322,26 @@ fn retention_by_time_takes_whole_segments_below_the_high_watermark() {
 }
 
 #[test]
+fn retention_frees_the_space_of_an_idle_log_on_a_full_disk() {
+    let (disk, mut log) = new();
+    log.reconfigure(Arc::new(LogOptions { retention_ms: 1, ..options() }));
+    append(&mut log, 5, 1);
+    log.roll(Millis(1)).unwrap();
+    append(&mut log, 5, 1);
+    log.sync().unwrap();
+    disk.set_capacity(disk.used_bytes());
+    // The roll of the active segment needs the space of the closed one.
+    for left in [[5], [10]] {
+        log.apply_retention(Millis(1000), log.end_offset()).unwrap().unwrap().run().unwrap();
+        assert_eq!(bases(&log), left);
+    }
+    assert!(log.has_unsynced_roll());
+    log.sync().unwrap();
+    assert!(!log.has_unsynced_roll());
+    assert_eq!(disk.deleted_open_files(), []);
+}
+
+#[test]
 fn the_retention_deadline_is_the_first_moment_with_something_to_do() {
     // Records from the past and from the future, which are committed or not.
     for (timestamp, committed) in [(100, 8), (100, 0), (700, 8), (9000, 8)] {

@@ -297,7 +297,9 @@ impl WriteBuffers {
     /// Drops the buffer of a deleted log, if it has one. Waits for a flush of it that is running.
     pub(crate) fn abandon(&self, log: &str) {
         if let Some(file) = self.of(log, Offset(i64::MAX)) {
-            let _flushed = file.flushed.lock();
+            let flushed = &mut *file.flushed.lock();
+            // The buffer is kept, and must not keep the deleted files open.
+            *flushed = Flushed::default();
             file.abandon(
                 self,
                 Abandoned { kind: io::ErrorKind::NotFound, reason: "the log is deleted".to_owned() },

@@ -369,7 +369,7 @@ fn a_journaled_append_to_a_summarized_log_survives_a_power_failure() {
     let journal = node.dir.journal().unwrap();
     journal.expect_appends();
     assert!(journal.claim_maintenance());
-    journal.maintain().unwrap();
+    while journal.maintain().unwrap() {}
     produce(&mut node.logs[0], 4, 1);
     let state = node.state();
     drop(node);

@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
+use chronik_log::disk::policy::{Policy, PolicySource};
 use chronik_log::disk::{Disk, Entry, File, FileSystem, Lock, Mode, Space, Stamp};
 use foldhash::quality::FixedState;
 use parking_lot::{Mutex, MutexGuard};
@@ -53,6 +54,9 @@ struct State {
     locks: Vec<PathBuf>,
     counts: Counts,
     prefers_whole_syncs: bool,
+    policy: Policy,
+    /// The open files, each with the path at which it was first opened and the number of its handles.
+    open: BTreeMap<NodeId, (PathBuf, usize)>,
 }
 
 impl MemoryDisk {
@@ -68,6 +72,8 @@ impl MemoryDisk {
             locks: Vec::new(),
             counts: Counts::default(),
             prefers_whole_syncs: false,
+            policy: Policy::default(),
+            open: BTreeMap::new(),
         };
         MemoryDisk { state: Arc::new(Mutex::new(state)) }
     }
@@ -89,6 +95,7 @@ impl MemoryDisk {
         }
         state.generation += 1;
         state.locks.clear();
+        state.open.clear();
         state.faults.clear();
         state.drop_unreachable();
     }
@@ -99,6 +106,7 @@ impl MemoryDisk {
         let mut state = self.state.lock();
         state.generation += 1;
         state.locks.clear();
+        state.open.clear();
     }
 
     /// Limits the sum of all files' lengths.
@@ -152,7 +160,24 @@ impl MemoryDisk {
         self.state.lock().prefers_whole_syncs = true;
     }
 
-    /// The sum of all files' lengths.
+    /// Replaces the policy, as a change of the load does on a real disk.
+    pub fn set_policy(&self, policy: Policy) {
+        self.state.lock().policy = policy;
+    }
+
+    /// Returns the files that are deleted and still open, each with a number that no other file has.
+    pub fn deleted_open_files(&self) -> Vec<(u64, PathBuf)> {
+        let state = self.state.lock();
+        let is_deleted = |id| matches!(state.nodes.get(id), Some(Node::File(file)) if file.is_deleted);
+        state
+            .open
+            .iter()
+            .filter(|(id, _)| is_deleted(*id))
+            .map(|(id, (path, _))| (*id, path.clone()))
+            .collect()
+    }
+
+    /// The sum of the lengths of all files that have a name or are open.
     pub fn used_bytes(&self) -> u64 {
         self.state.lock().used()
     }
@@ -188,9 +213,23 @@ impl State {
     }
 
     fn used(&self) -> u64 {
-        let files =
-            self.nodes.values().map(|node| if let Node::File(file) = node { file.live.len() } else { 0 });
+        let files = self.nodes.iter().map(|(id, node)| match node {
+            Node::File(file) if !file.is_deleted || self.open.contains_key(id) => file.live.len(),
+            _ => 0,
+        });
         files.sum::<usize>() as u64
+    }
+
+    /// Notes that a file, or a directory with all that it contains, has lost its name.
+    fn unlink(&mut self, id: NodeId) {
+        let mut left = vec![id];
+        while let Some(id) = left.pop() {
+            match self.nodes.get_mut(&id) {
+                Some(Node::File(file)) => file.is_deleted = true,
+                Some(Node::Dir(dir)) => left.extend(dir.live.values()),
+                None => {}
+            }
+        }
     }
 
     /// The node at a path. Relative paths start at the root.
@@ -268,6 +307,17 @@ impl MemoryFile {
             return Err(io::Error::other("the file was opened before a crash"));
         }
         Ok(state)
+    }
+}
+
+impl Drop for MemoryFile {
+    fn drop(&mut self) {
+        let Ok(mut state) = self.state() else { return };
+        let (_, handles) = state.open.get_mut(&self.node).expect("a file with a handle is open");
+        *handles -= 1;
+        if *handles == 0 {
+            state.open.remove(&self.node);
+        }
     }
 }
 
@@ -364,7 +414,7 @@ impl Drop for MemoryLock {
 /// Syncs the files one by one, and at random also persists all other unsynced data, as a sync of the file system would.
 impl FileSystem for MemoryDisk {
     fn sync(&self, _count: usize, each: &mut dyn FnMut()) -> io::Result<()> {
-        let is_whole = self.state.lock().prefers_whole_syncs;
+        let is_whole = self.state.lock().prefers_whole_syncs || self.policy().joins_whole_syncs;
         if !is_whole {
             each();
         }
@@ -378,6 +428,12 @@ impl FileSystem for MemoryDisk {
             }
         }
         Ok(())
+    }
+}
+
+impl PolicySource for MemoryDisk {
+    fn policy(&self) -> Policy {
+        self.state.lock().policy
     }
 }
 
@@ -407,6 +463,7 @@ impl Disk for MemoryDisk {
             }
             Err(error) => return Err(error),
         };
+        state.open.entry(node).or_insert_with(|| (path.to_owned(), 0)).1 += 1;
         let generation = state.generation;
         Ok(Arc::new(MemoryFile { state: self.state.clone(), path: path.to_owned(), node, generation }))
     }
@@ -417,6 +474,9 @@ impl Disk for MemoryDisk {
         let (from_dir, from_name) = state.parent_and_name(from)?;
         let (to_dir, to_name) = state.parent_and_name(to)?;
         state.check(Operation::Rename, to)?;
+        if let Some(replaced) = state.find(to).ok().filter(|replaced| *replaced != node) {
+            state.unlink(replaced);
+        }
         if from_dir == to_dir {
             let both = vec![(from_name.to_owned(), None), (to_name.to_owned(), Some(node))];
             state.dir(from_dir)?.change(both);
@@ -433,19 +493,21 @@ impl Disk for MemoryDisk {
         state.file(node)?;
         let (parent, name) = state.parent_and_name(path)?;
         state.check(Operation::Remove, path)?;
+        state.unlink(node);
         state.dir(parent)?.change(vec![(name.to_owned(), None)]);
         Ok(())
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        match state.find(path) {
-            Ok(node) => state.dir(node)?,
+        let node = match state.find(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(error),
+            found => found?,
         };
+        state.dir(node)?;
         let (parent, name) = state.parent_and_name(path)?;
         state.check(Operation::Remove, path)?;
+        state.unlink(node);
         state.dir(parent)?.change(vec![(name.to_owned(), None)]);
         Ok(())
     }
@@ -506,6 +568,10 @@ impl Disk for MemoryDisk {
 
     fn whole(&self, _path: &Path) -> Option<Arc<dyn FileSystem>> {
         Some(Arc::new(self.clone()))
+    }
+
+    fn policy_source(&self, _dir: &Path, _journal_dir: Option<&Path>) -> Arc<dyn PolicySource> {
+        Arc::new(self.clone())
     }
 
     fn space(&self, _path: &Path) -> io::Result<Space> {

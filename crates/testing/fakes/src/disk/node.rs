@@ -25,6 +25,8 @@ pub(super) struct FileNode {
     pub(super) live: Vec<u8>,
     durable: Vec<u8>,
     pending: Vec<Change>,
+    /// Whether the file has lost its name. It takes space for as long as it is open.
+    pub(super) is_deleted: bool,
 }
 
 #[derive(Debug)]
@@ -87,6 +89,7 @@ impl FileNode {
 
     pub(super) fn crash(&mut self, dice: &mut Rng) {
         self.lose_pending(dice);
+        self.is_deleted = false;
         self.live.clone_from(&self.durable);
     }
 }

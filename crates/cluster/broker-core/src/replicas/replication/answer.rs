@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use chronik_log::EpochEnd;
-use chronik_log::disk::scheduler::{Device, Work};
+use chronik_log::disk::scheduler::Work;
 use chronik_records::batch::{BatchError, Message, Verified, verify};
 use chronik_replica::partition::{
     CopyError, CopyOutcome, Fetched, Partition, make_durable_together, persist_starts,
@@ -121,13 +121,13 @@ impl Fetcher {
         }
     }
 
-    /// Passes a partition's appends to its device as background work. A quick device is left to the one sync that
-    /// follows the response, since waiting for each partition there only slows the copy down.
+    /// Passes a partition's appends to its device as background work, unless the policy leaves them to the one sync
+    /// that follows the response.
     async fn write_back(&mut self, key: Key) {
         let Some(one) = self.followed.get(&key) else { return };
-        let is_quick = one.partition.dir().device.as_deref().is_some_and(Device::is_quick);
+        let is_wanted = one.partition.dir().policy().writes_back_catch_up;
         let job = one.partition.with_log(|log, _| log.begin_write_back());
-        if let Some(job) = job.filter(|_| !is_quick) {
+        if let Some(job) = job.filter(|_| is_wanted) {
             blocking::run_as(&*self.replicas.cluster.env, Urgency::Maintenance, || job.run(Work::CatchUp))
                 .await;
         }

@@ -97,6 +97,7 @@ impl Fetcher {
         let here = Arc::clone(&self.replicas);
         let truncate = move || truncate_together(&here.checkpoints, &logs, here.cluster.env.now());
         self.truncations.running = Some(Box::pin(async move {
+            chronik_types::mark!(TruncationBegins);
             let results = blocking::run(&*replicas.cluster.env, truncate).await;
             keys.into_iter().zip(results).collect()
         }));
@@ -110,8 +111,10 @@ impl Fetcher {
         let (outdated, waiting) =
             self.truncations.waiting.drain(..).partition(|(key, _)| truncated.contains(key));
         self.truncations.waiting = waiting;
+        chronik_types::mark!(NewEpochDuringTruncation, !VecDeque::is_empty(&outdated));
         self.start_truncation();
-        let outdated = outdated.into_iter().map(|(key, truncation)| ((key, truncation.epoch), Ok(())));
+        let outdated = outdated.into_iter().filter(|_| !chronik_types::planted!(AwaitObsoleteTruncation));
+        let outdated = outdated.map(|(key, truncation)| ((key, truncation.epoch), Ok(())));
         for ((key, epoch), result) in outdated.chain(outcome) {
             if self.followed.get(&key).is_none_or(|one| one.epoch != epoch) {
                 continue;

@@ -1,5 +1,7 @@
 //! Merging, recalling and compacting segments whose bytes come from elsewhere.
 
+use std::ops::Range;
+
 use std::io::Read;
 
 use super::*;

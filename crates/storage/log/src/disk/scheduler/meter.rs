@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::Work;
+use crate::disk::policy::{Load, RATE_MIN};
 
 /// The bytes that an operation is worth. It only relates small requests to large ones: the window corrects the sum.
 pub(super) const OPERATION_COST: u64 = 32 << 10;
@@ -13,8 +14,6 @@ pub(super) const OPERATION_COST: u64 = 32 << 10;
 const OPERATION_BYTES: u64 = 256 << 10;
 /// Rates are measured over this time.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// A device that has not shown more is assumed to take this many bytes a second.
-const RATE_MIN: f64 = 20e6;
 /// Foreground requests queue if they take this many times the base latency on average, and at least this long.
 const QUEUED_FACTOR: u32 = 6;
 const QUEUED_MIN: Duration = Duration::from_millis(10);
@@ -61,7 +60,7 @@ pub struct Usage {
     pub base_latency: Duration,
     /// How much background I/O may be in flight.
     pub window_bytes: u64,
-    /// See [`super::Device::writes_once`].
+    /// Whether the device is too short of bytes to write each twice, so that appends bypass the journal.
     pub writes_once: bool,
 }
 
@@ -254,12 +253,16 @@ impl Meter {
         self.path == Path::Once
     }
 
-    pub(super) fn is_streaming(&self) -> bool {
-        self.is_streaming
-    }
-
-    pub(super) fn is_saturated_at(&self, now: Duration) -> bool {
-        self.is_saturated || !self.saturated_at.is_zero() && now < self.saturated_at + TRIAL
+    /// Returns the part of the load that this has measured.
+    pub(super) fn load(&self, now: Duration) -> Load {
+        Load {
+            is_saturated: self.is_saturated
+                || !self.saturated_at.is_zero() && now < self.saturated_at + TRIAL,
+            is_streaming: self.is_streaming,
+            lacks_bytes: self.writes_once(),
+            best_rate: self.best_rate,
+            ..Load::default()
+        }
     }
 
     /// How many bytes the device takes in this time, at the best rate.
@@ -277,7 +280,7 @@ impl Meter {
     }
 
     /// How long so many bytes take at the best rate.
-    pub(super) fn time_for(&self, bytes: u64) -> Duration {
+    fn time_for(&self, bytes: u64) -> Duration {
         Duration::from_secs_f64(bytes as f64 / self.best_rate.max(RATE_MIN))
     }
 

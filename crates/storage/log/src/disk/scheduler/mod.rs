@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::policy::{Load, Policy};
 use meter::Meter;
 pub use meter::{Amount, Limit, Usage};
 use pacing::Pacing;
@@ -29,11 +30,9 @@ use window::Window;
 const PAGE: u64 = 4096;
 /// The largest slice in bytes.
 const SLICE_MAX: u64 = 1 << 20;
-/// A sync that would take longer is written in slices first, so that small ones can pass it.
-const LONG_SYNC: Duration = Duration::from_millis(150);
 /// See [`Device::is_quick`].
 const QUICK_LATENCY: Duration = Duration::from_micros(500);
-/// See [`Device::syncs_all`].
+/// See [`Load::has_synced_whole`].
 const SYNCS_ALL_FOR: Duration = Duration::from_secs(1);
 /// The kernel is taken to have written all of a file but so many bytes.
 const DIRTY_MAX: u64 = 32 << 20;
@@ -207,37 +206,22 @@ impl Device {
         Usage { window_bytes: state.limit(), ..state.meter.usage(self.created.elapsed()) }
     }
 
-    /// Whether the device is too short of bytes to write each twice, so that appends should bypass the journal.
-    pub fn writes_once(&self) -> bool {
-        self.state.lock().meter.writes_once()
-    }
-
     /// Whether a request takes little longer than waking a thread, as on a local SSD.
-    pub fn is_quick(&self) -> bool {
+    pub(super) fn is_quick(&self) -> bool {
         self.is_quick.load(Ordering::Relaxed)
     }
 
-    /// Whether producers use so much of a quick device that the syncs of many short steps would lower their rate.
-    pub fn prefers_long_steps(&self) -> bool {
-        self.is_quick() && self.state.lock().meter.is_streaming()
+    /// Returns the measurements that the policy depends on.
+    pub(super) fn load(&self) -> Load {
+        let now = self.created.elapsed();
+        let state = self.state.lock();
+        let has_synced_whole = now < state.synced_all + SYNCS_ALL_FOR;
+        Load { has_latency: !self.is_quick(), has_synced_whole, ..state.meter.load(now) }
     }
 
-    /// Whether background work should write so many logs back one by one. For thousands on a quick device, that would
-    /// take more processor time than their shared sync takes of the device.
-    pub fn paces(&self, logs: usize) -> bool {
-        logs <= super::SHORT_STEP_LOGS || !self.is_quick()
-    }
-
-    /// Whether the syncs that producers wait for queue up.
-    pub fn is_saturated(&self) -> bool {
-        self.state.lock().meter.is_saturated_at(self.created.elapsed())
-    }
-
-    /// Whether one sync of so many bytes would hold up the others for long.
-    pub fn is_long_sync(&self, bytes: u64) -> bool {
-        let meter = &self.state.lock().meter;
-        // Slices take more operations, which only a device that is short of bytes is known to have.
-        meter.time_for(bytes) > LONG_SYNC * if meter.writes_once() { 1 } else { 4 }
+    /// Returns the policy of logs that have their journal on this device too.
+    pub(super) fn policy(&self) -> Policy {
+        Policy::decide(&self.load(), None)
     }
 
     /// How much of a recent request's latency this process's own queue explains, at the device's best rate.
@@ -284,13 +268,6 @@ impl Device {
         let mut request = self.begin(amount, bytes > 0);
         request.is_sync = true;
         request
-    }
-
-    /// Whether producers keep syncing the whole file system, which writes everybody's bytes with the fewest operations.
-    pub(super) fn syncs_all(&self) -> bool {
-        let state = self.state.lock();
-        state.meter.is_saturated_at(self.created.elapsed())
-            && self.created.elapsed() < state.synced_all + SYNCS_ALL_FOR
     }
 
     fn begin(&self, amount: Amount, takes_turn: bool) -> Request<'_> {

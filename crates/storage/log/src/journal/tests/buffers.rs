@@ -68,7 +68,7 @@ fn a_new_log_is_read_from_memory_until_its_files_are_created() {
     assert!(!disk.exists(log.dir()).unwrap() && log.begin_checkpoint().unwrap().is_none());
     let buffered = content(&log);
     assert!(journal(&dir).claim_maintenance() && !journal(&dir).claim_maintenance());
-    journal(&dir).maintain().unwrap();
+    maintain(&dir);
     assert_eq!(crate::disk::read_file(&disk, Path::new(SEGMENT)).unwrap(), buffered);
     assert_eq!((content(&log), journal(&dir).buffers().count()), (buffered, 0));
 }
@@ -169,7 +169,7 @@ fn nothing_is_buffered_on_a_disk_with_little_room() {
     let disk = MemoryDisk::new(1);
     let (dir, _) = start(&disk);
     disk.set_capacity(1 << 30);
-    journal(&dir).tick().unwrap();
+    tick(&dir);
     let mut log = open(&dir, 0).unwrap();
     append(&mut log, 10);
     assert_eq!(file_len(&disk, &log), log.size_bytes());
@@ -181,14 +181,17 @@ fn buffers_are_flushed_when_the_appends_pause() {
     let (dir, mut logs) = crowd(&disk);
     let log = buffering(&disk, &mut logs);
     log.sync().unwrap();
-    let counts = [(); 2].map(|()| journal(&dir).tick().map(|_| journal(&dir).buffers().count()).unwrap());
+    let counts = [(); 2].map(|()| {
+        tick(&dir);
+        journal(&dir).buffers().count()
+    });
     assert_eq!(counts, [1, 0]);
 }
 
 /// Ticks until the buffers have been flushed, and returns how often.
 fn ticks_until_flushed(dir: &LogDir) -> usize {
     let is_flushed = |_: &usize| {
-        journal(dir).tick().unwrap();
+        tick(dir);
         journal(dir).buffers().count() == 0
     };
     (1..1000).find(is_flushed).unwrap()

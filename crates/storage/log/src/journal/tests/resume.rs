@@ -54,7 +54,7 @@ fn a_start_writes_no_bare_log() {
         assert_eq!(disk.content(Path::new(SEGMENT)).unwrap(), before);
         assert!(logs.iter().all(|log| log.is_buffered() && log.durable_offset() == Offset(3)), "seed {seed}");
         let read = logs[0].read(Offset::ZERO, usize::MAX, Offset(3), true).unwrap().load().unwrap();
-        assert!(!journal(&dir).tick().unwrap(), "a start is no pause of the appends");
+        assert!(!tick(&dir), "a start is no pause of the appends");
         dir.bounds().lower(TOPIC, PartitionIndex(1), Bounds { start: Offset::ZERO, end: Offset(2) }).unwrap();
         logs[1].truncate_to(Offset(2), Millis(0)).unwrap();
         assert!(write(&mut logs[2], 10));
