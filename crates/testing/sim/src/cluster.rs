@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use chronik_sim_operator::Coverage;
 use chronik_types::NodeId;
+use chronik_types::marks::{self, Mark};
 
 use crate::clients::share::Cases;
 use crate::invariants::{Invariants, mirror, tiered};
@@ -17,6 +18,9 @@ use crate::world::{CLIENTS, Life, Step, World};
 
 /// Steps after which a run that does not settle has failed.
 const STEPS_MAX: u64 = 5_000_000;
+
+/// Once in so many steps, the disk of the node that took the step is checked and may get another policy.
+const DISK_STEPS: u64 = 64;
 
 /// Statistics of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -63,9 +67,16 @@ pub struct Tally {
     pub mirroring: mirror::Cases,
     /// What the operator at random has done.
     pub operator: Coverage,
+    /// How often each [`Mark`] was hit.
+    pub marks: [u64; Mark::ALL.len()],
 }
 
 impl Tally {
+    /// Returns this thread's hits of each mark, in all runs so far.
+    pub(crate) fn hits_so_far() -> [u64; Mark::ALL.len()] {
+        std::array::from_fn(|at| marks::hits(Mark::ALL[at]))
+    }
+
     /// Adds the statistics of another run.
     pub fn add(&mut self, other: &Tally) {
         self.steps += other.steps;
@@ -89,6 +100,7 @@ impl Tally {
         self.tiering.add(&other.tiering);
         self.mirroring.add(&other.mirroring);
         self.operator.add(&other.operator);
+        self.marks.iter_mut().zip(other.marks).for_each(|(sum, more)| *sum += more);
     }
 }
 
@@ -123,7 +135,9 @@ impl std::fmt::Display for Tally {
             self.shares,
             self.tiering,
             self.mirroring
-        )
+        )?;
+        let mut hit = Mark::ALL.iter().zip(self.marks).filter(|(_, count)| *count > 0);
+        hit.try_for_each(|(mark, count)| write!(f, ", {count} {mark:?}"))
     }
 }
 
@@ -250,6 +264,7 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.is_paused != paused) else { return };
         journal::note(&format!("{} {}", node.name(), if paused { "is frozen" } else { "goes on" }));
         node.set_paused(paused);
+        self.invariants.deleted_files.forget(id);
     }
 
     /// The nodes that are alive, frozen ones included.
@@ -318,6 +333,12 @@ impl Cluster {
         }
         if let Some(words) = journal::forbidden() {
             bail!("n{id} logs a forbidden line: {words}");
+        }
+        if self.tally.steps.is_multiple_of(DISK_STEPS) {
+            self.change_policy(id);
+            if !self.nodes[&id].is_paused {
+                self.invariants.deleted_files.check(&self.nodes[&id], self.world.now())?;
+            }
         }
         let Some(node) = self.nodes.get(&id).and_then(SimNode::node) else { return Ok(None) };
         self.invariants.check_node(id, self.world.now(), &node)?;

@@ -1,14 +1,16 @@
 //! The broker's `Env` in the simulation, for one run of one node.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronik_client::Address;
 use chronik_client::peers::Connector;
+use chronik_runtime::blocking::Steps;
 use chronik_runtime::env::{Blocking, Connecting, Destination, Dial, Env, OwnedTask, Task, Urgency};
 use chronik_runtime::store::Store;
 use chronik_types::Millis;
+use chronik_types::marks::{self, Mark};
 
 use crate::journal;
 use crate::network::{Host, Network};
@@ -29,8 +31,18 @@ pub struct Machine {
     pub disk_delay_us: Arc<AtomicU64>,
     /// No disk work ends before this time, in microseconds since the simulation began.
     pub disk_hangs_until_us: Arc<AtomicU64>,
+    /// The next round of syncs takes this much longer between its begin and its finish, in microseconds.
+    pub sync_stall_us: Arc<AtomicU64>,
     /// The object store that the host reaches, if any.
     pub store: Option<SimStore>,
+    stall: Arc<Mutex<Option<Stall>>>,
+}
+
+/// A delay for the first blocking job that follows a hit of `mark`.
+struct Stall {
+    mark: Mark,
+    hits_before: u64,
+    duration: Duration,
 }
 
 /// How long disk work takes at most on a good disk, in microseconds.
@@ -47,8 +59,34 @@ impl Machine {
             disk_us,
             disk_delay_us: Arc::default(),
             disk_hangs_until_us: Arc::default(),
+            sync_stall_us: Arc::default(),
             store: None,
+            stall: Arc::default(),
         }
+    }
+
+    /// Delays the first blocking job after the next hit of `mark`, and no other job.
+    pub fn stall_after(&self, mark: Mark, duration: Duration) {
+        let stall = Stall { mark, hits_before: marks::hits(mark), duration };
+        *self.stall.lock().unwrap_or_else(PoisonError::into_inner) = Some(stall);
+    }
+
+    fn take_stall(&self) -> Duration {
+        let mut stall = self.stall.lock().unwrap_or_else(PoisonError::into_inner);
+        let due = stall.take_if(|stall| marks::hits(stall.mark) > stall.hits_before);
+        due.map_or(Duration::ZERO, |stall| stall.duration)
+    }
+
+    /// Returns for how much longer the disk hangs.
+    fn hang(&self, now: Duration) -> Duration {
+        Duration::from_micros(self.disk_hangs_until_us.load(Ordering::Relaxed)).saturating_sub(now)
+    }
+
+    /// Whether the disk hangs or is slow.
+    pub fn has_disk_trouble(&self, now: Duration) -> bool {
+        self.disk_us.load(Ordering::Relaxed) > GOOD_DISK_US
+            || self.disk_delay_us.load(Ordering::Relaxed) > 0
+            || !self.hang(now).is_zero()
     }
 }
 
@@ -66,6 +104,37 @@ impl SimEnv {
     /// Creates the environment for a new run.
     pub fn new(network: Network, world: World, life: Life, machine: Machine) -> Arc<SimEnv> {
         Arc::new(SimEnv { world, network, life, machine, readings: AtomicU64::new(0) })
+    }
+}
+
+/// Blocking work that lets time pass after half of its steps. The disk's fixed delay has been waited for before the first
+/// step, but a hang that begins later holds up the rest.
+struct SteppedJob {
+    world: World,
+    life: Life,
+    machine: Machine,
+    is_sync_round: bool,
+}
+
+impl SteppedJob {
+    fn run(self, mut steps: Steps) {
+        while let Some(rest) = steps.run_next() {
+            if let Some(pause) = self.pause() {
+                return self.world.clone().work(self.life, pause, Box::new(move || self.run(rest)));
+            }
+            steps = rest;
+        }
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        let SteppedJob { world, machine, .. } = self;
+        world.chance(50).then(|| {
+            let stall_us =
+                if self.is_sync_round { machine.sync_stall_us.swap(0, Ordering::Relaxed) } else { 0 };
+            let most = Duration::from_micros(machine.disk_us.load(Ordering::Relaxed));
+            let usual = world.duration(Duration::from_micros(50), most);
+            machine.hang(world.now()) + Duration::from_micros(stall_us) + usual
+        })
     }
 }
 
@@ -113,9 +182,9 @@ impl Env for SimEnv {
 
     fn block(&self, urgency: Urgency, work: Blocking) {
         let disk_us = self.machine.disk_us.load(Ordering::Relaxed);
-        let hangs_until = Duration::from_micros(self.machine.disk_hangs_until_us.load(Ordering::Relaxed));
         let delay = Duration::from_micros(self.machine.disk_delay_us.load(Ordering::Relaxed))
-            + hangs_until.saturating_sub(self.world.now());
+            + self.machine.hang(self.world.now())
+            + self.machine.take_stall();
         let delay = if urgency == Urgency::Handover { Duration::ZERO } else { delay };
         // Callers must not rely on inline work running inline, so defer it half of the time.
         let is_quick = disk_us <= GOOD_DISK_US && delay.is_zero() && self.world.chance(50);
@@ -124,6 +193,16 @@ impl Env for SimEnv {
         }
         let after = self.world.duration(Duration::from_micros(50), Duration::from_micros(disk_us));
         self.world.work(self.life, delay + after, work);
+    }
+
+    fn block_in_steps(&self, urgency: Urgency, steps: Steps) {
+        let job = SteppedJob {
+            world: self.world.clone(),
+            life: self.life,
+            machine: self.machine.clone(),
+            is_sync_round: matches!(urgency, Urgency::Inline | Urgency::Background),
+        };
+        self.block(urgency, Box::new(move || job.run(steps)));
     }
 
     fn step_partitions(&self) -> Option<usize> {

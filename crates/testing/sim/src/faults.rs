@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use chronik_fakes::disk::{Failure, Fault, Operation};
+use chronik_log::disk::policy::Policy;
 use chronik_raft::Role;
 use chronik_types::NodeId;
 
@@ -58,7 +59,8 @@ impl Cluster {
                 let count = self.network.reset_some(30);
                 journal::note(&format!("{count} connections are reset"));
             }
-            77..=80 => self.slow_a_link(),
+            77..=78 => self.slow_a_link(),
+            79..=80 => self.stall_sync(victim, self.world.duration(200 * MS, 5000 * MS)),
             81..=88 => self.inject_disk_fault(victim),
             89..=90 => self.hang_disk(victim, self.world.duration(1000 * MS, 8000 * MS)),
             91..=93 => self.fill_disk(victim),
@@ -172,6 +174,28 @@ impl Cluster {
         self.tally.disk_faults += 1;
     }
 
+    /// Gives a node's disk another policy now and then, except in a quarter of the seeds. The limits are scaled to the
+    /// small batches of the simulation, and are drawn independently, since every combination must be safe.
+    pub(crate) fn change_policy(&self, id: NodeId) {
+        let world = &self.world;
+        if world.seed().is_multiple_of(4) || !world.chance(20) {
+            return;
+        }
+        let bytes = || [0, 300, u64::MAX][world.below(3) as usize];
+        self.nodes[&id].disk.set_policy(Policy {
+            inline_below_bytes: bytes(),
+            bypass_journal_from_bytes: world.chance(40).then(|| 1 + world.below(300)),
+            // The time before each round is random already.
+            gather_max: Duration::ZERO,
+            slice_above_bytes: bytes(),
+            checkpoint_after_bytes: bytes(),
+            write_back_logs_max: bytes() as usize,
+            writes_back_catch_up: world.chance(50),
+            takes_long_steps: world.chance(50),
+            joins_whole_syncs: world.chance(20),
+        });
+    }
+
     pub(crate) fn fill_disk(&mut self, id: NodeId) {
         let disk = &self.nodes[&id].disk;
         let left = [0, self.world.below(4000)][self.world.below(2) as usize];
@@ -193,6 +217,13 @@ impl Cluster {
         journal::note(&format!("the disk of n{id} hangs for {duration:?}"));
         let until_us = (self.world.now() + duration).as_micros() as u64;
         self.nodes[&id].machine.disk_hangs_until_us.store(until_us, Ordering::Relaxed);
+        self.tally.disk_faults += 1;
+    }
+
+    /// Makes one round of the node's syncs take `duration` longer. Its other disk work goes on.
+    pub(crate) fn stall_sync(&mut self, id: NodeId, duration: Duration) {
+        journal::note(&format!("a sync of n{id} is to take {duration:?}"));
+        self.nodes[&id].machine.sync_stall_us.store(duration.as_micros() as u64, Ordering::Relaxed);
         self.tally.disk_faults += 1;
     }
 
@@ -234,6 +265,7 @@ impl Cluster {
                 node.disk.set_capacity(u64::MAX);
                 node.machine.disk_us.store(GOOD_DISK_US, Ordering::Relaxed);
                 node.machine.disk_delay_us.store(0, Ordering::Relaxed);
+                node.machine.sync_stall_us.store(0, Ordering::Relaxed);
             }
         }
         Ok(())

@@ -7,11 +7,15 @@
 //! `--planted FAULT` plants a bug in all nodes; `--find-planted` checks that every bug in [`search::SEARCHES`] is
 //! detected, except those in [`search::SLOW`] with `--skip-slow`, or only the one that `--planted` names.
 //!
+//! `--search MINUTES` runs fresh seeds of all scenarios, or of the one named, for that long ([`fresh`]).
+//!
 //! A failing seed of `operator`, `queues` or `tables` that is run alone is shrunk to a script, unless `--echo` is given.
 //! `--script FILE` runs a script with the timing of the seeds. With `--cover`, `operator` also fails if anything is
 //! missing from its summary, or if more than one record in ten had an excuse.
 //!
 //! `--controller-cost PARTITIONS [--brokers N]` runs no scenario, and prints what such a cluster costs its controller.
+
+mod fresh;
 
 use std::io::Write;
 use std::ops::Range;
@@ -38,7 +42,7 @@ const QUICK_SEEDS_MAX: u64 = 30;
 type Exercised = fn(&Tally) -> bool;
 
 /// The scenarios by name, each with the least number of seeds that `--quick` runs, and the events that it waits for.
-const SCENARIOS: [(&str, Scenario, u64, Exercised); 24] = [
+const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("single-node", scenarios::single_node::run, 10, |sum| sum.crashes > 0 && sum.records > 100),
     ("cluster", scenarios::cluster::run, 14, |sum| with_failovers(sum, &[sum.topics, sum.records])),
     ("groups", scenarios::groups::run, 8, |sum| {
@@ -56,6 +60,10 @@ const SCENARIOS: [(&str, Scenario, u64, Exercised); 24] = [
     ("flush-settings", scenarios::flush_settings::run, 1, |_| true),
     ("zones", scenarios::zones::run, 2, |_| true),
     ("absence", scenarios::absence::run, 1, |_| true),
+    ("deletion", scenarios::deletion::run, 5, |_| true),
+    ("slow-truncation", scenarios::races::new_epoch_during_truncation, 0, |_| true),
+    ("slow-sync", scenarios::races::truncation_during_sync, 0, |_| true),
+    ("late-failback", scenarios::races::failback_at_lagging_leader, 0, |_| true),
     ("balance", scenarios::balance::run, 8, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),
     ("restore", scenarios::tiered::restore::run, 1, |sum| sum.records > 100),
@@ -102,6 +110,7 @@ struct Arguments {
     script: Option<String>,
     cover: bool,
     quick: bool,
+    search_minutes: Option<u64>,
 }
 
 impl Arguments {
@@ -120,6 +129,7 @@ impl Arguments {
             script: None,
             cover: false,
             quick: false,
+            search_minutes: None,
         };
         let mut arguments = std::env::args().skip(1);
         while let Some(argument) = arguments.next() {
@@ -138,12 +148,13 @@ impl Arguments {
                 "--script" => options.script = Some(value()?),
                 "--cover" => options.cover = true,
                 "--quick" => options.quick = true,
+                "--search" => options.search_minutes = Some(number(value()?)?),
                 "--echo" => options.echo = true,
                 "--traces" => options.traces = true,
                 other => bail!(
                     "{other}: unknown; use --scenario NAME, --seeds N, --from SEED, --planted FAULT, \
-                     --find-planted, --skip-slow, --script FILE, --cover, --quick, --traces and --echo, \
-                     or --controller-cost PARTITIONS and --brokers N"
+                     --find-planted, --skip-slow, --script FILE, --cover, --quick, --search MINUTES, --traces \
+                     and --echo, or --controller-cost PARTITIONS and --brokers N"
                 ),
             }
         }
@@ -182,11 +193,14 @@ fn run() -> Result<bool> {
     }
     let chosen = |name: &str| options.scenario.as_ref().is_none_or(|wanted| wanted == name);
     if !SCENARIOS.iter().any(|(name, ..)| chosen(name)) {
-        let names = SCENARIOS.map(|(name, ..)| name).join(", ");
+        let names = SCENARIOS.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
         bail!("--scenario {}: unknown; there are {names}", options.scenario.unwrap_or_default());
     }
     if options.quick {
         return Ok(run_quick(chosen, &options));
+    }
+    if let Some(minutes) = options.search_minutes {
+        return fresh::search(chosen, Duration::from_mins(minutes), &options);
     }
     let mut all_passed = true;
     for (name, scenario, ..) in SCENARIOS.iter().filter(|(name, ..)| chosen(name)) {
@@ -200,7 +214,7 @@ fn run() -> Result<bool> {
 /// Any change to the node changes what a seed does, so a fixed number of seeds would miss a rare event now and then.
 fn run_quick(chosen: impl Fn(&str) -> bool, options: &Arguments) -> bool {
     // The last scenarios take longest, so they start first.
-    let rows: Vec<_> = SCENARIOS.into_iter().rev().filter(|(name, ..)| chosen(name)).collect();
+    let rows: Vec<_> = SCENARIOS.iter().copied().rev().filter(|(name, ..)| chosen(name)).collect();
     let failed = AtomicU64::new(0);
     in_parallel(0..rows.len() as u64, |at| {
         let (name, scenario, seeds_min, is_exercised) = rows[at as usize];

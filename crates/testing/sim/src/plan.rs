@@ -90,6 +90,8 @@ impl Plan {
             ("controller.quorum.election.backoff.max.ms", 1000 / quick),
             ("controller.quorum.fetch.timeout.ms", 2000 / quick),
             ("replica.lag.time.max.ms", lag_ms),
+            ("log.segment.delete.delay.ms", 500),
+            ("internal.metadata.log.segment.bytes", if world.seed() % 3 == 1 { 4096 } else { 1 << 30 }),
             ("metadata.log.max.record.bytes.between.snapshots", snapshot_bytes),
             ("metadata.max.retention.bytes", if world.chance(70) { 4_000 } else { 100_000_000 }),
         ] {
@@ -200,8 +202,6 @@ fn common() -> BTreeMap<String, String> {
         ("log.dirs", DATA),
         ("broker.heartbeat.interval.ms", "500"),
         ("broker.session.timeout.ms", "3000"),
-        // Small segments, to exercise segment rolls, indexes and producer snapshots constantly.
-        ("log.segment.bytes", "4096"),
         ("chronik.journal.bytes", "32768"),
         ("log.index.interval.bytes", "256"),
         ("log.retention.check.interval.ms", "500"),

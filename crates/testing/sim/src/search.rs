@@ -11,8 +11,8 @@ use crate::scenarios::{self, Outcome, Scenario};
 /// How many seeds are tried for each fault.
 pub const SEEDS_MAX: u64 = 300;
 
-/// Each fault, the scenario that detects it, and text that the violation must contain. Only faults that at least about
-/// one seed in fifty detects are listed.
+/// Each fault, the scenario that detects it, and text that the violation must contain. At least about one seed in fifty
+/// must detect it. A test checks that no fault is left out.
 pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::FollowersPropose, scenarios::cluster::run, "Failed to propose"),
     (PlantedFault::SkipPersist, scenarios::cluster::run, "epochs go up"),
@@ -22,6 +22,18 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::TruncateToHighWatermark, scenarios::cluster::run, "replicas_agree"),
     (PlantedFault::HighWatermarkAlone, scenarios::cluster::run, "replicas_agree"),
     (PlantedFault::JoinIsrUnchecked, scenarios::cluster::run, "is in sync with"),
+    (PlantedFault::IgnoreDivergence, scenarios::cluster::run, "other bytes"),
+    (PlantedFault::TrustProposedIsr, scenarios::cluster::run, "is in sync with"),
+    (
+        PlantedFault::AwaitObsoleteTruncation,
+        scenarios::races::new_epoch_during_truncation,
+        "never in sync again",
+    ),
+    (PlantedFault::DurableAtFinish, scenarios::single_node::run, ""),
+    (PlantedFault::SkipFolderSync, scenarios::single_node::run, ""),
+    (PlantedFault::DropEntriesUnsynced, scenarios::single_node::run, ""),
+    (PlantedFault::SkipCancellation, scenarios::cluster::run, ""),
+    (PlantedFault::KeepRolledSegmentOpen, scenarios::deletion::run, "space is freed"),
     (PlantedFault::SendMarkersOnce, scenarios::transactions::run, "no rest"),
     (PlantedFault::ReplayAbortAsCommit, scenarios::transactions::run, "copied once"),
     (PlantedFault::SkipVerification, scenarios::transactions::run, "all or nothing"),
@@ -29,6 +41,8 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::GiveBeforeRevoked, scenarios::groups::run, "one owner"),
     (PlantedFault::TakeStaleCommits, scenarios::groups::run, "commits stay"),
     (PlantedFault::AnswerUncommitted, scenarios::groups::run, "commits stay"),
+    (PlantedFault::LoadCommitted, scenarios::groups::run, "was acknowledged"),
+    (PlantedFault::TakeFencedCommits, scenarios::groups::run, "was taken in generation"),
     (PlantedFault::DeliverTwice, scenarios::share::run, "one holder"),
     (PlantedFault::AcknowledgeBeforeDurable, scenarios::share::run, "acknowledged stays"),
     (PlantedFault::DropShareBatches, scenarios::share::run, "acknowledged stays"),
@@ -93,6 +107,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::WriteMarkersToMirror, scenarios::mirror::run, "read-only"),
     (PlantedFault::DeleteMirroredRecords, scenarios::mirror::run, "read-only"),
     (PlantedFault::CutOverUnfenced, scenarios::mirror::run, "cut-over is whole"),
+    (PlantedFault::EndFailbackEarly, scenarios::races::failback_at_lagging_leader, "ended before"),
     (PlantedFault::UnderstateLag, scenarios::mirror::run, "lag is honest"),
 ];
 

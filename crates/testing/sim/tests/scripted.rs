@@ -10,6 +10,7 @@ use chronik_sim::journal;
 use chronik_sim::scenarios::mirror::replay;
 use chronik_sim::scenarios::{self, Outcome, Scenario};
 use chronik_sim::world::quiet_halts;
+use chronik_types::planted::PlantedFault;
 
 fn run(scenario: Scenario, seed: u64) -> Outcome {
     quiet_halts();
@@ -31,13 +32,27 @@ fn a_seed_is_one_run() {
     assert_ne!(runs[0].trace, runs[2].trace);
 }
 
+#[test]
+#[cfg(debug_assertions)]
+fn the_races_are_met_and_do_no_harm() {
+    use chronik_sim::scenarios::races;
+    use chronik_sim::search::run_until_hit;
+    use chronik_types::marks::Mark;
+
+    quiet_halts();
+    journal::collect_log_lines();
+    run_until_hit(scenarios::single_node::run, Mark::AppendDuringSync);
+    run_until_hit(scenarios::single_node::run, Mark::MetadataAppendDuringSync);
+    run_until_hit(scenarios::absence::run, Mark::ReleaseDuringJournalStep);
+    run_until_hit(races::truncation_during_sync, Mark::NewEpochDuringSync);
+    run_until_hit(races::truncation_during_sync, Mark::TruncationDuringSync);
+    run_until_hit(races::new_epoch_during_truncation, Mark::NewEpochDuringTruncation);
+    run_until_hit(races::failback_at_lagging_leader, Mark::LeaderUnawareOfFailback);
+}
+
 /// No script can time these races. A change of the product may lead the seeds past them, which the long run makes up for.
 #[test]
 fn the_seeds_that_have_found_races_pass() {
-    // A follower's leader gets a new epoch during a truncation.
-    run(scenarios::share::run, 795);
-    // A leader learns of a failback after the mirror coordinator has asked it.
-    run(scenarios::mirror::run, 947);
     // A producer returns to a leader that was replaced while it hung, or while its disk was full.
     run(scenarios::cluster::run, 240);
     run(scenarios::cluster::run, 338);
@@ -168,9 +183,24 @@ fn a_mirror_forwards_dead_letters_without_the_rights_of_a_broker() {
 }
 
 #[test]
+fn every_planted_fault_is_switched_on() {
+    let searched = chronik_sim::search::SEARCHES.iter().map(|(fault, ..)| *fault);
+    let switched_on: Vec<_> = searched.chain(TABLE_FAULTS.map(|(fault, _)| fault)).collect();
+    let unused: Vec<_> = PlantedFault::ALL.iter().filter(|fault| !switched_on.contains(fault)).collect();
+    assert!(unused.is_empty(), "nothing finds {unused:?}: give each a row in search::SEARCHES, or remove it");
+}
+
+/// The faults that a script finds, each with the difference that `chronik table verify` must report.
+const TABLE_FAULTS: [(PlantedFault, &str); 3] = [
+    (PlantedFault::KeepPlaceholders, "offset 2 of partition 0 has Debezium's placeholder"),
+    (PlantedFault::CompareKeyBytes, "offset 0 of partition 0 has a row, although a later record"),
+    (PlantedFault::KeepColumnScale, "offset 2 of partition 0 has another value than its record in price"),
+];
+
+#[test]
 #[cfg(debug_assertions)]
 fn table_verify_finds_wrong_values_and_wrong_keys() {
-    use chronik_types::planted::{self, PlantedFault};
+    use chronik_types::planted;
 
     // The update has a wider key, a price with more places, and Debezium's placeholder for a large value.
     const SCRIPT: &str = "
@@ -187,11 +217,7 @@ fn table_verify_finds_wrong_values_and_wrong_keys() {
     journal::collect_log_lines();
     let violation = |fault| planted::with(fault, || scenarios::operator::replay(SCRIPT, 0, false)).violation;
     assert_eq!(violation(None), None);
-    for (fault, difference) in [
-        (PlantedFault::KeepPlaceholders, "offset 2 of partition 0 has Debezium's placeholder"),
-        (PlantedFault::CompareKeyBytes, "offset 0 of partition 0 has a row, although a later record"),
-        (PlantedFault::KeepColumnScale, "offset 2 of partition 0 has another value than its record in price"),
-    ] {
+    for (fault, difference) in TABLE_FAULTS {
         let found = violation(Some(fault)).unwrap_or_default();
         assert!(found.contains(difference), "{fault:?}: {found}");
     }

@@ -45,14 +45,20 @@ impl Clients {
         self.create_topic_with(partitions, replication_factor, &[]).await;
     }
 
-    /// Creates the workload's topic with these config overrides, retrying until it exists.
+    /// Creates the workload's topic with these config overrides, retrying until it exists. Unless they say otherwise,
+    /// its segments are small, so that rolls, indexes and producer snapshots meet the faults.
     pub async fn create_topic_with(
         &self,
         partitions: i32,
         replication_factor: i16,
         configs: &[(&'static str, &'static str)],
     ) {
-        self.create_named_topic(&self.topic, partitions, replication_factor, configs).await;
+        let mut configs = configs.to_vec();
+        if !configs.iter().any(|(key, _)| key.ends_with("segment.bytes")) {
+            // `segment.bytes` is never below 1 MiB.
+            configs.push(("internal.segment.bytes", "4096"));
+        }
+        self.create_named_topic(&self.topic, partitions, replication_factor, &configs).await;
     }
 
     /// Creates a topic with these config overrides, retrying until it exists.

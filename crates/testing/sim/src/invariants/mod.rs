@@ -25,6 +25,7 @@ mod one_time_per_batch;
 mod only_the_leader_proposes;
 mod replicas_agree;
 pub mod share;
+mod space_is_freed;
 pub mod tiered;
 mod violation;
 mod votes_are_kept;
@@ -42,6 +43,7 @@ use chronik_types::{NodeId, Offset};
 pub use balancing_does_no_harm::Balancing;
 use balancing_does_no_harm::Moment;
 pub use committed_prefix::{Committed, CommittedChange};
+pub use space_is_freed::DeletedFiles;
 pub use violation::Violation;
 
 /// Partition replicas are checked only once in this many steps.
@@ -62,6 +64,8 @@ pub struct Invariants {
     pub ignores_replicas: bool,
     /// What automatic balancing has done.
     pub balancing: Balancing,
+    /// The deleted files that nodes have open.
+    pub deleted_files: DeletedFiles,
     leaders: one_leader_per_epoch::Leaders,
     votes: votes_are_kept::Votes,
     batches: log_matching::Batches,
@@ -88,6 +92,7 @@ impl Invariants {
     /// Forgets the state of a node that has stopped, since a restart may lose some of it.
     pub fn life_ends(&mut self, node: NodeId) {
         self.last.remove(&node);
+        self.deleted_files.forget(node);
         self.replicas.life_ends(node);
         self.tiered.iter().for_each(|history| history.life_ends(node));
     }

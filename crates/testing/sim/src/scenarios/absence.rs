@@ -19,7 +19,6 @@ use crate::world::World;
 const CONFIGS: &[(&str, &str)] = &[
     ("cleanup.policy", "compact,delete"),
     ("delete.retention.ms", "100"),
-    ("internal.segment.bytes", "4096"),
     ("min.cleanable.dirty.ratio", "0.01"),
 ];
 const ROUNDS: u32 = 2;
@@ -74,17 +73,6 @@ fn rounds(cluster: &mut Cluster) -> Result<()> {
         }
     }
     Ok(())
-}
-
-impl Cluster {
-    /// Runs a client to its end.
-    fn complete<F>(&mut self, clients: &mut Clients, client: impl FnOnce(Clients) -> F) -> Result<()>
-    where
-        F: Future<Output = ()> + Send + 'static,
-    {
-        clients.run("c1", client);
-        self.expect_within(SETTLE_MAX, "the client has finished", |_| !clients.are_busy())
-    }
 }
 
 /// Returns the keys that a consumer of this node's replica would end up with.

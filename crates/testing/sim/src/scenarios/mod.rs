@@ -7,6 +7,7 @@ pub mod absence;
 pub mod balance;
 pub mod cluster;
 pub mod damage;
+pub mod deletion;
 pub mod disk_moves;
 pub mod failover;
 pub mod flush_settings;
@@ -17,6 +18,7 @@ pub mod long_full_disk;
 pub mod lost_writes;
 pub mod mirror;
 pub mod operator;
+pub mod races;
 #[cfg(debug_assertions)]
 pub mod scale;
 pub mod second_cluster;
@@ -53,11 +55,14 @@ pub fn run(scenario: Scenario, seed: u64, echo: bool) -> Outcome {
     journal::begin(echo);
     let world = World::new(seed);
     let mut tally = Tally::default();
+    let hits_before = Tally::hits_so_far();
     let violations = match scenario(&world, &mut tally) {
         Ok(violations) => violations,
         Err(error) => vec![format!("{error:#} (at {:?}, step {})", world.now(), world.steps())],
     };
     tally.steps = world.steps();
+    let hits = Tally::hits_so_far();
+    tally.marks = std::array::from_fn(|at| hits[at] - hits_before[at]);
     tally.disk_waits = journal::disk_waits();
     let history = if violations.is_empty() { Vec::new() } else { journal::lines() };
     Outcome { trace: world.trace(), tally, violations, history }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use chronik_types::NodeId;
+use chronik_types::marks::{self, Mark};
 
 use crate::clients::Clients;
 use crate::clients::records::Oracle;
@@ -60,6 +61,10 @@ fn fault_phase(cluster: &mut Cluster) -> Result<()> {
         match cluster.world.below(100) {
             0..=24 => cluster.inject_disk_fault(NODE),
             25..=44 => cluster.crash_for_a_moment(Death::Killed)?,
+            45..=69 => {
+                cluster.run_past_overlap()?;
+                cluster.crash_for_a_moment(Death::PowerLoss)?;
+            }
             _ => cluster.crash_for_a_moment(Death::PowerLoss)?,
         }
     }
@@ -67,6 +72,16 @@ fn fault_phase(cluster: &mut Cluster) -> Result<()> {
 }
 
 impl Cluster {
+    /// Runs until shortly after a sync has finished that does not cover its log's last append.
+    fn run_past_overlap(&mut self) -> Result<()> {
+        let before = marks::hits(Mark::AppendDuringSync);
+        let until = self.world.now() + Duration::from_millis(500);
+        while marks::hits(Mark::AppendDuringSync) == before && self.world.now() < until {
+            self.step()?;
+        }
+        self.run_for(self.world.duration(Duration::from_micros(100), Duration::from_millis(5)))
+    }
+
     fn crash_for_a_moment(&mut self, death: Death) -> Result<()> {
         self.crash(NODE, death);
         self.start(NODE)

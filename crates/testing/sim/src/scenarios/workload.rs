@@ -88,6 +88,19 @@ impl Cluster {
         self.run_until(self.world.now() + duration, |_| false)
     }
 
+    /// Starts a client, and runs until all clients have ended.
+    pub(super) fn complete<F>(
+        &mut self,
+        clients: &mut Clients,
+        client: impl FnOnce(Clients) -> F,
+    ) -> Result<()>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        clients.run("c1", client);
+        self.expect_within(SETTLE_MAX, "the client has finished", |_| !clients.are_busy())
+    }
+
     /// Injects random faults for `duration`, with pauses of up to `pause_max`, and then repairs them all. Some are
     /// aimed at the leaders of the `targets` topics.
     pub(super) fn inject_faults(

@@ -8,9 +8,11 @@
 //! | `CLUSTER begin NUMBER`, `CLUSTER commit NUMBER` | that producer writes one record to partition 0, and commits it |
 //! | `CLUSTER commit-offset PARTITION OFFSET` | commits for the group that is followed |
 //! | `CLUSTER hold NODES` | kills these nodes, and starts all others |
+//! | `CLUSTER delay FROM TO MS` | delays what one node sends to another, for three times as long |
 //! | `offsets-follow` | waits until the copy has that group's offsets |
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_types::{NodeId, Offset, PartitionIndex};
@@ -19,7 +21,8 @@ use super::Operator;
 use super::settle::failed;
 use super::sites::Sites;
 use crate::clients::mirror::{Kind, Producer, commit, watch};
-use crate::cluster::Tally;
+use crate::cluster::{Repair, Tally};
+use crate::plan::host;
 use crate::world::World;
 
 /// Runs `script` on two clusters whose nodes have the roles of `layouts`, and then lets them settle. The topic has one
@@ -73,6 +76,13 @@ impl Operator {
             [_, "hold", ref nodes @ ..] => {
                 let nodes = nodes.iter().map(|id| id.parse().map(NodeId));
                 self.hold(side, &nodes.collect::<Result<Vec<_>, _>>()?)
+            }
+            [_, "delay", from, to, millis] => {
+                let delay = Duration::from_millis(millis.parse()?);
+                let cluster = &mut sites.clusters()[side];
+                cluster.network.slow_down(&host(NodeId(from.parse()?)), &host(NodeId(to.parse()?)), delay);
+                cluster.repair_in(3 * delay, Repair::Network);
+                Ok(())
             }
             ["offsets-follow"] => self.await_offsets(),
             ["try", ref step @ ..] => self.step(&step.join(" ")).map(drop),

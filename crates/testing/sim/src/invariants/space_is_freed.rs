@@ -1,0 +1,43 @@
+//! Deleting a file frees its space: no node keeps a deleted file open for longer than a read or a sync takes.
+//!
+//! Time counts only while the node runs and its disk is quick.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_types::NodeId;
+
+use super::violation::Violation;
+use crate::node::SimNode;
+
+/// How long a deleted file may stay open.
+const OPEN_MAX: Duration = Duration::from_secs(10);
+
+/// Since when each node has been seen with each of its deleted files open.
+#[derive(Default)]
+pub struct DeletedFiles(BTreeMap<NodeId, BTreeMap<u64, Duration>>);
+
+impl DeletedFiles {
+    /// Starts the time of a node's files again, because the node was stopped or frozen.
+    pub fn forget(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
+    /// Checks the files that a node has open.
+    pub fn check(&mut self, node: &SimNode, now: Duration) -> Result<(), Violation> {
+        let before = self.0.remove(&node.id).unwrap_or_default();
+        if node.machine.has_disk_trouble(now) {
+            return Ok(());
+        }
+        for (file, path) in node.disk.deleted_open_files() {
+            let since = before.get(&file).copied().unwrap_or(now);
+            if now > since + OPEN_MAX {
+                let what =
+                    format!("n{} has kept the deleted {} open since {since:?}", node.id, path.display());
+                return Err(Violation::new("space is freed", what));
+            }
+            self.0.entry(node.id).or_default().insert(file, since);
+        }
+        Ok(())
+    }
+}

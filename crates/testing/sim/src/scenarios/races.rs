@@ -1,0 +1,152 @@
+//! Races that random faults cause too rarely. Each scenario arranges one, and its test runs seeds until the node's
+//! [`Mark`] shows that the race has happened.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chronik_types::marks::{self, Mark};
+use chronik_types::{ErrorCode, NodeId};
+
+use super::cluster::{SETTLE_MAX, is_fully_replicated};
+use super::workload::Configs;
+use crate::clients::Clients;
+use crate::clients::keyed::Model;
+use crate::clients::moves::reassign;
+use crate::cluster::{Cluster, Repair, Tally};
+use crate::invariants::mirror::Case;
+use crate::node::Death;
+use crate::plan::{Plan, host};
+use crate::world::World;
+
+/// Longer than a broker's session, so that its partition gets another leader meanwhile.
+const STALL: Duration = Duration::from_secs(7);
+
+/// A partition on two of three brokers.
+struct Pair {
+    cluster: Cluster,
+    clients: Clients,
+    leader: NodeId,
+    follower: NodeId,
+    spare: NodeId,
+}
+
+impl Pair {
+    /// Starts the cluster, runs `race`, and waits until the follower is in sync again.
+    fn run(
+        world: &World,
+        tally: &mut Tally,
+        configs: Configs,
+        race: impl FnOnce(&mut Pair) -> Result<()>,
+    ) -> Result<Vec<String>> {
+        let mut cluster = Cluster::new(world, Plan::separate_controller())?;
+        let mut clients =
+            Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
+        cluster.start_all()?;
+        cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
+        cluster.complete(&mut clients, |here| async move { here.create_topic_with(1, 2, configs).await })?;
+        cluster.complete(&mut clients, |here| here.write_keys(Model::default(), 2, None))?;
+        let partition = cluster.partitions().pop().context("the topic has a partition")?;
+        let other = |is_replica| {
+            let mut others = cluster.plan.broker_ids().into_iter().filter(|id| *id != partition.leader);
+            others.find(|id| partition.replicas.contains(id) == is_replica).context("there are three brokers")
+        };
+        let follower = other(true)?;
+        let spare = other(false)?;
+        let mut pair = Pair { cluster, clients, leader: partition.leader, follower, spare };
+        let found = race(&mut pair).and_then(|()| pair.cluster.heal());
+        let found =
+            found.and_then(|()| pair.cluster.expect_within(SETTLE_MAX, "in sync again", is_fully_replicated));
+        *tally = pair.cluster.tally.clone();
+        found.map(|()| Vec::new())
+    }
+
+    /// Has the leader append a batch that its follower does not get. Its client tries again until that is replaced.
+    fn diverge(&mut self) -> Result<()> {
+        self.cluster.network.cut(&host(self.leader), &host(self.follower));
+        self.clients.run("c1", |here| here.write_keys(Model::default(), 1, None));
+        self.cluster.run_for(Duration::from_millis(300))
+    }
+
+    fn reassign(&mut self, replicas: Option<Vec<NodeId>>) -> Result<()> {
+        self.cluster.complete(&mut self.clients, |here| async move {
+            while !matches!(
+                reassign(&mut here.open_any().await, 0, replicas.clone()).await,
+                Ok(ErrorCode::None)
+            ) {
+                here.pause().await;
+            }
+        })
+    }
+}
+
+/// A follower's truncation is slow, and its leader gets a new epoch meanwhile ([`Mark::NewEpochDuringTruncation`]).
+///
+/// # Errors
+/// An invariant is violated, or the follower never catches up.
+pub fn new_epoch_during_truncation(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    Pair::run(world, tally, &[], |pair| {
+        pair.diverge()?;
+        let Pair { cluster, clients, leader, follower, spare } = pair;
+        cluster.crash(*leader, Death::PowerLoss);
+        cluster.repair(Repair::Network)?;
+        cluster.expect_within(SETTLE_MAX, "the client has finished", |_| !clients.are_busy())?;
+        cluster.crash(*spare, Death::Killed);
+        cluster.nodes[leader].machine.stall_after(Mark::TruncationBegins, STALL);
+        let before = marks::hits(Mark::TruncationBegins);
+        cluster.start(*leader)?;
+        cluster.run_until(world.now() + STALL, |_| marks::hits(Mark::TruncationBegins) > before)?;
+        // Cancelling a move removes a replica, which raises the epoch and keeps the leader.
+        let replicas = vec![*follower, *leader, *spare];
+        pair.reassign(Some(replicas))?;
+        pair.reassign(None)
+    })
+}
+
+/// A leader is replaced during a slow sync, and truncates the records of that sync before it finishes
+/// ([`Mark::TruncationDuringSync`]). Only with a relaxed `flush.messages` does a follower fetch before its sync ends.
+///
+/// # Errors
+/// An invariant is violated, or the former leader never catches up.
+pub fn truncation_during_sync(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    Pair::run(world, tally, &[("flush.messages", "2")], |pair| {
+        pair.cluster.run_for(Duration::from_millis(300))?;
+        pair.cluster.stall_sync(pair.leader, STALL);
+        pair.diverge()?;
+        let Pair { cluster, clients, leader, follower, .. } = pair;
+        cluster.set_paused(*leader, true);
+        let is_replaced = |cluster: &Cluster| cluster.partitions().iter().all(|one| one.leader == *follower);
+        cluster.expect_within(SETTLE_MAX, "another leader", is_replaced)?;
+        cluster.repair(Repair::Network)?;
+        cluster.set_paused(*leader, false);
+        cluster.expect_within(SETTLE_MAX, "the client has finished", |_| !clients.are_busy())?;
+        cluster.run_for(STALL)?;
+        cluster.complete(clients, |here| here.write_keys(Model::default(), 2, None))
+    })
+}
+
+/// The leader of a partition learns of a failback later than the mirror's coordinator
+/// ([`Mark::LeaderUnawareOfFailback`]).
+///
+/// # Errors
+/// An invariant is violated, the copy fails, or the clusters do not settle.
+pub fn failback_at_lagging_leader(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    // Broker 12 coordinates the mirror, and 13 leads the partition.
+    const SCRIPT: &str = "
+        source write 0
+        copy chronik mirror create m --source n1:9092 --no-check
+        copy chronik mirror start m --topic orders
+        copy wait 500
+        copy reassign orders 0 13
+        copy wait 1000
+        copy chronik mirror stop m --yes
+        copy write 0
+        copy write 0
+        source write 0
+        copy delay 11 13 600
+        try copy mirror
+        copy wait 3000";
+    let violations = super::mirror::replay(world, tally, ["voter+broker", "voter broker broker"], SCRIPT)?;
+    let has_failed = tally.mirroring.0[Case::Failure as usize] > 0;
+    ensure!(!has_failed, "the copy has failed, because its failback ended before the leader had truncated");
+    Ok(violations)
+}
