@@ -2,7 +2,7 @@
 //!
 //! This does what `cargo fuzz run` does (coverage, address sanitizer, libFuzzer), so that a machine with only Rust and
 //! a C++ compiler can fuzz. The corpus in `fuzz/corpus/<target>` is only read. New inputs go to the target directory,
-//! where a failing one is left with the command that reproduces it.
+//! where a failing one is left with the command that reproduces it. The build is optimized, and keeps its assertions.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -18,6 +18,8 @@ const RUSTFLAGS: &str = "--cfg fuzzing -Zsanitizer=address -Cpasses=sancov-modul
     -Cllvm-args=-sanitizer-coverage-level=4 -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
     -Cllvm-args=-sanitizer-coverage-pc-table -Cllvm-args=-sanitizer-coverage-trace-compares";
 
+const ALLOCATION_MAX_MIB: u32 = 256;
+
 #[derive(clap::Args)]
 pub struct Options {
     /// Targets to run; all of them if none is named
@@ -26,7 +28,7 @@ pub struct Options {
     #[arg(long, default_value_t = 60)]
     seconds: u32,
     /// The largest allocation that one input may cause, in MiB
-    #[arg(long, default_value_t = 256)]
+    #[arg(long, default_value_t = ALLOCATION_MAX_MIB)]
     allocation_max: u32,
 }
 
@@ -38,7 +40,7 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let target_dir = repo.target_dir()?.join("fuzz");
     let host = host_triple()?;
-    Step::new("build", "cargo build --package chronik-fuzz")
+    Step::new("build", "cargo build --profile simulation --package chronik-fuzz")
         .argument("--target")
         .argument(&host)
         .argument("--target-dir")
@@ -52,6 +54,13 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Runs all targets, for equal parts of `seconds`.
+pub fn run_all_within(repo: &Repo, seconds: u32) -> Result<()> {
+    // libFuzzer takes 0 seconds for no limit.
+    let seconds = (seconds / u32::try_from(targets(repo).len())?.max(1)).max(1);
+    run(&Options { targets: Vec::new(), seconds, allocation_max: ALLOCATION_MAX_MIB })
+}
+
 fn run_target(repo: &Repo, target_dir: &Path, host: &str, name: &str, options: &Options) -> Result<()> {
     let kept = repo.root().join("fuzz/corpus").join(name);
     let grown = target_dir.join("corpus").join(name);
@@ -59,7 +68,7 @@ fn run_target(repo: &Repo, target_dir: &Path, host: &str, name: &str, options: &
     for folder in [&grown, &artifacts] {
         std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     }
-    let binary = target_dir.join(host).join("debug/chronik-fuzz");
+    let binary = target_dir.join(host).join("simulation/chronik-fuzz");
     let step = Step::new("fuzz", "")
         .program(&binary)
         .env("CHRONIK_FUZZ_TARGET", name)

@@ -1,9 +1,10 @@
 //! The project's own tasks, run as `cargo xtask <command>`.
 //!
 //! `tidy` checks the rules about the code that no compiler knows, `fuzz` builds and runs the fuzz targets
-//! without an installed `cargo-fuzz`, `deny` checks the licences and known vulnerabilities of the
-//! dependencies, `image` builds a container image, `release` all that is shipped, `ci` runs all that CI runs, in
-//! order, and `bench` compares Chronik with other brokers. Nothing here is part of the product.
+//! without an installed `cargo-fuzz`, `search` runs them and fresh seeds for a given time, `deny` checks the licences
+//! and known vulnerabilities of the dependencies, `image` builds a container image, `release` all that is shipped, `ci`
+//! runs all that CI runs, in order, and `bench` compares Chronik with other brokers.
+//! Nothing here is part of the product.
 
 #![allow(unreachable_pub, reason = "in a binary, `pub` means: for the other modules")]
 
@@ -15,6 +16,7 @@ mod image;
 mod macos;
 mod release;
 mod repo;
+mod search;
 mod site;
 mod step;
 mod tidy;
@@ -45,6 +47,8 @@ enum Command {
     CheckMacos(macos::Options),
     /// Build the fuzz targets and run them for a bounded time on the checked-in corpus
     Fuzz(fuzz::Options),
+    /// Search for faults for a given time, with fresh seeds of the simulator and with the fuzz targets
+    Search(search::Options),
     /// Build the binary and one container image, without a container engine
     Image(image::Options),
     /// Build a release into a folder: archive, .deb, images, chart, wheel, symbols, licences, SBOM and checksums
@@ -72,6 +76,7 @@ fn run(command: Command) -> Result<()> {
         Command::Deny => deny::run(),
         Command::CheckMacos(options) => macos::run(&options),
         Command::Fuzz(options) => fuzz::run(&options),
+        Command::Search(options) => search::run(&options),
         Command::Image(options) => image::run(&options),
         Command::Release(options) => release::run(&options),
         Command::Site(options) => site::run(&options),

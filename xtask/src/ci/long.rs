@@ -17,6 +17,7 @@ use super::record::{self, Outcome};
 use crate::image::archive::sha256;
 use crate::image::build::output;
 use crate::repo::Repo;
+use crate::search::SIMULATOR;
 use crate::step::Step;
 
 #[derive(clap::Args)]
@@ -35,9 +36,6 @@ pub struct Options {
     #[arg(long)]
     minutes: Option<u64>,
 }
-
-/// `cargo sim` in a build that is several times as fast. A seed takes the same course in both.
-const SIMULATOR: &str = "cargo run --profile simulation --package chronik-sim --";
 
 /// The scenarios that get many seeds: how many in all, and how many in a unit.
 const SEEDS: [(&str, usize, usize); 10] = [
@@ -86,6 +84,7 @@ pub fn units(repo: &Repo) -> Vec<Step> {
         [500, 510, 520].map(|from| Step::new("scenarios", &format!("{SIMULATOR} --seeds 10 --from {from}"))),
     );
     units.push(Step::new("planted", &format!("{SIMULATOR} --find-planted")));
+    units.push(Step::new("search", &format!("{SIMULATOR} --search 120")));
     units.extend(properties());
     units.extend([
         Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
