@@ -88,6 +88,11 @@ pub fn units(repo: &Repo) -> Vec<Step> {
     units.extend(properties());
     units.extend([
         Step::new("scale", &format!("{OPTIMIZED_TESTS} work_follows")).env("SCALE_PARTITIONS", "50000"),
+        Step::new(
+            "threads",
+            "cargo test --package chronik-log --lib --target-dir target/shuttle tests::threads",
+        )
+        .env("RUSTFLAGS", "--cfg shuttle"),
         Step::new("macos", "cargo xtask check-macos --workspace"),
         Step::new("portable", "cargo test --workspace --features portable"),
         Step::new("release", "cargo build --release --features ring"),

@@ -11,6 +11,9 @@
 
 #[cfg(test)]
 extern crate self as chronik_log;
+// See `journal/tests/threads.rs`.
+#[cfg(all(test, shuttle))]
+extern crate shuttle_parking_lot as parking_lot;
 
 mod bounds;
 mod checkpoint;

@@ -4,6 +4,8 @@ mod buffers;
 mod deferred;
 mod device;
 mod resume;
+#[cfg(shuttle)]
+mod threads;
 
 use std::io::ErrorKind;
 
