@@ -65,4 +65,6 @@ marks! {
     NewEpochDuringTruncation,
     /// A partition's leader has reported its status before it learned of a failback.
     LeaderUnawareOfFailback,
+    /// A producer goes on at a leader that may have been replaced, which lacks its latest batches.
+    GapAtReplacedLeader,
 }

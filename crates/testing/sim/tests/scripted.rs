@@ -50,12 +50,12 @@ fn the_races_are_met_and_do_no_harm() {
     run_until_hit(races::failback_at_lagging_leader, Mark::LeaderUnawareOfFailback);
 }
 
-/// No script can time these races. A change of the product may lead the seeds past them, which the long run makes up for.
 #[test]
-fn the_seeds_that_have_found_races_pass() {
-    // A producer returns to a leader that was replaced while it hung, or while its disk was full.
-    run(scenarios::cluster::run, 240);
-    run(scenarios::cluster::run, 338);
+fn a_producer_returns_to_a_leader_that_has_been_replaced() {
+    chronik_sim::search::run_until_hit(
+        scenarios::leader_changes::run,
+        chronik_types::marks::Mark::GapAtReplacedLeader,
+    );
 }
 
 const ONE_NODE: &str = "voter+broker";

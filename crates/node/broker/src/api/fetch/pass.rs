@@ -161,7 +161,7 @@ impl Pass {
                 }
                 Err(code) => {
                     self.is_urgent = true;
-                    (refused(scan.image, &key, code), true)
+                    (refused(scan.image, &key, code, scan.limits.requester.header.version), true)
                 }
             };
         let has_changed = session.slot(at).is_some_and(|slot| slot.has_changed(reported_state(&answer)));
@@ -396,7 +396,9 @@ impl Pass {
     pub(super) fn answer(self, limits: &Limits, context: &FetchContext) -> FetchResponse {
         let requester = &limits.requester;
         let is_consumer = matches!(limits.who, ReaderKind::Consumer(_));
-        if is_consumer {
+        if let ReaderKind::Follower(follower) = &limits.who {
+            follower.heard.set_answered(requester.cluster().env.elapsed());
+        } else {
             if let Some(debt) = requester.byte_debt() {
                 requester.throttle.throttle_for(debt);
                 // An incremental fetch keeps its session, and its partitions stay pending. A new session is closed,
@@ -562,9 +564,12 @@ fn reported_state(answer: &FetchedPartition) -> ReportedState {
 }
 
 /// Builds a partition's error response, with the current leader if the client asked the wrong broker (KIP-951).
-fn refused(image: &MetadataImage, key: &PartitionKey, code: ErrorCode) -> FetchedPartition {
+///
+/// Versions 12 to 15 have that field only for the quorum. They cannot give the leader's address, so a client would be
+/// sent to a broker that it may not know.
+fn refused(image: &MetadataImage, key: &PartitionKey, code: ErrorCode, version: i16) -> FetchedPartition {
     let mut answer = FetchedPartition::refused(key.partition, code);
-    if matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
+    if version >= 16 && matches!(code, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
         let topic = match &key.topic {
             SessionTopic::Name(name) => image.state.topic_named(name),
             SessionTopic::Id(id) => image.state.topic(*id),
