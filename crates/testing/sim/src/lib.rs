@@ -15,8 +15,6 @@ pub mod controller_cost;
 pub mod env;
 pub mod faults;
 pub mod invariants;
-pub mod journal;
-pub mod network;
 pub mod node;
 pub mod outside;
 pub mod plan;
@@ -25,4 +23,5 @@ pub mod search;
 pub mod serve;
 pub mod store;
 pub mod tools;
-pub mod world;
+
+pub use chronik_sim_world::{journal, network, world};

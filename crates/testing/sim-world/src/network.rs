@@ -120,7 +120,8 @@ impl Lifetime {
         self.0.get().copied().unwrap_or(Duration::MAX)
     }
 
-    pub(crate) fn close(&self, now: Duration) {
+    /// Records when the connection has closed, unless it had already.
+    pub fn close(&self, now: Duration) {
         self.0.get_or_init(|| now);
     }
 }
