@@ -99,7 +99,8 @@ impl Quorum {
         let options = &state.controller_options;
         let mut endpoints = broker.endpoints.clone();
         endpoints.sort_by_key(|endpoint| *endpoint.name != *options.inter_broker_listener);
-        let (id, epoch) = (broker.id, broker.epoch);
+        let id = broker.id;
+        let epoch = broker.epoch;
         let cluster_id = Some(options.cluster.cluster_id.as_str().into());
         let question = ApiVersionsRequest { cluster_id, node_id: id, ..api_versions_request() };
         let env = Arc::clone(&self.env);
@@ -158,7 +159,9 @@ async fn watch<Opening: Future<Output = Result<Box<dyn Link>, ConnectionError>>>
     now: impl Fn() -> Duration,
     mut report: impl FnMut(Listener),
 ) {
-    let (mut pause, mut timeout, mut turn) = (PAUSE, OPENING_TIMEOUT, 0);
+    let mut pause = PAUSE;
+    let mut timeout = OPENING_TIMEOUT;
+    let mut turn = 0;
     let mut held: Option<Box<dyn Link>> = None;
     let mut ended_at = None;
     let mut is_closed = false;

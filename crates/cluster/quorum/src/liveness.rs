@@ -66,7 +66,8 @@ impl ActiveController {
     /// Ends the sessions of the brokers whose processes are gone.
     pub(super) fn end_dead_sessions(&mut self, listeners: &ListenerWatches, now: Duration) {
         let is_dead = |broker: &Broker| {
-            let (id, epoch) = (broker.id, broker.epoch);
+            let id = broker.id;
+            let epoch = broker.epoch;
             match listeners.listener(id, epoch) {
                 Listener::Closed(at) if now < at + CLOSED_MAX => self.may_be_dead(id, epoch),
                 _ => now >= self.since + SETTLE_AFTER_OUTAGE && self.is_missing(listeners, broker),

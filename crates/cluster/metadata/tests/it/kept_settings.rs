@@ -68,7 +68,8 @@ fn the_legacy_api_removes_what_it_leaves_out() {
         ("chronik.share.order=none chronik.share.retry.backoff.multiplier=3", ""),
         ("chronik.share.retry.backoff.max.ms=9", "chronik.share.retry.backoff.ms=5"),
     ] {
-        let (mut cluster, resource) = (cluster(), owner_of(omitted));
+        let mut cluster = cluster();
+        let resource = owner_of(omitted);
         let before =
             if named.contains("on.disable") { omitted.to_owned() } else { format!("{omitted} {named}") };
         alter(&mut cluster, &resource, before.trim()).unwrap();
@@ -94,7 +95,8 @@ fn the_legacy_api_refuses_a_harmful_removal_and_names_the_command() {
         ("errors.deadletterqueue.topic.name=dlq.g", "share.auto.offset.reset=earliest"),
         ("errors.deadletterqueue.copy.record.enable=true", "errors.deadletterqueue.topic.name=dlq.g"),
     ] {
-        let (mut cluster, resource) = (cluster(), owner_of(omitted));
+        let mut cluster = cluster();
+        let resource = owner_of(omitted);
         alter(&mut cluster, &resource, &format!("{omitted} {named}")).unwrap();
         let before = cluster.state().config(&resource).cloned();
         let refusal = replace(&mut cluster, &resource, named).unwrap_err();
