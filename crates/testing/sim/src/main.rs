@@ -31,6 +31,7 @@ use chronik_sim::invariants::mirror::Case;
 use chronik_sim::scenarios::{self, Outcome, Scenario};
 use chronik_sim::world::quiet_halts;
 use chronik_sim::{journal, search};
+use chronik_types::marks::Mark;
 use chronik_types::planted::{self, PlantedFault};
 
 /// One seed in this many is run twice, to detect nondeterminism.
@@ -48,7 +49,9 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("groups", scenarios::groups::run, 8, |sum| {
         with_failovers(sum, &[sum.generations, sum.commits, sum.refused])
     }),
-    ("transactions", scenarios::transactions::run, 8, |sum| with_failovers(sum, &[sum.transactions])),
+    ("transactions", scenarios::transactions::run, 8, |sum| {
+        with_failovers(sum, &[sum.transactions, sum.marks[Mark::ReleaseDuringJournalStep as usize]])
+    }),
     ("share", scenarios::share::run, 6, |sum| !sum.shares.0.contains(&0)),
     ("full-disk", scenarios::full_disk::run, 4, |sum| with_failovers(sum, &[sum.disk_waits])),
     ("damage", scenarios::damage::run, 4, |sum| with_failovers(sum, &[sum.records])),
@@ -64,6 +67,7 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("deletion", scenarios::deletion::run, 5, |_| true),
     ("slow-truncation", scenarios::races::new_epoch_during_truncation, 0, |_| true),
     ("slow-sync", scenarios::races::truncation_during_sync, 0, |_| true),
+    ("stale-journal", scenarios::races::power_loss_after_truncation, 1, |_| true),
     ("late-failback", scenarios::races::failback_at_lagging_leader, 0, |_| true),
     ("balance", scenarios::balance::run, 8, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),

@@ -32,7 +32,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::DurableAtFinish, scenarios::single_node::run, ""),
     (PlantedFault::SkipFolderSync, scenarios::single_node::run, ""),
     (PlantedFault::DropEntriesUnsynced, scenarios::single_node::run, ""),
-    (PlantedFault::SkipCancellation, scenarios::cluster::run, ""),
+    (PlantedFault::SkipCancellation, scenarios::races::power_loss_after_truncation, ""),
     (PlantedFault::KeepRolledSegmentOpen, scenarios::deletion::run, "space is freed"),
     (PlantedFault::SendMarkersOnce, scenarios::transactions::run, "no rest"),
     (PlantedFault::ReplayAbortAsCommit, scenarios::transactions::run, "copied once"),
@@ -120,6 +120,9 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
 
 /// The faults that CI leaves to the long run, since they take many or long seeds to find.
 pub const SLOW: &[PlantedFault] = &[
+    PlantedFault::IgnoreDivergence,
+    PlantedFault::TrustProposedIsr,
+    PlantedFault::TakeFencedCommits,
     PlantedFault::TrustDamagedLog,
     PlantedFault::TrustUploadedOffset,
     PlantedFault::KeepLeaderlessObjects,

@@ -43,7 +43,6 @@ fn the_races_are_met_and_do_no_harm() {
     journal::collect_log_lines();
     run_until_hit(scenarios::single_node::run, Mark::AppendDuringSync);
     run_until_hit(scenarios::single_node::run, Mark::MetadataAppendDuringSync);
-    run_until_hit(scenarios::absence::run, Mark::ReleaseDuringJournalStep);
     run_until_hit(races::truncation_during_sync, Mark::NewEpochDuringSync);
     run_until_hit(races::truncation_during_sync, Mark::TruncationDuringSync);
     run_until_hit(races::new_epoch_during_truncation, Mark::NewEpochDuringTruncation);

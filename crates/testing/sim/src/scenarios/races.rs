@@ -67,6 +67,17 @@ impl Pair {
         self.cluster.run_for(Duration::from_millis(300))
     }
 
+    /// Freezes the leader until the follower leads, and waits for the client of [`Pair::diverge`].
+    fn replace_leader(&mut self) -> Result<()> {
+        let Pair { cluster, clients, leader, follower, .. } = self;
+        cluster.set_paused(*leader, true);
+        let is_replaced = |cluster: &Cluster| cluster.partitions().iter().all(|one| one.leader == *follower);
+        cluster.expect_within(SETTLE_MAX, "another leader", is_replaced)?;
+        cluster.repair(Repair::Network)?;
+        cluster.set_paused(*leader, false);
+        cluster.expect_within(SETTLE_MAX, "the client has finished", |_| !clients.are_busy())
+    }
+
     fn reassign(&mut self, replicas: Option<Vec<NodeId>>) -> Result<()> {
         self.cluster.complete(&mut self.clients, |here| async move {
             while !matches!(
@@ -112,15 +123,28 @@ pub fn truncation_during_sync(world: &World, tally: &mut Tally) -> Result<Vec<St
         pair.cluster.run_for(Duration::from_millis(300))?;
         pair.cluster.stall_sync(pair.leader, STALL);
         pair.diverge()?;
-        let Pair { cluster, clients, leader, follower, .. } = pair;
-        cluster.set_paused(*leader, true);
-        let is_replaced = |cluster: &Cluster| cluster.partitions().iter().all(|one| one.leader == *follower);
-        cluster.expect_within(SETTLE_MAX, "another leader", is_replaced)?;
-        cluster.repair(Repair::Network)?;
-        cluster.set_paused(*leader, false);
-        cluster.expect_within(SETTLE_MAX, "the client has finished", |_| !clients.are_busy())?;
-        cluster.run_for(STALL)?;
-        cluster.complete(clients, |here| here.write_keys(Model::default(), 2, None))
+        pair.replace_leader()?;
+        pair.cluster.run_for(STALL)?;
+        pair.cluster.complete(&mut pair.clients, |here| here.write_keys(Model::default(), 2, None))
+    })
+}
+
+/// A replaced leader truncates a batch that its journal still has. It leads again, and loses power before the journal
+/// is emptied.
+///
+/// # Errors
+/// An invariant is violated, or the former leader never catches up.
+pub fn power_loss_after_truncation(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    Pair::run(world, tally, &[], |pair| {
+        pair.diverge()?;
+        pair.replace_leader()?;
+        pair.cluster.expect_within(SETTLE_MAX, "truncated and in sync", is_fully_replicated)?;
+        // As a follower, it would truncate the batch again.
+        pair.cluster.crash(pair.follower, Death::Killed);
+        let leads = |cluster: &Cluster| cluster.partitions().iter().all(|one| one.leader == pair.leader);
+        pair.cluster.expect_within(SETTLE_MAX, "the first leader again", leads)?;
+        pair.cluster.crash(pair.leader, Death::PowerLoss);
+        Ok(())
     })
 }
 
