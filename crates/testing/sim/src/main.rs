@@ -68,6 +68,7 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("slow-truncation", scenarios::races::new_epoch_during_truncation, 0, |_| true),
     ("slow-sync", scenarios::races::truncation_during_sync, 0, |_| true),
     ("stale-journal", scenarios::races::power_loss_after_truncation, 1, |_| true),
+    ("lost-shrink", scenarios::races::unconfirmed_isr_shrink, 1, |_| true),
     ("late-failback", scenarios::races::failback_at_lagging_leader, 0, |_| true),
     ("balance", scenarios::balance::run, 8, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),

@@ -23,7 +23,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::HighWatermarkAlone, scenarios::cluster::run, "replicas_agree"),
     (PlantedFault::JoinIsrUnchecked, scenarios::cluster::run, "is in sync with"),
     (PlantedFault::IgnoreDivergence, scenarios::cluster::run, "other bytes"),
-    (PlantedFault::TrustProposedIsr, scenarios::cluster::run, "is in sync with"),
+    (PlantedFault::TrustProposedIsr, scenarios::races::unconfirmed_isr_shrink, "replicas_agree"),
     (
         PlantedFault::AwaitObsoleteTruncation,
         scenarios::races::new_epoch_during_truncation,
@@ -121,7 +121,6 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
 /// The faults that CI leaves to the long run, since they take many or long seeds to find.
 pub const SLOW: &[PlantedFault] = &[
     PlantedFault::IgnoreDivergence,
-    PlantedFault::TrustProposedIsr,
     PlantedFault::TakeFencedCommits,
     PlantedFault::TrustDamagedLog,
     PlantedFault::TrustUploadedOffset,

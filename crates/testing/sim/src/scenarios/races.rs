@@ -21,6 +21,9 @@ use crate::world::World;
 /// Longer than a broker's session, so that its partition gets another leader meanwhile.
 const STALL: Duration = Duration::from_secs(7);
 
+/// The controller of [`Plan::separate_controller`].
+const CONTROLLER: NodeId = NodeId(1);
+
 /// A partition on two of three brokers.
 struct Pair {
     cluster: Cluster,
@@ -38,7 +41,9 @@ impl Pair {
         configs: Configs,
         race: impl FnOnce(&mut Pair) -> Result<()>,
     ) -> Result<Vec<String>> {
-        let mut cluster = Cluster::new(world, Plan::separate_controller())?;
+        let mut plan = Plan::separate_controller();
+        plan.common.insert("replica.lag.time.max.ms".to_owned(), "600".to_owned());
+        let mut cluster = Cluster::new(world, plan)?;
         let mut clients =
             Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
         cluster.start_all()?;
@@ -145,6 +150,21 @@ pub fn power_loss_after_truncation(world: &World, tally: &mut Tally) -> Result<V
         pair.cluster.expect_within(SETTLE_MAX, "the first leader again", leads)?;
         pair.cluster.crash(pair.leader, Death::PowerLoss);
         Ok(())
+    })
+}
+
+/// A leader wants to remove its follower from the ISR, but cannot reach the controller, which elects that follower.
+///
+/// # Errors
+/// An invariant is violated, or the former leader never catches up.
+pub fn unconfirmed_isr_shrink(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    Pair::run(world, tally, &[], |pair| {
+        pair.cluster.network.cut(&host(pair.leader), &host(CONTROLLER));
+        // The last of these appends follow the leader's proposal.
+        for _ in 0..5 {
+            pair.diverge()?;
+        }
+        pair.cluster.run_for(Duration::from_secs(2))
     })
 }
 
