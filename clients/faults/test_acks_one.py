@@ -21,7 +21,7 @@ from harness.options import options
 pytestmark = [pytest.mark.long, pytest.mark.root]
 SESSION_SECONDS = 9
 PRODUCERS_PER_PARTITION = 2
-Ack = collections.namedtuple("Ack", "value at")
+Ack = collections.namedtuple("Ack", "value sent at")
 
 
 class Producer(load.Background):
@@ -37,8 +37,11 @@ class Producer(load.Background):
             leader = client.partitions_of(self.cluster.bootstrap, self.topic)[self.topic, self.index].leader
             connection = protocol.Connection(self.cluster.nodes[leader].bootstrap, timeout=30)
             with connection.socket:
-                while not self.stopping.wait(0.002) and self.send(connection, value := next(self.values)):
-                    self.acks.append(Ack(value, time.monotonic()))
+                while not self.stopping.wait(0.002):
+                    value, sent = next(self.values), time.monotonic()
+                    if not self.send(connection, value):
+                        break
+                    self.acks.append(Ack(value, sent, time.monotonic()))
                     self.progressed()
         self.stopping.wait(0.01)
 
@@ -61,14 +64,11 @@ class Workload:
         load.wait_for_progress(self.producers)
 
     def disturb(self, fault, turn):
-        """Returns the time at which the fault began."""
-        began = time.monotonic()
         fault(self.cluster, NODES[turn % len(NODES)])
         load.wait_for_progress(self.producers)
-        return began
 
     def lost(self):
-        """Stops the producers, and returns when each of the lost records was acknowledged."""
+        """Stops the producers, and returns the acknowledgements of the records that are lost."""
         stall = max(producer.take_longest_gap() for producer in self.producers)
         for producer in self.producers:
             producer.stop()
@@ -76,7 +76,7 @@ class Workload:
         client.produce(self.cluster.bootstrap, self.topic, [{"value": b"", "partition": index} for index in range(3)])
         kept = {message.value() for message in client.read_messages(self.cluster.bootstrap, self.topic)}
         acks = [ack for producer in self.producers for ack in producer.acks]
-        lost = sorted(ack.at for ack in acks if ack.value not in kept)
+        lost = [ack for ack in acks if ack.value not in kept]
         print(f"{len(lost)} of {len(acks):,} acknowledged records are lost; the longest stall was {stall:.2f} s")
         return lost if options.kind == "chronik" else []
 
@@ -95,9 +95,19 @@ def test_planned_changes_of_leader_lose_nothing(workload, fault, times):
 
 
 def test_a_leader_that_wakes_up_loses_nothing_that_it_then_acknowledges(workload):
-    pauses = [workload.disturb(leader_changes.pause, turn) for turn in range(int(os.environ.get("CHRONIK_KILLS", 20)))]
-    # What was acknowledged just before a pause may not have reached a follower.
-    assert not [at for at in workload.lost() if not any(abs(at - began) < 1 for began in pauses)]
+    def pause(cluster, victim):
+        cluster.pause(victim)
+        os.waitid(os.P_PID, cluster.nodes[victim].pid, os.WSTOPPED)
+        pauses.append(time.monotonic())
+        leader_changes.recover(cluster, after=leader_changes.PAUSE_SECONDS)
+
+    pauses = []
+    for turn in range(int(os.environ.get("CHRONIK_KILLS", 20))):
+        workload.disturb(pause, turn)
+    lost = workload.lost()
+    print(f"{sum(ack.at - ack.sent > 1 for ack in lost)} of them were on their way during a whole pause")
+    # A process can be stopped between deciding on an answer and writing it, so a record that came earlier may be lost.
+    assert not [ack for ack in lost if not any(began - 1 < ack.sent < began for began in pauses)]
 
 
 def test_a_leader_that_is_cut_off_loses_only_the_first_half_second(workload):
@@ -109,7 +119,7 @@ def test_a_leader_that_is_cut_off_loses_only_the_first_half_second(workload):
     cuts = []
     for turn in range(len(NODES)):
         workload.disturb(cut, turn)
-    delays = [min((at - began for began in cuts), key=abs) for at in workload.lost()]
+    delays = [min((ack.at - began for began in cuts), key=abs) for ack in workload.lost()]
     print(f"the last of them was acknowledged {max(delays, default=0):.2f} s after its cut")
     assert max(delays, default=0) <= 0.5
 

@@ -12,6 +12,7 @@ import signal
 import time
 
 import pytest
+from confluent_kafka import Producer
 from confluent_kafka.admin import NewTopic
 
 from faults import histories, leader_changes
@@ -23,6 +24,7 @@ from harness.options import options
 pytestmark = [pytest.mark.long, pytest.mark.root]
 FAULTS = os.environ.get("CHRONIK_FAULTS", "elect=10,restart=3,pause=3,cut=3,kill=3")
 PROPERTIES = {**REPLICATED, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+RACE_PARTITIONS = 6
 RESULTS = install.ROOT / "target/histories"
 
 
@@ -93,24 +95,55 @@ def test_what_clients_are_told_is_true(servers, cluster):
     report(table)
     broken = [f"{key}: {cell[count]} {count}" for key, cell in table.cells.items() for count in histories.COUNTS
               if cell[count] and is_promised(key, count)]
-    assert options.kind == "kafka" or not (broken or idle)
+    if options.kind == "chronik":
+        assert not broken and not idle
 
 
-@pytest.mark.chronik_only
+class Racer(load.Background):
+    """Makes one idempotent librdkafka producer after the other. Each learns the leaders and waits, so that it may send
+    its first batches to a former one. It then sends `count` records to each partition, one in a batch."""
+
+    def __init__(self, servers, bootstrap, topic, count):
+        self.bootstrap, self.topic, self.count, self.delivered, self.failed = bootstrap, topic, count, set(), 0
+        super().__init__(servers)
+
+    def step(self):
+        name = client.unique("racer")
+        producer = Producer({"bootstrap.servers": self.bootstrap, "enable.idempotence": True, "linger.ms": 0,
+                             "batch.num.messages": 1, "log_level": 0})
+        producer.produce(self.topic, b"warm-up", partition=RACE_PARTITIONS)
+        producer.flush(proc.DEADLINE)
+        self.stopping.wait(0.3)
+        for number in range(self.count):
+            for index in range(RACE_PARTITIONS):
+                producer.produce(self.topic, f"{name} {index} {number}", partition=index, on_delivery=self.note)
+            time.sleep(0.001 * number)
+        proc.wait_until("all records are answered", lambda: producer.poll(0) is not None and not len(producer))
+        self.progressed()
+
+    def note(self, error, message):
+        self.failed += bool(error)
+        self.delivered.update([] if error else [message.value()])
+
+
 def test_librdkafka_keeps_its_order_while_its_threads_race(servers, cluster):
     """librdkafka has a thread for each broker. After a change of leader, one may send newer batches before the other
-    has put a refused one back into the queue. Small batches, and producers that are new in each round, make that
-    likely. With Kafka it can duplicate and lose records (findings/librdkafka-idempotent-duplicate.sh)."""
-    topic, stopped = client.create_topic(cluster.bootstrap, "race", 12, replicas=3), []
-    config = {"linger.ms": 0, "batch.num.messages": 2}
+    has put a refused one back into the queue (findings/librdkafka-idempotent-duplicate.sh shows the harm)."""
+    topic = client.create_topic(cluster.bootstrap, "race", RACE_PARTITIONS + 1, replicas=3)
     client.wait_in_sync(cluster)
-    for _ in range(int(os.environ.get("CHRONIK_KILLS", 50))):
-        writers = [load.Writer(servers, cluster.bootstrap, load.partitions(topic, 12), len(stopped) + number,
-                               rate=1000, size=20, config=config) for number in range(3)]
-        for _ in range(2):
-            leader_changes.elect(cluster)
-        for writer in writers:
-            writer.stop()
-            del writer.producer
-        stopped += writers
-    load.verify(cluster.bootstrap, topic, stopped)
+    racers = [Racer(servers, cluster.bootstrap, topic, count) for count in (8, 8, 8, 30)]
+    for _ in range(int(os.environ.get("CHRONIK_KILLS", 300))):
+        leader_changes.elect(cluster)
+        time.sleep(0.3)
+    for racer in racers:
+        racer.stop()
+    log = [message.value() for message in client.read_messages(cluster.bootstrap, topic)
+           if message.partition() < RACE_PARTITIONS]
+    delivered, highest, reordered = set().union(*(racer.delivered for racer in racers)), {}, 0
+    for writer, number in (value.rsplit(b" ", 1) for value in dict.fromkeys(log)):
+        reordered += int(number) < highest.get(writer, 0)
+        highest[writer] = max(int(number), highest.get(writer, 0))
+    wrong = {"lost": len(delivered - {*log}), "duplicated": len(log) - len({*log}), "reordered": reordered,
+             "failed": sum(racer.failed for racer in racers)}
+    print(f"{len(delivered):,} records of {len(highest) // RACE_PARTITIONS} producers are delivered: {wrong}")
+    assert options.kind == "kafka" or not any(wrong.values())
