@@ -24,6 +24,8 @@ from harness.options import options
 pytestmark = [pytest.mark.long, pytest.mark.root]
 FAULTS = os.environ.get("CHRONIK_FAULTS", "elect=10,restart=3,pause=3,cut=3,kill=3")
 PROPERTIES = {**REPLICATED, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3}
+# This one can hang for minutes after a broker has stopped, with Kafka too.
+MAY_HANG = {"kafka-python transactional"}
 RACE_PARTITIONS = 6
 RESULTS = install.ROOT / "target/histories"
 
@@ -84,7 +86,7 @@ def test_what_clients_are_told_is_true(servers, cluster):
     table = histories.Table(starts, end=time.time())
     # What was written up to the table's end gets time to arrive everywhere.
     for _ in range(4):
-        idle = wait_for_progress(running, 180)
+        idle = wait_for_progress(running, 180, excused=MAY_HANG) - MAY_HANG
         if idle:
             break
     for history in running:

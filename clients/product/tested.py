@@ -22,6 +22,10 @@ These were seen with Apache Kafka 4.4.0 too.
 | --- | --- | --- |
 | KafkaJS 2.2.4 | A `send` to several partitions reports success but drops a record, if that record's partition has \
 just moved to a broker that has already answered the same `send`. | Send to one partition at a time, or change client. |
+| kafka-python 3.0.12 | A transaction can hang for minutes after a broker has stopped. | Give its calls a time limit, \
+and then make a new producer. |
+| franz-go 1.22.2 | After a change of leader, a read-committed consumer can report that a partition has "lost records" \
+although none is missing. | Check the log before you act on that error. |
 | @platformatic/kafka 2.12.1 | A consumer that reads a backlog gets aborted records. | Do not rely on its \
 read-committed mode. |
 | @platformatic/kafka 2.12.1 | A producer that reuses a transactional id is fenced. | Pass `producerId: -1n` and \
@@ -31,6 +35,12 @@ read transactional topics with it. |
 | kafka-go 0.4.51 | It gets no partition in a group whose leader is a librdkafka client. | Give it a group of its own. |
 | rskafka 0.6.0 | A fetch that contains a transaction marker fails. | Do not read transactional topics with it. |
 | FastStream 0.7.8 | It skips a record with a binary or null header, and commits past it. | Write headers as text. |
+
+## Defaults that delay a failover
+
+A killed broker is replaced in a fraction of a second, but a client may take longer to turn to the new leader. If that
+matters, lower franz-go's `MetadataMinAge` (5 s), KafkaJS's `maxWaitTimeInMs` (5 s) and sarama's
+`Consumer.Retry.Backoff` (2 s).
 
 ## Defaults that can lose records
 
