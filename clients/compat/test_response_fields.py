@@ -147,7 +147,7 @@ def survey(servers, kind):
     cluster, topic_id = prepare(servers, kind)
     announced = {one["api_key"]: range(one["min_version"], one["max_version"] + 1)
                  for one in client.ask_any(cluster.bootstrap, "ApiVersions", 0)["api_keys"]}
-    found, producer = {}, (-1, -1)
+    found, connections, producer = {}, {}, (-1, -1)
     for api in map(protocol.APIS.get, APIS):
         # Produce is announced from version 0, but served from 3.
         for version in announced[api.key][3 if api.name == "Produce" else 0:]:
@@ -155,7 +155,8 @@ def survey(servers, kind):
                 if epoch >= 0 and api.name not in ("Fetch", "ListOffsets", "OffsetForLeaderEpoch"):
                     continue
                 values = request(api, version, prefix, topic_id if prefix == "known" else b"\7" * 16, epoch, producer)
-                response = wait_until("the node is ready", lambda: ask(cluster.nodes[node], api, version, values))
+                response = wait_until("the node is ready",
+                                      lambda: ask(connections, cluster.nodes[node], api, version, values))
                 if api.name == "InitProducerId" and situation == "right node":
                     producer = response["producer_id"], response["producer_epoch"]
                 for path, value in kinds(response):
@@ -164,14 +165,16 @@ def survey(servers, kind):
     return found
 
 
-def ask(node, api, version, values):
-    """Returns the response, or None if it only says to try again."""
-    with connect(node.bootstrap) as connection:
-        connection.sendall(protocol.frame(api, version, values))
-        try:
-            decoder = TagDecoder(api, version, receive(connection)[4:])
-        except ConnectionError:
-            return {"connection": None}
+def ask(connections, node, api, version, values):
+    """Returns the response, or None if it only says to try again. Connections stay, as share sessions end with them."""
+    if node not in connections:
+        connections[node] = connect(node.bootstrap)
+    connections[node].sendall(protocol.frame(api, version, values))
+    try:
+        decoder = TagDecoder(api, version, receive(connections[node])[4:])
+    except ConnectionError:
+        connections.pop(node).close()
+        return {"connection": None}
     if api.name != "ApiVersions":
         decoder.skip_tags()
     response = decoder.struct(api.response)

@@ -22,8 +22,8 @@ These were seen with Apache Kafka 4.4.0 too.
 | --- | --- | --- |
 | KafkaJS 2.2.4 | A `send` to several partitions reports success but drops a record, if that record's partition has \
 just moved to a broker that has already answered the same `send`. | Send to one partition at a time, or change client. |
-| kafka-python 3.0.12 | A transaction can hang for minutes after a broker has stopped. | Give its calls a time limit, \
-and then make a new producer. |
+| kafka-python 3.0.12 | A transaction can hang for minutes after a broker has stopped. | Watch its progress, \
+and restart the application. |
 | franz-go 1.22.2 | After a change of leader, a read-committed consumer can report that a partition has "lost records" \
 although none is missing. | Check the log before you act on that error. |
 | @platformatic/kafka 2.12.1 | A consumer that reads a backlog gets aborted records. | Do not rely on its \
