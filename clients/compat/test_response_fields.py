@@ -36,7 +36,7 @@ OVERRIDES = {
     "OffsetFetch": {"member_id": None, "member_epoch": -1},
     "*GroupHeartbeat": {"member_id": "m", "topic_partitions": []},
     "Share[FA]*": {"member_id": "AAAAAAAAQACAAAAAAAAAAg"},
-    "ShareAcknowledge": {"share_session_epoch": 1},
+    "ShareAcknowledge": {"share_session_epoch": 1, "acknowledgement_batches": [{}], "acknowledge_types": [1]},
     "DescribeQuorum": {"topic_name": "__cluster_metadata"},
 }
 # Patterns for `API SITUATION FIELD`, each with the reason why it differs.
@@ -45,6 +45,8 @@ INTENDED = {
     "ShareGroupHeartbeat right node assignment.*": "a new member gets its partitions at once",
     "ShareFetch right node responses*": "the answer that opens a session lists its partitions",
     "ShareFetch unknown name *.current_leader.*": "an unknown topic has the leader -1, where Kafka names node 0",
+    "ShareAcknowledge *.current_leader.*": "beside other errors than a wrong leader it is -1, where Kafka names node 0",
+    "ShareAcknowledge right node *.error_code": "an offset that the member does not hold is INVALID_RECORD_STATE",
     "DescribeShareGroupOffsets wrong node *": "only the group's coordinator answers",
 }
 
