@@ -36,7 +36,7 @@ OVERRIDES = {
     "OffsetFetch": {"member_id": None, "member_epoch": -1},
     "*GroupHeartbeat": {"member_id": "m", "topic_partitions": []},
     "Share[FA]*": {"member_id": "AAAAAAAAQACAAAAAAAAAAg"},
-    "ShareAcknowledge": {"share_session_epoch": 1},
+    "ShareAcknowledge": {"share_session_epoch": 1, "acknowledgement_batches": [{}], "acknowledge_types": [1]},
     "DescribeQuorum": {"topic_name": "__cluster_metadata"},
 }
 # Patterns for `API SITUATION FIELD`, each with the reason why it differs.
@@ -45,6 +45,8 @@ INTENDED = {
     "ShareGroupHeartbeat right node assignment.*": "a new member gets its partitions at once",
     "ShareFetch right node responses*": "the answer that opens a session lists its partitions",
     "ShareFetch unknown name *.current_leader.*": "an unknown topic has the leader -1, where Kafka names node 0",
+    "ShareAcknowledge *.current_leader.*": "beside other errors than a wrong leader it is -1, where Kafka names node 0",
+    "ShareAcknowledge right node *.error_code": "an offset that the member does not hold is INVALID_RECORD_STATE",
     "DescribeShareGroupOffsets wrong node *": "only the group's coordinator answers",
 }
 
@@ -147,7 +149,7 @@ def survey(servers, kind):
     cluster, topic_id = prepare(servers, kind)
     announced = {one["api_key"]: range(one["min_version"], one["max_version"] + 1)
                  for one in client.ask_any(cluster.bootstrap, "ApiVersions", 0)["api_keys"]}
-    found, producer = {}, (-1, -1)
+    found, connections, producer = {}, {}, (-1, -1)
     for api in map(protocol.APIS.get, APIS):
         # Produce is announced from version 0, but served from 3.
         for version in announced[api.key][3 if api.name == "Produce" else 0:]:
@@ -155,7 +157,8 @@ def survey(servers, kind):
                 if epoch >= 0 and api.name not in ("Fetch", "ListOffsets", "OffsetForLeaderEpoch"):
                     continue
                 values = request(api, version, prefix, topic_id if prefix == "known" else b"\7" * 16, epoch, producer)
-                response = wait_until("the node is ready", lambda: ask(cluster.nodes[node], api, version, values))
+                response = wait_until("the node is ready",
+                                      lambda: ask(connections, cluster.nodes[node], api, version, values))
                 if api.name == "InitProducerId" and situation == "right node":
                     producer = response["producer_id"], response["producer_epoch"]
                 for path, value in kinds(response):
@@ -164,14 +167,16 @@ def survey(servers, kind):
     return found
 
 
-def ask(node, api, version, values):
-    """Returns the response, or None if it only says to try again."""
-    with connect(node.bootstrap) as connection:
-        connection.sendall(protocol.frame(api, version, values))
-        try:
-            decoder = TagDecoder(api, version, receive(connection)[4:])
-        except ConnectionError:
-            return {"connection": None}
+def ask(connections, node, api, version, values):
+    """Returns the response, or None if it only says to try again. Connections stay, as share sessions end with them."""
+    if node not in connections:
+        connections[node] = connect(node.bootstrap)
+    connections[node].sendall(protocol.frame(api, version, values))
+    try:
+        decoder = TagDecoder(api, version, receive(connections[node])[4:])
+    except ConnectionError:
+        connections.pop(node).close()
+        return {"connection": None}
     if api.name != "ApiVersions":
         decoder.skip_tags()
     response = decoder.struct(api.response)
