@@ -211,9 +211,14 @@ fn described(key: &'static Key, value: Option<String>, synonyms: Vec<Synonym>) -
         key,
         value: value.and_then(|value| key.shown(&value)),
         source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
-        read_only: !key.is_dynamic(),
+        read_only: !key.is_dynamic() || key.scope == Scope::Topic && is_extension(key.name),
         synonyms,
     }
+}
+
+/// Whether a key is one that Chronik adds to Kafka's, or an alias of one.
+fn is_extension(key: &str) -> bool {
+    ["chronik.", "confluent.", "redpanda."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Builds the synonym chain of a broker key: every source that has a value, starting at the first entry for `name`

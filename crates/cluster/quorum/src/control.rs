@@ -74,7 +74,7 @@ pub(super) struct ActiveController {
     pub(super) balancer: Balancer,
     pub(super) handovers: Handovers,
     /// What each broker has last reported of its replicas that await a comparison.
-    log_ends: BTreeMap<NodeId, (BrokerEpoch, Arc<LogEnds>)>,
+    log_ends: BTreeMap<NodeId, ReportedLogEnds>,
     /// When this node became the active controller.
     pub(super) since: Duration,
     /// Whether a new process of a known broker has registered, or tried to.
@@ -84,6 +84,13 @@ pub(super) struct ActiveController {
     returning: BTreeMap<NodeId, Option<Duration>>,
     unclean_at: Duration,
     tokens_at: Duration,
+}
+
+struct ReportedLogEnds {
+    epoch: BrokerEpoch,
+    /// Since when every heartbeat has had some.
+    since: Millis,
+    ends: Arc<LogEnds>,
 }
 
 impl ActiveController {
@@ -186,20 +193,23 @@ impl Quorum {
     /// Takes the log ends of a heartbeat that was accepted, and runs the elections that they complete.
     pub fn report_log_ends(&self, id: NodeId, epoch: BrokerEpoch, ends: LogEnds) {
         let mut state = self.state.lock();
+        let session_ms = state.controller_options.session_timeout_ms;
         let Some(controlling) = &mut state.controlling else { return };
+        let former = controlling.log_ends.remove(&id).filter(|former| former.epoch == epoch);
         if ends.is_empty() {
-            controlling.log_ends.remove(&id);
             return;
         }
-        controlling.log_ends.insert(id, (epoch, Arc::new(ends)));
         let now = self.millis();
+        let since = former.map_or(now, |former| former.since);
+        controlling.log_ends.insert(id, ReportedLogEnds { epoch, since, ends: Arc::new(ends) });
         let running =
             controlling.state().brokers().filter(|it| controlling.sessions.is_valid(it.id, it.epoch, now));
         let running = running.map(|broker| {
-            let reported = controlling.log_ends.get(&broker.id).filter(|(epoch, _)| *epoch == broker.epoch);
-            (broker.id, reported.map(|(_, ends)| Arc::clone(ends)).unwrap_or_default())
+            let reported = controlling.log_ends.get(&broker.id).filter(|it| it.epoch == broker.epoch);
+            (broker.id, reported.map(|it| Arc::clone(&it.ends)).unwrap_or_default())
         });
-        let command = ElectMostComplete { broker: id, running: running.collect() };
+        let has_waited = now.0.abs_diff(since.0) >= session_ms;
+        let command = ElectMostComplete { broker: id, has_waited, running: running.collect() };
         // A report must not outlive its broker's registration in the queue. The next heartbeat repeats it.
         if controlling.backlog.is_empty() {
             drop(self.ask_locked(&mut state, command));

@@ -36,8 +36,10 @@ const IDENTIFYING_VERSION: i16 = 5;
 /// What a voter knows of a broker's listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Listener {
-    /// It accepts connections, or nothing is known.
+    /// It accepts connections, or is not watched.
     Unsuspected,
+    /// It has not answered since the watch began.
+    Unreached,
     /// It refuses connections, for a reason that is unknown.
     Refusing,
     /// It ended a connection at this time, and has refused the next one.
@@ -58,7 +60,7 @@ impl ListenerWatches {
         self.0.get(&(id, epoch)).map_or(Listener::Unsuspected, |watch| watch.listener)
     }
 
-    /// Returns the brokers whose listeners refuse connections.
+    /// Returns the brokers whose listeners have not accepted a connection, or refuse them now.
     pub(super) fn suspected(&self) -> impl Iterator<Item = NodeId> {
         self.0.iter().filter(|(_, watch)| watch.listener != Listener::Unsuspected).map(|((id, _), _)| *id)
     }
@@ -121,7 +123,7 @@ impl Quorum {
                 watch(open, |duration| env.sleep(duration), || env.elapsed(), report).await;
             });
         }
-        Watch { listener: Listener::Unsuspected, tasks }
+        Watch { listener: Listener::Unreached, tasks }
     }
 }
 

@@ -54,8 +54,8 @@ impl ActiveController {
             })
     }
 
-    /// Whether a broker has not come back from an outage: others have restarted, and it is unheard and refuses
-    /// connections.
+    /// Whether a broker has not come back from an outage: others have restarted, and it is unheard and accepts no
+    /// connection.
     fn is_missing(&self, listeners: &ListenerWatches, broker: &Broker) -> bool {
         self.has_seen_restart
             && broker.is_chronik()

@@ -58,14 +58,14 @@ impl Cluster {
     }
 
     /// Has the logs of partition 0 compared. Each running broker comes with its last epoch and end, if it has reported.
-    fn compare(&mut self, running: &[(i32, Option<(i32, i64)>)]) -> Partition {
+    fn compare(&mut self, has_waited: bool, running: &[(i32, Option<(i32, i64)>)]) -> Partition {
         let key = (self.state().topic_id("t").unwrap(), PartitionIndex(0));
         let epoch = self.partition("t", 0).leader_epoch;
         let report =
             |(last, end)| (key, (epoch, LogEnd { last_epoch: LeaderEpoch(last), offset: Offset(end) }));
         let reports =
             running.iter().map(|(id, end)| (NodeId(*id), Arc::new(end.map(report).into_iter().collect())));
-        self.ask(ElectMostComplete { broker: NodeId(running[0].0), running: reports.collect() });
+        self.ask(ElectMostComplete { broker: NodeId(running[0].0), has_waited, running: reports.collect() });
         self.partition("t", 0).clone()
     }
 
@@ -280,7 +280,7 @@ fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
     cluster.restart_killed(1);
     cluster.fence(1);
     cluster.restart(1, true);
-    assert!(!cluster.compare(&[(1, Some((0, 100)))]).has_leader(), "a clean restart verifies nothing");
+    assert!(!cluster.compare(true, &[(1, Some((0, 100)))]).has_leader(), "a clean restart verifies nothing");
     cluster.restart(3, true);
     assert_eq!(cluster.partition("t", 0).leader, NodeId(3));
     assert_eq!(cluster.propose(0, &[3, 1]), None);
@@ -291,8 +291,8 @@ fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
 fn of_killed_replicas_the_most_complete_is_elected() {
     let mut cluster = after_an_outage();
     [1, 2, 3].into_iter().for_each(|id| cluster.restart_killed(id));
-    assert!(!cluster.compare(&[(1, Some((0, 900))), (2, Some((1, 500))), (3, None)]).has_leader());
-    let elected = cluster.compare(&[(1, Some((0, 900))), (2, Some((1, 500))), (3, Some((1, 500)))]);
+    assert!(!cluster.compare(true, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, None)]).has_leader());
+    let elected = cluster.compare(true, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, Some((1, 500)))]);
     assert_eq!((elected.leader, elected.recovering), (NodeId(2), false));
 }
 
@@ -300,9 +300,10 @@ fn of_killed_replicas_the_most_complete_is_elected() {
 fn an_election_without_the_other_eligible_replicas_is_unclean() {
     let mut cluster = after_an_outage();
     [1, 2, 3].into_iter().for_each(|id| cluster.restart_killed(id));
-    let before = cluster.compare(&[(2, Some((0, 5))), (3, Some((0, 5)))]);
-    assert!(!before.has_leader(), "the last leader is waited for");
-    assert!(before.is_unclean_election(&cluster.compare(&[(1, Some((0, 4))), (3, Some((0, 5)))])));
+    assert!(!cluster.compare(true, &[(2, Some((0, 5))), (3, Some((0, 5)))]).has_leader(), "1 has led last");
+    let with_last_leader = [(1, Some((0, 4))), (3, Some((0, 5)))];
+    let before = cluster.compare(false, &with_last_leader);
+    assert!(before.is_unclean_election(&cluster.compare(true, &with_last_leader)));
 
     let mut cluster = after_an_outage();
     cluster.restart_killed(2);
@@ -313,14 +314,27 @@ fn an_election_without_the_other_eligible_replicas_is_unclean() {
 
 #[test]
 fn the_only_eligible_replica_has_nobody_to_wait_for() {
-    let mut cluster = with_topic(2, &[&[1, 2], &[1]]);
-    cluster.fence(2);
-    cluster.fence(1);
-    cluster.restart_killed(1);
-    for index in [0, 1] {
-        let partition = cluster.partition("t", index);
+    for replicas in [&[1, 2][..], &[1]] {
+        let mut cluster = with_topic(2, &[replicas]);
+        cluster.fence(2);
+        cluster.fence(1);
+        cluster.restart_killed(1);
+        let partition = cluster.partition("t", 0);
         assert_eq!((partition.leader, partition.recovering), (NodeId(1), false));
     }
+}
+
+#[test]
+fn two_of_three_replicas_that_died_together_do_not_wait_for_ever() {
+    let mut cluster = with_topic(3, &[&[1, 2, 3]]);
+    let brokers = [1, 2, 3].map(|id| (NodeId(id), cluster.epoch(id))).to_vec();
+    cluster.ask(FenceBrokers { brokers }).unwrap();
+    cluster.restart_killed(2);
+    cluster.restart_killed(3);
+    let reports = [(2, Some((0, 4))), (3, Some((0, 5)))];
+    let before = cluster.compare(false, &reports);
+    let after = cluster.compare(true, &reports);
+    assert!(after.leader == NodeId(3) && before.is_unclean_election(&after));
 }
 
 #[test]

@@ -234,7 +234,13 @@ fn no_other_api_has_a_field_of_ours_that_clients_could_use() {
     found.sort();
     assert_eq!(
         found,
-        ["BrokerHeartbeat", "ReadShareGroupState", "WriteShareGroupState"],
+        [
+            "BrokerHeartbeat",
+            "BrokerRegistration",
+            "InitializeShareGroupState",
+            "ReadShareGroupState",
+            "WriteShareGroupState"
+        ],
         "add a call instead"
     );
 }

@@ -1,10 +1,10 @@
-//! Elects a leader for the partitions whose eligible replicas have all restarted after an unclean stop.
+//! Elects a leader for the partitions whose eligible replicas have restarted after an unclean stop.
 //!
 //! A disk cannot show that it is not an old copy. So the brokers report where their logs end, and the replica with the
 //! highest leader epoch, and then the highest offset, is elected: it has every committed record that any of them has.
 //!
-//! The election waits for each eligible replica whose broker is running, and for the last leader. If it goes ahead without
-//! one that has failed again or cannot open its log, it is unclean.
+//! The election waits for each eligible replica whose broker is running. After a session timeout it goes ahead, as an
+//! unclean one, without those that stay away, if Kafka might not have waited for them either.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use chronik_types::{LeaderEpoch, NodeId, Offset};
 
 use super::{Change, Context, Decision, Elected};
 use crate::cluster::leadership::{Target, TopicRules, may_lead};
-use crate::cluster::{Partition, PartitionKey};
+use crate::cluster::{Partition, PartitionKey, RareLists};
 
 /// Where a replica's log ends. A greater value is a more complete log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +31,8 @@ pub type LogEnds = BTreeMap<PartitionKey, (LeaderEpoch, LogEnd)>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectMostComplete {
     pub broker: NodeId,
+    /// Whether it has been reporting for a session timeout.
+    pub has_waited: bool,
     /// The latest reports of every broker that has a session.
     pub running: BTreeMap<NodeId, Arc<LogEnds>>,
 }
@@ -40,7 +42,8 @@ pub(super) fn decide(context: &Context<'_>, command: ElectMostComplete) -> Decis
     let reported = command.running.get(&command.broker).into_iter().flat_map(|reports| reports.keys());
     let elections = reported.filter_map(|key| {
         let (topic, index, partition) = context.state.find(*key).filter(|(.., it)| it.awaits_comparison())?;
-        let (leader, with_all) = most_complete(context, &command, *key, partition)?;
+        let (leader, with_all) =
+            most_complete(context, &command, (*key, partition), topic_rules.of(topic).min_isr)?;
         Target::of(partition)
             .compared(with_all)
             .change(topic.id, index, &topic_rules.of(topic), &|id| id == leader)
@@ -53,24 +56,30 @@ pub(super) fn decide(context: &Context<'_>, command: ElectMostComplete) -> Decis
 fn most_complete(
     context: &Context<'_>,
     command: &ElectMostComplete,
-    key: PartitionKey,
-    partition: &Partition,
+    (key, partition): (PartitionKey, &Partition),
+    min_isr: usize,
 ) -> Option<(NodeId, bool)> {
+    let RareLists { elr, unverified, last_known_elr, .. } = &*partition.rare;
     let mut compared = Vec::new();
-    for &id in partition.replicas.iter().filter(|id| partition.rare.elr.contains(id)) {
+    for &id in partition.replicas.iter().filter(|id| elr.contains(id)) {
         let report = command.running.get(&id).and_then(|reports| reports.get(&key));
         let report =
             report.filter(|(epoch, _)| *epoch == partition.leader_epoch && may_lead(context, partition, id));
         let has_disk = partition.directory(id).zip(context.state.broker(id));
         let has_disk = has_disk.is_some_and(|(directory, broker)| broker.has_online_directory(directory));
-        let is_awaited = command.running.contains_key(&id) || partition.rare.last_known_elr.contains(&id);
         match report {
             Some((_, end)) if end.offset != Offset::NONE => compared.push((id, *end)),
-            None if has_disk && is_awaited => return None,
+            None if has_disk && command.running.contains_key(&id) => return None,
             _ => {}
         }
     }
+    let with_all = compared.len() == elr.len();
+    // Kafka elects the last leader once all eligible replicas have restarted. And its ELR has at most `min_isr` members,
+    // since it fences brokers one by one: where ours has more, the missing ones might not be among them.
+    let has_last_leader = compared.iter().any(|(id, _)| last_known_elr.contains(id));
+    let would_kafka_elect =
+        (has_last_leader && unverified.len() == elr.len()) || compared.len() >= min_isr.max(2);
     // Of equal ones, the last is the greatest.
     let (leader, _) = compared.iter().rev().max_by_key(|(_, end)| *end)?;
-    Some((*leader, compared.len() == partition.rare.elr.len()))
+    (with_all || (command.has_waited && would_kafka_elect)).then_some((*leader, with_all))
 }

@@ -101,9 +101,9 @@ impl Partition {
         after.has_leader() && after.leader != self.leader && after.recovering && !may_lead
     }
 
-    /// Whether the partition's next leader is to be found by comparing the logs of its eligible replicas.
+    /// Whether the partition's next leader can be found by comparing the logs of its unverified replicas.
     pub fn awaits_comparison(&self) -> bool {
-        self.isr.is_empty() && self.rare.elr.len() > 1 && self.rare.unverified.len() == self.rare.elr.len()
+        self.isr.is_empty() && self.rare.unverified.len() > 1
     }
 
     /// Returns the new leader if `change` is an unclean election.

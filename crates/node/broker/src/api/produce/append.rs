@@ -43,9 +43,11 @@ struct Awaited {
 #[derive(Default)]
 struct AllAwaited {
     commits: SmallVec<[Awaited; 1]>,
-    /// The batches with acks=1 that followers are to copy, each with its topic's and partition's position.
-    unacknowledged: SmallVec<[(usize, usize, Unacknowledged); 1]>,
+    unacknowledged: AllUnacknowledged,
 }
+
+/// The batches with acks=1 that followers are to copy, each with its topic's and partition's position.
+type AllUnacknowledged = SmallVec<[(usize, usize, Unacknowledged); 1]>;
 
 /// Lets batches without a producer id wait while their partitions are about to get other leaders, and then appends.
 pub(super) fn append_all(context: &RequestContext, mut produce: Produce) -> Started {
@@ -209,10 +211,10 @@ impl Appends {
             return Started::Done(silent(&response));
         }
         if self.awaited.commits.is_empty() && places.is_empty() {
-            self.awaited.unacknowledged.retain(|(.., batch)| !context.cluster().may_acknowledge(batch));
-            if self.awaited.unacknowledged.is_empty() {
-                return Started::Done(with_leaders(context, response));
-            }
+            return match std::mem::take(&mut self.awaited.unacknowledged) {
+                batches if batches.is_empty() => Started::Done(with_leaders(context, response)),
+                batches => Started::Parked(Box::pin(acknowledge_last(context.clone(), response, batches))),
+            };
         }
         let deadline = context.cluster().env.sleep(self.timeout);
         let awaited = std::mem::take(&mut self.awaited);
@@ -351,8 +353,31 @@ async fn commit(
         timed_out |= outcome == ErrorCode::RequestTimedOut;
         conclude(&mut response.responses[topic].partition_responses[partition], outcome);
     }
+    acknowledge(context, response, awaited.unacknowledged).await
+}
+
+/// Like [`acknowledge`], but not before the connection asks for the response. It syncs first, and the process may be
+/// frozen meanwhile.
+async fn acknowledge_last(
+    context: RequestContext,
+    response: ProduceResponse,
+    batches: AllUnacknowledged,
+) -> Reply {
+    let mut has_yielded = false;
+    // No waker is needed: the connection polls every request again when its response is due.
+    poll_fn(|_| if std::mem::replace(&mut has_yielded, true) { Poll::Ready(()) } else { Poll::Pending })
+        .await;
+    acknowledge(context, response, batches).await
+}
+
+/// Waits until the batches may be acknowledged.
+async fn acknowledge(
+    context: RequestContext,
+    mut response: ProduceResponse,
+    batches: AllUnacknowledged,
+) -> Reply {
     let cluster = context.cluster();
-    let held = awaited.unacknowledged.into_iter().filter(|(.., batch)| !cluster.may_acknowledge(batch));
+    let held = batches.into_iter().filter(|(.., batch)| !cluster.may_acknowledge(batch));
     let held = held.map(|(topic, partition, batch)| async move {
         (topic, partition, cluster.await_acknowledgement(batch).await)
     });
