@@ -435,6 +435,13 @@ impl Cluster {
             || self.images.end().0 < self.registration.fenced_before.load(Ordering::Acquire)
     }
 
+    /// Whether the heartbeat after the last accepted one should have been answered by `now`.
+    pub(crate) fn is_heartbeat_late(&self, now: Duration) -> bool {
+        // A heartbeat is sent every tick, and is overdue after four.
+        let margin = self.failure_timeout().map_or(Duration::ZERO, |timeout| tick_interval(timeout) * 9 / 4);
+        (now + margin).as_millis() as u64 >= self.registration.unfenced_until.load(Ordering::Acquire)
+    }
+
     fn is_heartbeat_overdue(&self) -> bool {
         self.env.elapsed().as_millis() as u64 >= self.registration.unfenced_until.load(Ordering::Acquire)
     }

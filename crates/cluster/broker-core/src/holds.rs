@@ -100,7 +100,13 @@ impl Cluster {
         // Without the failure detector, a leader is replaced no sooner than Kafka's.
         let may_hold =
             held_ms < self.options.session_timeout_ms && (is_stopping || self.failure_timeout().is_some());
-        Standing { now, may_be_fenced: self.may_be_fenced(), is_stopping, may_hold }
+        Standing {
+            now,
+            may_be_fenced: self.may_be_fenced(),
+            is_heartbeat_late: self.is_heartbeat_late(now),
+            is_stopping,
+            may_hold,
+        }
     }
 
     /// Lets the broker hold answers for a whole session again, unless it is still in doubt. To be called when the

@@ -39,10 +39,7 @@ impl Lifecycle {
         image: &'a MetadataImage,
     ) -> impl Iterator<Item = Located<'a>> {
         let id = self.cluster.node_id();
-        image
-            .state
-            .leaderless()
-            .filter(move |(.., it)| it.awaits_comparison() && it.rare.unverified.contains(&id))
+        image.state.leaderless().filter(move |(.., it)| it.awaits_comparison() && it.is_compared(id))
     }
 
     /// Returns where the logs of those partitions end.

@@ -325,6 +325,21 @@ fn the_only_eligible_replica_has_nobody_to_wait_for() {
 }
 
 #[test]
+fn the_only_eligible_replica_is_compared_with_a_last_leader_that_may_have_lost_records() {
+    for (end_of_last_leader, leader) in [(4, 2), (5, 2), (6, 1)] {
+        let mut cluster = with_topic(2, &[&[1, 2]]);
+        cluster.set("min.insync.replicas", "2");
+        cluster.fence(2);
+        cluster.fence(1);
+        cluster.restart_killed(2);
+        cluster.restart(1, false);
+        assert!(!cluster.compare(true, &[(2, Some((0, 5))), (1, None)]).has_leader());
+        let elected = cluster.compare(false, &[(2, Some((0, 5))), (1, Some((0, end_of_last_leader)))]);
+        assert_eq!((elected.leader, elected.recovering), (NodeId(leader), false));
+    }
+}
+
+#[test]
 fn two_of_three_replicas_that_died_together_do_not_wait_for_ever() {
     let mut cluster = with_topic(3, &[&[1, 2, 3]]);
     let brokers = [1, 2, 3].map(|id| (NodeId(id), cluster.epoch(id))).to_vec();

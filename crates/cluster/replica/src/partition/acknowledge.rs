@@ -53,6 +53,8 @@ pub struct Standing {
     pub now: Duration,
     /// Whether the controller may have fenced the broker.
     pub may_be_fenced: bool,
+    /// Whether a heartbeat is unanswered, although not yet for that long.
+    pub is_heartbeat_late: bool,
     /// Whether the broker is about to hand over all of its partitions.
     pub is_stopping: bool,
     /// Whether it may hold answers that no handover by the controller asks it to.
@@ -158,7 +160,9 @@ impl Leading {
     }
 
     fn is_in_doubt(&self, standing: Standing, is_withdrawing: bool) -> bool {
-        let next_fetch = self.in_sync_followers().map(Replica::next_fetch_due).max();
+        let due = self.in_sync_followers().map(Replica::next_fetch_due);
+        // If the controller cannot be reached either, it may elect the very follower that is silent.
+        let next_fetch = if standing.is_heartbeat_late { due.min() } else { due.max() };
         // Without in-sync followers, only fencing can replace the leader: by an eligible replica.
         let may_be_replaced = standing.may_be_fenced && !self.others.is_empty()
             || next_fetch.is_some_and(|due| is_withdrawing || standing.now >= due + SILENCE_MAX);

@@ -1,6 +1,6 @@
 //! Elects a leader for the partitions whose eligible replicas have restarted after an unclean stop.
 //!
-//! A disk cannot show that it is not an old copy. So the brokers report where their logs end, and the replica with the
+//! A disk cannot show that it is not an old copy. So they and the last leader report where their logs end, and the replica with the
 //! highest leader epoch, and then the highest offset, is elected: it has every committed record that any of them has.
 //!
 //! The election waits for each eligible replica whose broker is running. After a session timeout it goes ahead, as an
@@ -61,25 +61,28 @@ fn most_complete(
 ) -> Option<(NodeId, bool)> {
     let RareLists { elr, unverified, last_known_elr, .. } = &*partition.rare;
     let mut compared = Vec::new();
-    for &id in partition.replicas.iter().filter(|id| elr.contains(id)) {
+    let mut with_all = true;
+    for &id in partition.replicas.iter().filter(|id| partition.is_compared(**id)) {
         let report = command.running.get(&id).and_then(|reports| reports.get(&key));
         let report =
             report.filter(|(epoch, _)| *epoch == partition.leader_epoch && may_lead(context, partition, id));
-        let has_disk = partition.directory(id).zip(context.state.broker(id));
-        let has_disk = has_disk.is_some_and(|(directory, broker)| broker.has_online_directory(directory));
+        let disk = partition.directory(id).zip(context.state.broker(id));
+        let has_disk = disk.is_some_and(|(directory, broker)| broker.has_online_directory(directory));
+        let can_report = context.state.broker(id).is_some_and(|broker| broker.is_chronik());
         match report {
             Some((_, end)) if end.offset != Offset::NONE => compared.push((id, *end)),
-            None if has_disk && command.running.contains_key(&id) => return None,
-            _ => {}
+            None if has_disk && can_report && command.running.contains_key(&id) => return None,
+            None if has_disk && can_report => with_all = false,
+            // A last leader that is not eligible is not missed if its log is gone, or cannot be compared.
+            _ => with_all &= !elr.contains(&id),
         }
     }
-    let with_all = compared.len() == elr.len();
     // Kafka elects the last leader once all eligible replicas have restarted. And its ELR has at most `min_isr` members,
     // since it fences brokers one by one: where ours has more, the missing ones might not be among them.
     let has_last_leader = compared.iter().any(|(id, _)| last_known_elr.contains(id));
     let would_kafka_elect =
         (has_last_leader && unverified.len() == elr.len()) || compared.len() >= min_isr.max(2);
     // Of equal ones, the last is the greatest.
-    let (leader, _) = compared.iter().rev().max_by_key(|(_, end)| *end)?;
+    let (leader, _) = compared.iter().rev().max_by_key(|(id, end)| (*end, elr.contains(id)))?;
     (with_all || (command.has_waited && would_kafka_elect)).then_some((*leader, with_all))
 }

@@ -125,6 +125,9 @@ fn harm_of_removing(key: &str, is_above_default: bool, after: &dyn Lookup) -> Op
     let has_table = TableMode::of(after).is_some();
     match key {
         Schedule::TARGET if !is_set(SCHEDULE_CONSENT, "false") => Some("the pending records would be lost"),
+        "chronik.schedule.partitioner" if is_set(Schedule::TARGET, "") => {
+            Some("the pending records of a key could go to another partition")
+        }
         TableMode::KEY => Some("retention would delete records that the table does not have"),
         "chronik.table.exclude" => Some("the table would show the excluded fields"),
         "chronik.table.unwrap"

@@ -6,8 +6,8 @@
 //! Leaders are chosen only from the ISR and the ELR, except in an unclean election, which marks the partition as
 //! recovering. If both are empty, the last leader is elected in that way even if the topic forbids unclean elections.
 //!
-//! A broker that was killed stays in the ELR if its disks show no loss, but as *unverified*: unless it is the only member,
-//! it is elected cleanly only as the most complete of them.
+//! A broker that was killed stays in the ELR if its disks show no loss, but as *unverified*: unless it is the only member
+//! and has led last, it is elected cleanly only as the most complete of them and the last leader.
 
 use chronik_types::{NodeId, PartitionIndex, TopicId};
 use smallvec::SmallVec;
@@ -81,7 +81,7 @@ impl<'a> Target<'a> {
         self
     }
 
-    /// Lets an unverified replica lead. The election is unclean unless it was compared `with_all` of them.
+    /// Lets the acceptable replica lead, as the most complete. That is unclean unless it was compared `with_all` others.
     pub(crate) fn compared(mut self, with_all: bool) -> Self {
         self.compared = Some(with_all);
         self
@@ -188,7 +188,10 @@ impl<'a> Target<'a> {
         record: &mut PartitionChangeRecord,
     ) {
         let (leader, unclean) = self.candidate(rules, acceptable);
-        if leader != NodeId::NONE && !self.isr.contains(&leader) && (unclean || self.elr.contains(&leader)) {
+        if leader != NodeId::NONE
+            && !self.isr.contains(&leader)
+            && (unclean || self.compared.is_some() || self.elr.contains(&leader))
+        {
             // A leader elected from outside the ISR becomes its only member.
             self.isr = Nodes::from_slice(&[leader]);
             if unclean {
@@ -220,9 +223,13 @@ impl<'a> Target<'a> {
     /// Returns the new leader, and whether the election is unclean (may lose acknowledged records).
     fn candidate(&self, rules: &Rules, acceptable: &dyn Fn(NodeId) -> bool) -> (NodeId, bool) {
         let in_sync = |node: NodeId| self.isr.contains(&node) && acceptable(node);
-        let in_elr = |node: NodeId| self.elr.contains(&node) && acceptable(node);
-        let is_trusted =
-            |node| self.elr.len() == 1 || self.compared == Some(true) || !self.is_unverified(node);
+        let in_elr = |node: NodeId| (self.elr.contains(&node) || self.compared.is_some()) && acceptable(node);
+        let has_led_last =
+            |node| self.partition.leader == node || self.partition.rare.last_known_elr[..] == [node];
+        let is_trusted = |node| {
+            let is_alone = self.elr[..] == [node] && (has_led_last(node) || self.replicas.len() == 1);
+            self.compared.unwrap_or(!self.is_unverified(node) || is_alone)
+        };
         let eligible = |node: NodeId| in_elr(node) && is_trusted(node);
         let preferred = self.replicas.first().copied().filter(|_| self.preferred_first);
         let leads = Some(self.partition.leader).filter(|node| self.replicas.contains(node));

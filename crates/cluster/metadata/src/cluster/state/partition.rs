@@ -103,7 +103,14 @@ impl Partition {
 
     /// Whether the partition's next leader can be found by comparing the logs of its unverified replicas.
     pub fn awaits_comparison(&self) -> bool {
-        self.isr.is_empty() && self.rare.unverified.len() > 1
+        let RareLists { elr, unverified, last_known_elr, .. } = &*self.rare;
+        self.isr.is_empty()
+            && (unverified.len() > 1 || (elr.len() == 1 && elr == unverified && elr != last_known_elr))
+    }
+
+    /// Whether a replica's log takes part in that comparison. The last leader's does even if it may have lost records.
+    pub fn is_compared(&self, node: NodeId) -> bool {
+        self.rare.elr.contains(&node) || self.rare.last_known_elr.contains(&node)
     }
 
     /// Returns the new leader if `change` is an unclean election.

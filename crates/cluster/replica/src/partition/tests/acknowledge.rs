@@ -4,8 +4,13 @@ use super::Acknowledgement::{AfterDoubt, AfterHandover, InDoubt};
 use super::*;
 
 const NOW: Result<Acknowledgement, ErrorCode> = Ok(Acknowledgement::Now);
-const HEALTHY: Standing =
-    Standing { now: Duration::ZERO, may_be_fenced: false, is_stopping: false, may_hold: true };
+const HEALTHY: Standing = Standing {
+    now: Duration::ZERO,
+    may_be_fenced: false,
+    is_heartbeat_late: false,
+    is_stopping: false,
+    may_hold: true,
+};
 const FENCED: Standing = Standing { may_be_fenced: true, ..HEALTHY };
 const STOPPING: Standing = Standing { is_stopping: true, ..HEALTHY };
 /// The followers have owed their fetches for a second.
