@@ -46,7 +46,7 @@ impl ActiveController {
         except: Option<NodeId>,
     ) -> bool {
         let age = now.saturating_sub(self.since);
-        let mut others = self.state().brokers().filter(|broker| Some(broker.id) != except);
+        let mut others = self.state().brokers().filter(|broker| !broker.fenced && Some(broker.id) != except);
         age < SETTLE_AFTER_OUTAGE
             && others.any(|broker| {
                 self.sessions.is_unheard(broker.id, broker.epoch)

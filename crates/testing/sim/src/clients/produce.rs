@@ -313,7 +313,7 @@ impl Producer {
         Err(Lost)
     }
 
-    /// At a new leader, sends new batches ahead of the unanswered ones. If it takes them, it has those, and must recognize
+    /// At a new leader, sends later batches ahead of some unanswered ones. If it takes them, it has those, and must recognize
     /// their retries, as for Java's producer. Otherwise it must not report the gap, which librdkafka can leave.
     async fn overtake(&mut self, clients: &Clients, session: &mut Session, to: &Address) -> Result<(), Lost> {
         let Some(&(_, led_at)) = self.leader.as_ref().filter(|(leader, _)| leader != to) else {
@@ -323,26 +323,28 @@ impl Producer {
         if was_here || clients.is_stopping() || !(1..IN_FLIGHT_MAX).contains(&self.unanswered.len()) {
             return Ok(());
         }
+        let mut at = 1 + clients.world.below(self.unanswered.len() as u64) as usize;
         let mut overtaken = Vec::new();
-        for _ in 0..=clients.world.below(7) {
-            let at = self.unanswered.len();
-            self.add_batch(clients);
+        for _ in 0..=clients.world.below(2 * IN_FLIGHT_MAX as u64) {
+            if at == self.unanswered.len() {
+                self.add_batch(clients);
+            }
             self.send(clients, session, to, at)?;
             let is_late = || clients.world.now() > led_at + NEW_LEADER_MIN;
             if self.answer(session, to, at, is_late).await? != ErrorCode::None {
                 return Err(Lost);
             }
-            self.unanswered.pop_back();
-            overtaken.extend(self.unanswered.drain(..));
+            overtaken.extend(self.unanswered.drain(..std::mem::take(&mut at)));
+            self.unanswered.pop_front();
         }
         // These are in the log, so they are given up if this session ends.
         for batch in overtaken {
-            self.unanswered.push_back(batch);
+            self.unanswered.push_front(batch);
             let answer = match self.send(clients, session, to, 0) {
                 Ok(()) => self.answer(session, to, 0, || false).await,
                 Err(lost) => Err(lost),
             };
-            self.unanswered.clear();
+            self.unanswered.pop_front();
             answer?;
         }
         Ok(())

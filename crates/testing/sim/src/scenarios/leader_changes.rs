@@ -67,14 +67,18 @@ impl Run {
         self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
         self.delay_disks();
         let acknowledged = Acknowledged::default();
+        // With 3, the leaders that stay refuse batches while a broker is away.
+        let min_in_sync = if self.cluster.world.chance(30) { "3" } else { "1" };
         for partition in 0..PARTITIONS {
             let written = records.clone();
             self.clients.run("c1", |here| async move {
-                here.create_topic(PARTITIONS + 1, 3).await;
+                here.create_topic_with(PARTITIONS + 1, 3, &[("min.insync.replicas", min_in_sync)]).await;
                 here.produce(written, partition).await;
             });
         }
         self.clients.run("c2", |here| here.produce_with_acks_one(acknowledged.clone(), ACKS_ONE));
+        // The first heartbeats of a broker that knows of no other announce no failure timeout.
+        self.cluster.run_for(600 * MS)?;
         for _ in 0..CHANGES {
             let before = acknowledged.times().len();
             self.cluster.expect_within(SETTLE_MAX, "whole, and taking records", |cluster| {

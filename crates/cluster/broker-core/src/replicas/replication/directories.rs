@@ -14,8 +14,10 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use chronik_client::peers::Purpose;
+use chronik_metadata::cluster::UNAVAILABLE_DIRECTORY;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::wait::{Changes, Wait, WaitOrDeadline};
 use chronik_types::{BrokerEpoch, ErrorCode, NodeId, TopicId};
@@ -31,6 +33,8 @@ use crate::replicas::Replicas;
 
 /// The most replicas per request (`AssignReplicasToDirsRequest.MAX_ASSIGNMENTS_PER_REQUEST`).
 const REPLICAS_MAX: usize = 2250;
+/// How long a leader that withdraws waits for its followers. It is short, since the fault may keep them from fetching.
+const WITHDRAWAL_DRAIN_MAX: Duration = Duration::from_millis(50);
 const BACKOFF: Backoff = Backoff::from_millis(50, 10_000);
 
 /// Replicas whose directory must be reported to the controller.
@@ -112,6 +116,10 @@ pub(super) async fn run(replicas: Arc<Replicas>) {
             replicas.replication.directories.put_back(placed);
             continue;
         }
+        let withdrawn = placed.iter().filter(|(_, directory)| **directory == UNAVAILABLE_DIRECTORY);
+        let withdrawn: Vec<_> =
+            withdrawn.filter_map(|(key, _)| replicas.partitions.get(key.0, key.1)).collect();
+        replicas.cluster.hand_over(&withdrawn, WITHDRAWAL_DRAIN_MAX).await;
         let changed = replicas.cluster.quorum.leader_changed();
         let timeout = replicas.cluster.controller_timeout();
         let request = request(replicas.cluster.node_id(), replicas.cluster.broker_epoch().0, &placed);
