@@ -115,7 +115,7 @@ impl Run {
         self.cluster.plan.broker_ids().into_iter().for_each(|id| self.cluster.delay_disk(id, DISK_DELAY));
     }
 
-    /// Takes the partition with acks=1 from its leader, and with a fault also that broker's other partitions.
+    /// Takes the partition with acks=1 from its leader, and that broker's other partitions with it.
     fn change_leader(&mut self) -> Result<()> {
         let world = self.cluster.world.clone();
         let leader = self.cluster.partitions().get(ACKS_ONE as usize).context("the topic exists")?.leader;
@@ -158,7 +158,7 @@ impl Run {
         Ok(())
     }
 
-    /// Gives the partition with acks=1 these replicas, and elects the first.
+    /// Gives all partitions these replicas, and elects the first.
     fn assign(&mut self, replicas: Vec<NodeId>) -> Result<()> {
         journal::note(&format!("the replicas are to be {replicas:?}"));
         self.cluster.tally.moves += 1;
@@ -166,11 +166,13 @@ impl Run {
         let done = Arc::clone(&is_done);
         let wanted = replicas.clone();
         self.clients.run("c3", |here| async move {
-            while !matches!(
-                reassign(&mut here.open_any().await, ACKS_ONE, Some(wanted.clone())).await,
-                Ok(ErrorCode::None)
-            ) {
-                here.pause().await;
+            for partition in 0..=ACKS_ONE {
+                while !matches!(
+                    reassign(&mut here.open_any().await, partition, Some(wanted.clone())).await,
+                    Ok(ErrorCode::None)
+                ) {
+                    here.pause().await;
+                }
             }
             let election =
                 ElectLeadersRequest { topic_partitions: None, timeout_ms: 3000, ..Default::default() };
@@ -180,10 +182,7 @@ impl Run {
             }
         });
         let outcome = self.cluster.expect_within(SETTLE_MAX, "reassigned", |cluster| {
-            let partitions = cluster.partitions();
-            partitions
-                .get(ACKS_ONE as usize)
-                .is_some_and(|it| it.replicas[..] == replicas && it.is_led_by_preferred())
+            cluster.partitions().iter().all(|it| it.replicas[..] == replicas && it.is_led_by_preferred())
         });
         is_done.store(true, Ordering::Relaxed);
         outcome
