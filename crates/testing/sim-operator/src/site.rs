@@ -1,6 +1,7 @@
 //! The cluster under test: what the operator does to its machines, and not through its protocol.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 
 use chronik_admin::platform::Platform;
@@ -110,6 +111,14 @@ pub trait Site {
     /// There is no room for it.
     fn neighbour(&self, _layout: &crate::Layout) -> anyhow::Result<Box<dyn Site>> {
         anyhow::bail!("only the simulation has several clusters")
+    }
+
+    /// Renames a file of a node.
+    ///
+    /// # Errors
+    /// Those of the file system.
+    fn rename(&mut self, _node: NodeId, from: &Path, to: &Path) -> std::io::Result<()> {
+        std::fs::rename(from, to)
     }
 
     /// Returns the files in which brokers have set aside what they have truncated.

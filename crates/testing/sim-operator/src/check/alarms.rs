@@ -4,6 +4,10 @@
 //! it would once its condition has lasted. Only the rules about the nodes' own state count: `doctor` judges neither
 //! Prometheus' scrapes nor how fast consumers are, and only warns of the records that a schedule's target rejects.
 
+use std::path::Path;
+
+use chronik_types::NodeId;
+
 use crate::excuses::{ALL, Excuse};
 use crate::operator::Operator;
 use crate::site::User;
@@ -30,6 +34,28 @@ impl Alarms {
 }
 
 impl Operator {
+    /// Puts away the files of truncated records that `doctor` names, where the topic may have lost records.
+    pub(super) fn acknowledge_losses(&mut self) {
+        if !self.topics.iter().any(|topic| self.excuses.may_have_lost(&topic.name, 0)) {
+            return;
+        }
+        let findings = self.command(User::Admin, "doctor").json();
+        for text in findings.as_array().into_iter().flatten().filter_map(|finding| finding["text"].as_str()) {
+            let Some((node, topic, path)) = parse_loss(text) else { continue };
+            if !self.excuses.may_have_lost(topic, 0) {
+                continue;
+            }
+            if path.is_some_and(|path| {
+                self.site.rename(node, path, &path.with_extension("seen.truncated")).is_ok()
+            }) {
+                continue;
+            }
+            // The disk had no room for the records.
+            self.stop(node, true);
+            drop(self.start(node));
+        }
+    }
+
     /// Looks at all three. `pages` has the metrics of the previous look, if any, and gets the new ones.
     pub(super) fn alarms(&mut self, pages: &mut Vec<String>) -> Alarms {
         let doctor = self.command(User::Admin, "doctor");
@@ -56,6 +82,16 @@ impl Operator {
         let rule = rules.find(|rule| fires(rule, &earlier, pages)).map(String::from);
         Alarms([("doctor", wrong), ("the health page", status), ("the alert rules", rule)])
     }
+}
+
+/// Returns the broker, the topic and the file, if any, of a finding about truncated records.
+fn parse_loss(text: &str) -> Option<(NodeId, &str, Option<&Path>)> {
+    let (node, rest) =
+        text.strip_prefix("broker ")?.split_once(": it has truncated the committed offsets ")?;
+    let partition = rest.split_once(" of ")?.1.split_once(',')?.0;
+    let path = Path::new(rest.split_once(": see ")?.1);
+    let is_file = path.extension().is_some_and(|extension| extension == "truncated");
+    Some((NodeId(node.parse().ok()?), partition.rsplit_once('-')?.0, is_file.then_some(path)))
 }
 
 /// Evaluates a rule of the form `[sum|max|increase ..(]METRIC[)] > N` or `!= N`. Rules about trends never fire.

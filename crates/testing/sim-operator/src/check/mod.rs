@@ -55,6 +55,7 @@ impl Operator {
         self.check_copies()?;
         self.within(BOUND, |operator| {
             operator.remedy()?;
+            operator.acknowledge_losses();
             let raised = operator.alarms(&mut Vec::new()).raised();
             ensure!(raised.is_empty(), "false alarm: all is served, but {}", raised.join("; "));
             Ok(())

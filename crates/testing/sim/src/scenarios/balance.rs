@@ -147,6 +147,8 @@ fn a_filling_disk_is_relieved(run: &mut Run) -> Result<()> {
     run.start_load();
     run.expect_rest(WINDOW * 3)?;
     run.stop_load()?;
+    // An idle journal frees one of its files.
+    run.pass(WINDOW / 2)?;
     let disk = run.tools.cluster().nodes[&NodeId(1)].disk.clone();
     disk.set_capacity(disk.used_bytes() * 100 / 82);
     let held = |state: &ClusterState| hot(state).iter().filter(|it| it.replicas.contains(&NodeId(1))).count();

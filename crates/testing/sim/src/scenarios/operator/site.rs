@@ -321,6 +321,10 @@ impl Site for SimSite {
         Ok(Box::new(SimSite::new(&world, layout, Some(self))?))
     }
 
+    fn rename(&mut self, node: NodeId, from: &Path, to: &Path) -> std::io::Result<()> {
+        self.tools.cluster().nodes[&node].disk.rename(from, to)
+    }
+
     fn set_aside(&self) -> Vec<Vec<u8>> {
         let mut files = Vec::new();
         for node in self.tools.cluster().nodes.values() {
