@@ -208,8 +208,8 @@ impl Quorum {
             let reported = controlling.log_ends.get(&broker.id).filter(|it| it.epoch == broker.epoch);
             (broker.id, reported.map(|it| Arc::clone(&it.ends)).unwrap_or_default())
         });
-        let has_waited = now.0.abs_diff(since.0) >= session_ms;
-        let command = ElectMostComplete { broker: id, has_waited, running: running.collect() };
+        let sessions_waited = now.0.abs_diff(since.0) / session_ms.max(1);
+        let command = ElectMostComplete { broker: id, sessions_waited, running: running.collect() };
         // A report must not outlive its broker's registration in the queue. The next heartbeat repeats it.
         if controlling.backlog.is_empty() {
             drop(self.ask_locked(&mut state, command));

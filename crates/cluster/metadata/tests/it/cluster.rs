@@ -723,7 +723,7 @@ fn the_change_feed_is_formed_once_and_is_not_for_clients() {
             19 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "retention.ms", value: Some("-1")
             20 CONFIG_RECORD v0 resource_type: 2, resource_name: "__meta", name: "segment.bytes", value: Some("67108864")
             21 PARTITION_RECORD v2 kQot7IkCTMGiIKg5ex3Nrw-0 replicas=[1, 2, 3] isr=[1, 2, 3] leader=1 epoch=0/0
-            -> Formed { topic: kQot7IkCTMGiIKg5ex3Nrw, partition: Partition { replicas: [1, 2, 3], directories: [00000001-0000-0000-0000-000000000001, 00000001-0000-0000-0000-000000000002, 00000001-0000-0000-0000-000000000003], isr: [1, 2, 3], rare: RareLists { removing_replicas: [], adding_replicas: [], elr: [], last_known_elr: [], unverified: [], balancer_reason: None }, leader: 1, recovering: false, leader_epoch: 0, partition_epoch: 0 } }
+            -> Formed { topic: kQot7IkCTMGiIKg5ex3Nrw, partition: Partition { replicas: [1, 2, 3], directories: [00000001-0000-0000-0000-000000000001, 00000001-0000-0000-0000-000000000002, 00000001-0000-0000-0000-000000000003], isr: [1, 2, 3], rare: RareLists { removing_replicas: [], adding_replicas: [], elr: [], last_known_elr: [], unverified: [], was_leader_alone: false, balancer_reason: None }, leader: 1, recovering: false, leader_epoch: 0, partition_epoch: 0 } }
             -> Exists
             -> [("__meta", Err(CommandError { code: INVALID_REQUEST, message: Some("Topic __meta holds the change feed of the cluster's metadata, so it cannot be created by a client.") }))]
             -> [("__meta", Err(CommandError { code: INVALID_REQUEST, message: Some("Topic __meta holds the change feed of the cluster's metadata, so it cannot get more partitions: brokers would no longer find its records.") }))]

@@ -147,10 +147,12 @@ fn a_filling_disk_is_relieved(run: &mut Run) -> Result<()> {
     run.start_load();
     run.expect_rest(WINDOW * 3)?;
     run.stop_load()?;
-    // An idle journal frees one of its files.
-    run.pass(WINDOW / 2)?;
     let disk = run.tools.cluster().nodes[&NodeId(1)].disk.clone();
-    disk.set_capacity(disk.used_bytes() * 100 / 82);
+    // At first the broker makes room by itself, by freeing a file of its journal.
+    for _ in 0..2 {
+        disk.set_capacity(disk.used_bytes() * 100 / 82);
+        run.pass(WINDOW / 4)?;
+    }
     let held = |state: &ClusterState| hot(state).iter().filter(|it| it.replicas.contains(&NodeId(1))).count();
     run.expect("broker 1 has given up a large replica", |state| held(state) < HOT.len())?;
     // The files are deleted only after a minute.

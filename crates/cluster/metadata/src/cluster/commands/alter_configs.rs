@@ -217,6 +217,7 @@ fn keep_elr_of_leaderless(context: &Context<'_>, resource: &ConfigResource) -> V
         topic_id: topic.id,
         eligible_leader_replicas: Some(partition.rare.elr.to_vec()),
         last_known_elr: Some(partition.rare.last_known_elr.to_vec()),
+        unverified_replicas: partition.rare.unverified.to_vec(),
         ..Default::default()
     });
     let version = context.state.metadata_version().partition_change_record();

@@ -3,7 +3,7 @@
 //! A disk cannot show that it is not an old copy. So they and the last leader report where their logs end, and the replica with the
 //! highest leader epoch, and then the highest offset, is elected: it has every committed record that any of them has.
 //!
-//! The election waits for each eligible replica whose broker is running. After a session timeout it goes ahead, as an
+//! The election waits for each eligible replica whose broker is opening its logs. After a session timeout it goes ahead, as an
 //! unclean one, without those that stay away, if Kafka might not have waited for them either.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,10 @@ use super::{Change, Context, Decision, Elected};
 use crate::cluster::leadership::{Target, TopicRules, may_lead};
 use crate::cluster::{Partition, PartitionKey, RareLists};
 
-/// Where a replica's log ends. A greater value is a more complete log.
+/// For how many session timeouts a broker that runs is waited for, before it counts as one that stays away.
+const OPENING_SESSIONS_MAX: u64 = 5;
+
+/// Where a replica's log ends. Of two logs with batches, the greater is the more complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
     /// The leader epoch of its last batch, or -1.
@@ -31,8 +34,8 @@ pub type LogEnds = BTreeMap<PartitionKey, (LeaderEpoch, LogEnd)>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectMostComplete {
     pub broker: NodeId,
-    /// Whether it has been reporting for a session timeout.
-    pub has_waited: bool,
+    /// For how many whole session timeouts it has been reporting.
+    pub sessions_waited: u64,
     /// The latest reports of every broker that has a session.
     pub running: BTreeMap<NodeId, Arc<LogEnds>>,
 }
@@ -59,7 +62,7 @@ fn most_complete(
     (key, partition): (PartitionKey, &Partition),
     min_isr: usize,
 ) -> Option<(NodeId, bool)> {
-    let RareLists { elr, unverified, last_known_elr, .. } = &*partition.rare;
+    let RareLists { elr, unverified, last_known_elr, was_leader_alone, .. } = &*partition.rare;
     let mut compared = Vec::new();
     let mut with_all = true;
     for &id in partition.replicas.iter().filter(|id| partition.is_compared(**id)) {
@@ -69,9 +72,10 @@ fn most_complete(
         let disk = partition.directory(id).zip(context.state.broker(id));
         let has_disk = disk.is_some_and(|(directory, broker)| broker.has_online_directory(directory));
         let can_report = context.state.broker(id).is_some_and(|broker| broker.is_chronik());
+        let is_opening = command.running.contains_key(&id) && command.sessions_waited < OPENING_SESSIONS_MAX;
         match report {
             Some((_, end)) if end.offset != Offset::NONE => compared.push((id, *end)),
-            None if has_disk && can_report && command.running.contains_key(&id) => return None,
+            None if has_disk && can_report && is_opening => return None,
             None if has_disk && can_report => with_all = false,
             // A last leader that is not eligible is not missed if its log is gone, or cannot be compared.
             _ => with_all &= !elr.contains(&id),
@@ -80,9 +84,13 @@ fn most_complete(
     // Kafka elects the last leader once all eligible replicas have restarted. And its ELR has at most `min_isr` members,
     // since it fences brokers one by one: where ours has more, the missing ones might not be among them.
     let has_last_leader = compared.iter().any(|(id, _)| last_known_elr.contains(id));
-    let would_kafka_elect =
-        (has_last_leader && unverified.len() == elr.len()) || compared.len() >= min_isr.max(2);
+    let would_kafka_elect = (has_last_leader && unverified.len() == elr.len())
+        || (compared.len() >= min_isr.max(2) && (has_last_leader || !was_leader_alone));
+    // A log whose records were all deleted has no epoch, but everything up to its end was committed.
+    let has_epoch = |end: &LogEnd| end.last_epoch != LeaderEpoch::NONE;
+    let latest = compared.iter().map(|(_, end)| *end).filter(has_epoch).max();
+    let candidates = compared.iter().filter(|(_, end)| !has_epoch(end) || Some(*end) == latest);
     // Of equal ones, the last is the greatest.
-    let (leader, _) = compared.iter().rev().max_by_key(|(id, end)| (*end, elr.contains(id)))?;
-    (with_all || (command.has_waited && would_kafka_elect)).then_some((*leader, with_all))
+    let (leader, _) = candidates.rev().max_by_key(|(id, end)| (end.offset, elr.contains(id)))?;
+    (with_all || (command.sessions_waited > 0 && would_kafka_elect)).then_some((*leader, with_all))
 }

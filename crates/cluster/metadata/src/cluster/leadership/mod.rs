@@ -33,9 +33,9 @@ pub(crate) struct Rules {
     pub(crate) unclean: bool,
     /// Whether the ELR feature is enabled.
     pub(crate) elr: bool,
-    /// Whether to clear the ELR when an election from it leaves the ISR at `min_isr`. Kafka does not need this: it
-    /// fences brokers one at a time, so no other replica can still be eligible at that point.
-    pub(crate) clear_elr_at_min_isr: bool,
+    /// Whether brokers that die together are fenced together, so that the ELR can have more than `min_isr` members. It
+    /// must then be cleared when an election from it leaves the ISR at `min_isr`. Kafka fences one at a time.
+    pub(crate) fences_together: bool,
     /// The version of the change record, which decides what it can hold.
     pub(crate) version: i16,
     /// Whether the log directory of each replica is recorded.
@@ -52,7 +52,7 @@ impl Rules {
             min_isr: config.min_insync_replicas as usize,
             unclean: config.unclean_leader_election,
             elr: context.state.feature_level(ELIGIBLE_LEADER_REPLICAS_VERSION) > 0,
-            clear_elr_at_min_isr: true,
+            fences_together: true,
             version: metadata_version.partition_change_record(),
             has_directories: metadata_version.has_directories(),
             raise_epoch_on_isr_shrink: metadata_version.raises_epoch_on_isr_shrink(),
@@ -189,6 +189,10 @@ pub(crate) fn changes_of<'a>(
         let target = match *event {
             Event::Crashed(node) => target.unclean_shutdown(node),
             Event::BackToKafka(node) if partition.rare.unverified.contains(&node) => {
+                target.unclean_shutdown(node)
+            }
+            // The others are not to wait for a comparison with it.
+            Event::Unregistered(node) if partition.rare.unverified.iter().any(|other| *other != node) => {
                 target.unclean_shutdown(node)
             }
             Event::Killed(node) => target.killed(node),

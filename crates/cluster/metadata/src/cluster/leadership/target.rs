@@ -131,6 +131,10 @@ impl<'a> Target<'a> {
         self.raise_epoch(rules, &mut record);
         if rules.elr {
             self.record_elr(&mut record);
+            record.was_leader_alone = rules.fences_together
+                && record.leader == NodeId::NONE
+                && self.partition.isr.len() == 1
+                && self.elr.len() > rules.min_isr;
         }
         self.record_assignment(rules, &mut record);
         if self.recovering != self.partition.recovering && record.leader_recovery_state == NO_RECOVERY_CHANGE
@@ -198,7 +202,7 @@ impl<'a> Target<'a> {
                 self.elr.clear();
             }
             self.elr.retain(|node| *node != leader);
-            if rules.clear_elr_at_min_isr && self.isr.len() >= rules.min_isr {
+            if rules.fences_together && self.isr.len() >= rules.min_isr {
                 self.elr.clear();
             }
             record.isr = Some(self.isr.to_vec());
@@ -372,7 +376,7 @@ mod tests {
         let rules = Rules {
             min_isr: words[1].parse().unwrap(),
             elr: words[2] == "true",
-            clear_elr_at_min_isr: false,
+            fences_together: false,
             unclean: words[3] == "UNCLEAN",
             version: level.partition_change_record(),
             has_directories: level.has_directories(),

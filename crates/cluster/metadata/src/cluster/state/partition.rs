@@ -59,6 +59,9 @@ pub struct RareLists {
     /// The members of the ELR whose broker has restarted after an unclean stop. Their disks show no loss, but neither
     /// would an old copy, so they are elected only after a comparison with the other members.
     pub unverified: Nodes,
+    /// Whether the last leader went on alone, and so may have acknowledged records that no other member of the ELR has.
+    /// It is noted only for an ELR with more than `min.insync.replicas` members.
+    pub was_leader_alone: bool,
     /// Why automatic balancing has begun the reassignment in progress. An operator's has none.
     pub balancer_reason: Option<Name>,
 }
@@ -70,6 +73,7 @@ impl Emptiable for RareLists {
         elr: Nodes::new(),
         last_known_elr: Nodes::new(),
         unverified: Nodes::new(),
+        was_leader_alone: false,
         balancer_reason: None,
     };
 
@@ -169,6 +173,7 @@ impl Partition {
                 elr: Nodes::from_slice(record.eligible_leader_replicas.as_deref().unwrap_or_default()),
                 last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
                 unverified: Nodes::from_slice(&record.unverified_replicas),
+                was_leader_alone: record.was_leader_alone,
                 balancer_reason: record.balancer_reason.clone(),
             }),
             leader: record.leader,
@@ -201,6 +206,7 @@ impl Partition {
             last_known_elr: some(&self.rare.last_known_elr),
             balancer_reason: self.rare.balancer_reason.clone(),
             unverified_replicas: self.rare.unverified.to_vec(),
+            was_leader_alone: self.rare.was_leader_alone,
             ..Default::default()
         };
         Change::versioned(record, version.partition_record())
@@ -237,6 +243,9 @@ impl Partition {
                 |id: &NodeId| self.rare.unverified.contains(id) || change.unverified_replicas.contains(id);
             let unverified = self.rare.elr.iter().copied().filter(is_unverified).collect();
             self.rare.unverified = unverified;
+        }
+        if change.was_leader_alone || (self.rare.was_leader_alone && change.leader.0 >= 0) {
+            self.rare.was_leader_alone = change.was_leader_alone;
         }
         if change.replicas.is_some() || change.adding_replicas.is_some() || change.removing_replicas.is_some()
         {
