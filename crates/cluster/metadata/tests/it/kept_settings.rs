@@ -37,7 +37,7 @@ fn alter(cluster: &mut Cluster, resource: &ConfigResource, line: &str) -> Result
 fn replace(cluster: &mut Cluster, resource: &ConfigResource, line: &str) -> Result<(), CommandError> {
     let wanted = line.split(' ').filter_map(|word| word.split_once('='));
     let wanted = wanted.map(|(key, value)| (name(key), Some(name(value))));
-    let resources = vec![(resource.clone(), Vec::from_iter(wanted))];
+    let resources = vec![(resource.clone(), wanted.collect::<Vec<_>>())];
     cluster.ask(ReplaceConfigs { principal: None, resources, validate_only: false }).remove(0).1
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::support::*;
 use chronik_config::AlterOp;
 use chronik_metadata::cluster::*;
+use chronik_metadata::records::FeatureRangeRecord;
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use expect_test::{Expect, expect};
 use uuid::Uuid;
@@ -48,12 +49,17 @@ impl Cluster {
         self.beat(id);
     }
 
-    /// Registers a new process of a broker that was killed, and whose disks show no loss.
+    /// Registers a new process of a Chronik broker that was killed, and whose disks show no loss.
     fn restart_killed(&mut self, id: i32) {
+        self.restart_chronik(RegisterBroker { killed_epoch: self.epoch(id), ..registration(id) });
+    }
+
+    fn restart_chronik(&mut self, mut command: RegisterBroker) {
+        let id = command.id.0;
+        let name = name(CHRONIK_FEATURE.name);
+        command.features.push(FeatureRangeRecord { name, max_supported_version: 1, ..Default::default() });
         let incarnation = Uuid::from_u128(1000 + self.leader.end().0 as u128);
-        let killed_epoch = self.epoch(id);
-        self.ask(RegisterBroker { incarnation, killed_epoch, session_is_valid: false, ..registration(id) })
-            .unwrap();
+        self.ask(RegisterBroker { incarnation, session_is_valid: false, ..command }).unwrap();
         self.beat(id);
     }
 
@@ -285,7 +291,7 @@ fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
     let mut cluster = after_an_outage();
     cluster.restart_killed(1);
     cluster.fence(1);
-    cluster.restart(1, true);
+    cluster.restart_chronik(RegisterBroker { previous_epoch: cluster.epoch(1), ..registration(1) });
     assert!(!cluster.compare(1, &[(1, Some((0, 100)))]).has_leader(), "a clean restart verifies nothing");
     cluster.restart(3, true);
     assert_eq!(cluster.partition("t", 0).leader, NodeId(3));
@@ -342,7 +348,7 @@ fn the_only_eligible_replica_is_compared_with_a_last_leader_that_may_have_lost_r
         cluster.fence(2);
         cluster.fence(1);
         cluster.restart_killed(2);
-        cluster.restart(1, false);
+        cluster.restart_chronik(registration(1));
         assert!(!cluster.compare(1, &[(2, Some((0, 5))), (1, None)]).has_leader());
         let elected = cluster.compare(0, &[(2, Some((0, 5))), (1, Some((0, end_of_last_leader)))]);
         assert_eq!((elected.leader, elected.recovering), (NodeId(leader), false));
@@ -387,6 +393,15 @@ fn a_broker_that_hangs_in_its_start_is_not_waited_for_without_end() {
     let reports = [(1, Some((0, 5))), (2, Some((0, 5))), (3, None)];
     assert!(!cluster.compare(4, &reports).has_leader());
     assert!(cluster.compare(5, &reports).recovering);
+}
+
+#[test]
+fn an_unverified_replica_that_goes_back_to_kafka_is_not_eligible() {
+    let mut cluster = after_an_outage();
+    cluster.restart_killed(2);
+    cluster.fence(2);
+    cluster.restart(2, true);
+    assert_eq!(cluster.partition("t", 0).rare.elr, nodes(&[1, 3]));
 }
 
 #[test]
