@@ -442,7 +442,7 @@ impl Cluster {
         (now + margin).as_millis() as u64 >= self.registration.unfenced_until.load(Ordering::Acquire)
     }
 
-    fn is_heartbeat_overdue(&self) -> bool {
+    pub(crate) fn is_heartbeat_overdue(&self) -> bool {
         self.env.elapsed().as_millis() as u64 >= self.registration.unfenced_until.load(Ordering::Acquire)
     }
 }

@@ -110,10 +110,10 @@ impl Cluster {
     }
 
     /// Lets the broker hold answers for a whole session again, unless it is still in doubt. To be called when the
-    /// controller has accepted a heartbeat.
-    pub(crate) fn end_doubt(&self) {
+    /// controller has accepted a heartbeat. `was_overdue` is whether that came after an absence.
+    pub(crate) fn end_doubt(&self, was_overdue: bool) {
         let last = Duration::from_millis(self.holds.last.load(Ordering::Acquire));
-        if self.env.elapsed() >= last + DOUBT_ENDS_AFTER {
+        if (was_overdue && !self.is_heartbeat_overdue()) || self.env.elapsed() >= last + DOUBT_ENDS_AFTER {
             self.holds.first.store(NEVER, Ordering::Release);
         }
     }

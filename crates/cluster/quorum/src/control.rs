@@ -34,6 +34,8 @@ const META_GRACE: Duration = Duration::from_secs(5);
 /// How long a restarted broker must have been in sync before it leads its preferred partitions again. One that
 /// crashes again and again does not get them back.
 const RETURN_DELAY: Duration = Duration::from_secs(5);
+/// For how many session timeouts a comparison of logs waits for a broker that is opening its own.
+const OPENING_SESSIONS_MAX: u64 = 5;
 
 /// Configuration of the active controller.
 pub struct ControllerOptions {
@@ -75,6 +77,8 @@ pub(super) struct ActiveController {
     pub(super) handovers: Handovers,
     /// What each broker has last reported of its replicas that await a comparison.
     log_ends: BTreeMap<NodeId, ReportedLogEnds>,
+    /// Since when comparisons may have waited for each broker that is starting.
+    starting: BTreeMap<NodeId, (BrokerEpoch, Millis)>,
     /// When this node became the active controller.
     pub(super) since: Duration,
     /// Whether a new process of a known broker has registered, or tried to.
@@ -97,6 +101,23 @@ impl ActiveController {
     /// The machine's speculative state.
     pub(super) fn state(&self) -> &chronik_metadata::cluster::ClusterState {
         self.leader.machine().state()
+    }
+
+    /// Returns the reports of the brokers that have a session, except those that have been starting for `limit_ms`.
+    fn awaited_brokers(&mut self, now: Millis, limit_ms: u64) -> BTreeMap<NodeId, Arc<LogEnds>> {
+        let brokers = self.leader.machine().state().brokers();
+        let running = brokers.filter(|broker| self.sessions.is_valid(broker.id, broker.epoch, now));
+        let mut awaited = BTreeMap::new();
+        for broker in running {
+            let known = self.starting.remove(&broker.id).filter(|(epoch, _)| *epoch == broker.epoch);
+            let since = known.filter(|_| broker.fenced).map_or(now, |(_, since)| since);
+            self.starting.extend(broker.fenced.then_some((broker.id, (broker.epoch, since))));
+            if now.0.abs_diff(since.0) < limit_ms {
+                let reported = self.log_ends.get(&broker.id).filter(|it| it.epoch == broker.epoch);
+                awaited.insert(broker.id, reported.map(|it| Arc::clone(&it.ends)).unwrap_or_default());
+            }
+        }
+        awaited
     }
 
     /// Whether a restarted broker has now been in sync for [`RETURN_DELAY`]. It is true once for each restart.
@@ -202,14 +223,9 @@ impl Quorum {
         let now = self.millis();
         let since = former.map_or(now, |former| former.since);
         controlling.log_ends.insert(id, ReportedLogEnds { epoch, since, ends: Arc::new(ends) });
-        let running =
-            controlling.state().brokers().filter(|it| controlling.sessions.is_valid(it.id, it.epoch, now));
-        let running = running.map(|broker| {
-            let reported = controlling.log_ends.get(&broker.id).filter(|it| it.epoch == broker.epoch);
-            (broker.id, reported.map(|it| Arc::clone(&it.ends)).unwrap_or_default())
-        });
-        let sessions_waited = now.0.abs_diff(since.0) / session_ms.max(1);
-        let command = ElectMostComplete { broker: id, sessions_waited, running: running.collect() };
+        let has_waited = now.0.abs_diff(since.0) >= session_ms;
+        let running = controlling.awaited_brokers(now, session_ms.saturating_mul(OPENING_SESSIONS_MAX));
+        let command = ElectMostComplete { broker: id, has_waited, running };
         // A report must not outlive its broker's registration in the queue. The next heartbeat repeats it.
         if controlling.backlog.is_empty() {
             drop(self.ask_locked(&mut state, command));
@@ -404,6 +420,7 @@ impl Quorum {
             balancer,
             handovers: Handovers::default(),
             log_ends: BTreeMap::new(),
+            starting: BTreeMap::new(),
             since: self.env.elapsed(),
             has_seen_restart: false,
             balanced_at: self.env.elapsed(),

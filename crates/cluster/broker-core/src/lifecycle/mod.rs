@@ -325,8 +325,9 @@ impl Lifecycle {
                 if answer.is_fenced {
                     self.cluster.note_fencing();
                 } else {
+                    let was_overdue = self.cluster.is_heartbeat_overdue();
                     self.cluster.renew_session(sent, failure_timeout, answer.metadata_end_offset);
-                    self.cluster.end_doubt();
+                    self.cluster.end_doubt(was_overdue);
                 }
                 *self.cluster.health.assessment.lock() = Some((assessment(&answer), sent));
                 if answer.clock_ms > 0 {

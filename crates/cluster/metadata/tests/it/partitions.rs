@@ -64,18 +64,14 @@ impl Cluster {
     }
 
     /// Has the logs of partition 0 compared. Each running broker comes with its last epoch and end, if it has reported.
-    fn compare(&mut self, sessions_waited: u64, running: &[(i32, Option<(i32, i64)>)]) -> Partition {
+    fn compare(&mut self, has_waited: bool, running: &[(i32, Option<(i32, i64)>)]) -> Partition {
         let key = (self.state().topic_id("t").unwrap(), PartitionIndex(0));
         let epoch = self.partition("t", 0).leader_epoch;
         let report =
             |(last, end)| (key, (epoch, LogEnd { last_epoch: LeaderEpoch(last), offset: Offset(end) }));
         let reports =
             running.iter().map(|(id, end)| (NodeId(*id), Arc::new(end.map(report).into_iter().collect())));
-        self.ask(ElectMostComplete {
-            broker: NodeId(running[0].0),
-            sessions_waited,
-            running: reports.collect(),
-        });
+        self.ask(ElectMostComplete { broker: NodeId(running[0].0), has_waited, running: reports.collect() });
         self.partition("t", 0).clone()
     }
 
@@ -292,7 +288,7 @@ fn a_killed_replica_waits_for_one_that_has_stopped_cleanly() {
     cluster.restart_killed(1);
     cluster.fence(1);
     cluster.restart_chronik(RegisterBroker { previous_epoch: cluster.epoch(1), ..registration(1) });
-    assert!(!cluster.compare(1, &[(1, Some((0, 100)))]).has_leader(), "a clean restart verifies nothing");
+    assert!(!cluster.compare(true, &[(1, Some((0, 100)))]).has_leader(), "a clean restart verifies nothing");
     cluster.restart(3, true);
     assert_eq!(cluster.partition("t", 0).leader, NodeId(3));
     assert_eq!(cluster.propose(0, &[3, 1]), None);
@@ -305,8 +301,8 @@ fn of_killed_replicas_the_most_complete_is_elected() {
     for id in 1..=3 {
         cluster.restart_killed(id);
     }
-    assert!(!cluster.compare(1, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, None)]).has_leader());
-    let elected = cluster.compare(1, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, Some((1, 500)))]);
+    assert!(!cluster.compare(true, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, None)]).has_leader());
+    let elected = cluster.compare(true, &[(1, Some((0, 900))), (2, Some((1, 500))), (3, Some((1, 500)))]);
     assert_eq!((elected.leader, elected.recovering), (NodeId(2), false));
 }
 
@@ -316,10 +312,10 @@ fn an_election_without_the_other_eligible_replicas_is_unclean() {
     for id in 1..=3 {
         cluster.restart_killed(id);
     }
-    assert!(!cluster.compare(1, &[(2, Some((0, 5))), (3, Some((0, 5)))]).has_leader(), "1 has led last");
+    assert!(!cluster.compare(true, &[(2, Some((0, 5))), (3, Some((0, 5)))]).has_leader(), "1 has led last");
     let with_last_leader = [(1, Some((0, 4))), (3, Some((0, 5)))];
-    let before = cluster.compare(0, &with_last_leader);
-    assert!(before.is_unclean_election(&cluster.compare(1, &with_last_leader)));
+    let before = cluster.compare(false, &with_last_leader);
+    assert!(before.is_unclean_election(&cluster.compare(true, &with_last_leader)));
 
     let mut cluster = after_an_outage();
     cluster.restart_killed(2);
@@ -349,8 +345,8 @@ fn the_only_eligible_replica_is_compared_with_a_last_leader_that_may_have_lost_r
         cluster.fence(1);
         cluster.restart_killed(2);
         cluster.restart_chronik(registration(1));
-        assert!(!cluster.compare(1, &[(2, Some((0, 5))), (1, None)]).has_leader());
-        let elected = cluster.compare(0, &[(2, Some((0, 5))), (1, Some((0, end_of_last_leader)))]);
+        assert!(!cluster.compare(true, &[(2, Some((0, 5))), (1, None)]).has_leader());
+        let elected = cluster.compare(false, &[(2, Some((0, 5))), (1, Some((0, end_of_last_leader)))]);
         assert_eq!((elected.leader, elected.recovering), (NodeId(leader), false));
     }
 }
@@ -363,7 +359,7 @@ fn a_log_whose_records_were_all_deleted_is_more_complete_than_an_old_copy() {
     }
     cluster.set("min.insync.replicas", "2");
     assert!(cluster.partition("t", 0).awaits_comparison(), "a change of the minimum verifies nothing");
-    let elected = cluster.compare(0, &[(1, Some((0, 100))), (2, Some((-1, 900))), (3, Some((-1, 0)))]);
+    let elected = cluster.compare(false, &[(1, Some((0, 100))), (2, Some((-1, 900))), (3, Some((-1, 0)))]);
     assert_eq!(elected.leader, NodeId(2));
 }
 
@@ -378,21 +374,20 @@ fn a_leader_that_has_outlived_the_others_is_waited_for_until_it_is_unregistered(
     cluster.restart_killed(2);
     cluster.restart_killed(3);
     let reports = [(2, Some((0, 5))), (3, Some((0, 5)))];
-    assert!(!cluster.compare(1, &reports).has_leader());
+    assert!(!cluster.compare(true, &reports).has_leader());
     cluster.ask(UnregisterBroker { id: NodeId(1) }).unwrap();
-    let elected = cluster.compare(0, &reports);
+    let elected = cluster.compare(false, &reports);
     assert_eq!((elected.leader, elected.rare.was_leader_alone), (NodeId(2), false));
 }
 
 #[test]
-fn a_broker_that_hangs_in_its_start_is_not_waited_for_without_end() {
+fn a_broker_that_was_unregistered_first_is_not_waited_for() {
     let mut cluster = after_an_outage();
-    for id in 1..=3 {
-        cluster.restart_killed(id);
+    for id in [2, 3] {
+        cluster.ask(UnregisterBroker { id: NodeId(id) }).unwrap();
     }
-    let reports = [(1, Some((0, 5))), (2, Some((0, 5))), (3, None)];
-    assert!(!cluster.compare(4, &reports).has_leader());
-    assert!(cluster.compare(5, &reports).recovering);
+    cluster.restart_killed(1);
+    assert_eq!(cluster.partition("t", 0).leader, NodeId(1));
 }
 
 #[test]
@@ -402,6 +397,13 @@ fn an_unverified_replica_that_goes_back_to_kafka_is_not_eligible() {
     cluster.fence(2);
     cluster.restart(2, true);
     assert_eq!(cluster.partition("t", 0).rare.elr, nodes(&[1, 3]));
+
+    let mut cluster = after_an_outage();
+    cluster.restart(1, false);
+    cluster.restart_killed(2);
+    cluster.restart_killed(3);
+    let elected = cluster.compare(true, &[(2, Some((0, 5))), (3, Some((0, 5)))]);
+    assert!(elected.recovering, "the last leader runs Kafka, and may have more");
 }
 
 #[test]
@@ -412,8 +414,8 @@ fn two_of_three_replicas_that_died_together_do_not_wait_for_ever() {
     cluster.restart_killed(2);
     cluster.restart_killed(3);
     let reports = [(2, Some((0, 4))), (3, Some((0, 5)))];
-    let before = cluster.compare(0, &reports);
-    let after = cluster.compare(1, &reports);
+    let before = cluster.compare(false, &reports);
+    let after = cluster.compare(true, &reports);
     assert!(after.leader == NodeId(3) && before.is_unclean_election(&after));
 }
 

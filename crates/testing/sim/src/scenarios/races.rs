@@ -20,6 +20,8 @@ use crate::world::World;
 
 /// Longer than a broker's session, so that its partition gets another leader meanwhile.
 const STALL: Duration = Duration::from_secs(7);
+/// A `replica.lag.time.max.ms` with which an idle follower stays in sync during [`Pair::diverge`].
+const LAG_MAX: Duration = Duration::from_secs(2);
 
 /// The controller of [`Plan::separate_controller`].
 const CONTROLLER: NodeId = NodeId(1);
@@ -38,11 +40,12 @@ impl Pair {
     fn run(
         world: &World,
         tally: &mut Tally,
+        lag_max: Duration,
         configs: Configs,
         race: impl FnOnce(&mut Pair) -> Result<()>,
     ) -> Result<Vec<String>> {
         let mut plan = Plan::separate_controller();
-        plan.common.insert("replica.lag.time.max.ms".to_owned(), "600".to_owned());
+        plan.common.insert("replica.lag.time.max.ms".to_owned(), lag_max.as_millis().to_string());
         let mut cluster = Cluster::new(world, plan)?;
         let mut clients =
             Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
@@ -100,7 +103,7 @@ impl Pair {
 /// # Errors
 /// An invariant is violated, or the follower never catches up.
 pub fn new_epoch_during_truncation(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    Pair::run(world, tally, &[], |pair| {
+    Pair::run(world, tally, LAG_MAX, &[], |pair| {
         pair.diverge()?;
         let Pair { cluster, clients, leader, follower, spare } = pair;
         cluster.crash(*leader, Death::PowerLoss);
@@ -124,7 +127,7 @@ pub fn new_epoch_during_truncation(world: &World, tally: &mut Tally) -> Result<V
 /// # Errors
 /// An invariant is violated, or the former leader never catches up.
 pub fn truncation_during_sync(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    Pair::run(world, tally, &[("flush.messages", "2")], |pair| {
+    Pair::run(world, tally, LAG_MAX, &[("flush.messages", "2")], |pair| {
         pair.cluster.run_for(Duration::from_millis(300))?;
         pair.cluster.stall_sync(pair.leader, STALL);
         pair.diverge()?;
@@ -140,7 +143,7 @@ pub fn truncation_during_sync(world: &World, tally: &mut Tally) -> Result<Vec<St
 /// # Errors
 /// An invariant is violated, or the former leader never catches up.
 pub fn power_loss_after_truncation(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    Pair::run(world, tally, &[], |pair| {
+    Pair::run(world, tally, LAG_MAX, &[], |pair| {
         pair.diverge()?;
         pair.replace_leader()?;
         pair.cluster.expect_within(SETTLE_MAX, "truncated and in sync", is_fully_replicated)?;
@@ -158,7 +161,7 @@ pub fn power_loss_after_truncation(world: &World, tally: &mut Tally) -> Result<V
 /// # Errors
 /// An invariant is violated, or the former leader never catches up.
 pub fn unconfirmed_isr_shrink(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    Pair::run(world, tally, &[], |pair| {
+    Pair::run(world, tally, Duration::from_millis(600), &[], |pair| {
         pair.cluster.network.cut(&host(pair.leader), &host(CONTROLLER));
         // The last of these appends follow the leader's proposal.
         for _ in 0..5 {

@@ -15,9 +15,6 @@ use super::{Change, Context, Decision, Elected};
 use crate::cluster::leadership::{Target, TopicRules, may_lead};
 use crate::cluster::{Partition, PartitionKey, RareLists};
 
-/// For how many session timeouts a broker that runs is waited for, before it counts as one that stays away.
-const OPENING_SESSIONS_MAX: u64 = 5;
-
 /// Where a replica's log ends. Of two logs with batches, the greater is the more complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogEnd {
@@ -34,9 +31,9 @@ pub type LogEnds = BTreeMap<PartitionKey, (LeaderEpoch, LogEnd)>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectMostComplete {
     pub broker: NodeId,
-    /// For how many whole session timeouts it has been reporting.
-    pub sessions_waited: u64,
-    /// The latest reports of every broker that has a session.
+    /// Whether it has been reporting for a session timeout.
+    pub has_waited: bool,
+    /// The latest reports of every broker that has a session, unless it hangs in its start.
     pub running: BTreeMap<NodeId, Arc<LogEnds>>,
 }
 
@@ -65,6 +62,8 @@ fn most_complete(
     let RareLists { elr, unverified, last_known_elr, was_leader_alone, .. } = &*partition.rare;
     let mut compared = Vec::new();
     let mut with_all = true;
+    // A last leader that runs Kafka counts as back, although it cannot be compared.
+    let mut has_last_leader = false;
     for &id in partition.replicas.iter().filter(|id| partition.is_compared(**id)) {
         let report = command.running.get(&id).and_then(|reports| reports.get(&key));
         let report =
@@ -72,18 +71,20 @@ fn most_complete(
         let disk = partition.directory(id).zip(context.state.broker(id));
         let has_disk = disk.is_some_and(|(directory, broker)| broker.has_online_directory(directory));
         let can_report = context.state.broker(id).is_some_and(|broker| broker.is_chronik());
-        let is_opening = command.running.contains_key(&id) && command.sessions_waited < OPENING_SESSIONS_MAX;
         match report {
             Some((_, end)) if end.offset != Offset::NONE => compared.push((id, *end)),
-            None if has_disk && can_report && is_opening => return None,
-            None if has_disk && can_report => with_all = false,
-            // A last leader that is not eligible is not missed if its log is gone, or cannot be compared.
+            None if has_disk && can_report && command.running.contains_key(&id) => return None,
+            None if has_disk => {
+                with_all = false;
+                has_last_leader |= !can_report && last_known_elr.contains(&id);
+            }
+            // A last leader that is not eligible is not missed if its log is gone.
             _ => with_all &= !elr.contains(&id),
         }
     }
     // Kafka elects the last leader once all eligible replicas have restarted. And its ELR has at most `min_isr` members,
     // since it fences brokers one by one: where ours has more, the missing ones might not be among them.
-    let has_last_leader = compared.iter().any(|(id, _)| last_known_elr.contains(id));
+    has_last_leader |= compared.iter().any(|(id, _)| last_known_elr.contains(id));
     let would_kafka_elect = (has_last_leader && unverified.len() == elr.len())
         || (compared.len() >= min_isr.max(2) && (has_last_leader || !was_leader_alone));
     // A log whose records were all deleted has no epoch, but everything up to its end was committed.
@@ -92,5 +93,5 @@ fn most_complete(
     let candidates = compared.iter().filter(|(_, end)| !has_epoch(end) || Some(*end) == latest);
     // Of equal ones, the last is the greatest.
     let (leader, _) = candidates.rev().max_by_key(|(id, end)| (end.offset, elr.contains(id)))?;
-    (with_all || (command.sessions_waited > 0 && would_kafka_elect)).then_some((*leader, with_all))
+    (with_all || (command.has_waited && would_kafka_elect)).then_some((*leader, with_all))
 }

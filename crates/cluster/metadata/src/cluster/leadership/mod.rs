@@ -195,7 +195,7 @@ pub(crate) fn changes_of<'a>(
             Event::Unregistered(node) if partition.rare.unverified.iter().any(|other| *other != node) => {
                 target.unclean_shutdown(node)
             }
-            Event::Killed(node) => target.killed(node),
+            Event::Killed(node) => target.killed(node, |id| context.state.broker(id).is_some()),
             _ => target,
         };
         let change = target.change(topic.id, index, &topic_rules.of(topic), &acceptable)?;

@@ -75,8 +75,11 @@ impl<'a> Target<'a> {
         self
     }
 
-    /// Marks a replica as unverified, if it is in the ELR.
-    pub(crate) fn killed(mut self, node: NodeId) -> Self {
+    /// Marks a replica as unverified, if it is in the ELR. It is then not to wait for members that are not registered.
+    pub(crate) fn killed(mut self, node: NodeId, is_registered: impl Fn(NodeId) -> bool) -> Self {
+        if self.elr.contains(&node) {
+            self.elr.retain(|member| is_registered(*member));
+        }
         self.killed = Some(node);
         self
     }
