@@ -136,7 +136,7 @@ impl<'a> Target<'a> {
             self.record_elr(&mut record);
             record.was_leader_alone = rules.fences_together
                 && record.leader == NodeId::NONE
-                && self.partition.isr.len() == 1
+                && self.partition.isr.len() < rules.min_isr
                 && self.elr.len() > rules.min_isr;
         }
         self.record_assignment(rules, &mut record);

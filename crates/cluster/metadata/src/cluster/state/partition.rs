@@ -59,7 +59,7 @@ pub struct RareLists {
     /// The members of the ELR whose broker has restarted after an unclean stop. Their disks show no loss, but neither
     /// would an old copy, so they are elected only after a comparison with the other members.
     pub unverified: Nodes,
-    /// Whether the last leader went on alone, and so may have acknowledged records that no other member of the ELR has.
+    /// Whether the last leader went on below `min.insync.replicas`, and so may have acknowledged what most of the ELR lacks.
     /// It is noted only for an ELR with more than `min.insync.replicas` members.
     pub was_leader_alone: bool,
     /// Why automatic balancing has begun the reassignment in progress. An operator's has none.
