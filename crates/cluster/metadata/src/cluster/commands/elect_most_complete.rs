@@ -62,7 +62,7 @@ fn most_complete(
     let RareLists { elr, unverified, last_known_elr, was_leader_alone, .. } = &*partition.rare;
     let mut compared = Vec::new();
     let mut with_all = true;
-    // A last leader that runs Kafka counts as back, although it cannot be compared.
+    // A last leader that has restarted as Kafka counts as back, although it cannot be compared.
     let mut has_last_leader = false;
     for &id in partition.replicas.iter().filter(|id| partition.is_compared(**id)) {
         let report = command.running.get(&id).and_then(|reports| reports.get(&key));
@@ -76,7 +76,7 @@ fn most_complete(
             None if has_disk && can_report && command.running.contains_key(&id) => return None,
             None if has_disk => {
                 with_all = false;
-                has_last_leader |= !can_report && last_known_elr.contains(&id);
+                has_last_leader |= !can_report && !elr.contains(&id);
             }
             // A last leader that is not eligible is not missed if its log is gone.
             _ => with_all &= !elr.contains(&id),
