@@ -107,7 +107,11 @@ def test_a_leader_that_wakes_up_loses_nothing_that_it_then_acknowledges(workload
     lost = workload.lost()
     print(f"{sum(ack.at - ack.sent > 1 for ack in lost)} of them were on their way during a whole pause")
     # A process can be stopped between deciding on an answer and writing it, so a record that came earlier may be lost.
-    assert not [ack for ack in lost if not any(began - 1 < ack.sent < began for began in pauses)]
+    wrong = [ack for ack in lost if not any(began - 1 < ack.sent < began for began in pauses)]
+    for ack in wrong:
+        began = min(pauses, key=lambda at, ack=ack: abs(at - ack.sent))
+        print(f"{ack.value}: sent {ack.sent - began:+.3f} s from a pause, acknowledged at {ack.at - began:+.3f} s")
+    assert not wrong
 
 
 def test_a_leader_that_is_cut_off_loses_only_the_first_half_second(workload):
