@@ -4,6 +4,9 @@
 //! names the partition. The leader then acknowledges only what its followers have, and reports when they have all that
 //! it has acknowledged before. The command is decided, anew, once all its leaders have reported or its time is up.
 //!
+//! Producers without idempotence wait from the start of a handover until the election, and what piles up meanwhile may be
+//! reordered when they send it again. So all leaders of a command start together, when the last one's heartbeat is due.
+//!
 //! All of this is in memory. Other commands go on meanwhile, and fencing never waits. A leader's hold expires by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,13 +30,29 @@ const READY_FOR: Duration = Duration::from_secs(1);
 /// A partition, and the leader that is to give it up.
 type Handover = (NodeId, PartitionKey);
 
+/// A broker that hands over. Kafka's do not.
+#[derive(Clone, Copy)]
+struct Participant {
+    epoch: BrokerEpoch,
+    /// The time between its heartbeats.
+    interval: Duration,
+    next_heartbeat: Duration,
+}
+
+/// A command that is set aside.
+struct Deferred {
+    submitted: Submitted,
+    /// The handovers that it still waits for.
+    missing: BTreeSet<Handover>,
+    /// When they are to start, in elapsed time.
+    start: Duration,
+}
+
 /// The planned changes of leader.
 #[derive(Default)]
 pub(super) struct Handovers {
-    /// The brokers that take part, with the interval of their heartbeats. Kafka's do not.
-    brokers: BTreeMap<NodeId, (BrokerEpoch, Duration)>,
-    /// The commands that are set aside, each with the handovers that it still waits for.
-    deferred: Vec<(Submitted, BTreeSet<Handover>)>,
+    brokers: BTreeMap<NodeId, Participant>,
+    deferred: Vec<Deferred>,
     /// In which epoch, and when, leaders have reported that they are ready.
     ready: BTreeMap<Handover, (LeaderEpoch, Duration)>,
 }
@@ -44,7 +63,7 @@ impl Handovers {
     }
 
     pub(super) fn refuse(&mut self, code: ErrorCode) {
-        self.deferred.drain(..).for_each(|(submitted, _)| submitted.pending.refuse(code));
+        self.deferred.drain(..).for_each(|deferred| deferred.submitted.pending.refuse(code));
     }
 }
 
@@ -73,7 +92,7 @@ impl ActiveController {
             let Change { record: Record::PartitionChange(record), .. } = change else { return None };
             let key = (record.topic_id, record.partition_id);
             let &Partition { leader, leader_epoch, .. } = self.state().find(key)?.2;
-            let (epoch, interval) = *self.handovers.brokers.get(&leader)?;
+            let Participant { epoch, interval, .. } = *self.handovers.brokers.get(&leader)?;
             let is_ready = self
                 .handovers
                 .ready
@@ -109,7 +128,11 @@ impl Quorum {
             submitted.decide_by = Some(now + limit);
             self.later(limit, Quorum::resume_deferred);
         }
-        controlling.handovers.deferred.push((submitted, missing));
+        let leaders = missing.iter().filter_map(|(leader, _)| controlling.handovers.brokers.get(leader));
+        let last_told = leaders.map(|leader| leader.next_heartbeat).max();
+        let latest = submitted.decide_by.map(|deadline| deadline.saturating_sub(DRAIN_MAX));
+        let start = last_told.min(latest).unwrap_or(now);
+        controlling.handovers.deferred.push(Deferred { submitted, missing, start });
         None
     }
 
@@ -117,11 +140,11 @@ impl Quorum {
     fn resume_deferred(&self, state: &mut State) {
         let now = self.env.elapsed();
         let Some(ActiveController { handovers, .. }) = &mut state.controlling else { return };
-        let is_due = |(submitted, missing): &mut (Submitted, BTreeSet<Handover>)| {
+        let is_due = |Deferred { submitted, missing, .. }: &mut Deferred| {
             missing.is_empty() || submitted.decide_by.is_none_or(|deadline| now >= deadline)
         };
         let due: Vec<_> = handovers.deferred.extract_if(.., is_due).collect();
-        for (submitted, missing) in due {
+        for Deferred { submitted, missing, .. } in due {
             if let Some((leader, _)) = missing.first() {
                 tracing::info!(
                     %leader, partitions = missing.len(),
@@ -133,35 +156,37 @@ impl Quorum {
     }
 
     /// Takes the part of a heartbeat that is about handovers: the time until the next one, and the partitions that are
-    /// `ready`. Returns the partitions that the broker is to hand over.
+    /// `ready`. Returns the partitions that the broker is to hand over, and the time until it is to start.
     pub fn exchange_handovers(
         &self,
         (id, epoch): (NodeId, BrokerEpoch),
         interval: Duration,
         ready: &[(PartitionKey, LeaderEpoch)],
-    ) -> Vec<PartitionKey> {
+    ) -> (Vec<PartitionKey>, Duration) {
         let now = self.env.elapsed();
         let mut state = self.state.lock();
         let is_registered =
             |it: &&mut ActiveController| it.state().broker(id).is_some_and(|it| it.epoch == epoch);
         let Some(ActiveController { handovers, .. }) = state.controlling.as_mut().filter(is_registered)
         else {
-            return Vec::new();
+            return (Vec::new(), Duration::ZERO);
         };
-        handovers.brokers.insert(id, (epoch, interval));
+        handovers.brokers.insert(id, Participant { epoch, interval, next_heartbeat: now + interval });
         handovers.ready.retain(|_, (_, at)| now < *at + READY_FOR);
         if handovers.is_empty() {
-            return Vec::new();
+            return (Vec::new(), Duration::ZERO);
         }
-        for (_, missing) in &mut handovers.deferred {
+        for Deferred { missing, .. } in &mut handovers.deferred {
             let done = ready.iter().filter(|(key, _)| missing.remove(&(id, *key)));
             handovers.ready.extend(done.map(|(key, epoch)| ((id, *key), (*epoch, now))));
         }
         self.resume_deferred(&mut state);
         let deferred = state.controlling.iter().flat_map(|controlling| &controlling.handovers.deferred);
-        let own = deferred.flat_map(|(_, missing)| missing).filter(|(leader, _)| *leader == id);
-        let announced: BTreeSet<PartitionKey> = own.map(|(_, key)| *key).collect();
+        let handovers = deferred.flat_map(|it| it.missing.iter().map(|handover| (handover, it.start)));
+        let own = handovers.filter(|((leader, _), _)| *leader == id);
+        let start = own.clone().map(|(_, start)| start).min().unwrap_or(now);
+        let announced: BTreeSet<PartitionKey> = own.map(|((_, key), _)| *key).collect();
         self.settle(state);
-        announced.into_iter().collect()
+        (announced.into_iter().collect(), start.saturating_sub(now))
     }
 }

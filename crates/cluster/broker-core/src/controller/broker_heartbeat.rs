@@ -41,6 +41,7 @@ impl ControllerRequest for BrokerHeartbeatRequest {
         };
         let status = code_of(cluster.quorum.heartbeat(command, failure_timeout).await);
         let mut handovers = Vec::new();
+        let mut handover_delay = Duration::ZERO;
         if status.is_ok() && self.handover_interval_ms > 0 {
             let log_end = |one: &ReplicaLogEnd| {
                 let end = LogEnd { last_epoch: one.last_epoch, offset: one.end_offset };
@@ -48,7 +49,7 @@ impl ControllerRequest for BrokerHeartbeatRequest {
             };
             let broker = (self.broker_id, self.broker_epoch);
             cluster.quorum.report_log_ends(broker.0, broker.1, self.log_ends.iter().map(log_end).collect());
-            handovers =
+            (handovers, handover_delay) =
                 cluster.quorum.exchange_handovers(broker, duration(self.handover_interval_ms), &ready);
         }
         match status {
@@ -57,6 +58,7 @@ impl ControllerRequest for BrokerHeartbeatRequest {
                     .into_iter()
                     .map(|(topic_id, partition)| Handover { topic_id, partition })
                     .collect(),
+                handover_delay_ms: handover_delay.as_millis() as i32,
                 is_caught_up: status.is_caught_up,
                 is_fenced: status.is_fenced,
                 should_shut_down: status.should_shut_down,

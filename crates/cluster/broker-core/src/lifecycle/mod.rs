@@ -366,6 +366,11 @@ impl Lifecycle {
             let fenced = heard.as_ref().is_none_or(|answer| answer.is_fenced);
             let mut wait = if fenced { BACKOFF.max(interval / 20).min(longest) } else { longest };
             if let Some(answer) = heard.filter(|answer| !answer.handovers.is_empty()) {
+                let delay = Duration::from_millis(u64::try_from(answer.handover_delay_ms).unwrap_or(0));
+                self.cluster.env.sleep(delay.min(longest)).await;
+                if delay > longest {
+                    continue;
+                }
                 handed_over = self.hand_over(&answer.handovers, BACKOFF.min(wait)).await;
                 wait = if is_report || handed_over.is_empty() { HANDOVER_PAUSE } else { continue };
             }
