@@ -84,6 +84,8 @@ pub(crate) struct Registration {
     /// The committed metadata end offset at the last late renewal of `unfenced_until`. A record fencing this broker may
     /// lie below it.
     fenced_before: AtomicI64,
+    /// Until when, in ms of [`Env::elapsed`], the broker [is returning](Cluster::is_returning).
+    returning_until: AtomicU64,
     /// When the session expires, in ms of [`Env::elapsed`]: the send time of the last heartbeat answered as unfenced,
     /// plus `broker.session.timeout.ms`.
     session_end: AtomicU64,
@@ -99,6 +101,7 @@ impl Default for Registration {
             epoch: AtomicI64::new(-1),
             unfenced_until: AtomicU64::new(0),
             fenced_before: AtomicI64::new(0),
+            returning_until: AtomicU64::new(0),
             session_end: AtomicU64::new(0),
             is_in_image: AtomicBool::new(false),
             arrived: Changes::default(),
@@ -404,7 +407,15 @@ impl Cluster {
         failure_timeout: Option<Duration>,
         metadata_end: Offset,
     ) {
-        if self.is_heartbeat_overdue() {
+        let now = self.env.elapsed();
+        let was_overdue = self.is_heartbeat_overdue();
+        let had_session = self.registration.session_end.load(Ordering::Acquire) > 0;
+        if let Some(timeout) = failure_timeout.filter(|_| was_overdue && had_session)
+            && !chronik_types::planted!(TrustWokenController)
+        {
+            self.registration.returning_until.store((now + timeout).as_millis() as u64, Ordering::Release);
+        }
+        if was_overdue || self.is_returning(now) {
             self.registration.fenced_before.fetch_max(metadata_end.0, Ordering::AcqRel);
         }
         let session_end = (sent.as_millis() as u64).saturating_add(self.options.session_timeout_ms);
@@ -433,6 +444,13 @@ impl Cluster {
     pub fn may_be_fenced(&self) -> bool {
         self.is_heartbeat_overdue()
             || self.images.end().0 < self.registration.fenced_before.load(Ordering::Acquire)
+    }
+
+    /// Whether a heartbeat was overdue within the last failure timeout. The controller that has accepted the next one
+    /// may have been paused or cut off too, and replaced: the voters' fetches that waited in its sockets make it believe
+    /// for that long that it still has a majority.
+    pub(crate) fn is_returning(&self, now: Duration) -> bool {
+        (now.as_millis() as u64) < self.registration.returning_until.load(Ordering::Acquire)
     }
 
     /// Whether the heartbeat after the last accepted one should have been answered by `now`.

@@ -103,6 +103,7 @@ impl Cluster {
         Standing {
             now,
             may_be_fenced: self.may_be_fenced(),
+            is_returning: self.is_returning(now),
             is_heartbeat_late: self.is_heartbeat_late(now),
             is_stopping,
             may_hold,

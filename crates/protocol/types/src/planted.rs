@@ -94,6 +94,8 @@ faults! {
     ForgetInheritedBatches,
     /// A leader that may have been replaced acknowledges records that no follower has.
     AcknowledgeInDoubt,
+    /// A leader that wakes from a pause believes its own node's controller, which has been replaced too.
+    TrustWokenController,
     /// A planned change of leader does not wait for the records that were acknowledged with acks=1.
     SkipHandover,
     /// A replica whose log directory is missing starts again empty, although it was the only copy.

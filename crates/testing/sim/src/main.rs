@@ -58,6 +58,7 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("long-full-disk", scenarios::long_full_disk::run, 1, |_| true),
     ("failover", scenarios::failover::run, 6, |_| true),
     ("leader-changes", scenarios::leader_changes::run, 2, |_| true),
+    ("paused-controller", scenarios::leader_changes::pause_controller, 1, |_| true),
     ("gray-failure", scenarios::gray_failure::run, 1, |_| true),
     ("disk-moves", scenarios::disk_moves::run, 2, |sum| ![sum.moves, sum.crashes, sum.records].contains(&0)),
     ("lost-writes", scenarios::lost_writes::run, 1, |_| true),

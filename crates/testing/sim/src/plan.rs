@@ -123,6 +123,18 @@ impl Plan {
         Plan { nodes: (1..=4).map(node).collect(), is_dynamic: false, common: common() }
     }
 
+    /// Three nodes, each a broker and a voter.
+    pub fn combined() -> Plan {
+        let node = |id| NodePlan {
+            id: NodeId(id),
+            is_broker: true,
+            is_controller: true,
+            votes: true,
+            directory: Uuid::nil(),
+        };
+        Plan { nodes: (1..=3).map(node).collect(), is_dynamic: false, common: common() }
+    }
+
     /// The ids of the brokers.
     pub fn broker_ids(&self) -> Vec<NodeId> {
         self.nodes.iter().filter(|node| node.is_broker).map(|node| node.id).collect()

@@ -58,6 +58,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::JudgeGapAtNewLeader, scenarios::leader_changes::run, "OUT_OF_ORDER"),
     (PlantedFault::JudgeGapAtReplacedLeader, scenarios::leader_changes::run, "OUT_OF_ORDER"),
     (PlantedFault::ForgetInheritedBatches, scenarios::leader_changes::run, "OUT_OF_ORDER"),
+    (PlantedFault::TrustWokenController, scenarios::leader_changes::pause_controller, "acks=1"),
     (PlantedFault::AcknowledgeInDoubt, scenarios::leader_changes::run, "acks=1"),
     (PlantedFault::SkipHandover, scenarios::leader_changes::run, "acks=1"),
     (PlantedFault::RecreateMissingLogs, scenarios::lost_writes::run, ""),

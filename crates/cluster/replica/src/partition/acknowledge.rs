@@ -18,7 +18,7 @@ const SILENCE_MAX: Duration = Duration::from_millis(300);
 
 /// For how long a handover holds answers if no election follows.
 const HANDOVER_MAX: Duration = Duration::from_secs(5);
-/// The longest pause at the begin of a handover: time for the other leaders' next heartbeats, and for the election.
+/// The longest pause at the start of a handover: time for the followers of all leaders, and for the election.
 pub const HANDOVER_PAUSE_MAX: Duration = Duration::from_millis(400);
 
 /// The records that a leader has acknowledged ahead of its followers.
@@ -53,7 +53,9 @@ pub struct Standing {
     pub now: Duration,
     /// Whether the controller may have fenced the broker.
     pub may_be_fenced: bool,
-    /// Whether a heartbeat is unanswered, although not yet for that long.
+    /// Whether that was so a moment ago, and the controller that says otherwise may itself have been replaced.
+    pub is_returning: bool,
+    /// Whether a heartbeat is unanswered, although not yet for long enough to be fenced.
     pub is_heartbeat_late: bool,
     /// Whether the broker is about to hand over all of its partitions.
     pub is_stopping: bool,
@@ -165,7 +167,9 @@ impl Leading {
         let next_fetch = if standing.is_heartbeat_late { due.min() } else { due.max() };
         // Without in-sync followers, only fencing can replace the leader: by an eligible replica.
         let may_be_replaced = standing.may_be_fenced && !self.others.is_empty()
-            || next_fetch.is_some_and(|due| is_withdrawing || standing.now >= due + SILENCE_MAX);
+            || next_fetch.is_some_and(|due| {
+                is_withdrawing || standing.is_returning || standing.now >= due + SILENCE_MAX
+            });
         (may_be_replaced && !chronik_types::planted!(AcknowledgeInDoubt))
             || (standing.is_stopping && next_fetch.is_some() && !chronik_types::planted!(SkipHandover))
     }

@@ -35,6 +35,8 @@ const DISK_DELAY: Duration = Duration::from_millis(10);
 /// How far behind they can then be.
 const LAG_MAX: Duration = Duration::from_millis(300);
 
+type Change = fn(&mut Run) -> Result<()>;
+
 struct Run {
     cluster: Cluster,
     clients: Clients,
@@ -47,14 +49,26 @@ struct Run {
 /// # Errors
 /// An invariant is violated, or the cluster does not settle.
 pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    let mut plan = Plan::separate_controller();
+    run_with(world, tally, Plan::separate_controller(), Run::change_leader)
+}
+
+/// Like [`run`], but each time the leader is on the active controller's node, which is paused while the other voters'
+/// fetches are on their way to it.
+///
+/// # Errors
+/// An invariant is violated, or the cluster does not settle.
+pub fn pause_controller(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
+    run_with(world, tally, Plan::combined(), Run::pause_controller)
+}
+
+fn run_with(world: &World, tally: &mut Tally, mut plan: Plan, change: Change) -> Result<Vec<String>> {
     // A leader holds its answers for a session, which must outlast the faults.
     plan.common.insert("broker.session.timeout.ms".to_owned(), "9000".to_owned());
     let cluster = Cluster::new(world, plan)?;
     let clients = Clients::new(world, &cluster.network, cluster.plan.brokers(), cluster.plan.controllers());
     let mut run = Run { cluster, clients: clients.with_pauses(30 * MS).rude(), excused: Vec::new() };
     let records = Oracle::default();
-    let found = run.all(&records);
+    let found = run.all(&records, change);
     *tally = run.cluster.tally.clone();
     tally.records = records.acked_count() as u64;
     let violations = records.violations();
@@ -62,7 +76,7 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
 }
 
 impl Run {
-    fn all(&mut self, records: &Oracle) -> Result<Vec<String>> {
+    fn all(&mut self, records: &Oracle, change: Change) -> Result<Vec<String>> {
         self.cluster.start_all()?;
         self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
         self.delay_disks();
@@ -84,7 +98,7 @@ impl Run {
             self.cluster.expect_within(SETTLE_MAX, "whole, and taking records", |cluster| {
                 is_fully_replicated(cluster) && acknowledged.times().len() > before + 10
             })?;
-            self.change_leader()?;
+            change(self)?;
         }
         self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
         self.clients.stop();
@@ -156,6 +170,24 @@ impl Run {
         self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
         self.delay_disks();
         Ok(())
+    }
+
+    fn pause_controller(&mut self) -> Result<()> {
+        let mut replicas = self.cluster.plan.broker_ids();
+        replicas.sort_by_key(|id| !self.cluster.leads(*id));
+        let leader = replicas[0];
+        self.assign(replicas.clone())?;
+        for other in &replicas[1..] {
+            self.cluster.network.slow_down(&host(*other), &host(leader), 150 * MS);
+        }
+        self.cluster.run_for(self.cluster.world.duration(300 * MS, 900 * MS))?;
+        let now = self.cluster.world.now();
+        self.excused.push(now.saturating_sub(LAG_MAX)..now + 50 * MS);
+        self.cluster.set_paused(leader, true);
+        self.cluster.expect_within(SETTLE_MAX, "another leader", |cluster| !cluster.is_in_sync(leader))?;
+        self.cluster.set_paused(leader, false);
+        self.cluster.expect_within(SETTLE_MAX, "whole", is_fully_replicated)?;
+        self.cluster.repair(Repair::Network)
     }
 
     /// Gives all partitions these replicas, and elects the first.

@@ -7,6 +7,7 @@ const NOW: Result<Acknowledgement, ErrorCode> = Ok(Acknowledgement::Now);
 const HEALTHY: Standing = Standing {
     now: Duration::ZERO,
     may_be_fenced: false,
+    is_returning: false,
     is_heartbeat_late: false,
     is_stopping: false,
     may_hold: true,
@@ -30,7 +31,7 @@ fn ask(leader: &Partition, end: i64, standing: Standing) -> Result<Acknowledgeme
 
 #[test]
 fn a_leader_in_doubt_waits_for_all_in_sync_followers() {
-    for standing in [FENCED, SILENT, STOPPING] {
+    for standing in [FENCED, SILENT, STOPPING, Standing { is_returning: true, ..HEALTHY }] {
         let leader = leader(&[1, 2, 3]);
         assert_eq!(ask(&leader, 1, HEALTHY), NOW);
         assert_eq!(ask(&leader, 1, Standing { may_hold: false, ..standing }), Ok(InDoubt));
