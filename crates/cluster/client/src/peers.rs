@@ -556,6 +556,11 @@ impl Open<'_> {
             return Err(ConnectionError::new(Stage::Parse, reason).into());
         };
         first.slot.fill(Ok(Answer { version: first.version, frame }));
+        if self.channel.is_replication() {
+            // A leader keeps a stream's fetches in reserve, so their time counts from its last response.
+            let now = self.channel.shared.env.elapsed();
+            self.in_flight.iter_mut().for_each(|sent| sent.deadline = now + sent.timeout);
+        }
         Ok(())
     }
 

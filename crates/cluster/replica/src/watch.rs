@@ -27,6 +27,39 @@ pub struct PartitionFetch {
     pub log_start_offset: Offset,
     /// A follower is answered as soon as the high watermark is above this.
     pub high_watermark: Offset,
+    pub cursor: Cursor,
+}
+
+/// How far a stream has sent a partition beyond its fetch offset. Only the fetch offset confirms records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cursor {
+    /// The offset after the records that were sent; -1 if there were none since the follower named where to start.
+    pub(crate) sent: Offset,
+    /// Whether more than one response may have records before the follower lists the partition again.
+    pub(crate) sends_ahead: bool,
+}
+
+impl Cursor {
+    /// Starts at the fetch offset, as every fetch outside a stream does.
+    pub const RESTART: Cursor = Cursor { sent: Offset::NONE, sends_ahead: false };
+    /// Goes on behind what was sent.
+    pub const CONTINUE: Cursor = Cursor { sent: Offset::NONE, sends_ahead: true };
+
+    /// Whether nothing is sent until the follower lists the partition again.
+    pub fn is_stopped(self) -> bool {
+        !self.sends_ahead && self.sent != Offset::NONE
+    }
+}
+
+impl PartitionFetch {
+    /// Returns the offset to read from.
+    pub fn read_offset(&self) -> Offset {
+        if self.cursor.sent == Offset::NONE {
+            self.fetch_offset
+        } else {
+            self.cursor.sent.max(self.fetch_offset)
+        }
+    }
 }
 
 /// The time of a session's last fetch, shared with the partitions that the session follows without listing them.
@@ -48,6 +81,11 @@ impl LastFetch {
     /// Returns the time of the last fetch, in elapsed time.
     pub fn get(&self) -> Duration {
         Duration::from_nanos(self.0.arrived.load(Ordering::Acquire))
+    }
+
+    /// Notes that a follower has got a response, unless an earlier one since its last fetch is still without a reaction.
+    pub fn note_response(&self, now: Duration) {
+        self.0.answered.fetch_min(nanos(now), Ordering::AcqRel);
     }
 
     /// Notes when a follower's fetch is answered or, while it is parked, will be at the latest.

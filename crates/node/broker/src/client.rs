@@ -20,6 +20,7 @@ use crate::auth::login::Login;
 use crate::limits::pace::Pace;
 use crate::limits::referrals::Referrals;
 use crate::limits::refused_batches::RefusedBatches;
+use crate::limits::stream::Stream;
 
 /// How the client is authenticated.
 #[derive(Clone, Debug)]
@@ -67,6 +68,8 @@ pub(crate) struct Client {
     pub(crate) refused_batches: Mutex<RefusedBatches>,
     /// A follower's parked fetch, which ends when the next request arrives.
     pub(crate) waiting: Mutex<Option<Arc<Wait>>>,
+    /// A follower's streamed fetches.
+    pub(crate) stream: Mutex<Stream>,
     /// The memory held by this client's unsent responses.
     pub(crate) unread: Unread,
     /// The end of the last job that reads ahead for this client.
@@ -99,6 +102,7 @@ impl Client {
             writes: Writes::new(number),
             refused_batches: Mutex::default(),
             waiting: Mutex::default(),
+            stream: Mutex::default(),
             unread,
             read_ahead: Mutex::default(),
             pace: Mutex::default(),

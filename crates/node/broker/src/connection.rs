@@ -32,7 +32,7 @@ use crate::context::heavy::party_of;
 use crate::context::shared::Shared;
 use crate::context::throttle::Throttle;
 use crate::forward;
-use crate::limits::{cost, order};
+use crate::limits::{cost, order, stream};
 use crate::reply::{Reply, Started};
 
 /// The most requests in progress per connection.
@@ -79,6 +79,8 @@ struct InProgress {
     stage: Stage,
     bytes: usize,
     is_expensive: bool,
+    /// Whether it is one of a follower's streamed fetches.
+    is_streamed: bool,
     since: Duration,
     throttle: Arc<Throttle>,
     /// The processing time spent on the request. Only measured if quotas exist.
@@ -231,6 +233,7 @@ impl Connection {
         // Keep the raw frame only if the request may be forwarded.
         let whole = forward::may_forward(&self.client, &frame).then(|| frame.clone());
         let (header, request) = self.read(frame)?;
+        let is_streamed = matches!(&request, Request::Fetch(fetch) if stream::is_part(fetch));
         let arrived = Arrived { request, bytes, whole };
         let since = self.shared.cluster.env.elapsed();
         let throttle = Arc::default();
@@ -240,7 +243,7 @@ impl Connection {
                 RequestContext::new(&self.shared, &self.client, &header, &throttle).inherited_throttle();
             self.throttle_for(debt, cx);
         }
-        let may_begin = self.begun == self.in_progress.len() && self.may_begin(&header);
+        let may_begin = self.begun == self.in_progress.len() && self.may_begin(&header, is_streamed);
         let mut busy = Duration::ZERO;
         let stage = if may_begin {
             self.begun += 1;
@@ -253,7 +256,16 @@ impl Connection {
         self.bytes += bytes;
         self.shared.in_flight.take(bytes);
         self.expensive += usize::from(is_expensive);
-        self.in_progress.push_back(InProgress { header, stage, bytes, is_expensive, since, throttle, busy });
+        self.in_progress.push_back(InProgress {
+            header,
+            stage,
+            bytes,
+            is_expensive,
+            is_streamed,
+            since,
+            throttle,
+            busy,
+        });
         self.end_parked_fetch();
         Ok(())
     }
@@ -288,13 +300,13 @@ impl Connection {
     }
 
     /// Whether the next waiting request may start while the earlier ones are in progress.
-    fn may_begin(&self, header: &RequestHeader) -> bool {
+    fn may_begin(&self, header: &RequestHeader, is_streamed: bool) -> bool {
         if self.is_throttled() {
             return false;
         }
         let listener = self.client.peer.listener;
         let Some(last) = self.begun.checked_sub(1) else { return true };
-        order::begins_early(listener, header.api)
+        (order::begins_early(listener, header.api) || (is_streamed && self.in_progress[last].is_streamed))
             && order::lets_others_begin(listener, self.in_progress[0].header.api)
             && !matches!(self.in_progress[last].stage, Stage::Begun(Started::Preparing(_)))
     }
@@ -333,7 +345,7 @@ impl Connection {
             self.is_unsettled |= !matches!(started, Started::Preparing(_));
         }
         while let Some(next) = self.in_progress.get(self.begun)
-            && self.may_begin(&next.header)
+            && self.may_begin(&next.header, next.is_streamed)
         {
             let header = next.header.clone();
             let throttle = Arc::clone(&next.throttle);
@@ -348,9 +360,9 @@ impl Connection {
         }
     }
 
-    /// Ends a follower's parked fetch once another request is queued behind it, since responses go out in order.
+    /// Ends a follower's parked fetch once another request cannot start before it is answered.
     fn end_parked_fetch(&self) {
-        if self.in_progress.len() > 1
+        if self.in_progress.len() > self.begun
             && let Some(wait) = self.client.waiting.lock().take()
         {
             wait.complete(ErrorCode::RequestTimedOut);
@@ -407,6 +419,10 @@ impl Connection {
             let done = self.in_progress.pop_front().expect("the first one was just looked at");
             assert!(self.begun > 0, "only a request that has begun is answered");
             self.begun -= 1;
+            if let Some(next) = self.in_progress.front_mut().filter(|next| next.is_streamed) {
+                // Its time in reserve is not the latency of a request.
+                next.since = now;
+            }
             self.bytes -= done.bytes;
             self.expensive -= usize::from(done.is_expensive);
             self.shared.in_flight.release(done.bytes);

@@ -67,4 +67,10 @@ marks! {
     LeaderUnawareOfFailback,
     /// A producer goes on at a leader that may have been replaced, which lacks its latest batches.
     GapAtReplacedLeader,
+    /// A follower has appended records that were sent before it had confirmed the previous ones.
+    RecordsSentAhead,
+    /// A follower has dropped streamed records, because it had restarted or left the partition since.
+    StreamVoided,
+    /// A leader has stopped sending ahead, because the follower's window is full.
+    StreamWindowFull,
 }

@@ -96,6 +96,12 @@ faults! {
     AcknowledgeInDoubt,
     /// A leader that wakes from a pause believes its own node's controller, which has been replaced too.
     TrustWokenController,
+    /// A follower confirms records that it has only received, before they are durable.
+    ConfirmReceived,
+    /// A leader counts the records that it has sent ahead as confirmed.
+    CommitSent,
+    /// A leader judges a streaming follower's lag by its previous request, which it has never caught up with.
+    LagByLastRequest,
     /// A planned change of leader does not wait for the records that were acknowledged with acks=1.
     SkipHandover,
     /// A replica whose log directory is missing starts again empty, although it was the only copy.

@@ -13,10 +13,11 @@ use chronik_sim::scenarios::Scenario;
 use crate::{Arguments, SCENARIOS, in_parallel, run_seed};
 
 /// The scenarios whose share of the time is more than 1.
-const WEIGHTS: [(&str, u32); 8] = [
+const WEIGHTS: [(&str, u32); 9] = [
     ("cluster", 30),
     ("transactions", 15),
     ("groups", 12),
+    ("distance", 8),
     ("single-node", 6),
     ("lost-writes", 3),
     ("full-disk", 3),

@@ -59,6 +59,11 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("failover", scenarios::failover::run, 6, |_| true),
     ("leader-changes", scenarios::leader_changes::run, 2, |_| true),
     ("paused-controller", scenarios::leader_changes::pause_controller, 1, |_| true),
+    ("distance", scenarios::distance::run, 2, |sum| {
+        [Mark::RecordsSentAhead, Mark::StreamVoided, Mark::StreamWindowFull]
+            .iter()
+            .all(|it| sum.marks[*it as usize] > 0)
+    }),
     ("gray-failure", scenarios::gray_failure::run, 1, |_| true),
     ("disk-moves", scenarios::disk_moves::run, 2, |sum| ![sum.moves, sum.crashes, sum.records].contains(&0)),
     ("lost-writes", scenarios::lost_writes::run, 1, |_| true),

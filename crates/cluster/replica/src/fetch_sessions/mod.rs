@@ -256,6 +256,7 @@ mod tests {
         PartitionFetch {
             fetch_offset: Offset(offset),
             high_watermark: crate::watch::NO_HIGH_WATERMARK,
+            cursor: crate::watch::Cursor::RESTART,
             max_bytes: 1000,
             current_leader_epoch: LeaderEpoch::NONE,
             last_fetched_epoch: LeaderEpoch::NONE,

@@ -16,7 +16,7 @@ pub(super) struct Pending {
     queues: [VecDeque<u32>; 2],
     /// The queue that goes first in the next response.
     first: usize,
-    /// The slots that the current request has listed.
+    /// The slots that requests have listed since the last pass.
     listed: Vec<u32>,
     /// The slots that the last pass has examined and that keep their turn.
     kept: Vec<u32>,
@@ -29,6 +29,7 @@ struct Mark {
     is_pending: bool,
     is_catching_up: bool,
     is_in_queue: [bool; 2],
+    is_listed: bool,
     is_throttled: bool,
 }
 
@@ -63,16 +64,12 @@ impl Pending {
         (!std::mem::replace(&mut mark.is_in_queue[queue], true)).then(|| &mut self.queues[queue])
     }
 
-    /// Begins a request, which has listed no slot yet.
-    pub(super) fn begin_request(&mut self) {
-        self.listed.clear();
-        self.restore_kept();
-    }
-
     /// Makes a slot pending that the request lists.
     pub(super) fn list(&mut self, at: u32) {
         self.push(at);
-        self.listed.push(at);
+        if !std::mem::replace(&mut self.marks[at as usize].is_listed, true) {
+            self.listed.push(at);
+        }
     }
 
     /// Makes the slots pending again that the last pass kept, ahead of the others.
@@ -114,7 +111,11 @@ impl Pending {
     /// Takes a slot that the request has listed and that is still pending, out of turn.
     pub(super) fn pop_listed(&mut self) -> Option<u32> {
         let mut listed = std::iter::from_fn(|| self.listed.pop());
-        listed.find(|at| std::mem::take(&mut self.marks[*at as usize].is_pending))
+        listed.find(|at| {
+            let mark = &mut self.marks[*at as usize];
+            mark.is_listed = false;
+            std::mem::take(&mut mark.is_pending)
+        })
     }
 
     /// Chooses the queue of a slot that was taken.

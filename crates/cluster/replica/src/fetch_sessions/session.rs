@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use chronik_types::{ErrorCode, PartitionMap};
+use chronik_types::{ErrorCode, Offset, PartitionMap};
 
 use super::pending::Pending;
 use super::{
@@ -19,7 +19,7 @@ use super::{
     next_epoch,
 };
 use crate::partition::Partition;
-use crate::watch::{LastFetch, NO_HIGH_WATERMARK, PartitionFetch, Watch};
+use crate::watch::{Cursor, LastFetch, NO_HIGH_WATERMARK, PartitionFetch, Watch};
 
 /// About the memory that a slot takes, without the name of its topic. A slot stays when its partition is forgotten.
 const SLOT_BYTES: usize = 256;
@@ -171,7 +171,7 @@ impl Session {
         if request.uses_topic_ids.is_some_and(|uses| uses != self.uses_topic_ids) {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
-        self.pending.begin_request();
+        self.pending.restore_kept();
         if self.follower.is_some() && request.follower.is_some() && self.follower != request.follower {
             // Each partition must learn the follower's new broker epoch, or whether it may join the ISR.
             self.follower = request.follower;
@@ -301,6 +301,20 @@ impl Session {
         slot.watched = Some(Arc::clone(partition));
     }
 
+    /// Records that a stream's response has a slot's records up to the offset `end`.
+    pub fn note_sent(&mut self, at: u32, end: Offset) {
+        if let Some(Some(slot)) = self.slots.get_mut(at as usize) {
+            slot.wanted.cursor.sent = end;
+        }
+    }
+
+    /// Records that a stream's response has an error for a slot, which the next ones need not repeat.
+    pub fn stop(&mut self, at: u32) {
+        if let Some(Some(Slot { wanted, .. })) = self.slots.get_mut(at as usize) {
+            wanted.cursor = Cursor { sent: wanted.read_offset(), sends_ahead: false };
+        }
+    }
+
     /// Records the state that the response reports for a slot. `None` marks a failed partition, which is always
     /// reported again.
     pub fn set_reported(&mut self, at: u32, reported: Option<ReportedState>) {
@@ -319,7 +333,10 @@ impl Drop for Session {
 impl Slot {
     fn want(&mut self, wanted: PartitionFetch, watch: &Watch, at: u32) {
         watch.note_awaited(at, self.wanted.high_watermark, wanted.high_watermark);
-        self.wanted = wanted;
+        let continues =
+            wanted.cursor.sends_ahead && wanted.current_leader_epoch == self.wanted.current_leader_epoch;
+        let sent = if continues { self.wanted.cursor.sent } else { Offset::NONE };
+        self.wanted = PartitionFetch { cursor: Cursor { sent, ..wanted.cursor }, ..wanted };
     }
 
     fn unwatch(&self, watch: &Arc<Watch>) {

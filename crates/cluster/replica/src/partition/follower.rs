@@ -33,7 +33,7 @@ pub struct Position {
 
 /// What a leader sent for a partition.
 pub struct Fetched {
-    /// The fetch offset of the request.
+    /// The offset that the leader has read from.
     pub from: Offset,
     pub records: Option<Verified>,
     pub high_watermark: Offset,
@@ -125,12 +125,21 @@ impl Partition {
     /// Returns the position for the next fetch. Returns `None` if this broker is not a follower in `epoch`, or must not
     /// fetch now: its log end still needs a sync, a truncation is under way, or its directory is offline or given up.
     pub fn position(&self, epoch: LeaderEpoch) -> Option<Position> {
+        self.position_if(epoch, !chronik_types::planted!(ConfirmReceived))
+    }
+
+    /// Like [`Partition::position`], but with the records that still need a sync. It must not be sent to the leader.
+    pub fn received(&self, epoch: LeaderEpoch) -> Option<Position> {
+        self.position_if(epoch, false)
+    }
+
+    fn position_if(&self, epoch: LeaderEpoch, must_be_durable: bool) -> Option<Position> {
         let state = self.state.lock();
         let following = state.following(epoch)?;
         let log = state.log.as_ref()?;
         let dir = self.dir();
         let is_held_up = state.is_truncating || dir.is_offline() || dir.is_given_up();
-        if state.own_end()? < log.end_offset() || is_held_up {
+        if (must_be_durable && state.own_end()? < log.end_offset()) || is_held_up {
             return None;
         }
         let last_epoch = log.latest_epoch().unwrap_or(LeaderEpoch::NONE);

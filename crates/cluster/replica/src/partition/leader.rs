@@ -59,6 +59,7 @@ pub(super) struct Replica {
     pub(super) start: Offset,
     /// When the follower was last caught up with the leader's log end.
     pub(super) caught_up: Option<Duration>,
+    /// When the fetch arrived whose records the follower is to confirm next.
     pub(super) last_fetch: Duration,
     /// When the follower's session last fetched, whether or not the request listed this partition.
     pub(super) heard: Option<LastFetch>,

@@ -121,8 +121,9 @@ impl Partition {
             ReaderKind::Consumer(_) => offsets.last_stable,
             ReaderKind::Follower(_) => offsets.log_end,
         };
-        if (offsets.log_start..offsets.local_start).contains(&wanted.fetch_offset) {
-            readable.is_remote = wanted.fetch_offset < upper;
+        let from = wanted.read_offset();
+        if (offsets.log_start..offsets.local_start).contains(&from) {
+            readable.is_remote = from < upper;
             readable.read_again = readable.is_remote;
             return Ok(readable);
         }
@@ -133,9 +134,9 @@ impl Partition {
             && !state.is_in_sync(follower.id)
         {
             (max_bytes, at_least_one) = (0, false);
-            readable.is_held_back = wanted.fetch_offset < upper;
+            readable.is_held_back = from < upper;
         }
-        let slice = log.read(wanted.fetch_offset, max_bytes, upper, at_least_one);
+        let slice = log.read(from, max_bytes, upper, at_least_one);
         readable.slice = Some(slice.map_err(|error| match &error {
             // Another replica may have this offset, and OFFSET_OUT_OF_RANGE would make the consumer reset its position.
             // That includes a leader on a full disk: it has asked to be replaced, and may lack the space to store the
@@ -152,7 +153,7 @@ impl Partition {
             }
             ReadError::OffsetOutOfRange { .. } => error.code(),
         })?);
-        readable.read_again = wanted.fetch_offset < upper;
+        readable.read_again = from < upper;
         if let ReaderKind::Follower(follower) = reader.who {
             let known = state.replica(follower.id).filter(|replica| replica.end != Offset::NONE);
             if let Some(known) = known.filter(|_| !follower.is_first_read) {
@@ -313,11 +314,16 @@ impl State {
         }
         replica.broker_epoch = follower.broker_epoch;
         replica.eligible = follower.eligible;
-        replica.end = wanted.fetch_offset;
+        replica.end =
+            if chronik_types::planted!(CommitSent) { wanted.read_offset() } else { wanted.fetch_offset };
         replica.start = wanted.log_start_offset;
-        replica.last_fetch = follower.now;
         replica.heard = Some(follower.heard.clone());
-        replica.end_at_last_fetch = end;
+        // In a stream, several fetches arrive before the one that confirms what an earlier one was sent.
+        let is_in_flight = wanted.fetch_offset < replica.end_at_last_fetch
+            && replica.end_at_last_fetch <= wanted.read_offset();
+        if !is_in_flight || chronik_types::planted!(LagByLastRequest) {
+            (replica.last_fetch, replica.end_at_last_fetch) = (follower.now, end);
+        }
         replica.joining =
             replica.eligible && !replica.barred && replica.is_caught_up(end, follower.now, follower.lag_max);
         self.advance();

@@ -6,3 +6,4 @@ pub(crate) mod order;
 pub(crate) mod pace;
 pub(crate) mod referrals;
 pub(crate) mod refused_batches;
+pub(crate) mod stream;

@@ -17,3 +17,10 @@ pub use request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, Isol
 pub use response::{
     AbortedTransaction, FetchResponse, FetchedPartition, FetchedTopic, NodeEndpoint, Records,
 };
+
+/// The tag of each field for streamed replication (docs/design/replication.md), which Kafka skips.
+const STREAM_TAG: u32 = 10_000;
+/// The first version with those fields.
+const STREAM_VERSION: i16 = 18;
+/// The requests of a stream that a leader keeps unanswered, and so the responses that it can send ahead.
+pub const STREAM_REQUESTS: usize = 32;

@@ -6,6 +6,7 @@ use chronik_types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+use super::{STREAM_TAG, STREAM_VERSION};
 use crate::body::RequestBody;
 use crate::messages::{self, Message};
 use crate::topic::TopicKey;
@@ -38,6 +39,9 @@ pub struct FetchRequest {
     pub forgotten: Vec<ForgottenTopic>,
     /// The consumer's rack (v11); empty: unknown.
     pub rack_id: Name,
+    /// Set by a Chronik follower that asks for a stream (v18, tagged): the session epoch of the oldest request whose
+    /// response it has not processed.
+    pub stream_epoch: Option<i32>,
 }
 
 /// Which records a consumer may see.
@@ -78,6 +82,8 @@ pub struct FetchPartition {
     pub replica_directory_id: Uuid,
     /// A quorum follower's high watermark (v18); `i64::MAX`: not given.
     pub high_watermark: Offset,
+    /// In a stream (v18, tagged): whether the leader goes on behind what it has sent, instead of at `fetch_offset`.
+    pub sends_ahead: bool,
 }
 
 /// Partitions that leave the fetch session.
@@ -97,6 +103,7 @@ impl RequestBody for FetchRequest {
         let mut replica_id = NodeId(if version <= 14 { body.i32("replica id")? } else { -1 });
         let mut replica_epoch = BrokerEpoch(-1);
         let mut cluster_id = None;
+        let mut stream_epoch = -1;
         let max_wait_ms = body.i32("max wait")?;
         let min_bytes = body.i32("min bytes")?;
         let max_bytes = body.i32("max bytes")?;
@@ -119,6 +126,7 @@ impl RequestBody for FetchRequest {
                     replica_epoch = BrokerEpoch(body.i64("replica epoch")?);
                     body.skip_tags()?;
                 }
+                STREAM_TAG if version >= STREAM_VERSION => stream_epoch = body.i32("stream epoch")?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -136,6 +144,7 @@ impl RequestBody for FetchRequest {
             topics,
             forgotten,
             rack_id,
+            stream_epoch: (stream_epoch >= 0).then_some(stream_epoch),
         })
     }
 }
@@ -168,11 +177,13 @@ fn partition(body: &mut Reader, version: i16) -> Result<FetchPartition, DecodeEr
         max_bytes: body.i32("partition max bytes")?,
         replica_directory_id: Uuid::nil(),
         high_watermark: Offset(i64::MAX),
+        sends_ahead: false,
     };
     body.tags(|tag, body| {
         match tag {
             0 if version >= 17 => partition.replica_directory_id = body.uuid("replica directory id")?,
             1 if version >= 18 => partition.high_watermark = Offset(body.i64("high watermark")?),
+            STREAM_TAG if version >= STREAM_VERSION => partition.sends_ahead = body.bool("sends ahead")?,
             _ => return Ok(false),
         }
         Ok(true)

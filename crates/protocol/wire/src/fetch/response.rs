@@ -5,6 +5,7 @@ use chronik_types::codec::{EncodeError, Writer};
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId};
 use smallvec::SmallVec;
 
+use super::{STREAM_TAG, STREAM_VERSION};
 use crate::body::ResponseBody;
 use crate::file_range::FileRange;
 use crate::header::RequestHeader;
@@ -25,6 +26,9 @@ pub struct FetchResponse {
     pub topics: SmallVec<[FetchedTopic; 1]>,
     /// Where the leaders named in `current_leader` are (v16, tagged); empty: left out.
     pub node_endpoints: Vec<NodeEndpoint>,
+    /// Set if the leader agrees to a stream (v18, tagged): the session epoch of the last request that has taken effect.
+    /// That may be a later one than this answers.
+    pub stream_epoch: Option<i32>,
 }
 
 /// One topic of a [`FetchResponse`].
@@ -61,6 +65,8 @@ pub struct FetchedPartition {
     pub preferred_read_replica: NodeId,
     /// The record batches.
     pub records: Records,
+    /// In a stream (v18, tagged): the offset that was read from. In a compacted log the records may start later.
+    pub continued_offset: Option<Offset>,
 }
 
 /// A transaction whose records are to be skipped.
@@ -130,6 +136,7 @@ impl FetchedPartition {
             aborted_transactions: None,
             preferred_read_replica: NodeId::NONE,
             records: Records::EMPTY,
+            continued_offset: None,
         }
     }
 }
@@ -143,6 +150,7 @@ impl FetchResponse {
             session_id,
             topics: SmallVec::new(),
             node_endpoints: Vec::new(),
+            stream_epoch: None,
         }
     }
 
@@ -161,8 +169,7 @@ impl FetchResponse {
 
 impl ResponseBody for FetchResponse {
     fn refused(_version: i16, error: ErrorCode) -> Self {
-        let topics = SmallVec::new();
-        FetchResponse { throttle_time_ms: 0, error, session_id: 0, topics, node_endpoints: Vec::new() }
+        FetchResponse::empty(error, 0)
     }
 
     fn set_throttle_time(&mut self, _version: i16, ms: i32) {
@@ -194,7 +201,16 @@ impl ResponseBody for FetchResponse {
             }
             out.tag_count(0);
         }
-        write_endpoints(&mut out, &self.node_endpoints, version);
+        let has_endpoints = version >= 16 && !self.node_endpoints.is_empty();
+        let stream_epoch = self.stream_epoch.filter(|_| version >= STREAM_VERSION);
+        out.tag_count(u32::from(has_endpoints) + u32::from(stream_epoch.is_some()));
+        if has_endpoints {
+            write_endpoints(&mut out, &self.node_endpoints);
+        }
+        if let Some(epoch) = stream_epoch {
+            out.tag(STREAM_TAG, 4);
+            out.i32(epoch);
+        }
         Ok(Outgoing { files, ..Outgoing::of(out)? })
     }
 }
@@ -247,10 +263,12 @@ fn write_partition(
     if version < 12 {
         return;
     }
+    let continued_offset = partition.continued_offset.filter(|_| version >= STREAM_VERSION);
     let tags = [
         partition.diverging_epoch.is_some(),
         partition.current_leader.is_some(),
         partition.snapshot_id.is_some(),
+        continued_offset.is_some(),
     ];
     out.tag_count(tags.iter().filter(|&&set| set).count() as u32);
     // Each is two numbers and an empty tag list; only their order and widths differ.
@@ -272,14 +290,13 @@ fn write_partition(
         out.i32(epoch.0);
         out.tag_count(0);
     }
+    if let Some(offset) = continued_offset {
+        out.tag(STREAM_TAG, 8);
+        out.i64(offset.0);
+    }
 }
 
-fn write_endpoints(out: &mut Writer, endpoints: &[NodeEndpoint], version: i16) {
-    if version < 16 || endpoints.is_empty() {
-        out.tag_count(0);
-        return;
-    }
-    out.tag_count(1);
+fn write_endpoints(out: &mut Writer, endpoints: &[NodeEndpoint]) {
     let start = out.begin_tag(0);
     out.array(endpoints, |out, endpoint| {
         out.i32(endpoint.node_id.0);

@@ -140,6 +140,7 @@ fn fetched(topic: TopicKey) -> FetchResponse {
     FetchResponse {
         topics: std::iter::once(FetchedTopic { topic, partitions: partitions.into() }).collect(),
         node_endpoints: vec![endpoint],
+        stream_epoch: Some(7),
         ..FetchResponse::empty(ErrorCode::None, 6)
     }
 }
@@ -213,6 +214,7 @@ fn fetched_records_stay_where_they_are() {
             assert_eq!(partitions[4].diverging_epoch.end_offset, Offset(77));
             assert_eq!(partitions[4].snapshot_id.end_offset, Offset(50));
         }
+        assert_eq!(read.stream_epoch, if version >= 18 { 7 } else { -1 });
         assert_eq!(read.node_endpoints.len(), usize::from(version >= 16));
     }
 }

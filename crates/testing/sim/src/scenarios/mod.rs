@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod damage;
 pub mod deletion;
 pub mod disk_moves;
+pub mod distance;
 pub mod failover;
 pub mod flush_settings;
 pub mod full_disk;

@@ -7,7 +7,7 @@ use chronik_log::EpochEnd;
 use chronik_log::disk::scheduler::Work;
 use chronik_records::batch::{BatchError, Message, Verified, verify};
 use chronik_replica::partition::{
-    CopyError, CopyOutcome, Fetched, Partition, make_durable_together, persist_starts,
+    CopyError, CopyOutcome, Fetched, Partition, Position, make_durable_together, persist_starts,
 };
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
@@ -17,9 +17,9 @@ use chronik_wire::messages::fetch_response::PartitionData;
 
 use super::fetcher::Fetcher;
 use super::skip::Skip;
-use super::{Key, lag_max};
+use super::{ByKey, Key, Keys, lag_max};
 
-/// The most bytes of one response that a fetcher takes for replicas which are not in sync, since producers wait for it.
+/// The most bytes of one round that a fetcher takes for replicas which are not in sync, since producers wait for it.
 const BACKLOG_BYTES_MAX: usize = 256 << 10;
 /// A replica's backlog of fewer bytes goes through the journal like any append.
 const BACKLOG_BYTES_MIN: usize = 8 << 10;
@@ -28,8 +28,14 @@ const BACKLOG_BYTES_MIN: usize = 8 << 10;
 enum FollowUp {
     /// The fetch position is still the one that was sent, with this log end offset.
     Unchanged(Offset),
-    Nothing,
-    Sync(Arc<Partition>),
+    /// The response was sent before the partition's latest restart.
+    Void,
+    /// The response does not continue the log.
+    Restart,
+    /// The high watermark or the log start offset has moved.
+    Updated,
+    /// Records were appended. Holds the partition if they must be synced before the next fetch.
+    Appended(Option<Arc<Partition>>),
     /// Leave the records to the catch-up fetcher.
     CatchUp,
     Truncate(EpochEnd),
@@ -41,27 +47,29 @@ enum FollowUp {
     BackOff(ErrorCode),
 }
 
+/// What is left to do for the responses that share one sync.
+#[derive(Default)]
+pub(super) struct Round {
+    /// Whether a response had records, be they void.
+    pub(super) has_records: bool,
+    syncs: ByKey<Arc<Partition>>,
+    diverged: Vec<(Key, Option<EpochEnd>)>,
+    starting_over: Vec<(Key, Offset, Option<Verified>)>,
+    /// The partitions that go to the catch-up fetcher, or back from it.
+    leaving: Keys,
+    backlog_bytes: usize,
+}
+
 impl Fetcher {
-    /// Processes the response to the request sent at session epoch `epoch`.
-    pub(super) async fn answered(&mut self, epoch: i32, response: FetchResponse) {
-        let error = response.error_code;
-        if let Err(code) = self.session.answered(epoch, error, response.session_id) {
-            tracing::debug!(leader = %self.leader(), %code, "the leader refuses the fetch session");
-            if !super::session::is_session_error(code) {
-                self.back_off_all(code);
-            }
-            return;
-        }
-        let mut syncs = Vec::new();
-        let mut diverged = Vec::new();
-        let mut restarts = Vec::new();
-        let mut leaving = Vec::new();
-        let mut backlog_bytes = 0;
+    /// Appends the records of a response that was made after the request at session epoch `epoch`.
+    pub(super) async fn append(&mut self, epoch: i32, response: FetchResponse, round: &mut Round) {
         for topic in response.responses {
             for mut data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let committed = data.high_watermark;
                 let records = data.records.take().unwrap_or_default();
+                let is_streamed = data.continued_offset != Offset::NONE && !records.is_empty();
+                round.has_records |= !records.is_empty();
                 let is_backlog = self.inbox.is_catch_up() && records.len() >= BACKLOG_BYTES_MIN;
                 // Verifying old messages decompresses them, which is too slow for this thread.
                 let records = if Message::parse(&records).is_ok() {
@@ -69,25 +77,35 @@ impl Fetcher {
                 } else {
                     verify(records)
                 };
-                match self.take(key, epoch, &data, records, &mut backlog_bytes) {
-                    FollowUp::CatchUp => leaving.push(key),
+                match self.take(key, epoch, &data, records, &mut round.backlog_bytes) {
+                    FollowUp::Void => {
+                        chronik_types::mark!(StreamVoided, is_streamed);
+                        continue;
+                    }
+                    FollowUp::Restart => self.restart(key),
+                    FollowUp::CatchUp => {
+                        self.restart(key);
+                        round.leaving.insert(key);
+                    }
                     FollowUp::Unchanged(end) => self.record_unchanged(key, end >= committed),
-                    FollowUp::Nothing => self.record_success(key, committed),
-                    FollowUp::Sync(partition) => {
+                    FollowUp::Updated => self.record_success(key, committed),
+                    FollowUp::Appended(unsynced) => {
                         self.record_success(key, committed);
-                        syncs.push(partition);
+                        self.session.set_sends_ahead(key, is_streamed && !self.may_be_held_back(key));
+                        round.syncs.extend(unsynced.map(|partition| (key, partition)));
                     }
                     FollowUp::Truncate(end) => {
                         self.record_success(key, committed);
-                        diverged.push((key, Some(end)));
+                        self.restart(key);
+                        round.diverged.push((key, Some(end)));
                     }
                     FollowUp::OutOfRange => {
-                        self.mark_due(key);
-                        diverged.push((key, None));
+                        self.restart(key);
+                        round.diverged.push((key, None));
                     }
                     FollowUp::StartOver(start, first_batches) => {
-                        self.mark_due(key);
-                        restarts.push((key, start, first_batches));
+                        self.restart(key);
+                        round.starting_over.push((key, start, first_batches));
                     }
                     FollowUp::Skip(skip) => self.skip(key, skip),
                     FollowUp::BackOff(code) => self.back_off(key, code),
@@ -95,16 +113,42 @@ impl Fetcher {
                 if is_backlog {
                     self.write_back(key).await;
                 }
-                if self.inbox.is_catch_up() && self.followed.get(&key).is_some_and(|one| one.is_in_sync) {
-                    leaving.push(key);
+                // Restarting a busy stream costs round trips, in which only a member of the ISR does not fall behind.
+                if self.inbox.is_catch_up()
+                    && self.followed.get(&key).is_some_and(|one| one.is_in_sync)
+                    && (!is_streamed || self.is_in_isr(key))
+                {
+                    round.leaving.insert(key);
                 }
             }
         }
-        for wait in make_durable_together(syncs, &self.replicas.cluster.env) {
-            wait.over().await;
+    }
+
+    /// Whether the follower replication quota applies to a partition now. What is sent ahead would escape it.
+    fn may_be_held_back(&self, key: Key) -> bool {
+        self.followed.get(&key).is_some_and(|one| !one.is_in_sync && self.is_throttled(&one.partition))
+            && self.config().follower_rate_max.is_some()
+    }
+
+    fn is_in_isr(&self, key: Key) -> bool {
+        let cluster = &self.replicas.cluster;
+        cluster
+            .image()
+            .state
+            .find(key)
+            .is_some_and(|(.., partition)| partition.isr.contains(&cluster.node_id()))
+    }
+
+    /// Makes a round's appends durable, and then does what has had to wait for that.
+    pub(super) async fn finish(&mut self, round: Round) {
+        let Round { syncs, diverged, starting_over, leaving, .. } = round;
+        for wait in make_durable_together(syncs.into_values().collect(), &self.replicas.cluster.env) {
+            if !chronik_types::planted!(ConfirmReceived) {
+                wait.over().await;
+            }
         }
         self.persist_log_starts().await;
-        for (key, start, first_batches) in restarts {
+        for (key, start, first_batches) in starting_over {
             self.start_over(key, start, first_batches).await;
         }
         for (key, end) in diverged {
@@ -153,14 +197,16 @@ impl Fetcher {
         backlog_bytes: &mut usize,
     ) -> FollowUp {
         let (Some(one), Some(sent)) = (self.followed.get(&key), self.session.sent(&key, epoch)) else {
-            return FollowUp::Nothing;
+            return FollowUp::Void;
         };
-        if one.epoch != sent.epoch || one.partition.position(one.epoch) != Some(sent.position) {
-            // The log or leader epoch has changed since the request, so this response is stale.
-            return FollowUp::Nothing;
+        let Some(Position { end, .. }) = one.partition.received(sent.epoch) else { return FollowUp::Restart };
+        let from =
+            if data.continued_offset == Offset::NONE { sent.position.end } else { data.continued_offset };
+        if from != end {
+            return FollowUp::Restart;
         }
-        let skip =
-            |is_needed| Skip { end: sent.position.end, leader_start: data.log_start_offset, is_needed };
+        chronik_types::mark!(RecordsSentAhead, end > sent.position.end && matches!(records, Ok(Some(_))));
+        let skip = |is_needed| Skip { end, leader_start: data.log_start_offset, is_needed };
         match data.error_code {
             ErrorCode::None => {}
             ErrorCode::OffsetOutOfRange => return FollowUp::OutOfRange,
@@ -173,7 +219,7 @@ impl Fetcher {
             return FollowUp::Truncate(EpochEnd { epoch, end_offset: diverging.end_offset });
         }
         // A replica that ends below the high watermark is not in sync, so no producer waits for it.
-        if sent.position.end < data.high_watermark && self.may_skip(one) {
+        if end < data.high_watermark && self.may_skip(one) {
             return FollowUp::Skip(skip(false));
         }
         let records = match records {
@@ -187,7 +233,7 @@ impl Fetcher {
             }
         };
         if let Some(records) =
-            records.as_ref().filter(|_| sent.position.end < data.high_watermark && !self.inbox.is_catch_up())
+            records.as_ref().filter(|_| end < data.high_watermark && !self.inbox.is_catch_up())
         {
             let bytes = records.bytes().len();
             *backlog_bytes += bytes;
@@ -198,7 +244,7 @@ impl Fetcher {
             }
         }
         let fetched = Fetched {
-            from: sent.position.end,
+            from,
             records,
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
@@ -217,8 +263,10 @@ impl Fetcher {
             {
                 FollowUp::Unchanged(fetched.from)
             }
-            Ok(CopyOutcome::Nothing | CopyOutcome::Cached) | Err(CopyError::Stale) => FollowUp::Nothing,
-            Ok(CopyOutcome::Appended(_)) => FollowUp::Sync(Arc::clone(&one.partition)),
+            Ok(CopyOutcome::Nothing) => FollowUp::Updated,
+            Ok(CopyOutcome::Cached) => FollowUp::Appended(None),
+            Ok(CopyOutcome::Appended(_)) => FollowUp::Appended(Some(Arc::clone(&one.partition))),
+            Err(CopyError::Stale) => FollowUp::Restart,
             Err(CopyError::InsideBatch) => FollowUp::StartOver(fetched.from, fetched.records),
             Err(CopyError::Compacted) => {
                 tracing::info!(

@@ -1,9 +1,9 @@
 //! A replica fetcher: a task that fetches some partitions from one leader, over its own connection.
 //!
-//! It fetches, appends, and fetches again. With `flush.messages=1` it syncs in between, so that its fetch offset
-//! acknowledges only what is on its disk. A newly added partition does not wait for a fetch that is parked at the
-//! leader: a second request is pipelined, which makes the leader answer the first. A response for an earlier position
-//! of the log is ignored.
+//! It works in rounds: it appends the responses that have arrived, syncs them if `flush.messages=1`, and only then sends
+//! its new fetch offsets, which therefore confirm only what is on its disk. A leader that agrees to a *stream* has many
+//! requests in reserve, and goes on sending meanwhile. Any other leader has one, and a second when a partition is added.
+//! A response that does not continue the log is ignored.
 //!
 //! A request adds a bounded number of partitions to the session, so that the partitions already there are not delayed
 //! when thousands are assigned, or return from a backoff, at once.
@@ -22,12 +22,14 @@ use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Task;
 use chronik_runtime::env::{ConnectionError, Stage};
 use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionMap};
+use chronik_wire::fetch::STREAM_REQUESTS;
 use chronik_wire::messages::fetch_request::ReplicaState;
 use chronik_wire::messages::{FetchRequest, FetchResponse};
 
 use super::additions::Additions;
+use super::answer::Round;
 use super::cut::{TruncationOutcome, Truncations};
-use super::session::{SentState, Session, SessionRequest};
+use super::session::{SentState, Session, SessionRequest, is_session_error};
 use super::skip::{SkipOutcome, Skips};
 use super::stalls::Pause;
 use super::{Assignment, Inbox, Key, Keys, is_listed, limit};
@@ -41,8 +43,6 @@ const HELD_BACK_MAX: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::MAX;
 /// The wait between two attempts to add partitions that send no request, so that other tasks get the thread.
 const YIELD: Duration = Duration::from_millis(1);
-/// The most fetch requests in flight.
-const IN_FLIGHT_MAX: usize = 2;
 /// The most partitions that one request adds to the session.
 const ADDED_MAX: usize = 2000;
 
@@ -51,7 +51,7 @@ type Answering = Pin<Box<dyn Future<Output = Result<FetchResponse, CallError>> +
 /// A request that has not been answered yet.
 struct InFlight {
     session_epoch: i32,
-    /// Whether the leader may park the request.
+    /// False if the request has asked for a response at once, and none has come since it took effect.
     may_wait: bool,
     answer: Answering,
 }
@@ -70,6 +70,10 @@ pub(super) struct Fetcher {
     pub(super) truncations: Truncations,
     pub(super) skips: Skips,
     in_flight: VecDeque<InFlight>,
+    /// Whether the leader has agreed to a stream in this session.
+    is_streamed: bool,
+    /// Whether the leader has yet to be told that records have been processed, which makes room in its window.
+    has_made_room: bool,
     /// Whether a partition has got its first consumer since the last request.
     has_new_consumer: bool,
     failures: u32,
@@ -112,6 +116,8 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         truncations: Truncations::default(),
         skips: Skips::default(),
         in_flight: VecDeque::new(),
+        is_streamed: false,
+        has_made_room: false,
         has_new_consumer: false,
         failures: 0,
     };
@@ -134,14 +140,7 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
             Event::Changed => {}
             Event::Truncate(made) => fetcher.on_truncated(made),
             Event::Skipped(outcome) => fetcher.on_skipped(outcome),
-            Event::Answer(Ok(response)) => {
-                let epoch = fetcher.in_flight.pop_front().map_or(0, |request| request.session_epoch);
-                fetcher.failures = 0;
-                fetcher.replicas.cluster.health.responsive.lock().insert(fetcher.leader());
-                fetcher.answered(epoch, response).await;
-                fetcher.note_answered();
-            }
-            Event::Answer(Err(error)) => fetcher.lost(&error).await,
+            Event::Answer(answer) => fetcher.run_round(answer).await,
         }
     }
 }
@@ -153,6 +152,47 @@ impl Fetcher {
 
     pub(super) fn config(&self) -> ReplicationConfig {
         self.replicas.cluster.config.load().replication.clone()
+    }
+
+    /// Processes the oldest response, and those behind it that have arrived, with one sync.
+    async fn run_round(&mut self, mut answer: Result<FetchResponse, CallError>) {
+        let mut round = Round::default();
+        let error = loop {
+            match answer {
+                Ok(response) => self.receive(response, &mut round).await,
+                Err(error) => break Some(error),
+            }
+            let next =
+                poll_fn(|cx| Poll::Ready(self.in_flight.front_mut().map(|it| it.answer.as_mut().poll(cx))));
+            let Some(Poll::Ready(next)) = next.await else { break None };
+            answer = next;
+        };
+        self.has_made_room |= round.has_records;
+        self.finish(round).await;
+        match error {
+            Some(error) => self.lost(&error).await,
+            None => self.note_answered(),
+        }
+    }
+
+    async fn receive(&mut self, response: FetchResponse, round: &mut Round) {
+        let epoch = self.in_flight.pop_front().map_or(0, |request| request.session_epoch);
+        self.failures = 0;
+        self.replicas.cluster.health.responsive.lock().insert(self.leader());
+        self.is_streamed = response.stream_epoch >= 0 && response.error_code.is_none();
+        if let Err(code) = self.session.answered(epoch, response.error_code, response.session_id) {
+            tracing::debug!(leader = %self.leader(), %code, "the leader refuses the fetch session");
+            self.in_flight.clear();
+            if !is_session_error(code) {
+                self.back_off_all(code);
+            }
+            return;
+        }
+        let epoch = if self.is_streamed { response.stream_epoch } else { epoch };
+        if let Some(last) = self.in_flight.iter().position(|request| request.session_epoch == epoch) {
+            self.in_flight.range_mut(..=last).for_each(|request| request.may_wait = true);
+        }
+        self.append(epoch, response, round).await;
     }
 
     /// Applies the commands in the inbox. Returns whether a partition was added.
@@ -210,27 +250,57 @@ impl Fetcher {
                 self.to_add.push(key, None);
             }
         }
-        let Some(last) = self.in_flight.back() else {
-            return !self.to_add.is_empty() || !self.session.is_empty();
-        };
-        // New positions alone are no reason to pipeline. The leader answers the request in flight at once, with the
-        // records that it has just sent, and would go on sending everything twice.
-        last.may_wait
-            && self.in_flight.len() < IN_FLIGHT_MAX
+        if self.in_flight.is_empty() {
+            return !self.to_add.is_empty() || !self.due.is_empty() || !self.session.is_empty();
+        }
+        // Outside a stream, new positions are no reason to pipeline. The leader answers the request in flight at once,
+        // with the records that it has just sent, and would go on sending everything twice.
+        let has_news = self.may_add() && (self.has_new_consumer || !self.to_add.is_empty());
+        (self.is_streamed || has_news)
+            && self.in_flight.len() < 2 * self.window()
             && self.session.is_established()
-            && (self.has_new_consumer || !self.to_add.is_empty())
     }
 
+    /// Returns how many requests the leader keeps unanswered.
+    fn window(&self) -> usize {
+        if self.is_streamed { STREAM_REQUESTS } else { 1 }
+    }
+
+    /// Whether the leader has worked off the partitions that were last added.
+    fn may_add(&self) -> bool {
+        self.in_flight.iter().all(|request| request.may_wait)
+    }
+
+    /// Sends what has changed, and fills the leader's reserve of requests.
     fn ask(&mut self) -> Result<(), CallError> {
         let now = self.replicas.cluster.env.elapsed();
         self.inbox.progress.lock().unanswered_since.get_or_insert(now);
         let channel = self.channel()?;
         let config = self.config();
+        let may_add = self.may_add();
+        self.update_session(&config, if may_add { ADDED_MAX } else { 0 }, now);
+        if self.session.is_empty() {
+            self.note_answered();
+            return Ok(());
+        }
+        // Nothing can be pipelined behind a full request, so partitions that are assigned meanwhile would wait for it.
+        let mut may_wait = (self.to_add.is_empty() || !may_add) && !self.session.is_opening();
+        let mut has_news = std::mem::take(&mut self.has_made_room) || self.session.has_changes() || !may_wait;
+        while std::mem::take(&mut has_news) || self.in_flight.len() < self.window() {
+            let asking = self.session.ask(config.partition_bytes_max);
+            let sent = self.send(&channel, asking, std::mem::replace(&mut may_wait, true));
+            self.in_flight.push_back(sent);
+        }
+        Ok(())
+    }
+
+    /// Gives the session the positions of the partitions that are due, and adds up to `added_max` others.
+    fn update_session(&mut self, config: &ReplicationConfig, added_max: usize, now: Duration) {
         let until = now + Duration::from_millis(config.backoff_ms);
-        let held_back = limit(&config, config.follower_rate_max)
+        let held_back = limit(config, config.follower_rate_max)
             .and_then(|limit| self.replicas.replication.copied.exceeded_for(limit, now));
         self.has_new_consumer = false;
-        let added = self.to_add.take(ADDED_MAX);
+        let added = self.to_add.take(added_max);
         for key in std::mem::take(&mut self.due).into_iter().chain(added) {
             let Some(one) = self.followed.get(&key).filter(|one| one.paused_until.is_none()) else {
                 continue;
@@ -260,34 +330,33 @@ impl Fetcher {
                 self.pause_until(key, until);
             }
         }
-        if self.session.is_empty() {
-            self.note_answered();
-            return Ok(());
-        }
-        // Nothing can be pipelined behind a full request, so partitions that are assigned meanwhile would wait for it.
-        let may_wait = self.to_add.is_empty() && !self.session.is_opening();
-        let config = ReplicationConfig { wait_ms: if may_wait { config.wait_ms } else { 0 }, ..config };
-        let asking = self.session.ask(config.partition_bytes_max);
-        let session_epoch = asking.epoch;
-        let replica = (self.replicas.cluster.node_id(), self.replicas.cluster.broker_epoch().0);
-        let timeout = Duration::from_millis(config.timeout_ms);
-        // This sends the request at once, even while an earlier one is in flight.
-        let answer = channel.ask(timeout, move |version| request(asking, &config, replica, version));
-        self.in_flight.push_back(InFlight { session_epoch, may_wait, answer: Box::pin(answer) });
-        Ok(())
     }
 
-    /// Frees the leader's slot of a catch-up fetcher's session. These come and go, and would displace consumers' sessions.
+    /// Sends a request at once, even while earlier ones are in flight.
+    fn send(&self, channel: &Arc<Channel>, asking: SessionRequest, may_wait: bool) -> InFlight {
+        let mut config = self.config();
+        config.wait_ms = if may_wait { config.wait_ms } else { 0 };
+        let session_epoch = asking.epoch;
+        let oldest = self.in_flight.front().map_or(session_epoch, |request| request.session_epoch);
+        let stream_epoch = if self.is_streamed || session_epoch == 0 { oldest } else { -1 };
+        let replica = (self.replicas.cluster.node_id(), self.replicas.cluster.broker_epoch().0);
+        let answer = channel.ask(Duration::from_millis(config.timeout_ms), move |version| {
+            let mut request = request(asking, &config, replica, version);
+            request.stream_epoch = stream_epoch;
+            request
+        });
+        InFlight { session_epoch, may_wait, answer: Box::pin(answer) }
+    }
+
+    /// Ends a stream, and frees the leader's slot of a catch-up fetcher's session. These come and go, and would displace
+    /// consumers' sessions.
     async fn close_session(&mut self) {
-        if self.inbox.is_catch_up()
+        if (self.inbox.is_catch_up() || (self.is_streamed && !self.in_flight.is_empty()))
             && let Some(closing) = self.session.closing()
             && let Ok(channel) = self.channel()
         {
-            let config = self.config();
-            let replica = (self.replicas.cluster.node_id(), self.replicas.cluster.broker_epoch().0);
-            let timeout = Duration::from_millis(config.timeout_ms);
             // Otherwise the session expires.
-            let _ = channel.ask(timeout, move |version| request(closing, &config, replica, version)).await;
+            let _ = self.send(&channel, closing, false).answer.await;
         }
     }
 
@@ -321,10 +390,11 @@ impl Fetcher {
         let now = self.replicas.cluster.env.elapsed();
         let next = self.paused.first().map(|(until, _)| *until).filter(|until| *until < NEVER);
         // All partitions of the last attempt may have been paused or removed, so that no request was sent.
-        let has_more = self.in_flight.is_empty() && !self.to_add.is_empty();
+        let has_more = (self.in_flight.is_empty() || self.session.is_empty()) && !self.to_add.is_empty();
         let wait = if has_more { Some(YIELD) } else { next.map(|until| until.saturating_sub(now)) };
         let mut timer: Option<Task> = wait.map(|wait| self.replicas.cluster.env.sleep(wait));
-        poll_fn(|cx| {
+        let mut has_waited = false;
+        let event = poll_fn(|cx| {
             if self.inbox.poll_changed(cx).is_ready() {
                 return Poll::Ready(Event::Changed);
             }
@@ -339,12 +409,23 @@ impl Fetcher {
             {
                 return Poll::Ready(Event::Answer(answer));
             }
+            has_waited = true;
             match &mut timer {
                 Some(timer) => timer.as_mut().poll(cx).map(|()| Event::Changed),
                 None => Poll::Pending,
             }
         })
-        .await
+        .await;
+        // The connection's task may need this thread to send a confirmation, before the next round syncs on it.
+        poll_fn(|cx| {
+            if std::mem::replace(&mut has_waited, true) {
+                return Poll::Ready(());
+            }
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+        event
     }
 
     /// Handles a failed fetch: resets the session, then waits for a backoff, or until the image changes, a
@@ -353,8 +434,9 @@ impl Fetcher {
         tracing::debug!(leader = %self.inbox.leader, %error, "a fetch from the leader failed");
         self.inbox.progress.lock().error = Some(error.to_string());
         self.in_flight.clear();
-        self.due.clear();
-        for key in self.session.keys() {
+        self.is_streamed = false;
+        let restarted = self.due.drain(..).filter(|key| !self.session.contains(*key));
+        for key in restarted.chain(self.session.keys()) {
             self.to_add.push(key, self.followed.get(&key).map(|one| one.partition.last_sync()));
         }
         self.session.lost();
@@ -457,6 +539,12 @@ impl Fetcher {
         if let Some(one) = self.followed.get_mut(&key) {
             (one.failures, one.is_in_sync) = (0, is_in_sync);
         }
+    }
+
+    /// Voids the responses in flight for a partition. The next request tells the leader where to start.
+    pub(super) fn restart(&mut self, key: Key) {
+        self.session.forget(key);
+        self.due.insert(key);
     }
 
     /// Marks a partition as having a possibly changed fetch position. One that is not in the session gets its position

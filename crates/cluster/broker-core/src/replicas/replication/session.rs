@@ -16,14 +16,24 @@ pub struct SentState {
     pub position: Position,
 }
 
+/// A partition of the session.
+struct Entry {
+    state: SentState,
+    /// The [number](Session::number) of the last request that has told the leader where to start.
+    since: i64,
+    /// Whether the leader is to go on behind what it has sent, so that a new position only confirms records.
+    sends_ahead: bool,
+}
+
 /// One session with one leader.
 #[derive(Default)]
 pub struct Session {
     id: i32,
     /// The session epoch of the next request; 0 means a full fetch.
     epoch: i32,
-    /// Each partition's state, with the session epoch of the request that first carried it.
-    sent: PartitionMap<Key, (SentState, i32)>,
+    /// How often the epoch has wrapped around.
+    wraps: i64,
+    sent: PartitionMap<Key, Entry>,
     /// Partitions to include in the next request.
     changed: Keys,
     /// Removed partitions that the leader has not been told about yet.
@@ -75,12 +85,33 @@ impl Session {
     /// Adds a partition or updates its fetch state.
     pub fn want(&mut self, key: Key, sent: SentState) {
         let last = self.sent.get(&key);
-        if last.is_some_and(|(last, _)| *last == sent) && !self.forgotten.contains(&key) {
+        if last.is_some_and(|last| last.state == sent) && !self.forgotten.contains(&key) {
             return;
         }
-        self.sent.insert(&key, (sent, self.epoch));
+        let entry = match last.filter(|last| last.sends_ahead && last.state.epoch == sent.epoch) {
+            Some(last) => Entry { state: sent, ..*last },
+            None => Entry { state: sent, since: self.number(self.epoch), sends_ahead: false },
+        };
+        self.sent.insert(&key, entry);
         self.forgotten.swap_remove(&key);
         self.changed.insert(key);
+    }
+
+    /// Sets whether a stream's leader goes on sending a partition while its next positions travel.
+    pub(super) fn set_sends_ahead(&mut self, key: Key, sends_ahead: bool) {
+        if let Some(entry) = self.sent.get_mut(&key) {
+            entry.sends_ahead = sends_ahead;
+        }
+    }
+
+    /// Whether the next request lists or removes a partition.
+    pub(super) fn has_changes(&self) -> bool {
+        !self.changed.is_empty() || !self.forgotten.is_empty()
+    }
+
+    /// Counts the requests of the session up to the latest one with this epoch.
+    fn number(&self, epoch: i32) -> i64 {
+        (self.wraps - i64::from(epoch > self.epoch)) * i64::from(i32::MAX) + i64::from(epoch)
     }
 
     /// Removes a partition from the session.
@@ -107,7 +138,8 @@ impl Session {
         let changed = std::mem::take(&mut self.changed);
         let forgotten = std::mem::take(&mut self.forgotten);
         let mut topics: Vec<FetchTopic> = Vec::new();
-        let mut name = |&(topic, index): &Key, sent: &SentState| {
+        let mut name = |&(topic, index): &Key, entry: &Entry| {
+            let sent = &entry.state;
             let partition = FetchPartition {
                 partition: index,
                 current_leader_epoch: sent.epoch,
@@ -115,6 +147,7 @@ impl Session {
                 last_fetched_epoch: sent.position.last_epoch,
                 log_start_offset: sent.position.start,
                 high_watermark: sent.position.high_watermark,
+                sends_ahead: entry.sends_ahead,
                 partition_max_bytes: i32::try_from(bytes_max).unwrap_or(i32::MAX),
                 ..Default::default()
             };
@@ -130,28 +163,29 @@ impl Session {
             }
         };
         if is_full {
-            for (key, (sent, since)) in self.sent.iter_mut() {
-                name(&key, sent);
-                *since = 0;
+            for (key, entry) in self.sent.iter_mut() {
+                (entry.since, entry.sends_ahead) = (0, false);
+                name(&key, entry);
             }
         } else {
             changed
                 .iter()
                 .filter_map(|key| Some((key, self.sent.get(key)?)))
-                .for_each(|(key, (sent, _))| name(key, sent));
+                .for_each(|(key, entry)| name(key, entry));
         }
         let forgotten = if is_full { Vec::new() } else { by_topic(&forgotten) };
         let asking = SessionRequest { id: self.id, epoch: self.epoch, topics, forgotten };
         if !is_full {
+            self.wraps += i64::from(self.epoch == i32::MAX);
             self.epoch = if self.epoch == i32::MAX { 1 } else { self.epoch + 1 };
         }
         asking
     }
 
-    /// Returns the state that was in effect for this partition in the request at `epoch`. `None` if it has changed
-    /// since, which makes that response stale.
+    /// Returns the state that was last sent for a partition. `None` if the leader has been told to start elsewhere after
+    /// the request at `epoch`, which voids that response.
     pub fn sent(&self, key: &Key, epoch: i32) -> Option<&SentState> {
-        self.sent.get(key).filter(|(_, since)| *since <= epoch).map(|(sent, _)| sent)
+        self.sent.get(key).filter(|entry| entry.since <= self.number(epoch)).map(|entry| &entry.state)
     }
 
     /// Processes the session fields of the response to the request at `epoch`.
@@ -270,6 +304,24 @@ mod tests {
         assert_eq!(ask(&mut session, &[(0, 9), (1, 0)]).epoch, 2);
         assert!(session.sent(&key(0), 1).is_none(), "what answers the second request begins at offset 5");
         assert!(session.sent(&key(1), 1).is_some() && session.sent(&key(0), 2).is_some());
+    }
+
+    #[test]
+    fn a_confirmation_voids_nothing_and_a_restart_everything_before_it() {
+        for first in [1, i32::MAX - 1, i32::MAX] {
+            let mut session = Session { id: 77, epoch: first, ..Session::default() };
+            ask(&mut session, &[(0, 5)]);
+            session.set_sends_ahead(key(0), true);
+            let confirmation = ask(&mut session, &[(0, 6)]);
+            assert!(confirmation.topics[0].partitions[0].sends_ahead);
+            assert!([first, confirmation.epoch].iter().all(|epoch| session.sent(&key(0), *epoch).is_some()));
+            session.forget(key(0));
+            let restart = ask(&mut session, &[(0, 6)]);
+            assert!(!restart.topics[0].partitions[0].sends_ahead);
+            let valid =
+                [first, confirmation.epoch, restart.epoch].map(|at| session.sent(&key(0), at).is_some());
+            assert_eq!(valid, [false, false, true]);
+        }
     }
 
     #[test]

@@ -24,6 +24,7 @@ pub(super) struct Found {
     pub(super) throttled: bool,
     pub(super) for_consumer: bool,
     pub(super) read_committed: bool,
+    pub(super) is_streamed: bool,
 }
 
 /// The batches of a partition's remote part that are in memory.
@@ -47,6 +48,8 @@ pub(super) struct Loaded {
     pub(super) records: Records,
     /// An estimate of the number of records.
     pub(super) count: usize,
+    /// In a stream, the offset after the records.
+    pub(super) end: Option<Offset>,
     /// For `READ_COMMITTED`, the aborted transactions among them.
     pub(super) aborted: Option<Vec<AbortedTransaction>>,
 }
@@ -85,15 +88,22 @@ impl Found {
         let batches = self.slice.lend(self.high_watermark)?;
         let count = estimate_count(batches.first.view(), batches.len);
         let aborted = self.aborted_before(|| Some(batches.next_offset));
-        Some(aborted.map(|aborted| Loaded { records: Records::File(permit.hold(batches)), count, aborted }))
+        let end = self.is_streamed.then_some(batches.next_offset);
+        Some(aborted.map(|aborted| Loaded {
+            records: Records::File(permit.hold(batches)),
+            count,
+            end,
+            aborted,
+        }))
     }
 
     fn copy(&self, unread: &Unread) -> Result<Loaded, ErrorCode> {
         let bytes = self.partition.load(self.epoch, &self.slice)?;
         let count = Header::parse(&bytes).map_or(0, |first| estimate_count(first, bytes.len()));
-        let aborted =
-            self.aborted_before(|| Some(Entries::new(&bytes).map_while(Result::ok).last()?.next_offset()))?;
-        Ok(Loaded { records: Records::Bytes(unread.hold(bytes)), count, aborted })
+        let find_end = || Some(Entries::new(&bytes).map_while(Result::ok).last()?.next_offset());
+        let aborted = self.aborted_before(find_end)?;
+        let end = self.is_streamed.then(find_end).flatten();
+        Ok(Loaded { records: Records::Bytes(unread.hold(bytes)), count, end, aborted })
     }
 
     /// For `READ_COMMITTED`, returns the aborted transactions among the records. `end` gives the offset after them, or
@@ -115,6 +125,7 @@ impl Downloaded {
         let bytes = self.batches.send();
         self.partition.count_consumed(bytes.len() as u64);
         let loaded = Loaded {
+            end: None,
             count: Header::parse(&bytes).map_or(0, |first| estimate_count(first, bytes.len())),
             records: Records::Bytes(unread.hold(bytes)),
             aborted: self.read_committed.then(|| for_response(&self.batches.aborted)),

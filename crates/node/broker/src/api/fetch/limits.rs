@@ -24,11 +24,23 @@ pub(super) struct Limits {
     pub(super) max_wait: Duration,
     /// Whether to sync records that were acknowledged before this request arrived, so that it can see them.
     pub(super) syncs_acknowledged: bool,
+    /// The request's session epoch, if it is a follower's that asks for a [stream](super::stream).
+    pub(super) stream_epoch: Option<i32>,
 }
 
 impl Limits {
     pub(super) fn is_follower(&self) -> bool {
         matches!(self.who, ReaderKind::Follower(_))
+    }
+
+    /// Whether the request belongs to a stream. The full fetch that agrees on one does not yet.
+    pub(super) fn is_streamed(&self) -> bool {
+        self.stream_epoch.is_some_and(|epoch| epoch > 0)
+    }
+
+    /// Whether a stream must send no records for now, not even the one batch that may exceed `max_bytes`.
+    pub(super) fn is_window_full(&self) -> bool {
+        self.is_streamed() && self.max_bytes == 0
     }
 
     pub(super) fn reads_committed(&self) -> bool {

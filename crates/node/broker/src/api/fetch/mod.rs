@@ -18,13 +18,14 @@
 //!
 //! A follower (`replica_id >= 0`) reads up to the log end offset, and its fetch offset advances the high watermark. Its
 //! wait ends with the next append, when it sends another request on the same connection, or when the high watermark
-//! passes the one that it has named (KIP-1166).
+//! passes the one that it has named (KIP-1166). A Chronik follower's requests form a [`stream`].
 
 mod found;
 mod limits;
 mod pass;
 mod read_ahead;
 mod selector;
+mod stream;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,7 @@ use std::time::Duration;
 use chronik_broker_core::replicas::{Replicas, replication};
 use chronik_replica::fetch_sessions::{FetchContext, Follower, PartitionKey, SessionRequest, SessionTopic};
 use chronik_replica::partition::{Consumer, FollowerFetch, ReaderKind};
-use chronik_replica::watch::{LastFetch, PartitionFetch};
+use chronik_replica::watch::{Cursor, LastFetch, PartitionFetch};
 use chronik_runtime::wait::{Wait, WaitOrDeadline};
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, PartitionIndex};
@@ -42,9 +43,10 @@ use smallvec::SmallVec;
 
 use crate::client::Client;
 use crate::context::RequestContext;
+use crate::limits::stream::{Window, is_part, is_wanted};
 use crate::reply::{Reply, Started, parked};
 use limits::Limits;
-use pass::{Pass, response};
+use pass::Pass;
 
 /// The first version that lets consumers fetch from followers (KIP-392).
 const SINCE_FOLLOWERS: i16 = 11;
@@ -69,12 +71,33 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         // Fetching as a follower needs ClusterAction: such a fetch is exempt from quotas and can evict a consumer's
         // session.
         let topics = refused_topics(request, ErrorCode::TopicAuthorizationFailed);
-        return FetchResponse { topics, ..response(ErrorCode::None, 0) }.into();
+        return FetchResponse { topics, ..FetchResponse::empty(ErrorCode::None, 0) }.into();
     }
+    if is_part(&request) {
+        return stream::start(context, request);
+    }
+    if is_wanted(&request) {
+        // A new session voids what the last one has in flight.
+        context.client.stream.lock().window = Window::default();
+    }
+    let mut limits = limits_of(context, &request);
+    let session = match open_session(context, &request, &limits.who) {
+        Ok(session) => session,
+        Err(code) => return FetchResponse::empty(code, 0).into(),
+    };
+    if let ReaderKind::Follower(follower) = &mut limits.who {
+        follower.heard = session.last_fetch.clone();
+        follower.heard.set_answered(follower.now + limits.max_wait);
+        limits.requester.throttle.exempt();
+    }
+    serve(context.replicas(), &context.client, session, limits)
+}
+
+fn limits_of(context: &RequestContext, request: &FetchRequest) -> Limits {
     let replicas = context.replicas();
     let client = &context.client;
     let mut limits = Limits {
-        who: who(replicas, context.header.version, &request),
+        who: who(replicas, context.header.version, request),
         requester: context.clone(),
         // Followers, and tools that compare replicas (id -2), are never referred.
         rack: (request.replica_id.0 == -1).then(|| request.rack_id.clone()),
@@ -89,6 +112,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
             .min(replicas.cluster.config.load().requests.fetch_bytes_max as usize),
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)),
         syncs_acknowledged: true,
+        stream_epoch: is_wanted(request).then_some(request.session_epoch),
     };
     if let ReaderKind::Consumer(_) = limits.who {
         // Only consumers are limited by memory and client quotas. Followers are few, and must not fall behind because
@@ -97,15 +121,16 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         client.referrals.lock().begin_fetch();
     }
     limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
-    let context = match open_session(context, request, &limits.who) {
-        Ok(context) => context,
-        Err((code, session_id)) => return response(code, session_id).into(),
-    };
-    if let ReaderKind::Follower(follower) = &mut limits.who {
-        follower.heard = context.last_fetch.clone();
-        follower.heard.set_answered(follower.now + limits.max_wait);
-        limits.requester.throttle.exempt();
-    }
+    limits
+}
+
+/// Answers a request that is not part of a stream.
+fn serve(
+    replicas: &Arc<Replicas>,
+    client: &Arc<Client>,
+    context: FetchContext,
+    mut limits: Limits,
+) -> Started {
     let delay = client.pace.lock().fetch_arrived(replicas.cluster.env.elapsed()).min(limits.max_wait);
     if !delay.is_zero() {
         let replicas = Arc::clone(replicas);
@@ -136,7 +161,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
 /// Builds the response for an unauthorized fetch. Before version 13 the error is repeated for each partition.
 fn forbidden(version: i16, request: FetchRequest, code: ErrorCode) -> FetchResponse {
     let topics = if version < 13 { refused_topics(request, code) } else { SmallVec::new() };
-    FetchResponse { topics, ..response(code, 0) }
+    FetchResponse { topics, ..FetchResponse::empty(code, 0) }
 }
 
 fn refused_topics(request: FetchRequest, code: ErrorCode) -> SmallVec<[FetchedTopic; 1]> {
@@ -241,9 +266,9 @@ async fn wait_and_read(
 
 fn open_session(
     context: &RequestContext,
-    request: FetchRequest,
+    request: &FetchRequest,
     who: &ReaderKind,
-) -> Result<FetchContext, (ErrorCode, i32)> {
+) -> Result<FetchContext, ErrorCode> {
     let replicas = context.replicas();
     let image = context.image();
     let uses_topic_ids = request
@@ -252,6 +277,7 @@ fn open_session(
         .map(|topic| &topic.topic)
         .or_else(|| request.forgotten.first().map(|topic| &topic.topic))
         .map(|topic| topic.id().is_some());
+    let is_streamed = is_part(request);
     let wanted = request.topics.iter().flat_map(|topic| {
         let key = partition_keys(&topic.topic);
         topic.partitions.iter().map(move |partition| {
@@ -262,6 +288,7 @@ fn open_session(
                 last_fetched_epoch: partition.last_fetched_epoch,
                 log_start_offset: partition.log_start_offset,
                 high_watermark: partition.high_watermark,
+                cursor: if is_streamed && partition.sends_ahead { Cursor::CONTINUE } else { Cursor::RESTART },
             };
             (key(partition.index), wanted)
         })
@@ -296,10 +323,7 @@ fn open_session(
         request.replica_id != replicas.cluster.node_id() && image.state.broker(request.replica_id).is_some();
     let now = replicas.cluster.env.elapsed();
     let random = replicas.cluster.env.random();
-    replicas
-        .sessions
-        .open(session, &|key| is_broker || is_readable(key), now, random)
-        .map_err(|code| (code, 0))
+    replicas.sessions.open(session, &|key| is_broker || is_readable(key), now, random)
 }
 
 /// Returns a function that builds partition keys sharing one allocation of the topic name.

@@ -59,6 +59,8 @@ pub(super) struct Pass {
     is_full: bool,
     /// The pass has reached a limit, and may have left partitions for the next request.
     is_cut_short: bool,
+    /// A partition has more records than this pass has room for.
+    is_partial: bool,
     /// The fetch has no partitions to wait for.
     is_empty: bool,
     /// Records of a partition are being downloaded.
@@ -73,6 +75,8 @@ struct Examined {
     at: u32,
     /// Whether the next request must read the partition even without a change.
     read_again: bool,
+    /// In a stream, the offset after the records that were read.
+    end: Option<Offset>,
 }
 
 /// What all partitions of a pass are examined with.
@@ -145,6 +149,9 @@ impl Pass {
         let Some((key, wanted)) = session.slot(at).map(|slot| (slot.key.clone(), slot.wanted)) else {
             return;
         };
+        if wanted.cursor.is_stopped() {
+            return;
+        }
         let found = scan.find(session, at, &key);
         let partition = found.as_ref().map_err(|code| *code);
         let (answer, read_again) =
@@ -169,7 +176,7 @@ impl Pass {
             has_changed && answer.high_watermark > wanted.high_watermark && scan.limits.is_follower();
         if !scan.context.incremental || read_again || has_changed {
             session.keep(at);
-            self.partitions.push((Examined { at, read_again }, answer));
+            self.partitions.push((Examined { at, read_again, end: None }, answer));
         }
     }
 
@@ -190,8 +197,8 @@ impl Pass {
         let held_back = is_throttled && self.quota == Some(true);
         loop {
             let epoch = partition.leader_epoch();
-            let reader =
-                Reader { who: &scan.limits.who, max_bytes, at_least_one: self.bytes == 0, held_back };
+            let at_least_one = self.bytes == 0 && !scan.limits.is_window_full();
+            let reader = Reader { who: &scan.limits.who, max_bytes, at_least_one, held_back };
             let read = scan.read(partition, &wanted, reader);
             if let Some(selector) = &scan.selector
                 && let Some(ToLeader { state, is_urgent }) =
@@ -207,6 +214,7 @@ impl Pass {
                 session.throttle(slot);
             }
             let mut answer = without_records(partition, &readable.offsets);
+            answer.continued_offset = scan.limits.is_streamed().then(|| wanted.read_offset());
             let location = scan.locate(partition, &wanted, &readable, &mut answer);
             let is_last_room = max_bytes == left;
             let mut visit = Visit {
@@ -238,6 +246,7 @@ impl Pass {
         let for_consumer = !scan.limits.is_follower();
         let is_partial = !readable.is_held_back && readable.slice.as_ref().is_some_and(ReadSlice::is_partial);
         self.is_full |= for_consumer && is_partial;
+        self.is_partial |= is_partial;
         visit.read_again = readable.read_again && !readable.is_held_back;
         let Some(slice) = readable.slice.filter(|slice| !slice.is_empty()) else {
             self.is_cut_short |= is_partial && visit.is_last_room && self.bytes > 0;
@@ -258,6 +267,7 @@ impl Pass {
             throttled: visit.is_throttled,
             for_consumer,
             read_committed: scan.limits.reads_committed(),
+            is_streamed: scan.limits.is_streamed(),
         });
     }
 
@@ -360,12 +370,13 @@ impl Pass {
     fn take(mut self, read: impl IntoIterator<Item = Read>) -> Pass {
         self.bytes = 0;
         for Read { at, throttled, loaded } in read {
-            let (_, answer) = &mut self.partitions[at];
+            let (examined, answer) = &mut self.partitions[at];
             match loaded {
                 Ok(loaded) => {
                     let len = loaded.records.len();
                     self.bytes += len;
                     self.records += loaded.count;
+                    examined.end = loaded.end;
                     self.throttled_bytes += if throttled { len as u64 } else { 0 };
                     (answer.records, answer.aborted_transactions) = (loaded.records, loaded.aborted);
                 }
@@ -383,6 +394,11 @@ impl Pass {
         self.partitions.len()
     }
 
+    /// Whether the pass has left records for the next one.
+    pub(super) fn has_more(&self) -> bool {
+        self.is_partial || self.is_cut_short
+    }
+
     pub(super) fn is_enough(&self, limits: &Limits) -> bool {
         let has_some = self.bytes > 0;
         let has_enough =
@@ -397,17 +413,22 @@ impl Pass {
         let requester = &limits.requester;
         let is_consumer = matches!(limits.who, ReaderKind::Consumer(_));
         if let ReaderKind::Follower(follower) = &limits.who {
-            follower.heard.set_answered(requester.cluster().env.elapsed());
+            let now = requester.cluster().env.elapsed();
+            if !limits.is_streamed() {
+                follower.heard.set_answered(now);
+            } else if self.bytes > 0 {
+                follower.heard.note_response(now);
+            }
         } else {
             if let Some(debt) = requester.byte_debt() {
                 requester.throttle.throttle_for(debt);
                 // An incremental fetch keeps its session, and its partitions stay pending. A new session is closed,
                 // because its first response must list all partitions.
                 if context.incremental {
-                    return response(ErrorCode::None, context.session_id);
+                    return FetchResponse::empty(ErrorCode::None, context.session_id);
                 }
                 requester.replicas().sessions.close(context.session_id);
-                return response(ErrorCode::None, 0);
+                return FetchResponse::empty(ErrorCode::None, 0);
             }
             requester.shared.metrics.bytes_consumed.inc_by(self.bytes as u64);
             let mut pace = requester.client.pace.lock();
@@ -430,8 +451,12 @@ impl Pass {
         }
         let mut topics: SmallVec<[FetchedTopic; 1]> = SmallVec::new();
         if let Some(mut session) = context.session() {
-            session.answered(self.partitions.iter().map(|(one, answer)| (one.at, turn(*one, answer))));
-            for (Examined { at, .. }, answer) in self.partitions {
+            let turns = self.partitions.iter().map(|(one, answer)| match one.end {
+                Some(_) if !self.is_partial => (one.at, Requeue::OnChange),
+                _ => (one.at, turn(*one, answer)),
+            });
+            session.answered(turns);
+            for (Examined { at, end, .. }, answer) in self.partitions {
                 let Some(slot) = session.slot(at) else { continue };
                 let failed = has_failed(&answer);
                 let is_included = !answer.records.is_empty()
@@ -443,6 +468,11 @@ impl Pass {
                 }
                 let topic = topic_key(&slot.key);
                 session.set_reported(at, Some(reported_state(&answer)).filter(|_| !failed));
+                match end {
+                    Some(end) => session.note_sent(at, end),
+                    None if failed && limits.is_streamed() => session.stop(at),
+                    None => {}
+                }
                 match topics.last_mut() {
                     Some(last) if last.topic == topic => last.partitions.push(answer),
                     _ => topics.push(FetchedTopic { topic, partitions: SmallVec::from_iter([answer]) }),
@@ -457,8 +487,13 @@ impl Pass {
             port,
             rack,
         });
-        let response =
-            FetchResponse { topics, node_endpoints, ..response(ErrorCode::None, context.session_id) };
+        let stream_epoch = limits.stream_epoch.filter(|_| context.session_id != 0);
+        let response = FetchResponse {
+            topics,
+            node_endpoints,
+            stream_epoch,
+            ..FetchResponse::empty(ErrorCode::None, context.session_id)
+        };
         if is_consumer {
             requester.charge_bytes(response.approximate_len());
         }
@@ -578,14 +613,4 @@ fn refused(image: &MetadataImage, key: &PartitionKey, code: ErrorCode, version: 
         answer.current_leader = partition.map(|partition| (partition.leader, partition.leader_epoch));
     }
     answer
-}
-
-pub(super) fn response(error: ErrorCode, session_id: i32) -> FetchResponse {
-    FetchResponse {
-        throttle_time_ms: 0,
-        error,
-        session_id,
-        topics: SmallVec::new(),
-        node_endpoints: Vec::new(),
-    }
 }

@@ -37,6 +37,7 @@ pub(crate) fn fetch(request: messages::FetchRequest, version: i16) -> FetchReque
         last_fetched_epoch: part.last_fetched_epoch,
         log_start_offset: part.log_start_offset,
         max_bytes: part.partition_max_bytes,
+        sends_ahead: part.sends_ahead,
         replica_directory_id: part.replica_directory_id,
         high_watermark: part.high_watermark,
     };
@@ -66,6 +67,7 @@ pub(crate) fn fetch(request: messages::FetchRequest, version: i16) -> FetchReque
         topics: request.topics.into_iter().map(topic).collect(),
         forgotten: request.forgotten_topics_data.into_iter().map(forgotten).collect(),
         rack_id: request.rack_id,
+        stream_epoch: Some(request.stream_epoch).filter(|epoch| *epoch >= 0),
     }
 }
 
@@ -101,6 +103,7 @@ pub(crate) fn fetched(response: messages::FetchResponse, version: i16) -> FetchR
         }),
         preferred_read_replica: part.preferred_read_replica,
         records: part.records.map_or(Records::Null, Records::Bytes),
+        continued_offset: Some(part.continued_offset).filter(|offset| *offset != Offset::NONE),
     };
     let topic = |topic: messages::fetch_response::FetchableTopicResponse| FetchedTopic {
         topic: key(&topic.topic, topic.topic_id.0, version >= 13),
@@ -118,5 +121,6 @@ pub(crate) fn fetched(response: messages::FetchResponse, version: i16) -> FetchR
         session_id: response.session_id,
         topics: response.responses.into_iter().map(topic).collect(),
         node_endpoints: response.node_endpoints.into_iter().map(endpoint).collect(),
+        stream_epoch: Some(response.stream_epoch).filter(|epoch| *epoch != -1),
     }
 }

@@ -1,0 +1,120 @@
+//! The leader's side of streamed replication: it goes on sending while a follower syncs and its confirmation travels.
+//!
+//! The follower keeps [`STREAM_REQUESTS`] fetches of one session unanswered. Each takes effect when it arrives, so a
+//! confirmation never waits behind a parked fetch. After that it only gives the leader the right to one response. The
+//! oldest request does all the work, so a session never changes during a pass.
+//! [`crate::limits::stream`] bounds what is sent ahead, and docs/design/replication.md describes the protocol.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::Duration;
+
+use chronik_replica::partition::ReaderKind;
+use chronik_runtime::wait::{Wait, WaitOrDeadline};
+use chronik_types::ErrorCode;
+use chronik_wire::fetch::{FetchRequest, FetchResponse, STREAM_REQUESTS};
+
+use super::pass::Pass;
+use crate::context::RequestContext;
+use crate::reply::{Started, parked};
+
+/// Adds an authorized request to its connection's stream.
+pub(super) fn start(context: &RequestContext, request: FetchRequest) -> Started {
+    context.throttle.exempt();
+    let epoch = request.session_epoch;
+    let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
+    let mut stream = context.client.stream.lock();
+    let turn = stream.started;
+    stream.started += 1;
+    stream.arrived.push(request);
+    drop(stream);
+    if let Some(wait) = context.client.waiting.lock().take() {
+        wait.complete(ErrorCode::None);
+    }
+    let context = context.clone();
+    parked(async move {
+        // This needs no waker: the connection polls a request when the one before it has been answered.
+        let is_oldest = || context.client.stream.lock().answered == turn;
+        poll_fn(|_| if is_oldest() { Poll::Ready(()) } else { Poll::Pending }).await;
+        let response = Box::pin(answer(&context, epoch, max_wait)).await;
+        context.client.stream.lock().answered += 1;
+        response.unwrap_or_else(|code| FetchResponse::empty(code, 0))
+    })
+}
+
+/// Returns the response to the oldest request, which has this session epoch and `max_wait`. After an error of the
+/// session, all requests that are parked fail too.
+async fn answer(
+    context: &RequestContext,
+    epoch: i32,
+    max_wait: Duration,
+) -> Result<FetchResponse, ErrorCode> {
+    let client = &context.client;
+    let replicas = context.replicas();
+    let env = &replicas.cluster.env;
+    let mut current = client.stream.lock().latest.take();
+    let mut deadline = None;
+    let mut is_due = false;
+    loop {
+        let arrived = std::mem::take(&mut client.stream.lock().arrived);
+        let has_arrivals = !arrived.is_empty();
+        for mut request in arrived {
+            client.stream.lock().window.release_before(request.stream_epoch.unwrap_or(0));
+            let who = super::who(replicas, context.header.version, &request);
+            let session = super::open_session(context, &request, &who)?;
+            is_due |= request.max_wait_ms <= 0;
+            (request.topics, request.forgotten) = Default::default();
+            current = Some(Box::new((session, request)));
+        }
+        let (session, request) = current.as_deref().ok_or(ErrorCode::InvalidFetchSessionEpoch)?;
+        let limits = &mut super::limits_of(context, request);
+        // A request that does not wait gets one response at once, not all that are parked.
+        limits.max_wait = max_wait.max(limits.max_wait).max(Duration::from_millis(1));
+        if let ReaderKind::Follower(follower) = &mut limits.who {
+            follower.heard = session.last_fetch.clone();
+            (follower.now, follower.is_first_read) = (follower.heard.get(), has_arrivals);
+            if has_arrivals {
+                follower.heard.set_answered(follower.now + limits.max_wait);
+            }
+        }
+        let next_send = {
+            let stream = client.stream.lock();
+            is_due |= stream.started - stream.answered > STREAM_REQUESTS;
+            limits.max_bytes = stream.window.room(limits.max_bytes);
+            limits.min_bytes = limits.max_bytes.min(limits.min_bytes).max(1);
+            stream.window.next_send()
+        };
+        chronik_types::mark!(StreamWindowFull, limits.is_window_full());
+        let pass = Pass::scan(replicas, session, limits);
+        let is_ready = !limits.is_window_full() && pass.is_enough(limits);
+        let spacing = if pass.has_more() { Duration::ZERO } else { next_send.saturating_sub(env.elapsed()) };
+        if is_due || (is_ready && spacing.is_zero()) {
+            let pass = pass.load(replicas, client).await;
+            if is_due || pass.is_enough(limits) {
+                let response = pass.answer(limits, session);
+                let mut stream = client.stream.lock();
+                stream.window.add(epoch, &response, env.elapsed());
+                stream.latest = current.filter(|_| stream.started > stream.answered + 1);
+                return Ok(response);
+            }
+        } else {
+            // It keeps segments open.
+            drop(pass);
+        }
+        if !client.stream.lock().arrived.is_empty() {
+            continue;
+        }
+        let wait = Wait::new();
+        client.waits_for_more(&wait);
+        if is_ready && !spacing.is_zero() {
+            is_due =
+                WaitOrDeadline { wait: &wait, deadline: &mut env.sleep(spacing) }.await != ErrorCode::None;
+            continue;
+        }
+        if !limits.is_window_full() {
+            session.watch.park(&wait);
+        }
+        let deadline = deadline.get_or_insert_with(|| env.sleep(limits.max_wait));
+        is_due = WaitOrDeadline { wait: &wait, deadline }.await != ErrorCode::None;
+    }
+}
