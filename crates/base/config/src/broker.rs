@@ -11,8 +11,8 @@ use super::quota::{QuotaWindows, quota_windows};
 use super::security::of_listener;
 use super::setting::{Reader, key, settings};
 use super::{
-    CoordinatorConfig, Layers, LogDirsConfig, NoOverrides, SecurityConfig, ShareConfig, TieringConfig,
-    TopicConfig, TransactionConfig,
+    BufferSize, CoordinatorConfig, Layers, LogDirsConfig, NoOverrides, SecurityConfig, ShareConfig,
+    TieringConfig, TopicConfig, TransactionConfig,
 };
 
 settings! { Reader, Broker;
@@ -62,10 +62,11 @@ settings! { Reader, Broker;
         pub listeners: BTreeMap<Arc<str>, ListenerLimits> = listener_limits(read.layers, security),
         /// With `None`, idle connections are never closed.
         pub idle_ms_max: Option<u64> = "connections.max.idle.ms",
-        /// `None` uses the OS default.
-        pub receive_buffer_bytes: Option<u32> = "socket.receive.buffer.bytes",
-        /// `None` uses the OS default.
-        pub send_buffer_bytes: Option<u32> = "socket.send.buffer.bytes",
+        pub receive_buffer: BufferSize = "socket.receive.buffer.bytes",
+        pub send_buffer: BufferSize = "socket.send.buffer.bytes",
+        pub replica_receive_buffer: BufferSize = "replica.socket.receive.buffer.bytes",
+        /// 0 if it is unknown.
+        pub link_bytes_per_second: u64 = "chronik.network.link.bytes.per.second",
         pub listen_backlog: u32 = "socket.listen.backlog.size",
         pub request_bytes_max: u32 = "socket.request.max.bytes",
         /// The broker stops reading from sockets once in-flight requests on all connections total this size. With

@@ -11,6 +11,7 @@ mod alter;
 mod authorizer;
 mod balance;
 mod broker;
+mod buffer_size;
 mod checks;
 mod client_racks;
 mod concern;
@@ -57,6 +58,7 @@ pub use broker::{
     BrokerConfig, CleanerConfig, ListenerLimits, MaintenanceConfig, NetworkConfig, ReplicationConfig,
     RequestLimits, TopicCreation,
 };
+pub use buffer_size::BufferSize;
 pub use checks::check_values;
 pub use client_racks::ClientRacks;
 pub use concern::{Concern, concern, outdated};

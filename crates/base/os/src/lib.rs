@@ -51,6 +51,23 @@ pub struct ProcessUsage {
     pub threads: Option<u64>,
 }
 
+/// What the kernel knows of a TCP connection. Counts wrap around, and are 0 if the kernel is too old for them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TcpInfo {
+    /// The smoothed round trip of sent data. It includes delayed acknowledgements.
+    pub round_trip: Duration,
+    /// The shortest one of the last minutes.
+    pub round_trip_min: Duration,
+    /// The round trip as estimated from received data.
+    pub receive_round_trip: Duration,
+    /// The unacknowledged segments, counted at their full size.
+    pub bytes_in_flight: u64,
+    /// Retransmissions, less those that the peer has reported as needless.
+    pub segments_lost: u32,
+    pub segments_received: u32,
+    pub segments_out_of_order: u32,
+}
+
 /// Returns the processor time that all threads of this process have used.
 pub fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()

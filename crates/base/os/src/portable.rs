@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::fs::{Dir, FileType, OFlags};
 use rustix::process::Pid;
 
-use crate::{ProcessUsage, UnfitFileSystem};
+use crate::{ProcessUsage, TcpInfo, UnfitFileSystem};
 
 /// The most bytes that one read or write copies.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -114,6 +114,20 @@ pub fn set_receive_low_water(_socket: BorrowedFd<'_>, _bytes: c_int) -> bool {
 pub fn set_unacknowledged_timeout(_socket: BorrowedFd<'_>, _timeout: Duration) -> io::Result<()> {
     Ok(())
 }
+
+pub fn tcp_info(_socket: BorrowedFd<'_>) -> Option<TcpInfo> {
+    None
+}
+
+pub fn limit_unsent(_socket: BorrowedFd<'_>, _bytes: Option<u32>) {}
+
+pub fn let_send_buffer_grow(_socket: BorrowedFd<'_>) {}
+
+pub fn fix_receive_buffer(_socket: BorrowedFd<'_>, _bytes: u32) {}
+
+pub fn limit_acknowledgement_delay(_socket: BorrowedFd<'_>, _delay: Duration) {}
+
+pub fn retransmit_sooner(_socket: BorrowedFd<'_>, _timeout: Duration) {}
 
 pub fn disable_huge_pages() {}
 

@@ -15,6 +15,7 @@ use chronik_types::{Millis, Name};
 
 use crate::audit::AuditEvent;
 use crate::blocking::Steps;
+use crate::network::Measurements;
 use crate::owner::{Owner, Party};
 use crate::store::Store;
 
@@ -188,6 +189,11 @@ pub trait Env: Send + Sync + 'static {
     fn dial(&self, _client: &str) -> Dial {
         let error = ConnectionError::new(Stage::Connect, "this process reaches no other cluster");
         Arc::new(move |_, _, _| Box::pin(std::future::ready(Err(error.clone()))))
+    }
+
+    /// Returns what has been measured on the node's connections.
+    fn network(&self) -> Measurements {
+        Measurements::default()
     }
 
     /// Reads a small document or file from outside the cluster. Fails if it does not exist. `jaas` is a JAAS entry

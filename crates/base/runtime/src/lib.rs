@@ -14,6 +14,7 @@ pub mod health;
 pub mod heavy;
 pub mod line_limit;
 pub mod metrics;
+pub mod network;
 pub mod owner;
 mod page;
 pub mod panics;

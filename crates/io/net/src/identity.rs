@@ -19,6 +19,7 @@ use tokio::sync::Mutex;
 use crate::kerberos::{OwnTickets, Settings};
 use crate::material::Material;
 use crate::own_token::OwnToken;
+use crate::tcp::Meter;
 use crate::transport::Tls;
 use crate::{clock, link};
 
@@ -116,10 +117,11 @@ impl Identity {
         host: &str,
         port: u16,
         timeout: Duration,
+        meter: Option<Meter>,
     ) -> Result<Box<dyn Link>, ConnectionError> {
-        let stream = link::open_within(host, port, timeout.min(CONNECT_TIMEOUT_MAX)).await;
+        let stream = link::open_within(host, port, None, timeout.min(CONNECT_TIMEOUT_MAX)).await;
         let stream = stream.map_err(|error| link::broken(Stage::Connect, &error))?;
-        let link = tokio::time::timeout(timeout, self.encrypt(stream, host)).await;
+        let link = tokio::time::timeout(timeout, self.encrypt(stream, host, meter)).await;
         link.map_err(|_| ConnectionError::new(Stage::Tls, "the handshake timed out"))?
     }
 
@@ -127,15 +129,20 @@ impl Identity {
     ///
     /// # Errors
     /// The stores cannot be read, or the handshake fails.
-    pub async fn encrypt(&self, stream: TcpStream, host: &str) -> Result<Box<dyn Link>, ConnectionError> {
+    pub async fn encrypt(
+        &self,
+        stream: TcpStream,
+        host: &str,
+        meter: Option<Meter>,
+    ) -> Result<Box<dyn Link>, ConnectionError> {
         let limit = if self.peer == Peer::Own { link::FRAME_BYTES_MAX } else { SOURCE_FRAME_BYTES_MAX };
         let Some(settings) = (self.settings)().filter(|settings| settings.protocol.has_tls()) else {
-            return Ok(link::limited(stream, limit));
+            return Ok(link::limited(stream, limit, meter));
         };
         let config = self.tls.current(&settings.tls);
         let config = config.map_err(|error| ConnectionError::new(Stage::Tls, format!("{error:#}")))?;
         let tls = Tls::connect(stream, config, host).await;
-        Ok(link::limited(tls.map_err(|error| link::broken(Stage::Tls, &error))?, limit))
+        Ok(link::limited(tls.map_err(|error| link::broken(Stage::Tls, &error))?, limit, meter))
     }
 
     /// Makes a new link log in, if the protocol has SASL. `target` selects the ticket: a host name, or a principal.

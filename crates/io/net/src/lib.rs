@@ -15,5 +15,6 @@ pub mod sigv4;
 pub mod source;
 pub mod spare_buffers;
 pub mod stores;
+pub mod tcp;
 pub mod transport;
 pub mod url;

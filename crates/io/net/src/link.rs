@@ -1,6 +1,7 @@
 //! An outgoing connection: one socket, with any number of frames in flight.
 
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -8,11 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_runtime::env::{ConnectionError, Link, Stage};
 use chronik_wire::frame::Splitter;
-use tokio::net::TcpStream;
+use socket2::SockRef;
+use tokio::net::{TcpSocket, TcpStream};
 
 use crate::names;
 use crate::outbox::Outbox;
 use crate::spare_buffers::{Incoming, SpareBuffers};
+use crate::tcp::{self, Meter};
 use crate::transport::Transport;
 
 /// The largest accepted response. An honest peer's response is bounded by the request; this limits the memory that a
@@ -24,24 +27,27 @@ const TLS_ALERT: &[u8] = &[0x15, 3];
 /// The read buffers of all links.
 static SPARES: LazyLock<Arc<SpareBuffers>> = LazyLock::new(Arc::default);
 
-/// Connects to the first of a host's addresses that accepts.
+/// Connects to the first of a host's addresses that accepts. Without `receive_bytes`, the system sizes that buffer.
 ///
 /// # Errors
 /// The host cannot be resolved or reached, or it refuses.
-pub async fn open(host: &str, port: u16) -> Result<TcpStream, ConnectionError> {
-    let connect = async {
-        let stream = TcpStream::connect(&names::look_up_async(host, port).await?[..]).await?;
-        stream.set_nodelay(true).map(|()| stream)
-    };
-    connect.await.map_err(|error| broken(Stage::Connect, &error))
+pub async fn open(host: &str, port: u16, receive_bytes: Option<u32>) -> Result<TcpStream, ConnectionError> {
+    open_within(host, port, receive_bytes, Duration::MAX)
+        .await
+        .map_err(|error| broken(Stage::Connect, &error))
 }
 
 /// Like [`open`], but tries each address for `timeout` at most, so one that drops packets hides no other.
-pub(crate) async fn open_within(host: &str, port: u16, timeout: Duration) -> io::Result<TcpStream> {
+pub(crate) async fn open_within(
+    host: &str,
+    port: u16,
+    receive_bytes: Option<u32>,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
     let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
     for address in names::look_up_async(host, port).await? {
-        match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
-            Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
+        match tokio::time::timeout(timeout, connect(address, receive_bytes)).await {
+            Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => last = error,
             Err(_) => last = io::Error::new(ErrorKind::TimedOut, "connection timed out"),
         }
@@ -49,18 +55,34 @@ pub(crate) async fn open_within(host: &str, port: u16, timeout: Duration) -> io:
     Err(last)
 }
 
+async fn connect(address: SocketAddr, receive_bytes: Option<u32>) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_nodelay(true)?;
+    tcp::keep_alive(&SockRef::from(&socket))?;
+    // The handshake fixes the window's scale, so the size must be set before it.
+    if let Some(bytes) = receive_bytes {
+        socket.set_recv_buffer_size(bytes)?;
+    }
+    socket.connect(address).await
+}
+
 /// Returns a link over an open transport.
 pub fn over(transport: impl Transport + Send + 'static) -> Box<dyn Link> {
-    limited(transport, FRAME_BYTES_MAX)
+    limited(transport, FRAME_BYTES_MAX, None)
 }
 
 /// Like [`over`], with another limit for the size of a response.
-pub(crate) fn limited(transport: impl Transport + Send + 'static, frame_bytes_max: usize) -> Box<dyn Link> {
+pub(crate) fn limited(
+    transport: impl Transport + Send + 'static,
+    frame_bytes_max: usize,
+    meter: Option<Meter>,
+) -> Box<dyn Link> {
     Box::new(Socket {
         transport,
         splitter: Splitter::new(frame_bytes_max),
         incoming: Incoming::new(Arc::clone(&SPARES)),
         outgoing: Outbox::default(),
+        meter,
     })
 }
 
@@ -78,6 +100,7 @@ struct Socket<T> {
     splitter: Splitter,
     incoming: Incoming,
     outgoing: Outbox,
+    meter: Option<Meter>,
 }
 
 impl<T: Transport + Send> Link for Socket<T> {
@@ -103,6 +126,9 @@ impl<T: Transport + Send> Link for Socket<T> {
             self.incoming.take_spare();
             self.splitter.reserve(&mut self.incoming.bytes);
             let Poll::Ready(read) = self.transport.poll_read(&mut self.incoming.bytes, cx) else {
+                if let Some(meter) = self.meter.as_mut().filter(|_| !self.incoming.bytes.is_empty()) {
+                    meter.note_wait();
+                }
                 self.incoming.give_back();
                 return Poll::Pending;
             };
@@ -111,7 +137,11 @@ impl<T: Transport + Send> Link for Socket<T> {
                 let is_invalid = error.kind() == ErrorKind::InvalidData;
                 broken(if is_invalid { Stage::Parse } else { Stage::Transfer }, &error)
             };
-            if read.map_err(failed)? == 0 {
+            let count = read.map_err(failed)?;
+            if let Some(meter) = &mut self.meter {
+                meter.note_read(count, self.transport.socket());
+            }
+            if count == 0 {
                 return Poll::Ready(Err(ConnectionError::gone(Stage::Transfer, "closed by the peer")));
             }
         }

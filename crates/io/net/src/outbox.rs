@@ -28,6 +28,28 @@ enum Chunk {
     File(FileRange, Instant),
 }
 
+impl Chunk {
+    fn len(&self) -> usize {
+        match self {
+            Chunk::Memory(bytes) => bytes.len(),
+            Chunk::File(range, _) => range.len,
+        }
+    }
+
+    /// Removes and returns the first `len` bytes.
+    fn split_to(&mut self, len: usize) -> Chunk {
+        match self {
+            Chunk::Memory(bytes) => Chunk::Memory(bytes.split_to(len)),
+            Chunk::File(range, checked) => {
+                let first = FileRange { len, ..range.clone() };
+                range.position += len as u64;
+                range.len -= len;
+                Chunk::File(first, *checked)
+            }
+        }
+    }
+}
+
 impl Outbox {
     pub fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
@@ -56,6 +78,26 @@ impl Outbox {
 
     pub fn is_empty(&self) -> bool {
         self.chunks.is_empty()
+    }
+
+    /// Lets `write` see only the first `count` bytes. What it leaves of them stays in front.
+    pub(crate) fn with_first<R>(&mut self, count: usize, write: impl FnOnce(&mut Outbox) -> R) -> R {
+        let mut first = Outbox { chunks: VecDeque::new(), bytes: count.min(self.bytes) };
+        let mut missing = first.bytes;
+        while let Some(chunk) = self.chunks.pop_front_if(|chunk| chunk.len() <= missing) {
+            missing -= chunk.len();
+            first.chunks.push_back(chunk);
+        }
+        first
+            .chunks
+            .extend(self.chunks.front_mut().filter(|_| missing > 0).map(|chunk| chunk.split_to(missing)));
+        self.bytes -= first.bytes;
+        let result = write(&mut first);
+        self.bytes += first.bytes;
+        for chunk in first.chunks.into_iter().rev() {
+            self.chunks.push_front(chunk);
+        }
+        result
     }
 
     /// Whether the next bytes are in a file, and must be sent with [`Outbox::send_file`].

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use chronik_broker_core::cluster::Cluster;
@@ -77,6 +77,8 @@ pub(crate) struct Client {
     pub(crate) referrals: Mutex<Referrals>,
     /// Whether the replica selector has ever placed this consumer in this broker's rack.
     pub(crate) was_near: AtomicBool,
+    /// Whether an authorized follower has fetched on this connection.
+    is_follower: AtomicBool,
     /// The broker whose heartbeats use this connection.
     pub(crate) broker: Mutex<Option<(NodeId, BrokerEpoch)>>,
     /// The name and version of the client's software (KIP-511).
@@ -104,10 +106,19 @@ impl Client {
             pace: Mutex::default(),
             referrals: Mutex::default(),
             was_near: AtomicBool::new(false),
+            is_follower: AtomicBool::new(false),
             broker: Mutex::default(),
             software: Mutex::default(),
             telemetry: Mutex::default(),
         }
+    }
+
+    pub(crate) fn record_follower(&self) {
+        self.is_follower.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_node(&self) -> bool {
+        self.peer.listener == Listener::Controller || self.is_follower.load(Ordering::Relaxed)
     }
 
     /// Returns the connection's sequence number.

@@ -150,6 +150,11 @@ impl Connection {
         self.client.login.as_ref().is_none_or(Login::is_done)
     }
 
+    /// Whether the client is a follower, or uses a controller listener.
+    pub fn is_node(&self) -> bool {
+        self.client.is_node()
+    }
+
     /// Returns whose share of the node the connection uses.
     pub fn party(&self) -> Party {
         if self.is_authenticated() {

@@ -43,6 +43,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("group delete-offsets", "chronik group delete-offsets billing --topic orders"),
     ("group delete", "chronik group delete billing"),
     ("cluster status", "chronik cluster status"),
+    ("cluster network", "chronik cluster network"),
     ("cluster tasks", "chronik cluster tasks"),
     ("cluster can-stop", "chronik cluster can-stop 2 --wait 5m"),
     ("cluster resize", "chronik cluster resize --keep 1,2,3 --execute"),

@@ -186,6 +186,7 @@ async fn start(
         reserve_bytes: RESERVE_BYTES,
     };
     let running_tasks = Arc::clone(&env.running_tasks);
+    let network = Arc::clone(&env.network);
     let node = Node::boot(env, options)?;
     running_tasks.report_previous();
     node.tasks().spawn(running_tasks.close_at_stop());
@@ -199,7 +200,7 @@ async fn start(
     }
     node.tasks().spawn(warn_until_serving(Arc::clone(&node)));
     // Serve the controller listeners first: the quorum may need this node before it can join the cluster as a broker.
-    let acceptor = Acceptor::new(Arc::clone(&node), descriptors.quorum, None);
+    let acceptor = Acceptor::new(Arc::clone(&node), Arc::clone(&network), descriptors.quorum, None);
     for bound in listeners.of(Listener::Controller) {
         let rules = node.options().authorizer.as_ref();
         let is_early = rules.is_none_or(|rules| rules.starts_early(&bound.endpoint().listener));
@@ -220,7 +221,7 @@ async fn start(
         node.tasks().spawn(serving);
     }
     node.join().await?;
-    let acceptor = Acceptor::new(Arc::clone(&node), descriptors.clients, interceptor);
+    let acceptor = Acceptor::new(Arc::clone(&node), network, descriptors.clients, interceptor);
     BrokerListeners::start(Arc::clone(&node), Arc::clone(&acceptor), listeners).await;
     if let Some(bound) = registry {
         let Endpoint { listener, protocol, host, port } = bound.endpoint();

@@ -9,6 +9,7 @@ mod call;
 mod field;
 pub mod headers;
 pub mod mirror;
+pub mod network;
 #[cfg(test)]
 mod reference;
 mod rows;

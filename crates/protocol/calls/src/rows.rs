@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
-use crate::{balance, mirror, schedule, share, storage, table, task, zone};
+use crate::{balance, mirror, network, schedule, share, storage, table, task, zone};
 
 crate::call::calls! {
     /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
@@ -31,6 +31,10 @@ crate::call::calls! {
 
     /// Returns the broker's recent bytes by path and zone, and its busiest clients outside its own zone.
     DescribeZoneTraffic {} -> zone::Report,
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
+
+    /// Returns the broker's round trips to other nodes and to the sources of mirrors, and what limits its connections.
+    DescribeNetwork {} -> network::Report,
         versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
 
     /// Returns the bytes per second that clients have produced to and fetched from the broker in the last hour.

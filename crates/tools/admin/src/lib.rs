@@ -12,6 +12,7 @@ pub mod group;
 pub mod health;
 pub mod history;
 pub mod mirror;
+pub mod network;
 pub mod platform;
 pub mod queue;
 pub mod quorum;

@@ -5,6 +5,8 @@ use super::rows::*;
 keys! { NETWORK, Broker;
     "advertised.listeners", List = null, SomeTexts, High, ReadOnly, public, Acts,
         "The addresses advertised to clients and other nodes; defaults to listeners.";
+    "chronik.network.link.bytes.per.second", Long = null, Min(1_000_000), Medium, ClusterWide, public, Acts,
+        "The rate at which the broker's link sends. If set, large responses to clients leave room for producers and followers.";
     "connections.max.idle.ms", Long = "600000", Any, Medium, ReadOnly, public, Acts,
         "A connection without a request for this long is closed; negative is never.";
     "inter.broker.listener.name", String = null, Any, Medium, ReadOnly, public, Acts,
@@ -42,10 +44,10 @@ keys! { NETWORK, Broker;
         "Initial timeout for connecting to another node.";
     "socket.listen.backlog.size", Int = "50", Min(1), Medium, ReadOnly, public, Acts,
         "Connections that the system keeps waiting to be accepted.";
-    "socket.receive.buffer.bytes", Int = "102400", Any, High, ReadOnly, public, Acts,
-        "SO_RCVBUF of server sockets; -1 is the system's choice.";
+    "socket.receive.buffer.bytes", Int = null, Any, High, ReadOnly, public, Acts,
+        "SO_RCVBUF of server sockets; -1 is the system's choice. If unset, it is 102400 for a near peer and -1 for a far one.";
     "socket.request.max.bytes", Int = "104857600", Min(1), High, ReadOnly, public, Acts,
         "Largest request in bytes; a larger one closes its connection.";
-    "socket.send.buffer.bytes", Int = "102400", Any, High, ReadOnly, public, Acts,
-        "SO_SNDBUF of server sockets; -1 is the system's choice.";
+    "socket.send.buffer.bytes", Int = null, Any, High, ReadOnly, public, Acts,
+        "SO_SNDBUF of server sockets; -1 is the system's choice. If unset, it is 102400 for a near client, 524288 for a near follower, and -1 for a far peer.";
 }

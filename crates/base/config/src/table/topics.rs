@@ -89,9 +89,8 @@ keys! { TOPICS, Broker;
     "replica.selector.class", String = null, OneOf(&["org.apache.kafka.common.replica.LeaderSelector",
         "org.apache.kafka.common.replica.RackAwareReplicaSelector"]), Medium, ClusterWide, public, Acts,
         "Whether consumers read from leaders, or from an in-sync replica in their own rack.";
-    "replica.socket.receive.buffer.bytes", Int = "65536", Any, High, ReadOnly, public,
-        NoMeaning("the system sizes the buffers of connections to other nodes"),
-        "SO_RCVBUF of connections to leaders.";
+    "replica.socket.receive.buffer.bytes", Int = "-1", Any, High, ReadOnly, public, Acts,
+        "SO_RCVBUF of connections to other brokers; -1 is the system's choice.";
     "replica.socket.timeout.ms", Int = "30000", Any, High, ReadOnly, public, Acts,
         "How long a follower's request may take.";
     "replication.quota.window.num", Int = "11", Min(1), Low, ReadOnly, public, Acts,

@@ -10,10 +10,13 @@ use chronik_config::{
 const FIXTURE: &str = include_str!("../fixtures/kafka-keys.tsv");
 
 /// Keys whose default deliberately differs from Kafka's, with our default.
-const OTHER_DEFAULTS: &[(&str, &str)] = &[
-    ("flush.messages", "1"),
-    ("log.flush.interval.messages", "1"),
-    ("follower.fetch.last.tiered.offset.enable", "true"),
+const OTHER_DEFAULTS: &[(&str, Option<&str>)] = &[
+    ("flush.messages", Some("1")),
+    ("log.flush.interval.messages", Some("1")),
+    ("follower.fetch.last.tiered.offset.enable", Some("true")),
+    ("replica.socket.receive.buffer.bytes", Some("-1")),
+    ("socket.receive.buffer.bytes", None),
+    ("socket.send.buffer.bytes", None),
 ];
 
 /// Prefixes of more keys that Kafka's `ConfigDef`s lack: ours for mirrors, tiered storage and the registry, their
@@ -56,6 +59,7 @@ const OTHERS: &[&str] = &[
     "chronik.disk.slow.ms",
     "chronik.services.memory.bytes",
     "chronik.client.racks",
+    "chronik.network.link.bytes.per.second",
     "chronik.console.hosts",
     "chronik.console.networks",
     "chronik.console.oidc.client.id",
@@ -110,7 +114,7 @@ fn every_key_of_kafka_is_known_with_its_facts() {
         let key = find(row.scope, row.name).unwrap_or_else(|| panic!("{} is missing in the table", row.name));
         assert_eq!(key.kind.name(), row.kind, "{}", row.name);
         let other = OTHER_DEFAULTS.iter().find(|(name, _)| *name == row.name).map(|(_, default)| *default);
-        assert_eq!(key.default, other.or(row.default), "{}", row.name);
+        assert_eq!(key.default, other.unwrap_or(row.default), "{}", row.name);
         assert_eq!(key.internal, row.internal, "{}", row.name);
         assert_eq!(key.importance, importance(row.importance), "{}", row.name);
         // Only Chronik changes these without a restart.

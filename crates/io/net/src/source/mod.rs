@@ -20,10 +20,12 @@ use bytes::Bytes;
 use chronik_client::login;
 use chronik_config::hide_url_passwords;
 use chronik_runtime::env::{ConnectionError, Dial, Link, Stage};
+use chronik_runtime::network::Role;
 use tokio::sync::Mutex;
 
 use crate::identity::{Identity, Peer, Renewal};
 use crate::sigv4::AwsKeys;
+use crate::tcp::Network;
 use folder::Folder;
 use settings::Settings;
 
@@ -39,6 +41,8 @@ pub struct Allowed {
     pub aws_hosts: Vec<Arc<str>>,
     /// Fetches the node's AWS credentials for a region. It may block.
     pub aws_keys: fn(&str) -> Result<AwsKeys>,
+    /// Measures their connections.
+    pub network: Arc<Network>,
 }
 
 /// The client settings of one mirror, and what was last made of them.
@@ -68,6 +72,7 @@ async fn connect(
     let failed = |reason: &str| ConnectionError::new(Stage::Login, hide_url_passwords(reason));
     // The lock lets a folder that hangs occupy one thread, however many connections wait.
     let mut source = source.lock_owned().await;
+    let meter = source.allowed.network.meter(Role::Source, &host, port);
     let target = host.clone();
     let prepared =
         tokio::task::spawn_blocking(move || chronik_runtime::panics::catch(|| source.prepare(&target))?)
@@ -75,7 +80,7 @@ async fn connect(
     let prepared = prepared.unwrap_or_else(|error| Err(error.into()));
     let (identity, signed) =
         prepared.map_err(|error| failed(&format!("the mirror's client settings: {error:#}")))?;
-    let link = identity.open(&host, port, timeout).await?;
+    let link = identity.open(&host, port, timeout, Some(meter)).await?;
     let link = match signed {
         Some(signed) => login::log_in(link, Box::new(signed)),
         None => identity.log_in(link, host, Renewal::Background).await,

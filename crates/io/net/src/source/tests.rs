@@ -48,6 +48,7 @@ impl Node {
         Arc::new(Allowed {
             secrets_dir: Some(self.0.path().join("secrets")),
             aws_hosts: vec!["*.msk.example.com".into()],
+            network: Arc::default(),
             aws_keys: |_| {
                 Ok(AwsKeys { id: "OFNODE".to_owned(), secret: Secret::new("s"), session_token: None })
             },

@@ -6,6 +6,7 @@
 //! Only this module sees the whole node; every component is given just what it needs.
 
 mod inspect;
+mod network;
 mod restart;
 mod services;
 mod table_schemas;

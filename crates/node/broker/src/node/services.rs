@@ -14,6 +14,7 @@ use chronik_share_service::Shares;
 use chronik_table_service::Tables;
 use chronik_tier_service::Tiering;
 
+use super::network::NetworkReport;
 use super::table_schemas::TableSchemas;
 use super::throughput::ThroughputHistory;
 use crate::context::zones::ZoneTraffic;
@@ -48,6 +49,7 @@ impl Services {
             row(Some(&core.coordinators)),
             row(Some(&zones)),
             row(Some(&throughput)),
+            row(Some(&Arc::new(NetworkReport(Arc::clone(&core.cluster))))),
             row(Some(&shares)),
             row(tiering.as_ref()),
             row(registry.as_ref()),

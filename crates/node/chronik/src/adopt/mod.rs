@@ -10,10 +10,11 @@ mod kafka3;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use chronik_admin::network::cost_of_buffers;
 use chronik_admin::text::{counted, format_error};
 use chronik_commands::Printer;
 use chronik_commands::preflight;
-use chronik_config::Layers;
+use chronik_config::{BrokerConfig, Layers};
 use chronik_config_loader::{self as loader, Loaded, Verdict};
 use chronik_metadata::cluster::ConfigResource;
 use serde::Serialize;
@@ -108,6 +109,12 @@ fn node(loaded: &Loaded, file: &Path, report: &mut Report) -> Result<()> {
     if loaded.node.is_broker && !loaded.file.contains_key("log.flush.interval.messages") {
         let kafkas = format!("log.flush.interval.messages={}", i64::MAX);
         report.different.push(format!("acks=all waits for the disk; for Kafka's behaviour, set {kafkas}"));
+    }
+    let fixed = BrokerConfig::resolve(&layers).network.fixed_buffers();
+    if let Some(cost) = cost_of_buffers(&fixed).filter(|_| loaded.node.is_broker) {
+        report
+            .different
+            .push(format!("socket buffers fit each peer's distance, unless the file sets them: {cost}"));
     }
     report
         .different

@@ -1,8 +1,6 @@
 //! Connects a node to the others, with the settings that are in force for their listeners.
 
-use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use arc_swap::ArcSwap;
@@ -11,16 +9,17 @@ use chronik_net::identity::{Identity, Renewal};
 use chronik_net::kerberos::OwnTickets;
 use chronik_net::link;
 use chronik_net::own_token::OwnToken;
+use chronik_net::tcp::{self, Network};
 use chronik_runtime::env::{ConnectionError, Destination, Link, Stage};
-
-/// Data that stays unacknowledged for this long breaks a connection, so the kernel detects a peer that has disappeared
-/// silently (a pulled cable, a frozen host).
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(10);
+use chronik_runtime::network::Role;
 
 /// This node's identities at its peers' listeners.
 pub(crate) struct Connector {
     to_brokers: Arc<Identity>,
     to_controllers: Arc<Identity>,
+    /// `replica.socket.receive.buffer.bytes`.
+    replica_receive_bytes: Option<u32>,
+    network: Arc<Network>,
 }
 
 type ListenerOf = fn(&SecurityConfig) -> Option<&Arc<ListenerSecurity>>;
@@ -32,7 +31,11 @@ impl Connector {
     /// The controllers require a token or a Kerberos login, and that fails. This is fatal because a voter with an empty
     /// disk would otherwise consider all controllers unreachable, and join later without having asked whether they
     /// already know it ([`chronik_broker::check_may_format`]). The only controller needs no Kerberos login to start.
-    pub(crate) fn new(node: &NodeConfig, in_force: &Arc<ArcSwap<BrokerConfig>>) -> Result<Connector> {
+    pub(crate) fn new(
+        node: &NodeConfig,
+        in_force: &Arc<ArcSwap<BrokerConfig>>,
+        network: Arc<Network>,
+    ) -> Result<Connector> {
         let to_controllers = identity(in_force, SecurityConfig::of_controllers, "the controllers'");
         to_controllers.token().map(OwnToken::current).transpose().context("log in to the controllers")?;
         // Unusable settings are left to the validation, because GSSAPI is the default.
@@ -46,6 +49,8 @@ impl Connector {
         Ok(Connector {
             to_brokers: identity(in_force, SecurityConfig::of_brokers, "the brokers'"),
             to_controllers,
+            replica_receive_bytes: in_force.load().network.replica_receive_buffer.fixed(),
+            network,
         })
     }
 
@@ -60,15 +65,15 @@ impl Connector {
         to: Destination,
     ) -> Result<Box<dyn Link>, ConnectionError> {
         let connect = async {
-            let stream = link::open(host, port).await?;
-            let set = chronik_os::set_unacknowledged_timeout(stream.as_fd(), UNACKNOWLEDGED_MAX);
-            set.map_err(|error| link::broken(Stage::Connect, &error))?;
-            let identity = match to {
+            let receive_bytes = self.replica_receive_bytes.filter(|_| to == Destination::Broker);
+            let stream = link::open(host, port, receive_bytes).await?;
+            tcp::detect_silence(&stream).map_err(|error| link::broken(Stage::Connect, &error))?;
+            let (identity, role) = match to {
                 Destination::Port => return Ok(link::over(stream)),
-                Destination::Broker => Arc::clone(&self.to_brokers),
-                Destination::Controller => Arc::clone(&self.to_controllers),
+                Destination::Broker => (Arc::clone(&self.to_brokers), Role::Broker),
+                Destination::Controller => (Arc::clone(&self.to_controllers), Role::Controller),
             };
-            let link = identity.encrypt(stream, host).await?;
+            let link = identity.encrypt(stream, host, Some(self.network.meter(role, host, port))).await?;
             identity.log_in(link, host.to_owned(), Renewal::Background).await
         };
         connect

@@ -22,6 +22,7 @@ use chronik_config::{BrokerConfig, Lookup, NodeConfig};
 use chronik_net::clock;
 use chronik_net::kerberos;
 use chronik_net::source;
+use chronik_net::tcp::Network;
 use chronik_net::url::{self, Body, Query};
 use chronik_runtime::audit::AuditEvent;
 use chronik_runtime::current_task;
@@ -29,6 +30,7 @@ use chronik_runtime::env::{
     Blocking, Connecting, Destination, Dial, Env, Exchanging, OwnedTask, Post, PostError, Posting, Reading,
     Task, Urgency,
 };
+use chronik_runtime::network::Measurements;
 use chronik_runtime::owner::{Owner, Party};
 use chronik_runtime::panics;
 use chronik_runtime::store::Store;
@@ -75,6 +77,7 @@ pub(crate) struct TokioEnv {
     /// `None` if its first thread could not be started.
     bulk: OnceLock<Option<Lane>>,
     pub(crate) running_tasks: Arc<RunningTasks>,
+    pub(crate) network: Arc<Network>,
     connector: Arc<Connector>,
     for_mirrors: Arc<source::Allowed>,
     audit: Option<AuditLog>,
@@ -116,7 +119,8 @@ impl TokioEnv {
             lifetime: THREAD_LIFETIME,
         };
         let heavy = Lane::new("chronik-heavy", limits, &span)?;
-        let connector = Arc::new(span.in_scope(|| Connector::new(node, &in_force))?);
+        let network = Arc::new(Network::default());
+        let connector = Arc::new(span.in_scope(|| Connector::new(node, &in_force, Arc::clone(&network)))?);
         let started = Instant::now();
         Ok(Arc::new(TokioEnv {
             runtime,
@@ -133,7 +137,9 @@ impl TokioEnv {
                 secrets_dir: node.mirror_secrets_dir.clone(),
                 aws_hosts: node.mirror_aws_hosts.clone(),
                 aws_keys: chronik_object_store::aws_keys,
+                network: Arc::clone(&network),
             }),
+            network,
             audit,
             store: node
                 .tier
@@ -237,6 +243,10 @@ impl Env for TokioEnv {
 
     fn dial(&self, client: &str) -> Dial {
         source::dial(Arc::clone(&self.for_mirrors), client)
+    }
+
+    fn network(&self) -> Measurements {
+        self.network.measurements()
     }
 
     fn store(&self) -> Option<Arc<dyn Store>> {

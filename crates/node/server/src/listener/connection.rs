@@ -20,6 +20,7 @@ use bytes::Bytes;
 use chronik_broker::{CloseReason, Connection, LOGIN_MAX, Node, Peer};
 use chronik_net::outbox::Outbox;
 use chronik_net::spare_buffers::{Incoming, SpareBuffers};
+use chronik_net::tcp::{Accepted, Network};
 use chronik_net::transport::Transport;
 use chronik_wire::frame::Splitter;
 use tokio::time::{Instant, Sleep};
@@ -73,6 +74,7 @@ pub(crate) struct ConnectionLimits {
     pub idle_max: Option<Duration>,
     /// The pool of read buffers.
     pub spares: Arc<SpareBuffers>,
+    pub network: Arc<Network>,
     /// The connection's entry among those that may be evicted. Dropped at the first request once the client is
     /// authenticated.
     pub eviction_entry: NewConnection,
@@ -90,6 +92,8 @@ pub(crate) async fn serve<T: Transport>(
     let is_logged_in = connection.is_authenticated();
     let idle_max = if is_logged_in { limits.idle_max } else { Some(LOGIN_MAX) };
     let mut socket = Socket {
+        tcp: Accepted::new(limits.network, transport.socket(), &node.config().network),
+        node,
         transport,
         connection,
         splitter,
@@ -120,6 +124,8 @@ pub(crate) async fn serve<T: Transport>(
 }
 
 struct Socket<T> {
+    tcp: Accepted,
+    node: Arc<Node>,
     transport: T,
     connection: Connection,
     splitter: Splitter,
@@ -324,7 +330,9 @@ impl<T: Transport> Socket<T> {
     }
 
     fn write(&mut self, cx: &mut Context<'_>) -> Result<Step, Ended> {
-        let written = self.transport.write(&mut self.outgoing, cx)?;
+        let link_rate = || self.node.config().network.link_bytes_per_second;
+        let is_node = self.connection.is_node();
+        let written = self.tcp.write(&mut self.transport, &mut self.outgoing, is_node, link_rate, cx)?;
         if written == 0 {
             return Ok(Step::Stuck);
         }

@@ -60,7 +60,9 @@ impl InProcessListener {
         let node = Arc::clone(&self.node);
         let spares = Arc::clone(&self.spares);
         self.node.tasks().spawn_connection(self.silent_connections.start(|eviction_entry| {
-            let limits = ConnectionLimits { idle_max: Some(IDLE_MAX), spares, eviction_entry };
+            // These bytes do not use the node's link.
+            let network = Arc::default();
+            let limits = ConnectionLimits { idle_max: Some(IDLE_MAX), spares, network, eviction_entry };
             async move { drop(serve(theirs, node, peer, limits).await) }
         }));
         Ok(OwnedFd::from(ours).into())

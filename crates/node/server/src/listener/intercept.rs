@@ -43,13 +43,23 @@ pub(crate) struct Intercepted {
     input: BytesMut,
     /// The request that the tap has not let through yet.
     request: Option<Bytes>,
+    /// The start of a response whose rest waits for its turn on the link.
+    partial_response: BytesMut,
     output: Outbox,
 }
 
 impl Intercepted {
     pub(crate) fn new(inner: Admitted, tap: Box<dyn Tap>, request_bytes_max: usize) -> Intercepted {
         let splitter = Splitter::new(request_bytes_max);
-        Intercepted { inner, tap, splitter, input: BytesMut::new(), request: None, output: Outbox::default() }
+        Intercepted {
+            inner,
+            tap,
+            splitter,
+            input: BytesMut::new(),
+            request: None,
+            partial_response: BytesMut::new(),
+            output: Outbox::default(),
+        }
     }
 
     fn check_open(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
@@ -109,7 +119,8 @@ impl Transport for Intercepted {
         if !self.output.is_empty() {
             return Ok(written);
         }
-        let mut responses = BytesMut::with_capacity(outgoing.bytes());
+        let mut responses = std::mem::take(&mut self.partial_response);
+        responses.reserve(outgoing.bytes());
         while !outgoing.is_empty() {
             outgoing.drain_into(|slices, _| {
                 let before = responses.len();
@@ -126,7 +137,9 @@ impl Transport for Intercepted {
             }
             self.output.push_frame(Outgoing::framed(response));
         }
-        assert!(responses.is_empty(), "a connection queues whole responses");
+        if !responses.is_empty() {
+            self.partial_response = responses;
+        }
         Ok(written + self.flush(cx)?)
     }
 

@@ -34,6 +34,7 @@ use chronik_log::disk::is_exhausted;
 use chronik_net::names;
 use chronik_net::spare_buffers::SpareBuffers;
 use chronik_net::stores::Stores;
+use chronik_net::tcp::{self, Network};
 use chronik_runtime::line_limit::LineLimit;
 use chronik_runtime::tasks::Tasks;
 use chronik_security::tls::Refusal;
@@ -194,12 +195,7 @@ pub(crate) fn bind_socket(address: SocketAddr, network: &NetworkConfig) -> io::R
     }
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
-    if let Some(bytes) = network.receive_buffer_bytes {
-        socket.set_recv_buffer_size(bytes as usize)?;
-    }
-    if let Some(bytes) = network.send_buffer_bytes {
-        socket.set_send_buffer_size(bytes as usize)?;
-    }
+    tcp::prepare_listener(&socket, network)?;
     socket.bind(&address.into())?;
     Ok(socket)
 }
@@ -255,6 +251,7 @@ const RESERVED_MAX: usize = 1024;
 /// controller listeners.
 pub(crate) struct Acceptor {
     node: Arc<Node>,
+    network: Arc<Network>,
     /// Serves the connections to the registry's port.
     http: Option<Arc<chronik_rest::Service>>,
     /// Sees the frames of every connection. Only the nodes of `chronik dev` have one.
@@ -282,12 +279,14 @@ impl Acceptor {
     /// Creates an acceptor for a running node, with a budget of `descriptors` connections.
     pub(crate) fn new(
         node: Arc<Node>,
+        network: Arc<Network>,
         descriptors: usize,
         interceptor: Option<Arc<dyn Interceptor>>,
     ) -> Arc<Acceptor> {
         Arc::new(Acceptor {
             http: chronik_rest::Service::new(&node),
             node,
+            network,
             interceptor,
             descriptors,
             reserved: AtomicUsize::new(0),
@@ -544,7 +543,12 @@ impl CountedConnection {
         let reached = stream.local_addr().ok().filter(|_| !bound.endpoint.protocol.has_tls());
         let node = Arc::clone(&self.acceptor.node);
         let idle_max = node.config().network.idle_ms_max.map(Duration::from_millis);
-        let limits = ConnectionLimits { idle_max, spares: Arc::clone(&self.acceptor.spares), eviction_entry };
+        let limits = ConnectionLimits {
+            idle_max,
+            spares: Arc::clone(&self.acceptor.spares),
+            network: Arc::clone(&self.acceptor.network),
+            eviction_entry,
+        };
         let config = node.config();
         let listener_name = Arc::clone(&bound.endpoint.listener);
         let admitted = match bound.guard.admit(stream, config.security.listener(&listener_name)).await {

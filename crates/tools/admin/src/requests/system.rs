@@ -96,7 +96,7 @@ impl Sockets {
                 .log_in(link::over(stream), self.local_service.unwrap_or(host), renewal)
                 .await;
         }
-        let link = self.identity.open(&host, port, timeout).await?;
+        let link = self.identity.open(&host, port, timeout, None).await?;
         self.identity.log_in(link, host, renewal).await
     }
 }

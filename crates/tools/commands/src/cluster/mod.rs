@@ -5,6 +5,7 @@ mod can_stop;
 mod cordon;
 mod disks;
 mod features;
+mod network;
 mod resize;
 mod status;
 mod tasks;
@@ -17,6 +18,8 @@ crate::subcommands! {
     Status(status::Arguments) => status::run,
     /// List the background tasks of mirrors, schedules, tables, tiered storage and the registry, with their problems
     Tasks(tasks::Arguments) => tasks::run,
+    /// Show each broker's round trip to other nodes and to the sources of mirrors, and what limits those connections
+    Network(network::Arguments) => network::run,
     /// Check whether a node can be stopped without an outage; exit code 1 if not, with what to wait for
     CanStop(can_stop::Arguments) => can_stop::run,
     /// Promote a controller from observer to voter

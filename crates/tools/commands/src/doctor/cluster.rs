@@ -72,6 +72,7 @@ pub fn check(connect: &Connect) -> Vec<Finding> {
         findings.extend(Advice::ask(&mut client, &facts).iter().flat_map(health::balance));
     }
     findings.extend(Traffic::ask(&mut client, &facts).iter().flat_map(health::zones));
+    findings.extend(health::network(&mut client, &facts));
     let has_catalog = facts.topics.iter().any(|topic| topic.name == REMOTE_LOG_METADATA_TOPIC);
     let writers = authorizer::writers_of_cluster(&mut client, has_catalog);
     findings.extend(writers.into_iter().map(|text| Finding::fine("rights", text)));

@@ -105,6 +105,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         follower.heard = context.last_fetch.clone();
         follower.heard.set_answered(follower.now + limits.max_wait);
         limits.requester.throttle.exempt();
+        client.record_follower();
     }
     let delay = client.pace.lock().fetch_arrived(replicas.cluster.env.elapsed()).min(limits.max_wait);
     if !delay.is_zero() {

@@ -1,0 +1,41 @@
+//! What a node's environment has measured on its connections.
+
+use std::time::Duration;
+
+#[derive(Clone, Debug, Default)]
+pub struct Measurements {
+    pub peers: Vec<Peer>,
+    /// How long packets to nearby clients wait in a queue, if they have done so for some seconds.
+    pub queue_delay: Option<Duration>,
+}
+
+/// The open connections of this node to one address.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    pub role: Role,
+    /// The host and the port.
+    pub address: String,
+    pub connections: u64,
+    /// The shortest round trip of the last minutes.
+    pub round_trip: Duration,
+    /// The recent rate of responses.
+    pub bytes_per_second: u64,
+    pub limit: Option<Limit>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    Broker,
+    Controller,
+    /// A broker of a mirror's source.
+    Source,
+}
+
+/// Why a connection spends most of its time waiting for the rest of a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Limit {
+    /// Packets are neither delayed nor lost, so too few of them are in flight.
+    Window,
+    /// Packets wait in a queue, or are lost.
+    Link,
+}

@@ -1,0 +1,38 @@
+//! Makes a connection between nodes recover quickly from a lost packet.
+//!
+//! No later packet reveals the loss of a request's last one, so it costs a timeout of at least 200 ms. A shorter one has
+//! a price, since Linux also shrinks the window after each pause of that length. So only a connection that has lost
+//! packets gets it.
+
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use chronik_os::TcpInfo;
+use tokio::net::TcpStream;
+
+/// The shortest timeout that is asked for, and the longest delay of an acknowledgement.
+const TIMEOUT_MIN: Duration = Duration::from_millis(5);
+/// The timeout is at least so many round trips.
+const ROUND_TRIPS: u32 = 2;
+
+pub(super) struct Recovery {
+    is_settled: bool,
+}
+
+impl Recovery {
+    pub(super) fn new(stream: &TcpStream) -> Recovery {
+        let is_same_host = super::window::is_same_host(stream);
+        if !is_same_host {
+            // The peer may shorten its timeout, and must not take a delayed acknowledgement for a loss.
+            chronik_os::limit_acknowledgement_delay(stream.as_fd(), TIMEOUT_MIN);
+        }
+        Recovery { is_settled: is_same_host }
+    }
+
+    pub(super) fn adjust(&mut self, stream: &TcpStream, info: &TcpInfo) {
+        if !self.is_settled && info.segments_lost > 0 {
+            self.is_settled = true;
+            chronik_os::retransmit_sooner(stream.as_fd(), TIMEOUT_MIN.max(info.round_trip_min * ROUND_TRIPS));
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Sizes the buffers of an accepted connection by its round trip, unless the configuration does.
+//!
+//! A far peer needs a large window. The kernel sizes that one, because a size that we ask for is capped by
+//! `net.core.wmem_max`. A near peer gets a fixed size, since a larger window would only fill the link's queue.
+
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use chronik_config::{BufferSize, NetworkConfig};
+use chronik_os::TcpInfo;
+use socket2::SockRef;
+use tokio::net::TcpStream;
+
+use super::NEAR;
+
+/// The buffers of a near client: Kafka's default. Linux doubles such sizes.
+const NEAR_BYTES: u32 = 100 << 10;
+/// The send buffer of a near follower, whose one connection carries the records of many clients.
+const NEAR_NODE_BYTES: u32 = 512 << 10;
+/// What the kernel holds for a far client beyond the bytes in flight, and so for one that has stopped reading.
+pub(super) const UNSENT_BYTES_MAX: u32 = 128 << 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SendBuffer {
+    Fixed(u32),
+    Growing { unsent_bytes_max: Option<u32> },
+}
+
+impl SendBuffer {
+    const OF_LISTENER: SendBuffer = SendBuffer::Growing { unsent_bytes_max: Some(UNSENT_BYTES_MAX) };
+
+    fn choose(round_trip: Duration, is_node: bool, queue_delay: Duration) -> SendBuffer {
+        match is_node {
+            true if round_trip < NEAR => SendBuffer::Fixed(NEAR_NODE_BYTES),
+            true => SendBuffer::Growing { unsent_bytes_max: None },
+            // A near client that connects while the link is full has the queue in all of its round trips.
+            false if round_trip < NEAR + queue_delay * 5 / 4 => SendBuffer::Fixed(NEAR_BYTES),
+            false => SendBuffer::OF_LISTENER,
+        }
+    }
+}
+
+pub(super) struct Window {
+    /// The shortest round trip so far. The kernel's own minimum expires.
+    round_trip: Duration,
+    is_same_host: bool,
+    /// `None` if the configuration decides.
+    send_buffer: Option<SendBuffer>,
+}
+
+impl Window {
+    pub(super) fn new(stream: &TcpStream, config: &NetworkConfig) -> Window {
+        let round_trip =
+            chronik_os::tcp_info(stream.as_fd()).map_or(Duration::MAX, |info| info.round_trip_min);
+        // This is decided once, since a receive buffer that shrinks drops what is in flight.
+        if config.receive_buffer == BufferSize::ByDistance && round_trip < NEAR {
+            chronik_os::fix_receive_buffer(stream.as_fd(), NEAR_BYTES);
+        }
+        let send_buffer = (config.send_buffer == BufferSize::ByDistance).then_some(SendBuffer::OF_LISTENER);
+        Window { round_trip, is_same_host: is_same_host(stream), send_buffer }
+    }
+
+    pub(super) fn note(&mut self, info: &TcpInfo) {
+        self.round_trip = self.round_trip.min(info.round_trip_min);
+    }
+
+    pub(super) fn is_near_other_host(&self) -> bool {
+        self.round_trip < NEAR && !self.is_same_host
+    }
+
+    pub(super) fn adjust(&mut self, stream: &TcpStream, is_node: bool, queue_delay: Duration) {
+        let wanted = SendBuffer::choose(self.round_trip, is_node, queue_delay);
+        if self.send_buffer.is_none_or(|present| present == wanted) {
+            return;
+        }
+        self.send_buffer = Some(wanted);
+        match wanted {
+            SendBuffer::Fixed(bytes) => {
+                if SockRef::from(stream).set_send_buffer_size(bytes as usize).is_ok() {
+                    chronik_os::limit_unsent(stream.as_fd(), None);
+                }
+            }
+            SendBuffer::Growing { unsent_bytes_max } => {
+                chronik_os::limit_unsent(stream.as_fd(), unsent_bytes_max);
+                chronik_os::let_send_buffer_grow(stream.as_fd());
+            }
+        }
+    }
+}
+
+/// Whether the connection uses no link at all.
+pub(super) fn is_same_host(stream: &TcpStream) -> bool {
+    let (Ok(own), Ok(peer)) = (stream.local_addr(), stream.peer_addr()) else { return true };
+    own.ip() == peer.ip() || peer.ip().to_canonical().is_loopback()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_on_the_own_link_is_not_distance() {
+        let ms = Duration::from_millis;
+        let grows = |round_trip, is_node, queue| {
+            matches!(SendBuffer::choose(ms(round_trip), is_node, ms(queue)), SendBuffer::Growing { .. })
+        };
+        assert!(!grows(1, false, 0) && !grows(1, true, 0));
+        assert!(grows(50, false, 0) && !grows(50, false, 48));
+        assert!(grows(120, false, 48));
+        assert!(grows(20, true, 48), "clients do not take a follower's window");
+    }
+}
