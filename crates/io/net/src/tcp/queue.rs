@@ -11,9 +11,9 @@ const PERIOD: Duration = Duration::from_millis(250);
 /// An estimate is forgotten after this time.
 const LIFETIME: Duration = Duration::from_secs(1);
 /// A receiver acknowledges so many bytes at once.
-const IN_FLIGHT_BYTES_MIN: u64 = 64 << 10;
+pub(super) const IN_FLIGHT_BYTES_MIN: u64 = 64 << 10;
 /// A delay is reported when it has been this long for that time.
-const LONG: Duration = Duration::from_millis(10);
+pub(super) const LONG: Duration = Duration::from_millis(10);
 const LASTING: Duration = Duration::from_secs(3);
 
 #[derive(Default)]

@@ -11,7 +11,7 @@ use chronik_os::TcpInfo;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-use super::NEAR;
+use super::{NEAR, queue};
 
 /// The buffers of a near client: Kafka's default. Linux doubles such sizes.
 const NEAR_BYTES: u32 = 100 << 10;
@@ -44,6 +44,8 @@ pub(super) struct Window {
     /// The shortest round trip so far. The kernel's own minimum expires.
     round_trip: Duration,
     is_same_host: bool,
+    /// Whether the packets to a near peer wait in a queue.
+    is_queued: bool,
     /// `None` if the configuration decides.
     send_buffer: Option<SendBuffer>,
 }
@@ -57,11 +59,17 @@ impl Window {
             chronik_os::fix_receive_buffer(stream.as_fd(), NEAR_BYTES);
         }
         let send_buffer = (config.send_buffer == BufferSize::ByDistance).then_some(SendBuffer::OF_LISTENER);
-        Window { round_trip, is_same_host: is_same_host(stream), send_buffer }
+        Window { round_trip, is_same_host: is_same_host(stream), is_queued: false, send_buffer }
     }
 
     pub(super) fn note(&mut self, info: &TcpInfo) {
         self.round_trip = self.round_trip.min(info.round_trip_min);
+        // The two thresholds are far apart, because a smaller window also shortens the queue.
+        if info.round_trip < self.round_trip + NEAR {
+            self.is_queued = false;
+        } else if info.round_trip >= queue::LONG && info.bytes_in_flight >= queue::IN_FLIGHT_BYTES_MIN {
+            self.is_queued = self.is_near_other_host();
+        }
     }
 
     pub(super) fn is_near_other_host(&self) -> bool {
@@ -69,7 +77,8 @@ impl Window {
     }
 
     pub(super) fn adjust(&mut self, stream: &TcpStream, is_node: bool, queue_delay: Duration) {
-        let wanted = SendBuffer::choose(self.round_trip, is_node, queue_delay);
+        // On a full link, a near follower that catches up gains nothing from more than a client's window.
+        let wanted = SendBuffer::choose(self.round_trip, is_node && !self.is_queued, queue_delay);
         if self.send_buffer.is_none_or(|present| present == wanted) {
             return;
         }
@@ -97,6 +106,20 @@ pub(super) fn is_same_host(stream: &TcpStream) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_near_followers_queue_counts_until_it_has_drained() {
+        let round_trip_min = Duration::from_millis(1);
+        let mut window =
+            Window { round_trip: round_trip_min, is_same_host: false, is_queued: false, send_buffer: None };
+        for (ms, bytes_in_flight, is_queued) in
+            [(40, 1500, false), (8, 1 << 20, false), (40, 1 << 20, true), (8, 0, true), (2, 0, false)]
+        {
+            let round_trip = Duration::from_millis(ms);
+            window.note(&TcpInfo { round_trip, round_trip_min, bytes_in_flight, ..TcpInfo::default() });
+            assert_eq!(window.is_queued, is_queued);
+        }
+    }
 
     #[test]
     fn a_queue_on_the_own_link_is_not_distance() {
