@@ -12,8 +12,8 @@ import random
 
 import pytest
 
-pytest.register_assert_rewrite("harness", "auth", "compat", "faults", "kubernetes", "migration", "mirror", "scale",
-                               "schemas", "ship", "soak", "tables", "tiered", "volumes")
+pytest.register_assert_rewrite("harness", "auth", "compat", "distance", "faults", "kubernetes", "migration", "mirror",
+                               "scale", "schemas", "ship", "soak", "tables", "tiered", "volumes")
 
 from harness import install, proc  # noqa: E402
 from harness.options import options, sized  # noqa: E402

@@ -77,7 +77,7 @@ class NetworkedCluster(Cluster):
         self.network, nodes = Network(servers, NODES), {}
         for id_ in NODES:
             nodes[id_] = servers.broker(properties, listeners={}, host=self.network.address(id_), ports=PORTS)
-            nodes[id_].prefix = ["nsenter", f"--net=/run/netns/{self.network.namespace(id_)}"]
+            nodes[id_].prefix = self.network.enter(id_)
         super().__init__(servers.directory, nodes)
 
     def pause(self, id_):

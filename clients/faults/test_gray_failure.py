@@ -14,14 +14,13 @@ import time
 import pytest
 
 from faults.isolated import IsolatedCluster
+from faults.probe import Probe, describe
 from harness import client, load, proc
 from harness.brokers import NODES
 from harness.marks import short_form
 from harness.options import options, sized
-from harness.protocol import Connection
 
 pytestmark = pytest.mark.root
-REQUEST_SECONDS = sized(3, 1)
 KAFKAS_TIMEOUTS = {"broker.session.timeout.ms": 300_000, "replica.lag.time.max.ms": 300_000}
 FAULTS = {
     "hanging disk": lambda cluster, victim: cluster.disks[victim].hang(),
@@ -31,34 +30,6 @@ FAULTS = {
 }
 # A disk counts as slow only in comparison with the others, which is not reliable on a busy machine.
 SHORT_FORM = [("hanging disk", "follower"), ("stopped process", "controller"), ("firewall", "follower")]
-
-
-def describe(node, topic):
-    """Returns partition -> (leader, leader epoch, ISR), as this node reports them."""
-    connection = Connection(node.bootstrap, timeout=REQUEST_SECONDS)
-    [found] = connection.call("Metadata", 7, topics=[{"name": topic}])["topics"]
-    return {one["partition_index"]: (one["leader_id"], one["leader_epoch"], set(one["isr_nodes"]))
-            for one in found["partitions"]}
-
-
-class Probe(load.Background):
-    """Sends one raw Produce request after the other. After an error, it asks the next node for the leader."""
-
-    def __init__(self, servers, cluster, topic, index):
-        self.nodes, self.topic, self.index, self.acked = cluster.nodes, topic, index, 0
-        self.informants = itertools.cycle(cluster.nodes.values())
-        super().__init__(servers)
-
-    def step(self):
-        with contextlib.suppress(OSError, KeyError):
-            leader = self.nodes[describe(next(self.informants), self.topic)[self.index][0]]
-            connection = Connection(leader.bootstrap, timeout=REQUEST_SECONDS)
-            while connection.produce(self.topic, self.index, REQUEST_SECONDS * 1000) == 0:
-                self.acked += 1
-                self.progressed()
-                if self.stopping.wait(sized(0.1, 0.02)):
-                    return
-        self.stopping.wait(0.05)
 
 
 @pytest.fixture

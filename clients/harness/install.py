@@ -444,6 +444,12 @@ def volume():
     return once("volume", [source], build) / "volume"
 
 
+def wan():
+    """Builds the switch that puts distance between network namespaces."""
+    source = PROGRAMS / "c/wan.c"
+    return once("wan", [source], lambda folder: _run(["cc", "-O2", source, "-o", folder / "wan"])) / "wan"
+
+
 def paced():
     """Builds the benchmark's fixed-rate producer."""
     source, library = PROGRAMS / "librdkafka/paced.c", librdkafka() / "src"

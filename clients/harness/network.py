@@ -1,9 +1,13 @@
 """Hosts in network namespaces on one bridge, with faults between them. This needs root."""
 
+import concurrent.futures
+import ctypes
+import dataclasses
 import os
 import pathlib
 import re
 import shutil
+import socket
 
 from . import install, proc
 
@@ -52,6 +56,23 @@ class Network:
     def namespace(self, host):
         return f"{self.tag}n{host}"
 
+    def path(self, host):
+        return f"/run/netns/{self.namespace(host)}"
+
+    def enter(self, host):
+        """Returns the prefix of a command that runs on the host."""
+        return ["nsenter", f"--net={self.path(host)}"]
+
+    def sockets(self, host, count):
+        """Returns unconnected sockets of the host. A thread creates them, so that this one keeps its namespace."""
+        def create():
+            with open(self.path(host)) as namespace:
+                assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
+            return [socket.socket() for _ in range(count)]
+
+        with concurrent.futures.ThreadPoolExecutor(1) as thread:
+            return thread.submit(create).result()
+
     def address(self, host):
         return f"{self.prefix}.{host}"
 
@@ -84,3 +105,44 @@ class Network:
             self._ip(sender, f"neigh flush to {self.address(receiver)} dev eth0 nud all")
         for host in self.hosts:
             self._ip(host, "link set eth0 up")
+
+
+@dataclasses.dataclass(frozen=True)
+class Links:
+    """The round trip between any two hosts, each one's link, and the share of packets that are lost."""
+
+    round_trip_ms: float
+    mb_per_second: int
+    queue_ms: float = 50
+    loss: float = 0
+
+
+class WideNetwork(Network):
+    """Hosts 1 to `count`, whose packets to each other go through `programs/c/wan.c`. The bridge stays near all."""
+
+    def __init__(self, servers, count, links, congestion):
+        self._congestion, self._switch = congestion, None
+        super().__init__(servers, range(1, count + 1))
+        self._switch = servers.program("wan", ["nice", "-n", -15, install.wan(), *dataclasses.astuple(links),
+                                               *map(self.path, self.hosts)])
+        self._switch.wait_for_output("ready")
+        for host in self.hosts:
+            proc.run([*self.enter(host), "sysctl", "net.ipv4.tcp_no_metrics_save=1"])
+        self.heal()
+
+    def forget(self, host, port):
+        """Drops what arrives for one of the host's connections, like a firewall that no longer knows it."""
+        rules = f"table ip forgotten {{ chain input {{ type filter hook input priority 0; tcp dport {port} drop; }}; }}"
+        proc.run([*self.enter(host), install.apt("nft", "nftables"), rules])
+
+    def unplug(self, host):
+        super().unplug(host)
+        self._ip(host, "link set wan down")
+
+    def heal(self):
+        for host in self.hosts if self._switch else ():
+            routes = [f"route replace {self.address(other)} dev wan src {self.address(host)} congctl {self._congestion}"
+                      for other in self.hosts if other != host]
+            ip("-n", self.namespace(host), "-batch", "-",
+               stdin="\n".join(["link set wan mtu 9000 txqueuelen 10000 up", *routes]))
+        super().heal()

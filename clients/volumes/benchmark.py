@@ -120,10 +120,14 @@ def interrupt(number, _frame):
     sys.exit(128 + number)
 
 
-if __name__ == "__main__":
+def run_main(main):
     for ending in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(ending, interrupt)
     try:
         main()
     except AssertionError as error:
         sys.exit(f"error: {error}")
+
+
+if __name__ == "__main__":
+    run_main(main)

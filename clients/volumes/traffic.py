@@ -11,10 +11,10 @@ STORED_RECORD_BYTES = 1020
 
 
 class Traffic:
-    """Producers that have begun to send. `flags` are the program's."""
+    """Producers that have begun to send. `flags` are the program's, and `prefix` is a command that wraps it."""
 
-    def __init__(self, servers, bootstrap, topic, **flags):
-        command = [install.traffic(), f"-bootstrap={bootstrap}", f"-topic={topic}",
+    def __init__(self, servers, bootstrap, topic, prefix=(), **flags):
+        command = [*prefix, install.traffic(), f"-bootstrap={bootstrap}", f"-topic={topic}",
                    *(f"-{name.replace('_', '-')}={value}" for name, value in flags.items())]
         self._count = 0
         self.program = servers.program(client.unique("traffic"), command, stdin=subprocess.PIPE, split_stderr=True)

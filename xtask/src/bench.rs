@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: builds the package in `bench/`, and runs it.
 //!
 //! `cargo xtask bench volumes` runs `clients/volumes/bench` instead, which shares its volumes with the suites.
+//! `cargo xtask bench distance` likewise runs `clients/distance/bench`.
 
 use std::os::unix::process::CommandExt;
 
@@ -20,7 +21,9 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     let repo = Repo::open()?;
     let (program, arguments) = match options.arguments.as_slice() {
-        [first, rest @ ..] if first == "volumes" => (repo.root().join("clients/volumes/bench"), rest),
+        [first, rest @ ..] if first == "volumes" || first == "distance" => {
+            (repo.root().join("clients").join(first).join("bench"), rest)
+        }
         all => {
             Step::new("build", "cargo build --quiet --release --package chronik-bench --features brokers")
                 .run(repo.root())?;

@@ -53,7 +53,7 @@ const SEEDS: [(&str, usize, usize); 10] = [
 ];
 
 /// The folders and suites of `clients/` that measure, or assert tight times. So do all that are named `*-cost`.
-const MEASURING: &str = "faults scale volumes helm zones dev-chaos mirror-cutover mirror-failover \
+const MEASURING: &str = "distance faults scale volumes helm zones dev-chaos mirror-cutover mirror-failover \
     greedy-clients registry-failover table-scale tiered-restore tiered-stores";
 
 /// Runs the property tests with a seed that no run has had. The step's command line shows it.
