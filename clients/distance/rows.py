@@ -83,16 +83,20 @@ class Run:
         """Starts a consumer of old records on each host. Returns what stops them and returns the sum of their MB/s."""
         command = [install.kcat(), "-C", "-q", "-b", cluster.bootstrap, "-t", topic, "-o", "beginning", "-f", ".",
                    "-X", "queued.min.messages=1000000", "-X", "queued.max.messages.kbytes=1000000"]
-        began = time.time()
-        readers = [self.servers.program(client.unique("kcat"), [*self.network.enter(host), *command],
-                                        split_stderr=True) for host in hosts]
+
+        # Counting records would leave out each connection's last response, which can be seconds of a narrow link.
+        def received_mb():
+            return sum(map(self.network.received_bytes, set(hosts))) / 1e6
+
+        before, began = received_mb(), time.monotonic()
+        readers = [self.servers.program(client.unique("kcat"), [*self.network.enter(host), *command]) for host in hosts]
 
         def stop():
+            rate = (received_mb() - before) / (time.monotonic() - began)
             for reader in readers:
                 reader.assert_alive()
-                reader.process.terminate()
-            seconds = time.time() - began
-            return sum(len(reader.finish()) for reader in readers) / RECORDS_PER_MB / seconds
+                reader.kill()
+            return rate
 
         return stop
 

@@ -57,6 +57,7 @@ def test_the_others_take_writes_soon_after_a_node_vanishes(servers, victim):
     gone = controller if victim == "controller" else min(set(NODES) - {controller})
     for probe in loaded.probes:
         probe.take_longest_gap()
+        probe.avoid(gone)
     loaded.network.unplug(gone)
     # The first acknowledgement may be that of a record from before.
     for _ in range(3):

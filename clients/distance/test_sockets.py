@@ -99,14 +99,16 @@ def test_a_far_client_that_stops_reading_gives_its_large_window_back(servers):
     run.connect(2, COASTS)
     node = run.cluster([1]).nodes[1]
     with run.network.sockets(2, 1)[0] as reader:
+        reader.settimeout(20)
         reader.connect((node.host, node.port))
-        reader.sendall(fetch(write(node, 10)) * 20)
-        reader.recv(30 << 20, socket.MSG_WAITALL)
+        reader.sendall(fetch(write(node, 10)) * 200)
+        for _ in range(20):
+            receive(reader)
 
         def stalled():
             return [line for line in sockets(node, f"dst {run.network.address(2)}") if "persist" in line]
 
-        [line] = proc.wait_until("the client's window is closed", stalled)
+        [line] = proc.wait_until("the client's window is closed", stalled, timeout=20)
         print(f"of a buffer of {memory(line, 'tb') >> 10} KiB, {memory(line, 'w') >> 10} KiB are in use")
         assert memory(line, "tb") > 1 << 20 and memory(line, "w") <= 204_800
 
@@ -129,7 +131,7 @@ def test_doctor_names_the_limit_of_replication_only_when_it_is_reached(servers, 
     light = run.traffic(leader, cluster, topic, rate=1)
 
     def measured():
-        peers = json.loads(run.chronik(leader, cluster, "cluster", "network", "--json"))
+        peers = json.loads(run.chronik(leader, cluster, "cluster", "network", "--output", "json"))
         assert all(peer["limit"] is None for peer in peers)
         busy = [peer for peer in peers if peer["bytes_per_second"] > 900_000]
         return len(busy) == 2 and busy

@@ -26,6 +26,11 @@ class Probe(load.Background):
         self.informants = itertools.cycle(cluster.nodes.values())
         super().__init__(servers)
 
+    def avoid(self, id_):
+        """Opens no further connection to a node, so that a pause has none of the probe's own timeouts for it."""
+        self.nodes = {other: node for other, node in self.nodes.items() if other != id_}
+        self.informants = itertools.cycle(self.nodes.values())
+
     def step(self):
         with contextlib.suppress(OSError, KeyError):
             leader = self.nodes[describe(next(self.informants), self.topic)[self.index][0]]

@@ -3,6 +3,7 @@
 import concurrent.futures
 import ctypes
 import dataclasses
+import json
 import os
 import pathlib
 import re
@@ -129,6 +130,10 @@ class WideNetwork(Network):
         for host in self.hosts:
             proc.run([*self.enter(host), "sysctl", "net.ipv4.tcp_no_metrics_save=1"])
         self.heal()
+
+    def received_bytes(self, host):
+        [device] = json.loads(ip("-n", self.namespace(host), "-json", "-statistics", "link", "show", "wan"))
+        return device["stats64"]["rx"]["bytes"]
 
     def forget(self, host, port):
         """Drops what arrives for one of the host's connections, like a firewall that no longer knows it."""
