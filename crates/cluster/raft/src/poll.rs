@@ -91,7 +91,8 @@ impl Raft {
                 }
             }
             RoleState::Prospective(ballot) => {
-                if self.may_start_election() && ballot.is_won(self.voters()) {
+                let is_yielding = ballot.yields_until.is_some_and(|until| now < until);
+                if self.may_start_election() && !is_yielding && ballot.is_won(self.voters()) {
                     self.become_candidate(now);
                 } else if ballot.deadline <= now || ballot.is_lost(self.voters()) {
                     self.abandon_election(now);
@@ -150,7 +151,9 @@ impl Raft {
     fn role_deadline(&self, now: Duration) -> Option<Duration> {
         match &self.role {
             RoleState::Unattached { deadline } => self.may_start_election().then_some(*deadline),
-            RoleState::Prospective(ballot) | RoleState::Candidate(ballot) => Some(ballot.deadline),
+            RoleState::Prospective(ballot) | RoleState::Candidate(ballot) => {
+                first_after(now, ballot.yields_until.into_iter().chain([ballot.deadline]))
+            }
             RoleState::Leader(leading) => self.leader_deadline(now, leading),
             RoleState::Follower(following) => {
                 let fetch = self.may_start_election().then_some(following.fetch_deadline);

@@ -64,11 +64,13 @@ pub(crate) struct Ballot {
     pub(crate) granted: BTreeSet<NodeId>,
     pub(crate) rejected: BTreeSet<NodeId>,
     pub(crate) deadline: Duration,
+    /// Until then, a pre-vote that is won starts no election, because a rival goes first.
+    pub(crate) yields_until: Option<Duration>,
 }
 
 impl Ballot {
     pub(crate) fn new(own: NodeId, deadline: Duration) -> Ballot {
-        Ballot { granted: BTreeSet::from([own]), rejected: BTreeSet::new(), deadline }
+        Ballot { granted: BTreeSet::from([own]), rejected: BTreeSet::new(), deadline, yields_until: None }
     }
 
     pub(crate) fn is_won(&self, voters: &VoterSet) -> bool {

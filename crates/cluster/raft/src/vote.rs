@@ -3,7 +3,8 @@
 //! A node votes for at most one candidate per epoch, only while no leader is known, and only if the candidate's log is
 //! not behind its own (a node that lost its log votes only in a static quorum of two, without comparing logs). A
 //! pre-vote is not binding, and is granted only by nodes that do not hear from a leader. Replicas outside the local
-//! voter set get votes too, since the local set may be out of date.
+//! voter set get votes too, since the local set may be out of date. Of two voters whose pre-votes cross, the one with
+//! the higher id waits for a while, so that they do not split the vote.
 
 use std::time::Duration;
 
@@ -31,6 +32,14 @@ impl Raft {
                     // approved.
                     following.fetch_deadline =
                         following.fetch_deadline.max(now + self.options.leader_gone_timeout);
+                } else if granted
+                    && request.candidate.id < self.options.node_id
+                    && let RoleState::Prospective(ballot) = &mut self.role
+                {
+                    // The pre-votes of distant voters cross, and both would win theirs. The lower id goes first.
+                    ballot
+                        .yields_until
+                        .get_or_insert(ballot.deadline.min(now + self.options.election_timeout / 2));
                 }
                 self.vote_response(ErrorCode::None, granted)
             }

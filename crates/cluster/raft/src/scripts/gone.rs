@@ -65,3 +65,17 @@ fn a_follower_that_has_granted_a_pre_vote_lets_that_candidate_go_first() {
     raft.step(ms(120), Event::Tick);
     assert_eq!(raft.role(), Role::Prospective);
 }
+
+#[test]
+fn of_two_voters_whose_pre_votes_cross_the_lower_id_goes_first() {
+    for (id, rival, role) in [(1, 3, Role::Candidate), (3, 1, Role::Prospective)] {
+        let (mut raft, _) = Raft::start(ms(0), options(id), boot(&[1, 2, 3]));
+        let sent = raft.step(ms(2000), Event::Tick);
+        request(&mut raft, 2035, 1, vote(rival, id, 0, (0, 0), true));
+        answer(&mut raft, 2070, &sent, rival, granted(0));
+        assert_eq!(raft.role(), role);
+        request(&mut raft, 2400, 2, vote(rival, id, 0, (0, 0), true));
+        raft.step(ms(2535), Event::Tick);
+        assert_eq!(raft.role(), Role::Candidate, "a rival that cannot win delays it only once");
+    }
+}
