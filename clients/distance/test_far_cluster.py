@@ -13,6 +13,8 @@ from harness.brokers import NODES
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.chronik_only]
 
 STEADY_SECONDS, FAILOVER_SECONDS_MAX = 300, 5
+# CUBIC gets about 1.5 MB/s through such a connection. Close to that, a pause is mostly the time to copy its backlog.
+RECORDS_PER_SECOND, RECORD_BYTES = 2000, 250
 
 
 class Loaded:
@@ -23,8 +25,8 @@ class Loaded:
         run.connect(3, dataclasses.replace(COASTS, loss=0.01))
         self.network, self.cluster = run.network, run.cluster()
         (self.topic, _), (probed, _) = run.topic(self.cluster, 12), run.topic(self.cluster, 3)
-        self.writer = load.Writer(servers, self.cluster.bootstrap, load.partitions(self.topic, 12), rate=2000,
-                                  size=1000)
+        self.writer = load.Writer(servers, self.cluster.bootstrap, load.partitions(self.topic, 12),
+                                  rate=RECORDS_PER_SECOND, size=RECORD_BYTES)
         self.probes = [Probe(servers, self.cluster, probed, index) for index in range(3)]
         load.wait_for_progress([self.writer, *self.probes])
 
