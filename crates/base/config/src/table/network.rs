@@ -45,9 +45,9 @@ keys! { NETWORK, Broker;
     "socket.listen.backlog.size", Int = "50", Min(1), Medium, ReadOnly, public, Acts,
         "Connections that the system keeps waiting to be accepted.";
     "socket.receive.buffer.bytes", Int = null, Any, High, ReadOnly, public, Acts,
-        "SO_RCVBUF of server sockets; -1 is the system's choice. If unset, it is 102400 for a near peer and -1 for a far one.";
+        "SO_RCVBUF of server sockets; -1 is the system's choice. If unset, it depends on the peer's distance.";
     "socket.request.max.bytes", Int = "104857600", Min(1), High, ReadOnly, public, Acts,
         "Largest request in bytes; a larger one closes its connection.";
     "socket.send.buffer.bytes", Int = null, Any, High, ReadOnly, public, Acts,
-        "SO_SNDBUF of server sockets; -1 is the system's choice. If unset, it is 102400 for a near client, 524288 for a near follower, and -1 for a far peer.";
+        "SO_SNDBUF of server sockets; -1 is the system's choice. If unset, it depends on the peer's distance.";
 }
