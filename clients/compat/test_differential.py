@@ -12,9 +12,11 @@ import pytest
 from harness.options import options
 
 # Intended differences: Chronik defaults to flush.messages=1 and to follower.fetch.last.tiered.offset.enable=true; has
-# two keys and one topic of its own; and gives the size of a batch that is too large.
+# two keys and one topic of its own; sizes socket buffers by distance; and gives the size of a batch that is too
+# large.
 INTENDED = re.compile(r"flush\.messages|log\.flush\.interval\.messages|log\.dirs?=|chronik\.http\.listener|"
-                      r"follower\.fetch\.last\.tiered|cluster\.id=|RecordTooLargeException|\b__meta\b")
+                      r"follower\.fetch\.last\.tiered|cluster\.id=|RecordTooLargeException|\b__meta\b|"
+                      r"socket\.(send|receive)\.buffer\.bytes=")
 TWO, BROKERS = "--entity-type topics --entity-name two", "--entity-type brokers"
 KEYED = "console-producer --topic two --property parse.key=true --property key.separator=:"
 # Name -> command. What follows " < " is its input. The short form runs the commands marked with "*".

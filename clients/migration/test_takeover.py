@@ -212,12 +212,12 @@ def test_kafka_needs_the_journal_replayed_after_a_crash(servers):
 @pytest.mark.chronik_only
 @pytest.mark.with_kafka
 def test_adopt_examines_kafkas_directory_without_changing_it(servers):
-    kafka = servers.broker(PROPERTIES, kind="kafka").start()
+    kafka = servers.broker(PROPERTIES | {"socket.send.buffer.bytes": 102_400}, kind="kafka").start()
     config = kafka.write_config()
     produce(kafka.bootstrap, create_topic(kafka.bootstrap, "adopted"), [{"value": b"x"}])
     assert_contains(chronik("adopt", "--config", config), "the cluster of node 1: 1 broker", f"{kafka.data}: ",
                     "unavailable while this node is stopped", f"chronik start --config {config}",
-                    f"kafka-server-start.sh {config}")
+                    f"kafka-server-start.sh {config}", "with socket.send.buffer.bytes=102400, a connection carries")
     # Kafka closes its ports long before its logs, so only the directory's lock can keep Chronik out.
     listeners = "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"
     assert "in use by another process" in chronik("start", "--config", config, "--set", listeners, expect="failure")

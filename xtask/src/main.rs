@@ -55,7 +55,7 @@ enum Command {
     Release(release::Options),
     /// Build the documentation site into target/site
     Site(site::Options),
-    /// Compare Chronik with its peers under the same load; `bench volumes` and `bench distance` simulate disks and links
+    /// Compare Chronik with its peers under the same load; see also `bench volumes` and `bench distance`
     Bench(bench::Options),
 }
 

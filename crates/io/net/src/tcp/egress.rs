@@ -1,5 +1,5 @@
-//! Keeps a node's responses below the rate of its link (`chronik.network.link.bytes.per.second`), so that no queue forms
-//! there.
+//! Keeps a node's responses below the rate of its link (`chronik.network.link.bytes.per.second`), so that no queue
+//! forms there.
 //!
 //! Large responses to clients take turns. Small ones, and those to other nodes, leave at once, and their bytes delay
 //! later turns. A client that does not read takes no further turn, so the others get its share.

@@ -112,7 +112,7 @@ impl Accepted {
         Accepted { network, window, recovery: None, sampled_at: None, turn: Turn::default() }
     }
 
-    /// Like [`Transport::write`]. `link_rate` returns the bytes per second of the node's link, or 0 if they are unknown.
+    /// Like [`Transport::write`]. `link_rate` returns the bytes per second of the node's link, or 0 if unknown.
     ///
     /// # Errors
     /// The connection has failed.

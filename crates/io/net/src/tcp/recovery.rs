@@ -1,7 +1,7 @@
 //! Makes a connection between nodes recover quickly from a lost packet.
 //!
-//! No later packet reveals the loss of a request's last one, so it costs a timeout of at least 200 ms. A shorter one has
-//! a price, since Linux also shrinks the window after each pause of that length. So only a connection that has lost
+//! No later packet reveals the loss of a request's last one, so it costs a timeout of at least 200 ms. A shorter one
+//! has a price, since Linux also shrinks the window after each pause of that length. So only a connection that has lost
 //! packets gets it.
 
 use std::os::fd::AsFd;

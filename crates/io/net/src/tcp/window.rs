@@ -99,7 +99,8 @@ impl Window {
 
 /// Whether the connection uses no link at all.
 pub(super) fn is_same_host(stream: &TcpStream) -> bool {
-    let (Ok(own), Ok(peer)) = (stream.local_addr(), stream.peer_addr()) else { return true };
+    let Ok(own) = stream.local_addr() else { return true };
+    let Ok(peer) = stream.peer_addr() else { return true };
     own.ip() == peer.ip() || peer.ip().to_canonical().is_loopback()
 }
 
