@@ -89,6 +89,7 @@ fn start(context: &RequestContext, request: FetchRequest) -> Started {
         follower.heard = session.last_fetch.clone();
         follower.heard.set_answered(follower.now + limits.max_wait);
         limits.requester.throttle.exempt();
+        context.client.record_follower();
     }
     serve(context.replicas(), &context.client, session, limits)
 }

@@ -21,6 +21,7 @@ use crate::reply::{Started, parked};
 /// Adds an authorized request to its connection's stream.
 pub(super) fn start(context: &RequestContext, request: FetchRequest) -> Started {
     context.throttle.exempt();
+    context.client.record_follower();
     let epoch = request.session_epoch;
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let mut stream = context.client.stream.lock();
