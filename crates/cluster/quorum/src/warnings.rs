@@ -76,6 +76,10 @@ fn warn_of_config(record: &ConfigRecord) {
 
 /// Returns a message if the setting has no effect. Values that may be passwords are hidden.
 fn ignored(scope: Scope, name: &str, value: &str) -> Option<String> {
+    // Stored state is no setting, and the search for a similar key would cost more than applying the record.
+    if chronik_config::stored::is_key(name) {
+        return None;
+    }
     let Ok(Some(Concern::Ignored(why))) = concern(scope, name, value) else { return None };
     let value = find(scope, name).and_then(|key| key.shown(value)).unwrap_or_else(|| "[hidden]".to_owned());
     Some(format!("{name}={value} is ignored: {why}"))
