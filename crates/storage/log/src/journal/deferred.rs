@@ -15,7 +15,7 @@ use chronik_types::TopicId;
 use parking_lot::Mutex;
 
 use super::file::JournalFile;
-use super::format::{Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
+use super::format::{Block, Entry, FIRST_BLOCK, SECTOR};
 use super::location::Location;
 use super::resume::Succession;
 use super::rewrite::{ByLog, Unwritten, read_folder, remove_journal, rewrite_all};
@@ -187,9 +187,11 @@ impl Deferred {
         entries: impl Iterator<Item = &'a Entry>,
         generation: u64,
     ) -> std::io::Result<()> {
-        let mut block = vec![0; FRAME_LEN];
-        entries.for_each(|entry| entry.write(&mut block, generation));
-        seal(&mut block, generation);
+        let mut block = Block::default();
+        for entry in entries {
+            block.push(entry, generation, usize::MAX);
+        }
+        block.seal(generation);
         let len = FIRST_BLOCK + block.len() + SECTOR;
         self.disk.create_dir_all(folder)?;
         let mut file =

@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::format::{FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, end_marker, seal};
+use super::format::{Block, FIRST_BLOCK, FRAME_LEN, HEADERS, MAGIC, end_marker, seal};
 use crate::disk::{Disk, File, Mode};
 
 /// The number of zero bytes added at a time. Writing them roughly doubles the duration of one sync.
@@ -56,13 +56,14 @@ impl JournalFile {
 
     /// Writes and syncs a sealed block and the end marker. If the file must grow, it is padded with zeros, up to
     /// `len_max`.
-    pub(super) fn write_block(&mut self, block: &mut Vec<u8>, at: usize, len_max: usize) -> io::Result<()> {
-        block.extend_from_slice(&end_marker(self.generation));
+    pub(super) fn write_block(&mut self, block: &mut Block, at: usize, len_max: usize) -> io::Result<()> {
+        block.mark_end(self.generation);
         // Large blocks would gain few syncs from zeros, and double their bytes.
         if at + block.len() > self.len && block.len() < GROWTH_STEP / 4 {
-            block.resize((at + block.len()).next_multiple_of(GROWTH_STEP).min(len_max) - at, 0);
+            block.pad_to((at + block.len()).next_multiple_of(GROWTH_STEP).min(len_max) - at);
         }
-        if let Err(error) = self.write_durably(block, at) {
+        let written = self.file.write_all_at(&mut block.parts(), at as u64);
+        if let Err(error) = written.and_then(|()| self.file.sync_data()) {
             // Undo the partial write: the padding must not use up the last disk space, and a partial block must not
             // look like damage.
             let _ = self.file.set_len(self.len as u64);

@@ -8,6 +8,8 @@
 //! proves that no block is missing. Each entry in a block has a frame of its own, without padding and with the
 //! complement of the generation, so that damage costs only the entries that it touches.
 
+use std::io::IoSlice;
+use std::iter::once;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
@@ -15,7 +17,7 @@ use chronik_types::codec::{DecodeError, Reader, write_uvarint};
 use chronik_types::{Offset, TopicId};
 
 use crate::bounds::Bounds;
-use chronik_records::batch::single_bit;
+use chronik_records::batch::{crc_digest, single_bit};
 
 /// The sector size in bytes.
 pub(super) const SECTOR: usize = 512;
@@ -73,11 +75,87 @@ impl Batches for Vec<Bytes> {
     }
 }
 
+/// A block in memory. It refers to its batches, so a sync round copies them only once, into the file.
+#[derive(Debug, Default)]
+pub(super) struct Block {
+    /// All bytes but the batches.
+    fields: Vec<u8>,
+    /// Each piece of batches, with the number of bytes of `fields` that precede it.
+    batches: Vec<(usize, Bytes)>,
+    batches_len: usize,
+}
+
+impl Block {
+    /// The size in bytes, which is 0 without entries.
+    pub(super) fn len(&self) -> usize {
+        self.fields.len() + self.batches_len
+    }
+
+    /// Appends an entry in its frame. Returns false, and changes nothing, if the block would exceed `len_max`.
+    pub(super) fn push(&mut self, entry: &Entry<impl Batches>, generation: u64, len_max: usize) -> bool {
+        let before = self.fields.len();
+        let at = before.max(FRAME_LEN);
+        self.fields.resize(at + FRAME_LEN, 0);
+        entry.write_fields(&mut self.fields);
+        if self.len() + entry.batches.byte_len() > len_max {
+            self.fields.truncate(before);
+            return false;
+        }
+        let pieces = entry.batches.pieces().iter();
+        let (head, fields) = self.fields[at..].split_at_mut(FRAME_LEN);
+        head.copy_from_slice(&frame_of(
+            once(&*fields).chain(pieces.clone().map(|piece| &piece[..])),
+            !generation,
+        ));
+        self.batches.extend(pieces.map(|piece| (self.fields.len(), piece.clone())));
+        self.batches_len += entry.batches.byte_len();
+        true
+    }
+
+    /// Fills in the block's own frame, and pads it to whole sectors.
+    pub(super) fn seal(&mut self, generation: u64) {
+        self.pad_to(self.len().max(FRAME_LEN));
+        let frame = frame_of(self.parts_from(FRAME_LEN), generation);
+        self.fields[..FRAME_LEN].copy_from_slice(&frame);
+        self.pad_to(self.len().next_multiple_of(SECTOR));
+    }
+
+    /// Appends the end marker to a sealed block.
+    pub(super) fn mark_end(&mut self, generation: u64) {
+        self.fields.extend_from_slice(&end_marker(generation));
+    }
+
+    /// Appends zeros.
+    pub(super) fn pad_to(&mut self, len: usize) {
+        assert!(len >= self.len(), "padding never cuts a block short");
+        self.fields.resize(len - self.batches_len, 0);
+    }
+
+    /// Returns all bytes, for one write.
+    pub(super) fn parts(&self) -> Vec<IoSlice<'_>> {
+        self.parts_from(0).map(IoSlice::new).collect()
+    }
+
+    /// Lets go of the batches, and keeps its own memory.
+    pub(super) fn clear(&mut self) {
+        self.fields.clear();
+        self.batches.clear();
+        self.batches_len = 0;
+    }
+
+    fn parts_from(&self, mut from: usize) -> impl Iterator<Item = &[u8]> + Clone {
+        let last = &self.fields[self.batches.last().map_or(from, |(at, _)| *at)..];
+        let pairs = self
+            .batches
+            .iter()
+            .flat_map(move |(at, piece)| [&self.fields[std::mem::replace(&mut from, *at)..*at], &piece[..]]);
+        pairs.chain(once(last)).filter(|part| !part.is_empty())
+    }
+}
+
 impl<B: Batches> Entry<B> {
-    /// Appends the entry in its frame.
-    pub(super) fn write(&self, out: &mut Vec<u8>, generation: u64) {
-        let at = out.len();
-        out.resize(at + FRAME_LEN, 0);
+    /// Appends what comes between the entry's frame header and its batches.
+    pub(super) fn write_fields(&self, out: &mut Vec<u8>) {
         write_uvarint(out, self.log.len() as u32 + 1);
         out.put_slice(self.log.as_bytes());
         out.put_slice(self.topic_id.0.as_bytes());
@@ -87,8 +165,6 @@ impl<B: Batches> Entry<B> {
         out.put_i64(self.bounds.start.0);
         out.put_i64(self.bounds.end.0);
         write_uvarint(out, self.batches.byte_len() as u32 + 1);
-        self.batches.pieces().iter().for_each(|piece| out.extend_from_slice(piece));
-        fill_frame(&mut out[at..], !generation);
     }
 }
 
@@ -115,7 +191,7 @@ impl Entry {
         self.position as usize + self.batches.len()
     }
 
-    /// An upper bound on the bytes that [`Entry::write`] appends.
+    /// An upper bound on the bytes that [`Block::push`] appends for it.
     pub(super) fn len_max(&self) -> usize {
         FRAME_LEN + FIELDS_LEN_MAX + self.log.len() + self.batches.len()
     }
@@ -160,11 +236,21 @@ pub(super) fn seal(bytes: &mut Vec<u8>, generation: u64) {
 }
 
 fn fill_frame(bytes: &mut [u8], generation: u64) {
-    let len = (bytes.len() - FRAME_LEN) as u32;
-    bytes[4..12].copy_from_slice(&generation.to_be_bytes());
-    bytes[12..FRAME_LEN].copy_from_slice(&len.to_be_bytes());
-    let crc = crc_fast::crc32_iscsi(&bytes[4..]);
-    bytes[..4].copy_from_slice(&crc.to_be_bytes());
+    let (head, content) = bytes.split_at_mut(FRAME_LEN);
+    head.copy_from_slice(&frame_of(once(&*content), generation));
+}
+
+/// Returns the frame header for a content that comes in parts.
+fn frame_of<'a>(content: impl Iterator<Item = &'a [u8]> + Clone, generation: u64) -> [u8; FRAME_LEN] {
+    let len: usize = content.clone().map(<[u8]>::len).sum();
+    let mut head = [0; FRAME_LEN];
+    head[4..12].copy_from_slice(&generation.to_be_bytes());
+    head[12..].copy_from_slice(&(len as u32).to_be_bytes());
+    let mut digest = crc_digest();
+    digest.update(&head[4..]);
+    content.for_each(|part| digest.update(part));
+    head[..4].copy_from_slice(&(digest.finalize() as u32).to_be_bytes());
+    head
 }
 
 /// The sector that follows the last block.

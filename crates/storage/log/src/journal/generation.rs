@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 
 use super::file::JournalFile;
-use super::format::{Batches, Entry, FIRST_BLOCK, FRAME_LEN, SECTOR, seal};
+use super::format::{Batches, Block, Entry, FIRST_BLOCK, SECTOR};
 use super::syncer::{LogFiles, Syncer};
 use crate::disk::scheduler::Work;
 use crate::disk::{File, is_full};
@@ -39,7 +39,7 @@ pub(super) struct Generation {
 struct Written {
     file: JournalFile,
     /// The last block, whose memory is used again.
-    block: Vec<u8>,
+    block: Block,
     /// The position behind the last block in the file.
     end: usize,
     /// The file position up to which entries are durable, or the error of a failed write, which is never retried.
@@ -51,7 +51,7 @@ struct Written {
 #[derive(Debug, Default)]
 struct Gathered {
     /// The next block, and its position.
-    block: Vec<u8>,
+    block: Block,
     at: usize,
     logs: IndexMap<Arc<str>, CoveredLog, FixedState>,
     /// The logs that have reached [`UNWRITTEN_BYTES_MAX`].
@@ -82,15 +82,8 @@ pub(super) struct LastEntry {
 impl Gathered {
     /// Buffers an entry and returns its end position, or `None` if it does not fit or the generation is closed.
     fn push(&mut self, entry: &Entry<impl Batches>, of: &Generation) -> Option<usize> {
-        let before = self.block.len();
-        self.block.resize(before.max(FRAME_LEN), 0);
-        entry.write(&mut self.block, of.number);
-        let end = self.at + self.block.len();
-        if self.is_closed || end + SECTOR > of.len_max {
-            self.block.truncate(before);
-            return None;
-        }
-        Some(end)
+        let room = of.len_max.saturating_sub(self.at + SECTOR);
+        (!self.is_closed && self.block.push(entry, of.number, room)).then(|| self.at + self.block.len())
     }
 
     /// Whether the log has got no entry after `last` for a segment that begins below `below`.
@@ -117,7 +110,7 @@ impl Generation {
             gathered: Mutex::new(Gathered { at: FIRST_BLOCK, ..Gathered::default() }),
             written: Mutex::new(Written {
                 file,
-                block: Vec::new(),
+                block: Block::default(),
                 end: FIRST_BLOCK,
                 durable: Ok(FIRST_BLOCK),
                 is_out_of_room: false,
@@ -247,17 +240,17 @@ impl Generation {
         }
         let (at, next) = {
             let gathered = &mut *self.gathered.lock();
-            written.block.clear();
             std::mem::swap(&mut written.block, &mut gathered.block);
             let next = gathered.at + written.block.len().next_multiple_of(SECTOR);
             (std::mem::replace(&mut gathered.at, next), next)
         };
-        seal(&mut written.block, self.number);
+        written.block.seal(self.number);
         match written.file.write_block(&mut written.block, at, self.len_max) {
             Ok(()) => (written.end, written.durable) = (next, Ok(next)),
             Err(error) if is_full(&error) => written.is_out_of_room = true,
             Err(error) => written.durable = Err(SyncError::failed(error)),
         }
+        written.block.clear();
         written.durable.clone().map(drop)
     }
 

@@ -135,9 +135,8 @@ fn a_journal_of_the_first_version_is_replayed() {
     };
     let mut block = Vec::new();
     for entry in content.entries {
-        let mut framed = Vec::new();
-        entry.write(&mut framed, 9);
-        block.extend_from_slice(&framed[format::FRAME_LEN..]);
+        entry.write_fields(&mut block);
+        block.extend_from_slice(&entry.batches);
     }
     let header = sealed(b"chronik journal 1");
     let old = [&header[..], &header, &sealed(&block), &[0; SECTOR]].concat();
