@@ -185,6 +185,7 @@ impl Cluster {
         self.nodes[&id].disk.set_policy(Policy {
             inline_below_bytes: bytes(),
             bypass_journal_from_bytes: world.chance(40).then(|| 1 + world.below(300)),
+            write_early_from_bytes: world.chance(50).then(|| world.below(200)),
             // The time before each round is random already.
             gather_max: Duration::ZERO,
             slice_above_bytes: bytes(),

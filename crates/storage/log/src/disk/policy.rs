@@ -13,6 +13,8 @@ use super::SHORT_STEP_LOGS;
 const INLINE_BYTES_MAX: u64 = 64 << 10;
 /// Fewer bytes use the journal even if the device is short of bytes: a log's own sync writes about as many again.
 const WRITE_ONCE_BYTES_MIN: u64 = 8 << 10;
+/// Smaller appends cost less if they share a write.
+const WRITE_EARLY_BYTES_MIN: u64 = 8 << 10;
 /// The bounds of the time for which a round waits for more appends. A shorter wait is left out.
 const GATHER_MIN: Duration = Duration::from_millis(8);
 const GATHER_MAX: Duration = Duration::from_millis(24);
@@ -48,6 +50,8 @@ pub struct Policy {
     pub inline_below_bytes: u64,
     /// A log with at least this many bytes to sync bypasses the journal. `None`: the journal takes all that it can.
     pub bypass_journal_from_bytes: Option<u64>,
+    /// An append of at least this many bytes that the journal will not take is written at once, and not by its round.
+    pub write_early_from_bytes: Option<u64>,
     /// The longest time that a round of file syncs waits for more appends ([`Policy::gather_time`]).
     pub gather_max: Duration,
     /// A round of file syncs with more bytes than this is written in slices first.
@@ -93,6 +97,8 @@ impl Policy {
             inline_below_bytes: if journal.unwrap_or(load).has_latency { 0 } else { INLINE_BYTES_MAX + 1 },
             bypass_journal_from_bytes: (load.lacks_bytes && journal.is_none())
                 .then_some(WRITE_ONCE_BYTES_MIN),
+            // A running sync may write such bytes before the rest of their round, which costs a volume operations.
+            write_early_from_bytes: (!load.has_latency).then_some(WRITE_EARLY_BYTES_MIN),
             gather_max: if load.is_saturated { GATHER_MAX } else { Duration::ZERO },
             slice_above_bytes: (load.best_rate.max(RATE_MIN) * long_sync.as_secs_f64()) as u64,
             // A checkpoint takes several operations for each log, which a saturated device would take from producers.
@@ -130,6 +136,7 @@ mod tests {
         let on_ssd = Policy {
             inline_below_bytes: 65_537,
             bypass_journal_from_bytes: None,
+            write_early_from_bytes: Some(8192),
             gather_max: Duration::ZERO,
             slice_above_bytes: 12_000_000,
             checkpoint_after_bytes: 128 << 20,
@@ -140,6 +147,7 @@ mod tests {
         };
         let on_volume = Policy {
             inline_below_bytes: 0,
+            write_early_from_bytes: None,
             write_back_logs_max: usize::MAX,
             writes_back_catch_up: true,
             ..on_ssd

@@ -273,6 +273,7 @@ impl Journal {
     /// syncs.
     #[must_use]
     pub fn claim_maintenance(&self) -> bool {
+        self.buffers().set_policy(&self.syncer.policy_source.policy());
         let mut state = self.state.lock();
         let is_due = !state.is_claimed && self.next_step(&state).is_some();
         state.is_claimed |= is_due;
@@ -293,6 +294,7 @@ impl Journal {
     /// on with [`Journal::maintain`]. Blocks.
     #[must_use]
     pub fn tick(&self) -> bool {
+        self.buffers().set_policy(&self.syncer.policy_source.policy());
         self.buffers().tick(self.files.disk().space(&self.dir).ok());
         {
             let state = &mut *self.state.lock();

@@ -46,6 +46,7 @@ impl Syncer {
         let buffers = WriteBuffers::new(files, whole.is_some(), options.bytes_max, options.busy_appends);
         buffers.set_space(disk.space(dir).ok());
         let policy_source = disk.policy_source(dir, options.dir.as_deref());
+        buffers.set_policy(&policy_source.policy());
         Syncer { policy_source, disk, dir: dir.into(), whole, buffers, synced: Mutex::new(Ok(())) }
     }
 

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::disk::memory::{Failure, Fault, MemoryDisk, Operation};
+use crate::disk::policy::Policy;
 use crate::disk::{Disk, Mode};
 use crate::{Folder, Found, Log, LogDir, OnDamage, Open};
 use chronik_records::batch::{BatchBuilder, Compression, NewRecord, Origin};

@@ -3,6 +3,9 @@
 //! An append is buffered if the log has no files yet, or if it is small and the node is busy, has too many files to keep
 //! open, or would have to read the file's last page. Only logs whose appends are synced before they are committed use
 //! buffers, and only in a directory with a journal.
+//!
+//! A buffer that the next sync has to flush saves little, and sync rounds run one at a time. So the policy may have the
+//! appending thread write such bytes, while the last round is still syncing.
 
 use std::io::IoSlice;
 use std::sync::Arc;
@@ -70,6 +73,11 @@ impl Log {
     /// that buffer, or `None` if the bytes are to be written to the file.
     pub(super) fn buffer(&mut self, parts: &[IoSlice<'_>]) -> Option<Arc<BufferedFile>> {
         let len: usize = parts.iter().map(|part| part.len()).sum();
+        if let Some(buffers) = self.buffers().filter(|buffers| self.writes_early(buffers, len)) {
+            buffers.count_append();
+            self.sync.note_append(None);
+            return None;
+        }
         let is_copied = self.buffers().is_some() && (len <= ENTRY_BYTES_MAX || self.lacks_folder());
         let copy = is_copied.then(|| {
             let mut copy = Vec::with_capacity(len);
@@ -95,6 +103,19 @@ impl Log {
                 Some(buffers.begin(name, &active.files, active.size, None, Some(copy)))
             }
         }
+    }
+
+    /// Whether a small append bypasses both the journal and the buffer. That never creates or reads a file.
+    fn writes_early(&self, buffers: &WriteBuffers, len: usize) -> bool {
+        len <= ENTRY_BYTES_MAX
+            && buffers.writes_early(len, self.sync.fits_journal(len))
+            && !self.files.is_crowded()
+            && match self.buffered() {
+                Some(file) => {
+                    !file.is_missing() && file.is_cached(file.written_len().saturating_sub(1).into(), 1)
+                }
+                None => self.segments.last().is_some_and(|active| self.is_end_cached(active)),
+            }
     }
 
     /// Whether a write at the end of the segment need not wait for the disk: the kernel reads a partial page first.

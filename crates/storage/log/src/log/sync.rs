@@ -110,12 +110,15 @@ impl SyncState {
         self.is_idle() && !self.is_dirty() && !self.needs_files && !self.poisoned
     }
 
+    /// Whether the next journal entry could also take an append of `len` bytes.
+    pub(super) fn fits_journal(&self, len: usize) -> bool {
+        !self.needs_files && self.pending.appended_len + len <= ENTRY_BYTES_MAX
+    }
+
     /// Keeps the copy of an append for the next journal entry. Falls back to a file sync if there is none, or the entry
     /// gets too large.
     pub(super) fn note_append(&mut self, copy: Option<&Bytes>) {
-        match copy
-            .filter(|copy| !self.needs_files && self.pending.appended_len + copy.len() <= ENTRY_BYTES_MAX)
-        {
+        match copy.filter(|copy| self.fits_journal(copy.len())) {
             Some(copy) => {
                 self.pending.appended_len += copy.len();
                 self.pending.appended.push(copy.clone());

@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 
 use super::{Kind, SegmentFiles};
 use crate::checkpoint::partition_metadata;
+use crate::disk::policy::Policy;
 use crate::disk::{File, Mode, Space, is_full, is_obstruction};
 use crate::error::LogError;
 use crate::files::Files;
@@ -55,6 +56,9 @@ pub(crate) struct WriteBuffers {
     busy_appends: usize,
     /// Whether an earlier tick has had appends. Until then the node is starting, and has not paused.
     has_appended: AtomicBool,
+    /// The [`Policy`] as of the last round or tick, so that no append has to ask the device.
+    write_early_from_bytes: AtomicU64,
+    bypass_journal_from_bytes: AtomicU64,
     registry: Mutex<Registry>,
 }
 
@@ -178,6 +182,8 @@ impl WriteBuffers {
             appends: Default::default(),
             has_appended: AtomicBool::new(false),
             busy_appends,
+            write_early_from_bytes: AtomicU64::new(u64::MAX),
+            bypass_journal_from_bytes: AtomicU64::new(u64::MAX),
             registry: Mutex::default(),
         })
     }
@@ -190,6 +196,19 @@ impl WriteBuffers {
             (bytes / NEW_LOG.0).min(inodes / NEW_LOG.1)
         });
         self.count_max.store(usize::try_from(count).unwrap_or(usize::MAX), Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_policy(&self, policy: &Policy) {
+        let set =
+            |field: &AtomicU64, bytes: Option<u64>| field.store(bytes.unwrap_or(u64::MAX), Ordering::Relaxed);
+        set(&self.write_early_from_bytes, policy.write_early_from_bytes);
+        set(&self.bypass_journal_from_bytes, policy.bypass_journal_from_bytes);
+    }
+
+    /// Whether an append of `len` bytes should go to its file at once, because its sync would have to write it there.
+    pub(crate) fn writes_early(&self, len: usize, fits_journal: bool) -> bool {
+        let reaches = |limit: &AtomicU64| len as u64 >= limit.load(Ordering::Relaxed);
+        reaches(&self.write_early_from_bytes) && (!fits_journal || reaches(&self.bypass_journal_from_bytes))
     }
 
     /// Begins a new tick of the journal, with so much free `space`.

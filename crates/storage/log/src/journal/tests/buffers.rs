@@ -57,6 +57,41 @@ fn an_append_does_not_wait_for_the_last_page_to_be_read() {
 }
 
 #[test]
+fn a_busy_node_leaves_no_write_to_a_sync_of_the_file() {
+    let quick = Policy::default();
+    let bypassing = Policy { bypass_journal_from_bytes: Some(8192), ..quick };
+    // An entry of the journal has room for three of the larger appends.
+    for (policy, bytes, is_cached, buffered) in [
+        (quick, 16_000, true, 3),
+        (bypassing, 16_000, true, 0),
+        (bypassing, 16_000, false, 5),
+        (bypassing, 2000, true, 5),
+        (Policy { write_early_from_bytes: None, ..bypassing }, 16_000, true, 5),
+    ] {
+        let disk = MemoryDisk::new(1);
+        let options = JournalOptions { busy_appends: 0, ..JournalOptions::new(BYTES_MAX) };
+        let (dir, _) = start_with(&disk, options, 1).unwrap();
+        let mut log = open(&dir, 0).unwrap();
+        assert!(write(&mut log, 10));
+        disk.set_policy(policy);
+        disk.set_cached(is_cached);
+        tick(&dir);
+        append(&mut log, 10);
+        let running = log.begin_sync().unwrap();
+        for count in 0..5 {
+            append(&mut log, bytes);
+            assert_eq!(log.is_buffered(), count < buffered, "append {count} of {bytes} bytes, {policy:?}");
+        }
+        assert_eq!(log.finish_sync(running.run()).unwrap(), Offset(2), "written is not durable");
+        assert_eq!(log.sync().unwrap(), Offset(7));
+        let before = content(&log);
+        drop((log, dir));
+        disk.crash();
+        assert_eq!(content(&open(&start(&disk).0, 0).unwrap()), before);
+    }
+}
+
+#[test]
 fn a_new_log_is_read_from_memory_until_its_files_are_created() {
     let disk = MemoryDisk::new(1);
     let (dir, _) = start(&disk);

@@ -95,6 +95,12 @@ fn repeat(operation: impl Fn() -> Option<()> + Send + 'static) -> thread::JoinHa
 
 /// Runs all threads to their end, and returns what each log must hold.
 fn work(disk: &MemoryDisk) -> Vec<Expected> {
+    // From its third append on, a log may bypass the journal and its buffer.
+    disk.set_policy(Policy {
+        write_early_from_bytes: (below(2) == 0).then_some(0),
+        bypass_journal_from_bytes: (below(2) == 0).then_some(973),
+        ..Policy::default()
+    });
     let options = JournalOptions { busy_appends: 1000 * below(2), ..JournalOptions::new(16 << 10) };
     let (dir, _) = start_with(disk, options, 1).unwrap();
     let own = |index| {

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use chronik_fakes::disk::MemoryDisk;
+use chronik_log::disk::policy::Policy;
 use chronik_log::{
     AbortedTxn, CheckpointFile, Files, Log, LogDir, LogOptions, Open, SyncJob, TimestampQuery,
 };
@@ -81,8 +82,14 @@ impl World {
             retention_ms: 4000,
             ..LogOptions::default()
         };
+        let disk = MemoryDisk::new(seed);
+        disk.set_policy(Policy {
+            write_early_from_bytes: ((seed >> 62) & 1 == 1).then_some(0),
+            bypass_journal_from_bytes: ((seed >> 61) & 1 == 1).then_some(100),
+            ..Policy::default()
+        });
         let mut world = World {
-            disk: MemoryDisk::new(seed),
+            disk,
             log: None,
             dir: None,
             options: Arc::new(options),
