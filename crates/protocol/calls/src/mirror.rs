@@ -85,7 +85,7 @@ crate::field::messages! {
         pub source_end: Option<i64>,
         /// How many offsets the source has below the log's start here.
         pub missing_at_start: i64,
-        /// For how long its leader has looked for unmoved producers, if the topic forwards.
+        /// For how long no unmoved producer can have escaped its leader: the topic has forwarded, or got no records.
         pub watched_ms: Option<i64>,
         /// All that the source had committed this long ago is committed here. A failover would lose the rest.
         pub lag_ms: Option<i64>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use chronik_broker_core::cluster::Cluster;
 use chronik_client::Error;
 use chronik_client::metadata::{Bootstrap, MetadataRoute};
-use chronik_client::peers::Peers;
+use chronik_client::peers::{Connector, Peers};
 use chronik_client::route::{Broker, Leader, PartitionRef, Route, TopicRef};
 use chronik_client::topic_client::{NAMED_MAX, TopicClient};
 use chronik_config::MirrorConfig;
@@ -28,6 +28,8 @@ pub(crate) struct Source {
     /// Reaches the leaders of the source's partitions.
     pub(crate) client: TopicClient,
     route: Arc<CheckedRoute>,
+    connector: Arc<dyn Connector>,
+    client_id: String,
 }
 
 struct CheckedRoute {
@@ -48,7 +50,8 @@ impl Source {
     pub(crate) fn new(cluster: &Cluster, tasks: &Arc<Tasks>, config: &MirrorConfig) -> Source {
         let connector = Arc::new(cluster.env.dial(&config.client));
         let client_id = format!("chronik-mirror-{}", config.name);
-        let peers = Peers::foreign(Arc::clone(&cluster.env), Arc::clone(tasks), &client_id, connector);
+        let peers =
+            Peers::foreign(Arc::clone(&cluster.env), Arc::clone(tasks), &client_id, connector.clone());
         let bootstrap = Bootstrap {
             servers: config.servers.iter().filter_map(|server| server.parse().ok()).collect(),
             local: None,
@@ -63,7 +66,17 @@ impl Source {
         });
         let client =
             TopicClient { peers, route: route.clone(), user: "mirror", request_timeout: TIMEOUT, rack: None };
-        Source { client, route }
+        Source { client, route, connector, client_id }
+    }
+
+    /// Returns further channels with the same login, whose connections end with `tasks`.
+    pub(crate) fn peers_in(&self, cluster: &Cluster, tasks: &Arc<Tasks>) -> Arc<Peers> {
+        Peers::foreign(
+            Arc::clone(&cluster.env),
+            Arc::clone(tasks),
+            &self.client_id,
+            Arc::clone(&self.connector),
+        )
     }
 
     /// The id of this cluster.

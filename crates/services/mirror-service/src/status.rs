@@ -114,6 +114,11 @@ pub(crate) fn page(mirrors: &[Arc<Mirror>]) -> Page {
         mirror.forwarded_bytes.get()
     });
     by_mirror(
+        "chronik_mirror_connections",
+        "Connections that fetch records from the source",
+        &|mirror, _| mirror.copies.lock().connection_count() as u64,
+    );
+    by_mirror(
         "chronik_mirror_unmoved_producers",
         "Producers that still write to the source of a forwarding topic",
         &|_, status| status.unmoved.len() as u64,

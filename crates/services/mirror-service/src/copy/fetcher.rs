@@ -1,9 +1,9 @@
-//! The fetches from one broker of the source: one session, on a connection of its own, with one request at a time.
+//! One connection to a broker of the source, with one fetch session and one request at a time.
 //!
-//! A response is checked and appended on a thread for blocking work, so that no source keeps a network thread busy. The
-//! next request goes out while those records are committed, and its response waits for that.
+//! The next request goes out while the last response is appended and committed, and its own response waits for that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,41 +11,57 @@ use chronik_broker_core::replicas::replication::Key;
 use chronik_broker_core::replicas::replication::session::{SentState, Session};
 use chronik_client::peers::{Channel, Purpose};
 use chronik_client::route::{Leader, Routed};
-use chronik_metadata::mirror::Remedy;
-use chronik_records::batch::Verified;
-use chronik_replica::partition::{self, Refusal, sync_together};
+use chronik_replica::partition;
+use chronik_runtime::budget::Kept;
+use chronik_runtime::owner::Party;
+use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Wait, unless};
-use chronik_types::{ErrorCode, LeaderEpoch, Millis, Name, NodeId, Offset, TopicId};
-use chronik_wire::messages::fetch_response::PartitionData;
+use chronik_types::{LeaderEpoch, Millis, Name, NodeId, Offset, TopicId};
 use chronik_wire::messages::{FetchRequest, FetchResponse};
 use futures_util::future::{BoxFuture, join_all};
 
-use super::position::{CopyError, Gaps, Mismatch, Position};
-use super::prepare::Assigned;
+use super::position::Position;
+use super::width::Sample;
 use crate::mirror::Mirror;
 use crate::source::{TIMEOUT, explain};
 
 /// How long the source waits for records. An idle copy's lag is up to twice this.
 const WAIT: Duration = Duration::from_millis(250);
-const RESPONSE_BYTES_MAX: u64 = 8 << 20;
-const PARTITION_BYTES_MAX: u32 = 4 << 20;
+/// What the requests of a group ask for together, and for one partition, unless distance calls for more.
+const GROUP_BYTES: usize = 8 << 20;
+const PARTITION_BYTES: usize = 4 << 20;
+/// Each response from a far source costs a round trip, so it grows until it takes this long, within the two limits.
+const RESPONSE_TIME: Duration = Duration::from_millis(600);
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+const GROUP_BYTES_MAX: u64 = 48 << 20;
 /// How long a response waits for the commit of the one before it. A partition that takes longer is fetched again later.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The last version of Fetch that names topics, and the first with `last_fetched_epoch`.
 const BY_NAME: i16 = 12;
 
-/// What the partitions of a fetcher have in common.
+/// What partitions must have in common to share a fetcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FetcherId {
+pub(super) struct Group {
     broker: NodeId,
     has_topic_ids: bool,
     /// They are far behind. A tiered source serves such partitions slowly, which must not delay the others.
     pub(super) is_backlog: bool,
 }
 
-impl FetcherId {
-    pub(super) fn of(leader: &Leader, is_backlog: bool) -> FetcherId {
-        FetcherId {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct FetcherId {
+    pub(super) group: Group,
+    /// Partitions begin on connection 0, and return there after an error.
+    pub(super) number: usize,
+}
+
+impl Group {
+    pub(super) fn ids(self) -> RangeInclusive<FetcherId> {
+        FetcherId { group: self, number: 0 }..=FetcherId { group: self, number: usize::MAX }
+    }
+
+    pub(super) fn of(leader: &Leader, is_backlog: bool) -> Group {
+        Group {
             broker: leader.broker.id,
             has_topic_ids: leader.partition.topic_id != TopicId::ZERO,
             is_backlog,
@@ -56,6 +72,8 @@ impl FetcherId {
 pub(super) struct Fetcher {
     id: FetcherId,
     channel: Arc<Channel>,
+    /// The owner of an added connection, which closes with its fetcher. A group's first one stays open for retries.
+    tasks: Option<Arc<Tasks>>,
     pub(super) session: Session,
     /// The source's name and id of each topic, by its id here, and the reverse.
     names: BTreeMap<TopicId, (Name, TopicId)>,
@@ -65,7 +83,19 @@ pub(super) struct Fetcher {
     pub(super) due: Vec<Key>,
     /// Partitions whose fetch offset is below the source's high watermark: the next response should have records.
     pub(super) behind: BTreeSet<Key>,
+    /// Partitions that are to move, each with its next fetcher.
+    pub(super) leaving: BTreeMap<Key, FetcherId>,
+    /// Whether a request is out, or its response is not yet checked.
     pub(super) is_busy: bool,
+    pub(super) is_appending: bool,
+    /// A response that waits until the one before it is appended.
+    pub(super) arrived: Option<Fetched>,
+    /// The elapsed time at which the last response was checked.
+    checked_at: Option<Duration>,
+    /// What the connection carries in [`RESPONSE_TIME`], or 0 unless it limits the copy.
+    wanted_bytes: usize,
+    /// The responses since the group's last decision.
+    pub(super) sample: Option<Sample>,
     /// Whether it knows a topic that was made again. It then takes no partitions, so that it ends with its request.
     pub(super) is_outdated: bool,
     /// The commits of the last response's records.
@@ -78,25 +108,57 @@ pub(super) struct Fetcher {
 
 /// A response, and what its request was.
 pub(super) struct Fetched {
-    pub(super) sent: Millis,
+    pub(super) transfer: Transfer,
     pub(super) session_epoch: i32,
+    /// A source may well have a limit of its own below a size that has grown, so this is at most [`GROUP_BYTES`].
     pub(super) bytes_max: usize,
     pub(super) response: Result<FetchResponse, String>,
 }
 
+/// What is known of a response until it is appended.
+pub(super) struct Transfer {
+    /// When its request was sent, on the wall clock and as an elapsed time.
+    pub(super) sent: Millis,
+    pub(super) began: Duration,
+    waited: Duration,
+    /// The size of its records.
+    pub(super) bytes: usize,
+    /// What it may have beyond its share of [`GROUP_BYTES`].
+    _memory: Kept,
+}
+
+impl Drop for Fetcher {
+    fn drop(&mut self) {
+        if let Some(tasks) = &self.tasks {
+            tasks.cancel();
+        }
+    }
+}
+
 impl Fetcher {
     pub(super) fn new(mirror: &Mirror, id: FetcherId, leader: &Leader) -> Fetcher {
-        let purpose = Purpose::Mirroring(2 * u32::from(id.is_backlog) + u32::from(id.has_topic_ids));
+        let purpose =
+            Purpose::Mirroring(2 * u32::from(id.group.is_backlog) + u32::from(id.group.has_topic_ids));
+        let tasks = (id.number > 0).then(|| mirror.tasks.child());
+        let own = tasks.as_ref().map(|tasks| mirror.source.peers_in(mirror.cluster(), tasks));
+        let peers = own.as_ref().unwrap_or(&mirror.source.client.peers);
         Fetcher {
             id,
-            channel: mirror.source.client.peers.channel(&leader.broker.host, leader.broker.port, purpose),
+            channel: peers.channel(&leader.broker.host, leader.broker.port, purpose),
+            tasks,
             session: Session::default(),
             names: BTreeMap::new(),
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
             due: Vec::new(),
             behind: BTreeSet::new(),
+            leaving: BTreeMap::new(),
             is_busy: false,
+            is_appending: false,
+            arrived: None,
+            checked_at: None,
+            wanted_bytes: 0,
+            sample: None,
             is_outdated: false,
             commits: Vec::new(),
             answered: None,
@@ -136,12 +198,69 @@ impl Fetcher {
 
     /// Whether the connection has broken since the last response. The next one may lead to another log.
     pub(super) fn is_disconnected(&self) -> bool {
-        self.answered.is_some() && !self.channel.is_open()
+        self.checked_at.is_some() && !self.channel.is_open()
     }
 
-    /// Sends the next request, for at most `bytes_max` if that is less than usual.
-    pub(super) fn fetch<'a>(&mut self, mirror: &'a Mirror, bytes_max: Option<u64>) -> BoxFuture<'a, Fetched> {
-        let mut asked = self.session.ask(PARTITION_BYTES_MAX);
+    pub(super) fn forget(&mut self, key: Key) {
+        self.session.forget(key);
+        self.behind.remove(&key);
+        self.leaving.remove(&key);
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_busy && !self.is_appending
+    }
+
+    /// Whether the next request may go out. Only a fetcher that is behind gains from sending it during an append.
+    pub(super) fn may_fetch(&self) -> bool {
+        self.is_idle()
+            || !self.is_busy && !self.behind.is_empty() && self.leaving.is_empty() && !self.is_disconnected()
+    }
+
+    /// Ends a request whose response is checked. Returns its sample, unless it had to open the connection.
+    pub(super) fn note_checked(&mut self, transfer: &Transfer, now: Duration) -> Option<Sample> {
+        assert!(self.is_busy && !self.is_appending, "a response is checked after the last one is appended");
+        (self.is_busy, self.is_appending) = (false, true);
+        let time = now.saturating_sub(self.checked_at.replace(now)?);
+        let Transfer { bytes, waited, .. } = *transfer;
+        let sample = Sample { responses: 1, bytes, time, waited, behind: self.behind.len() };
+        self.wanted_bytes =
+            if sample.is_limited() { (sample.rate() * RESPONSE_TIME.as_secs_f64()) as usize } else { 0 };
+        Some(sample)
+    }
+
+    /// Returns the response that has arrived, once the one before it is appended. It is ready when that is committed.
+    pub(super) fn take_arrived<'a>(&mut self, mirror: &'a Mirror) -> Option<BoxFuture<'a, Fetched>> {
+        let fetched = self.arrived.take_if(|_| !self.is_appending)?;
+        let commits = std::mem::take(&mut self.commits);
+        Some(Box::pin(async move {
+            unless(join_all(commits.iter().map(|commit| commit.over())), mirror.env().sleep(COMMIT_WAIT_MAX))
+                .await;
+            fetched
+        }))
+    }
+
+    /// Returns the size of the next response, and the memory for it.
+    fn reserve(&self, mirror: &Mirror, connections: usize, throttle: Option<u64>) -> (usize, Kept) {
+        let budget = &mirror.cluster().budget;
+        let allowed = throttle.map_or(usize::MAX, |rate| (rate as usize / 4 / connections).max(1));
+        let usual = allowed.min(GROUP_BYTES / connections);
+        let most = allowed.min(RESPONSE_BYTES_MAX).min(budget.buffer_bytes(GROUP_BYTES_MAX) / connections);
+        let mut memory = budget.keep(Party::Service("mirror"), 0);
+        let wanted = self.wanted_bytes.min(most).max(usual);
+        (if memory.try_resize(wanted - usual) { wanted } else { usual }, memory)
+    }
+
+    /// Sends the next request, as one of a group's `connections`. `throttle` is in bytes a second.
+    pub(super) fn fetch<'a>(
+        &mut self,
+        mirror: &'a Mirror,
+        connections: usize,
+        throttle: Option<u64>,
+    ) -> BoxFuture<'a, Fetched> {
+        let (bytes_max, memory) = self.reserve(mirror, connections, throttle);
+        let share = self.wanted_bytes.min(bytes_max) / self.behind.len().max(1);
+        let mut asked = self.session.ask(share.max(PARTITION_BYTES) as u32);
         for topic in &mut asked.topics {
             (topic.topic, topic.topic_id) = self.names[&topic.topic_id].clone();
         }
@@ -149,7 +268,6 @@ impl Fetcher {
             (topic.topic, topic.topic_id) = self.names[&topic.topic_id].clone();
         }
         let session_epoch = asked.epoch;
-        let bytes_max = bytes_max.unwrap_or(u64::MAX).clamp(1, RESPONSE_BYTES_MAX) as usize;
         let request = move |version| {
             if version < BY_NAME {
                 let partitions = asked.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
@@ -166,121 +284,19 @@ impl Fetcher {
                 ..Default::default()
             }
         };
-        let sent = mirror.env().now();
-        let response =
-            self.channel.ask_up_to(if self.id.has_topic_ids { i16::MAX } else { BY_NAME }, TIMEOUT, request);
+        let (sent, began) = (mirror.env().now(), mirror.env().elapsed());
+        let response = self.channel.ask_up_to(
+            if self.id.group.has_topic_ids { i16::MAX } else { BY_NAME },
+            TIMEOUT,
+            request,
+        );
         let channel = Arc::clone(&self.channel);
-        let commits = std::mem::take(&mut self.commits);
         self.is_busy = true;
         Box::pin(async move {
             let response = response.await.map_err(|error| explain(&channel.failed(error)));
-            unless(join_all(commits.iter().map(|commit| commit.over())), mirror.env().sleep(COMMIT_WAIT_MAX))
-                .await;
-            Fetched { sent, session_epoch, bytes_max, response }
+            let waited = mirror.env().elapsed().saturating_sub(began);
+            let transfer = Transfer { sent, began, waited, bytes: 0, _memory: memory };
+            Fetched { transfer, session_epoch, bytes_max: bytes_max.min(GROUP_BYTES), response }
         })
     }
-}
-
-/// A partition's part of a response.
-pub(super) struct Received {
-    pub(super) assigned: Assigned,
-    pub(super) position: Position,
-    pub(super) gaps: Gaps,
-    pub(super) data: PartitionData,
-}
-
-/// What has come of it.
-pub(super) struct Applied {
-    pub(super) position: Position,
-    pub(super) source_start: Offset,
-    pub(super) source_end: Offset,
-    pub(super) commit: Option<Arc<Wait>>,
-    /// The largest timestamp that was appended.
-    pub(super) timestamp: Option<Millis>,
-}
-
-/// A setback, with the highest epoch in the source's batches if that is its cause.
-pub(super) type NotApplied = (CopyError, Option<LeaderEpoch>);
-
-/// Appends the records of a response, and starts their sync. Returns a result for each partition. Blocks.
-pub(super) fn apply(mirror: &Mirror, all: Vec<Received>) -> Vec<Result<Applied, NotApplied>> {
-    let mut unsynced = Vec::new();
-    let results = all.into_iter().map(|one| apply_one(mirror, one, &mut unsynced)).collect();
-    sync_together(unsynced, &mirror.cluster().env);
-    results
-}
-
-fn apply_one(
-    mirror: &Mirror,
-    Received { assigned, mut position, gaps, data }: Received,
-    unsynced: &mut Vec<Arc<partition::Partition>>,
-) -> Result<Applied, NotApplied> {
-    let Assigned { partition, epoch, of } = &assigned;
-    let here = |code: ErrorCode| (CopyError::Retriable(format!("the partition here answers {code}")), None);
-    match data.error_code {
-        ErrorCode::None if data.diverging_epoch.end_offset >= Offset::ZERO => {
-            return Err((CopyError::Mismatch(Mismatch::Epoch), None));
-        }
-        ErrorCode::None => {}
-        ErrorCode::OffsetOutOfRange => return Err((CopyError::Mismatch(Mismatch::Range), None)),
-        code => return Err((CopyError::Retriable(explain(&code.into())), None)),
-    }
-    let end = position.end;
-    let gaps =
-        if chronik_types::planted!(IgnoreCompactedGaps) && gaps == (Gaps::Refused { is_compacted: true }) {
-            Gaps::Kept
-        } else {
-            gaps
-        };
-    if chronik_types::planted!(LeaveGapUnfilled) {
-        position.end = position.next;
-    }
-    let records = data.records.unwrap_or_default();
-    let mut runs = position.accept(records, data.high_watermark, gaps).map_err(|error| (error, None))?;
-    if !of.state.copies() {
-        // A recovery only compares.
-        runs.clear();
-    }
-    let source_start = data.log_start_offset;
-    let mut applied =
-        Applied { position, source_start, source_end: data.high_watermark, commit: None, timestamp: None };
-    if runs.is_empty() {
-        return Ok(applied);
-    }
-    let is_above = assigned.is_above(applied.position.epoch) || chronik_types::planted!(KeepLowLeaderEpoch);
-    if !is_above {
-        return Err((
-            CopyError::Retriable("its leader epoch has to be raised".to_owned()),
-            Some(applied.position.epoch),
-        ));
-    }
-    if partition.offsets_in(*epoch).map_err(here)?.high_watermark < end {
-        return Err((
-            CopyError::Retriable("what was copied before is not yet committed here".to_owned()),
-            None,
-        ));
-    }
-    // Count the batches before the append, whose commit ends the wait for those that were forwarded.
-    if of.state.forwards() || of.state.holds() {
-        let key = (partition.topic_id, partition.name.partition);
-        let now = mirror.env().now();
-        let producers = &mut mirror.forwarded.lock().producers;
-        for (batch, _) in runs.iter().flat_map(Verified::entries) {
-            producers.note_copied(&partition.name.topic, key, batch, now);
-        }
-    }
-    let appended = partition.append_mirrored(*epoch, end, &runs, mirror.env().now());
-    if !matches!(appended, Ok(false)) {
-        unsynced.push(Arc::clone(partition));
-    }
-    appended.map_err(|refusal| match refusal {
-        Refusal::Append(error @ chronik_log::AppendError::TooLarge { .. }) => {
-            (CopyError::failure(Remedy::Other, format!("{error}; raise the topic's segment.bytes")), None)
-        }
-        other => here(other.code()),
-    })?;
-    mirror.copied_bytes.inc_by(runs.iter().map(|run| run.bytes().len() as u64).sum());
-    applied.timestamp = runs.iter().map(Verified::max_timestamp).max();
-    applied.commit = partition.when_committed(*epoch, applied.position.end).map_err(here)?;
-    Ok(applied)
 }

@@ -5,19 +5,22 @@
 //! prepared again, which compares its log with the source's. So a failure is never stored: each leader detects it anew,
 //! and it ends by itself if the source gets its records back.
 
+mod apply;
+mod connections;
 mod fetcher;
 mod gap;
 mod lag;
 mod position;
 mod prepare;
 mod recover;
+mod response;
+mod width;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chronik_broker_core::replicas::replication::Key;
-use chronik_broker_core::replicas::replication::session::is_session_error;
 use chronik_client::route::Leader;
 use chronik_config::{MirrorConfig, MirrorState, MirroredTopic};
 use chronik_metadata::cluster::Topic;
@@ -25,30 +28,28 @@ use chronik_metadata::mirror::{Failure, PartitionStatus, Remedy};
 use chronik_replica::partition::{Partition, persist_starts};
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::blocking;
-use chronik_runtime::wait::unless;
+use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{LeaderEpoch, Millis, Offset, PartitionMap, TopicId};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, select};
 use futures_util::stream::FuturesUnordered;
 
 use crate::mirror::{Mirror, View};
-use fetcher::{Applied, Fetched, Fetcher, FetcherId, NotApplied, Received};
+use apply::{Applied, Checked, NotApplied};
+use fetcher::{Fetched, Fetcher, FetcherId, Group, Transfer};
 use lag::Lag;
 use position::{CopyError, Gap, Gaps, Position};
 pub(crate) use prepare::batch_at;
 use prepare::{Assigned, History, Prepared};
+use width::Width;
 
 const BACKOFF: Backoff = Backoff::from_millis(20, 1000);
 /// How often a failed partition is compared with the source again.
 const FAILURE_RECHECK: Duration = Duration::from_secs(10);
-/// The least time between two searches for a gap at the end of a partition's source.
-const GAP_RECHECK: Duration = Duration::from_secs(2);
 /// The least time between two rounds of preparations, and between two updates of the log start offsets.
 const TICK: Duration = Duration::from_millis(20);
 /// A partition that is more offsets than this behind is a backlog.
 const BACKLOG_OFFSETS: i64 = 100_000;
-/// The longest throttle time of a source that is honoured.
-const THROTTLE_MAX: Duration = Duration::from_mins(1);
 
 /// The copies of one mirror on this broker.
 #[derive(Default)]
@@ -59,6 +60,7 @@ pub(crate) struct Copies {
     /// The mirror's settings at that time.
     config: Option<Arc<MirrorConfig>>,
     fetchers: BTreeMap<FetcherId, Fetcher>,
+    widths: BTreeMap<Group, Width>,
     /// The copies that wait, by when they are due. An entry of an old generation is skipped.
     waiting: BTreeSet<(Duration, Ticket)>,
     /// The copies whose log start is to rise when enough is committed.
@@ -77,6 +79,10 @@ struct Copy {
     assigned: Assigned,
     generation: u64,
     step: Step,
+    /// The fetcher to which it is moving.
+    next_fetcher: Option<FetcherId>,
+    /// The commit of its last append, for which its next fetcher has to wait too.
+    commit: Weak<Wait>,
     history: History,
     failures: u32,
     error: Option<String>,
@@ -84,8 +90,8 @@ struct Copy {
     /// Why the last recovery could not truncate the log.
     obstacle: Option<Failure>,
     lag: Lag,
-    /// Since when this leader has looked for unmoved producers.
-    watched_since: Option<Millis>,
+    /// No batch was copied since then without a search for unmoved producers.
+    watched_since: Millis,
     /// The elapsed time before which no search for a gap begins.
     next_gap_search: Duration,
     /// The time of the last record.
@@ -115,8 +121,11 @@ enum Step {
 
 enum Event {
     Prepared(Vec<Ticket>, Vec<Result<Prepared, CopyError>>),
+    Arrived(FetcherId, Fetched),
+    /// The response before this one is committed, or has taken too long.
     Fetched(FetcherId, Fetched),
-    Applied(FetcherId, Millis, Vec<Ticket>, Vec<Result<Applied, NotApplied>>),
+    Checked(FetcherId, Transfer, Vec<Ticket>, Vec<Result<Checked, NotApplied>>),
+    Applied(FetcherId, Transfer, Vec<Ticket>, Vec<Result<Applied, CopyError>>),
     GapSearched(Ticket, Option<Gap>),
     Nothing,
 }
@@ -148,13 +157,19 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
         }
         match event {
             Some(Event::Prepared(tickets, results)) => copies.prepared(&mirror, tickets, results),
+            Some(Event::Arrived(id, fetched)) => {
+                copies.fetchers.get_mut(&id).expect("a fetcher outlives its request").arrived = Some(fetched);
+            }
             Some(Event::Fetched(id, fetched)) => {
-                let applied = copies.fetched(&mirror, &view, id, fetched, &running);
-                running.extend(applied);
+                let checked = copies.fetched(&mirror, &view, id, fetched, &running);
+                running.extend(checked);
+            }
+            Some(Event::Checked(id, transfer, tickets, results)) => {
+                running.extend(copies.checked(&mirror, &view, (id, transfer), tickets, results));
             }
             Some(Event::GapSearched(ticket, gap)) => copies.gap_searched(&mirror, ticket, gap),
-            Some(Event::Applied(id, sent, tickets, results)) => {
-                copies.applied(&mirror, &view, (id, sent), tickets, results);
+            Some(Event::Applied(id, transfer, tickets, results)) => {
+                copies.applied(&mirror, &view, (id, transfer.sent), tickets, results);
             }
             Some(Event::Nothing) | None => {}
         }
@@ -170,6 +185,26 @@ impl Copy {
     fn unchanged(&self, fetchers: &BTreeMap<FetcherId, Fetcher>) -> Option<Millis> {
         let Step::Fetching { fetcher, is_answered: true, .. } = &self.step else { return None };
         fetchers.get(fetcher)?.answered
+    }
+
+    /// Returns the time up to which no unmoved producer has escaped notice. A topic that does not forward knows that
+    /// only while the source has no new records.
+    fn watched_until(&self, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Option<Millis> {
+        if self.assigned.is_watched() {
+            return Some(now);
+        }
+        self.unchanged(fetchers).filter(|_| self.lag.source_end().is_some_and(|end| end <= self.committed()))
+    }
+
+    /// Takes a new assignment, and returns the former one.
+    fn reassign(&mut self, next: Assigned, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Assigned {
+        if self.assigned.is_watched() != next.is_watched() {
+            // Only the time for which the source is known to have been quiet counts on.
+            let until = self.watched_until(fetchers, now).filter(|_| next.is_watched());
+            self.watched_since =
+                Millis(now.0 - until.map_or(0, |until| (until.0 - self.watched_since.0).max(0)));
+        }
+        std::mem::replace(&mut self.assigned, next)
     }
 
     fn gaps(&self, fetchers: &BTreeMap<FetcherId, Fetcher>, now: Millis) -> Gaps {
@@ -229,7 +264,9 @@ impl Copies {
         let start = partition.offsets().ok().filter(|_| is_verified).map(|offsets| offsets.log_start);
         PartitionStatus {
             missing_at_start: start.map_or(0, |start| (start.0 - copy.source_start.0).max(0)),
-            watched_ms: copy.watched_since.map(|since| (now.0 - since.0).max(0)),
+            watched_ms: copy
+                .watched_until(&self.fetchers, now)
+                .map(|until| (until.0 - copy.watched_since.0).max(0)),
             source_end: copy.lag.source_end().map(|end| end.0),
             lag_ms: as_of.map(|as_of| now.0.saturating_sub(as_of.0).max(0)),
             is_verified,
@@ -260,8 +297,6 @@ impl Copies {
             if !is_same || !has_same_config {
                 for key in topic.partitions.keys().map(|index| (topic.id, *index)) {
                     let Some(copy) = self.copies.get_mut(&key) else { continue };
-                    let is_watched = of.state.forwards() || of.state.holds();
-                    copy.watched_since = is_watched.then(|| copy.watched_since.unwrap_or(mirror.env().now()));
                     self.raising.extend(copy.bound_retention(&view.config).then_some(key));
                 }
             }
@@ -292,7 +327,7 @@ impl Copies {
             let history =
                 History { mismatch: None, source_epoch: LeaderEpoch::NONE, truncates: false, gap: None };
             if let Some(copy) = self.copies.get_mut(&key) {
-                let before = std::mem::replace(&mut copy.assigned, assigned.clone());
+                let before = copy.reassign(assigned.clone(), &self.fetchers, mirror.env().now());
                 let is_same_leader =
                     before.epoch == assigned.epoch && Arc::ptr_eq(&before.partition, &assigned.partition);
                 let is_same_work = before.of == *of
@@ -318,13 +353,15 @@ impl Copies {
                     assigned,
                     generation: 0,
                     step: Step::Waiting,
+                    next_fetcher: None,
+                    commit: Weak::new(),
                     history,
                     failures: 0,
                     error: None,
                     failure: None,
                     obstacle: None,
                     lag: Lag::default(),
-                    watched_since: None,
+                    watched_since: mirror.env().now(),
                     next_gap_search: Duration::ZERO,
                     last_record: None,
                     earlier_record: None,
@@ -353,9 +390,9 @@ impl Copies {
         if let Step::Fetching { fetcher, .. } = std::mem::replace(&mut copy.step, Step::Waiting)
             && let Some(fetcher) = self.fetchers.get_mut(&fetcher)
         {
-            fetcher.session.forget(key);
-            fetcher.behind.remove(&key);
+            fetcher.forget(key);
         }
+        copy.next_fetcher = None;
         self.last_generation += 1;
         copy.generation = self.last_generation;
         self.waiting.extend(due.map(|due| (due, (key, copy.generation))));
@@ -408,11 +445,7 @@ impl Copies {
         running: &Running<'a>,
     ) -> Option<Duration> {
         let now = mirror.env().elapsed();
-        let is_disconnected =
-            |_: &FetcherId, fetcher: &mut Fetcher| !fetcher.is_busy && fetcher.is_disconnected();
-        for (id, _) in self.fetchers.extract_if(.., is_disconnected).collect::<Vec<_>>() {
-            self.restart_all(mirror, id, "the source has closed the connection");
-        }
+        self.release_partitions(mirror);
         if now >= self.next_tick
             && (!self.raising.is_empty() || self.waiting.first().is_some_and(|(due, _)| *due <= now))
         {
@@ -421,30 +454,8 @@ impl Copies {
             self.raise_starts(mirror, &view.config, running);
         }
         let raises = (!self.raising.is_empty()).then_some(now + 5 * TICK);
-        let mut wake =
-            self.waiting.first().map(|(due, _)| self.next_tick.max(*due)).into_iter().chain(raises).min();
-        self.fetchers
-            .retain(|_, fetcher| fetcher.is_busy || !fetcher.due.is_empty() || !fetcher.session.is_empty());
-        for (&id, fetcher) in self.fetchers.iter_mut().filter(|(_, fetcher)| !fetcher.is_busy) {
-            let allowed = fetcher.throttled_until.max(self.throttled_until);
-            if allowed > now {
-                wake = Some(wake.map_or(allowed, |wake| wake.min(allowed)));
-                continue;
-            }
-            for key in std::mem::take(&mut fetcher.due) {
-                if let Some(Step::Fetching { fetcher: of, source_epoch, position, .. }) =
-                    self.copies.get(&key).map(|copy| &copy.step)
-                    && *of == id
-                {
-                    fetcher.want(key, *source_epoch, position);
-                }
-            }
-            if !fetcher.session.is_empty() {
-                let fetched = fetcher.fetch(mirror, view.config.bytes_per_second.map(|rate| rate / 4));
-                running.push(Box::pin(async move { Event::Fetched(id, fetched.await) }));
-            }
-        }
-        wake
+        let prepares = self.waiting.first().map(|(due, _)| self.next_tick.max(*due));
+        [prepares, raises, self.start_fetches(mirror, view, running)].into_iter().flatten().min()
     }
 
     fn start_preparations<'a>(&mut self, mirror: &'a Mirror, now: Duration, running: &Running<'a>) {
@@ -520,7 +531,10 @@ impl Copies {
             }
             let is_backlog =
                 copy.lag.source_end().is_some_and(|end| end.0 - position.end.0 > BACKLOG_OFFSETS);
-            self.add_to_fetcher(mirror, ticket, &leader, position, is_backlog);
+            let (is_backlog, number) =
+                copy.next_fetcher.map_or((is_backlog, 0), |id| (id.group.is_backlog, id.number));
+            let id = self.choose_fetcher(Group::of(&leader, is_backlog), number);
+            self.add_to_fetcher(mirror, ticket, &leader, position, id);
         }
     }
 
@@ -530,9 +544,8 @@ impl Copies {
         ticket: Ticket,
         leader: &Leader,
         position: Position,
-        is_backlog: bool,
+        id: FetcherId,
     ) {
-        let id = FetcherId::of(leader, is_backlog);
         let fetcher = self.fetchers.entry(id).or_insert_with(|| Fetcher::new(mirror, id, leader));
         if fetcher.is_outdated || !fetcher.learn(ticket.0.0, &leader.partition) {
             let error = "a topic was made again, so the fetch session is renewed";
@@ -542,7 +555,8 @@ impl Copies {
             return self.restart(mirror, ticket, CopyError::Retriable(error.to_owned()));
         }
         fetcher.due.push(ticket.0);
-        if let Some(copy) = self.current_copy(ticket) {
+        if let Some(copy) = self.copies.get_mut(&ticket.0) {
+            fetcher.commits.extend(copy.next_fetcher.take().and_then(|_| copy.commit.upgrade()));
             copy.step = Step::Fetching {
                 fetcher: id,
                 source_epoch: leader.partition.leader_epoch,
@@ -562,177 +576,6 @@ impl Copies {
             .collect();
         for ticket in tickets {
             self.restart(mirror, ticket, CopyError::Retriable(error.to_owned()));
-        }
-    }
-
-    /// Takes a response, and returns the work of appending it.
-    fn fetched<'a>(
-        &mut self,
-        mirror: &'a Arc<Mirror>,
-        view: &View,
-        id: FetcherId,
-        fetched: Fetched,
-        running: &Running<'a>,
-    ) -> Option<BoxFuture<'a, Event>> {
-        let Fetched { sent, session_epoch, bytes_max, response } = fetched;
-        let now = mirror.env().elapsed();
-        let fetcher = self.fetchers.get_mut(&id)?;
-        let answered = response.and_then(|response| {
-            let pause = Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0));
-            fetcher.throttled_until = now + pause.min(THROTTLE_MAX);
-            match fetcher.session.answered(session_epoch, response.error_code, response.session_id) {
-                // A throttled response is empty, which says nothing about the partitions.
-                Ok(()) => {
-                    Ok((pause.is_zero() || !response.responses.is_empty()).then_some(response.responses))
-                }
-                Err(code) if is_session_error(code) => {
-                    fetcher.throttled_until += TICK;
-                    Ok(None)
-                }
-                Err(code) => Err(crate::source::explain(&code.into())),
-            }
-        });
-        let Ok(Some(topics)) = answered else {
-            fetcher.is_busy = false;
-            answered.err().inspect(|error| self.restart_all(mirror, id, error));
-            return None;
-        };
-        let mut parts = Vec::new();
-        for topic in topics {
-            let Some(own) = fetcher.topic(&topic.topic, topic.topic_id) else { continue };
-            let asked = topic.partitions.into_iter().map(|data| ((own, data.partition_index), data));
-            parts.extend(asked.filter(|(key, _)| fetcher.session.sent(key, session_epoch).is_some()));
-        }
-        let bytes: usize =
-            parts.iter().filter_map(|(_, data)| data.records.as_ref()).map(bytes::Bytes::len).sum();
-        for (key, _) in
-            parts.iter().filter(|(_, data)| data.records.as_ref().is_some_and(|all| !all.is_empty()))
-        {
-            fetcher.behind.remove(key);
-        }
-        if bytes <= bytes_max / 2 {
-            for key in fetcher.behind.clone() {
-                self.search_gap(mirror, key, running);
-            }
-        }
-        if let Some(rate) = view.config.bytes_per_second {
-            let cost = Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
-            self.throttled_until = self.throttled_until.max(now) + cost.min(THROTTLE_MAX);
-        }
-        let receive = |(key, data)| {
-            let copy = self.copies.get(&key)?;
-            let Step::Fetching { position, .. } = &copy.step else { return None };
-            let gaps = copy.gaps(&self.fetchers, mirror.env().now());
-            Some((
-                (key, copy.generation),
-                Received { assigned: copy.assigned.clone(), position: position.clone(), gaps, data },
-            ))
-        };
-        let (tickets, received): (Vec<_>, Vec<_>) = parts.into_iter().filter_map(receive).unzip();
-        if received.is_empty() {
-            self.applied(mirror, view, (id, sent), tickets, Vec::new());
-            return None;
-        }
-        let owner = Arc::clone(mirror);
-        let results = blocking::run(mirror.env(), move || fetcher::apply(&owner, received));
-        Some(Box::pin(async move { Event::Applied(id, sent, tickets, results.await) }))
-    }
-
-    /// Begins to look for a gap, since a partition that is behind got no records from a response that had room.
-    fn search_gap<'a>(&mut self, mirror: &'a Mirror, key: Key, running: &Running<'a>) {
-        let now = mirror.env().elapsed();
-        let Some(copy) = self.copies.get_mut(&key).filter(|copy| copy.next_gap_search <= now) else { return };
-        let Step::Fetching { position, .. } = &copy.step else { return };
-        copy.next_gap_search = Duration::MAX;
-        let ticket = (key, copy.generation);
-        let found = gap::find(mirror, copy.assigned.at_source(), position.fetch_offset(), copy.last_record);
-        running.push(Box::pin(async move { Event::GapSearched(ticket, found.await.ok().flatten()) }));
-    }
-
-    fn gap_searched(&mut self, mirror: &Mirror, (key, generation): Ticket, gap: Option<Gap>) {
-        let Some(copy) = self.copies.get_mut(&key) else { return };
-        copy.next_gap_search = mirror.env().elapsed() + GAP_RECHECK;
-        let Some(gap) = gap.filter(|_| copy.generation == generation) else { return };
-        if copy.assigned.partition.settings().topic.cleanup_compact {
-            copy.history.gap = Some(gap);
-            self.wait(key, Some(Duration::ZERO));
-        } else {
-            copy.error = Some(format!(
-                "the source's log ends in a gap from offset {} to {}, although the topic is not compacted. The copy \
-                 passes it when a record is written there",
-                gap.from, gap.until
-            ));
-        }
-    }
-
-    fn applied(
-        &mut self,
-        mirror: &Mirror,
-        view: &View,
-        (id, sent): (FetcherId, Millis),
-        tickets: Vec<Ticket>,
-        results: Vec<Result<Applied, NotApplied>>,
-    ) {
-        for (ticket, result) in tickets.into_iter().zip(results) {
-            match result {
-                Ok(applied) => self.advance(view, ticket, sent, applied),
-                Err((error, source_epoch)) => {
-                    if let Some((copy, epoch)) = self.current_copy(ticket).zip(source_epoch) {
-                        copy.history.source_epoch = epoch;
-                    }
-                    self.restart(mirror, ticket, error);
-                }
-            }
-        }
-        if let Some(fetcher) = self.fetchers.get_mut(&id) {
-            fetcher.is_busy = false;
-            fetcher.answered = Some(sent);
-        }
-    }
-
-    fn advance(&mut self, view: &View, (key, generation): Ticket, sent: Millis, applied: Applied) {
-        let Some(copy) = self.copies.get_mut(&key).filter(|copy| copy.generation == generation) else {
-            return;
-        };
-        let committed = copy.committed();
-        copy.lag.settle(committed, copy.unchanged(&self.fetchers));
-        let Step::Fetching { fetcher: id, position, is_answered, .. } = &mut copy.step else { return };
-        let Some(fetcher) = self.fetchers.get_mut(id) else { return };
-        *position = applied.position;
-        fetcher.due.push(key);
-        if position.fetch_offset() < applied.source_end {
-            fetcher.behind.insert(key);
-        } else {
-            fetcher.behind.remove(&key);
-        }
-        fetcher.commits.extend(applied.commit);
-        if let Some(time) = applied.timestamp.filter(|time| time.0 >= 0) {
-            copy.earlier_record = copy.last_record.replace(time);
-        }
-        if !position.is_confirmed {
-            return;
-        }
-        *is_answered = true;
-        copy.lag.note(applied.source_end, sent, committed);
-        copy.history.mismatch = None;
-        copy.failures = 0;
-        copy.error = None;
-        copy.failure = None;
-        copy.obstacle = None;
-        if copy.assigned.of.state == MirrorState::Recovering {
-            fetcher.session.forget(key);
-            fetcher.due.pop();
-            copy.step = Step::Compared;
-            return;
-        }
-        if applied.source_start <= position.end.min(applied.source_end) {
-            copy.source_start = copy.source_start.max(applied.source_start);
-        }
-        let behind = applied.source_end.0 - position.end.0;
-        let changes_fetcher = if id.is_backlog { behind <= 0 } else { behind > BACKLOG_OFFSETS };
-        self.raising.extend(copy.bound_retention(&view.config).then_some(key));
-        if changes_fetcher {
-            self.wait(key, Some(Duration::ZERO));
         }
     }
 }

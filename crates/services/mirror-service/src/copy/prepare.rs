@@ -60,6 +60,11 @@ impl Assigned {
         by_name(&self.partition.name)
     }
 
+    /// Whether copied batches are searched for unmoved producers.
+    pub(super) fn is_watched(&self) -> bool {
+        self.of.state.forwards() || self.of.state.holds()
+    }
+
     /// Whether the leader epoch is far enough above an epoch of the source.
     pub(super) fn is_above(&self, source_epoch: LeaderEpoch) -> bool {
         source_epoch.0 <= self.epoch.0 - EPOCH_GAP / 2

@@ -71,6 +71,13 @@ const ACTIONS: &[(u64, When, &str)] = &[
     ),
     (2, COPYING, "copy chronik mirror resume m"),
     (1, COPYING, "copy chronik mirror alter m --throttle {300|2000}"),
+    // Small responses that take long, and a backlog in several partitions: the mirror adds connections.
+    (
+        4,
+        STEADY,
+        "copy chronik mirror pause m; copy chronik mirror alter m --throttle 2000; copy wait 2500; source far; \
+         copy chronik mirror resume m; copy wait 3000",
+    ),
     (1, COPYING, "copy chronik mirror recover m --yes"),
     (4, STEADY, "copy chronik mirror forward m; copy move-all"),
     (
@@ -150,6 +157,7 @@ impl Operator {
                 self.sites.stores[side].set_condition(condition, self.world.duration(FAULT[0], FAULT[1]));
             }
             ["cut"] => self.cut(side),
+            ["far"] => self.delay_traffic(side),
             ["outage"] => self.outage(side, self.world.duration(FAULT[0], FAULT[1])),
             ["lose-writes"] => self.lose_writes(side)?,
             ["elect-stale"] => self.elect_stale(side)?,
@@ -309,6 +317,17 @@ impl Operator {
         }
         clusters[side].tally.cuts += 1;
         clusters[side].later(FAULT[0], FAULT[1], Repair::Network);
+    }
+
+    /// Delays all that one cluster sends to the other, for a while.
+    fn delay_traffic(&mut self, side: Side) {
+        let clusters = &mut *self.sites.clusters();
+        for from in clusters[side].nodes.values().map(|node| &node.machine.host) {
+            for to in clusters[1 - side].nodes.values().map(|node| &node.machine.host) {
+                clusters[side].network.slow_down(from, to, Duration::from_millis(300));
+            }
+        }
+        clusters[side].later(FAULT[1] / 2, FAULT[1], Repair::Network);
     }
 
     fn outage(&mut self, side: Side, duration: Duration) {
