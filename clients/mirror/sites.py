@@ -123,9 +123,12 @@ class Mirror:
                 here >= there for here, there in zip(ends(self.target, topic), wanted, strict=True)))
 
     def copied_bytes(self):
+        return self.metric("copied_bytes_total")
+
+    def metric(self, name):
         pages = [urllib.request.urlopen(f"{node.console}/metrics").read().decode()
                  for node in self.target.nodes.values()]
-        series = rf'^chronik_mirror_copied_bytes_total{{mirror="{self.name}"}} (\d+)'
+        series = rf'^chronik_mirror_{name}{{mirror="{self.name}"}} (\d+)'
         return sum(int(value) for page in pages for value in re.findall(series, page, re.M))
 
 

@@ -31,6 +31,19 @@ def test_a_cutover_just_after_forward_sees_a_slow_producer(servers):
     assert_contains(mirror("cutover", "--yes", expect="failure"), "producers still write to the source")
 
 
+def test_a_cutover_watches_only_a_source_that_has_had_records_lately(servers):
+    source, target = site(servers).start(), site(servers).start()
+    mirror = Mirror(target, "old", source.bootstrap)
+    mirror.start(*(create_topic(source, topic) for topic in ("busy", "quiet")))
+    load.Writer(servers, source.bootstrap, [("busy", 0)], 0, rate=1)
+    # Two refusals take longer than the five seconds for which the other topic has to be quiet.
+    for _ in range(2):
+        refusal = mirror("cutover", "--topic", "busy", "--yes", expect="failure")
+        assert_contains(refusal, "watching the source")
+        assert_contains(refusal, "producers still write to the source")
+    assert "watching the source" not in mirror("cutover", "--topic", "quiet", "--yes")
+
+
 def test_new_topics_forward_like_the_others(servers):
     def state_of_new(topic):
         create_topic(source, topic)

@@ -16,9 +16,10 @@ use chronik_config::{
 use chronik_metadata::cluster::ResourceKind;
 use chronik_metadata::mirror::{MARKER_BYTES, SourceTopic, Survey, can_be_mirrored};
 use chronik_types::{ErrorCode, Name, Offset};
-use chronik_wire::messages::DescribeConfigsRequest;
 use chronik_wire::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
+use chronik_wire::messages::{DescribeConfigsRequest, RequestMessage};
+use futures_util::future::{join, join_all};
 
 use crate::source::{Source, TIMEOUT};
 
@@ -26,6 +27,8 @@ pub(crate) const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 pub(crate) const COMPRESSION_TYPE: &str = "compression.type";
 /// The most topics in one DescribeConfigs request.
 const DESCRIBED_MAX: usize = 200;
+/// How many such requests share a round trip. Other requests wait behind their responses.
+const PIPELINED_MAX: usize = 5;
 
 /// The settings of each topic, or why they cannot be read.
 pub(crate) type Described = BTreeMap<Name, Result<Vec<DescribeConfigsResourceResult>, ErrorCode>>;
@@ -49,11 +52,12 @@ pub(crate) async fn survey(
         .collect();
     let keys = MirrorConfig::FOLLOWED.into_iter().map(Name::from).collect();
     let names: Vec<_> = found.keys().cloned().collect();
-    let described = match describe(source, &names, Some(keys)).await {
+    let (described, mirrored) = join(describe(source, &names, Some(keys)), mirrored_at(source, &names)).await;
+    let described = match described {
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => Described::new(),
         described => described?,
     };
-    let mirrored = mirrored_at(source, &names).await?;
+    let mirrored = mirrored?;
     let topics = found.into_iter().map(|(name, topic)| {
         let mirrored = mirrored.get(&*name);
         let entries = described.get(&name).and_then(|entries| entries.as_ref().ok()).into_iter().flatten();
@@ -105,13 +109,14 @@ pub(crate) async fn survey(
 
 /// Returns those of the topics that the source has itself mirrored. Only Chronik has any.
 async fn mirrored_at(source: &Source, topics: &[Name]) -> Result<BTreeMap<String, MirroredTopic>, Error> {
+    let call = |part: &[Name]| DescribeTopicState { topics: part.iter().map(ToString::to_string).collect() };
+    let replies = match ask_in_parts(source, topics, call).await {
+        Err(error) if error.code() == ErrorCode::UnsupportedVersion => Vec::new(),
+        replies => replies?,
+    };
     let mut mirrored = BTreeMap::new();
-    for part in topics.chunks(DESCRIBED_MAX) {
-        let call = DescribeTopicState { topics: part.iter().map(ToString::to_string).collect() };
-        let states = match source.brokers().any().await?.request(i16::MAX, TIMEOUT, call).await {
-            Err(error) if error.code() == ErrorCode::UnsupportedVersion => break,
-            reply => reply?.result.map_err(|refusal| refusal.code)?,
-        };
+    for reply in replies {
+        let states = reply.result.map_err(|refusal| refusal.code)?;
         mirrored
             .extend(states.into_iter().filter_map(|(name, state)| Some((name, MirroredTopic::of(&state?)?))));
     }
@@ -135,15 +140,32 @@ pub(crate) async fn describe_resources(
     keys: Option<Vec<Name>>,
 ) -> Result<Described, Error> {
     let mut described = Described::new();
-    for part in names.chunks(DESCRIBED_MAX) {
-        let channel = source.brokers().any().await?;
-        let response =
-            channel.request(i16::MAX, TIMEOUT, describe_request(kind, part, keys.as_deref())).await?;
+    for response in ask_in_parts(source, names, |part| describe_request(kind, part, keys.as_deref())).await? {
         described.extend(response.results.into_iter().map(|one| {
             (one.resource_name, if one.error_code.is_none() { Ok(one.configs) } else { Err(one.error_code) })
         }));
     }
     Ok(described)
+}
+
+/// Sends a request for each part of `names` to any broker, and returns the responses.
+async fn ask_in_parts<R: RequestMessage + Send + 'static>(
+    source: &Source,
+    names: &[Name],
+    request: impl Fn(&[Name]) -> R,
+) -> Result<Vec<R::Response>, Error> {
+    let mut responses = Vec::new();
+    for some in names.chunks(DESCRIBED_MAX * PIPELINED_MAX) {
+        let channel = source.brokers().any().await?;
+        let sent: Vec<_> = some
+            .chunks(DESCRIBED_MAX)
+            .map(|part| channel.request(i16::MAX, TIMEOUT, request(part)))
+            .collect();
+        for response in join_all(sent).await {
+            responses.push(response?);
+        }
+    }
+    Ok(responses)
 }
 
 pub(crate) fn describe_request(

@@ -13,6 +13,7 @@ use chronik_wire::messages::{
     AlterConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request,
     incremental_alter_configs_request,
 };
+use futures_util::future::try_join_all;
 
 use super::machine::POLL_INTERVAL;
 use super::offsets;
@@ -70,12 +71,14 @@ async fn apply(mirror: &Mirror, topics: &[Name], settings: impl Fn(&Name) -> Set
             .all(|entry| &*entry.name != MAX_MESSAGE_BYTES || entry.value.as_deref() == Some(&wanted))
     };
     let request = || survey::describe_request(ResourceKind::Topic, topics, Some(&[MAX_MESSAGE_BYTES.into()]));
-    for channel in leaders.into_iter().filter_map(|leader| source.brokers().channel_to(leader)) {
+    let await_leader = |leader| async move {
+        let Some(channel) = source.brokers().channel_to(leader) else { return Ok(()) };
         while !channel.request(i16::MAX, TIMEOUT, request()).await?.results.iter().all(is_set) {
             mirror.env().sleep(POLL_INTERVAL).await;
         }
-    }
-    Ok(())
+        Ok::<(), Error>(())
+    };
+    try_join_all(leaders.into_iter().map(await_leader)).await.map(drop)
 }
 
 async fn configure(

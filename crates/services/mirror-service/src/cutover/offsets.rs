@@ -7,7 +7,7 @@ use chronik_client::offsets::{DEBUGGING_REPLICA, LATEST, Lookup};
 use chronik_client::topic_client::Retry;
 use chronik_records::batch::Entry;
 use chronik_types::{Name, Offset, TopicPartition};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 
 use super::machine::{FENCING_TIMEOUT, Offsets};
 use crate::error::Error;
@@ -48,8 +48,9 @@ pub(super) async fn list_each(
 
 /// Returns the ends of the source's logs, or its high watermarks if it does not reveal those.
 pub(super) async fn log_ends(source: &Source, topics: &[Name]) -> Result<Offsets, Error> {
-    let mut ends = list(source, topics, Lookup::at(LATEST)).await?;
-    let of_leaders = list(source, topics, Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(LATEST) }).await;
+    let of_leaders = list(source, topics, Lookup { replica: DEBUGGING_REPLICA, ..Lookup::at(LATEST) });
+    let (ends, of_leaders) = join(list(source, topics, Lookup::at(LATEST)), of_leaders).await;
+    let mut ends = ends?;
     for (partition, end) in of_leaders.into_iter().flatten() {
         ends.entry(partition).and_modify(|known| *known = end.max(*known)).or_insert(end);
     }

@@ -86,12 +86,17 @@ impl Verifier<'_> {
             let groups = mirror.ask(broker, &query).await?.into_iter().flat_map(|status| status.groups);
             moved.extend(groups.filter(|one| one.has_moved).map(|one| one.group));
         }
-        for group in self.found.groups.iter_mut().filter(|one| one.is_share && moved.contains(&one.name)) {
-            let partitions: Vec<_> =
-                group.offsets.keys().map(|(topic, index)| TopicPartition::new(&**topic, *index)).collect();
-            let mut starts = look_up(&mirror.source.client, &partitions, EARLIEST).await.into_iter();
-            let mut is_expired = |offset| matches!(starts.next(), Some(Ok(start)) if offset <= start.0);
-            group.offsets.values_mut().filter(|offset| is_expired(**offset)).for_each(|offset| *offset = 0);
+        let queues: Vec<_> =
+            self.found.groups.iter_mut().filter(|one| one.is_share && moved.contains(&one.name)).collect();
+        let partitions: BTreeSet<_> = queues.iter().flat_map(|group| group.offsets.keys().cloned()).collect();
+        let named: Vec<_> =
+            partitions.iter().map(|(topic, index)| TopicPartition::new(&**topic, *index)).collect();
+        let starts = look_up(&mirror.source.client, &named, EARLIEST).await;
+        let starts: BTreeMap<_, _> = partitions.into_iter().zip(starts).collect();
+        for (at, offset) in queues.into_iter().flat_map(|group| &mut group.offsets) {
+            if starts[at].as_ref().is_ok_and(|start| *offset <= start.0) {
+                *offset = 0;
+            }
         }
         Ok(())
     }

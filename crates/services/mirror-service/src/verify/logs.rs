@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use chronik_calls::mirror::{Impact, SharedRange, Verdict};
+use chronik_calls::mirror::{Comparison, Impact, SharedRange, Verdict};
 use chronik_client::Error as ClientError;
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
 use chronik_client::topic_client::{Retry, TopicClient};
 use chronik_records::batch::Entry;
 use chronik_types::{ErrorCode, Name, Offset, TopicPartition};
+use futures_util::future::join_all;
 
 use super::Verifier;
 use crate::error::Error;
@@ -22,6 +23,8 @@ const POLL: Duration = Duration::from_millis(50);
 /// A range counts as having records if this many fetches of this size do not pass it.
 const PROBES_MAX: usize = 16;
 const PROBE_BYTES: i32 = 64 << 10;
+/// The probes of this many partitions share a round trip.
+const PROBED_MAX: usize = 16;
 
 pub(super) async fn look_up(
     client: &TopicClient,
@@ -39,7 +42,9 @@ pub(super) async fn fetch(
     bytes_max: i32,
 ) -> Result<Fetched, ClientError> {
     let read = Read { bytes_max, wait: TIMEOUT / 4, is_committed: false };
-    client.fetch(&[by_name(at)], &[from], read, Retry::within(TIMEOUT)).await.remove(0)?.unless_stuck()
+    // The fetch may wait behind those of other partitions.
+    let retry = Retry { abandons_calls: false, ..Retry::within(TIMEOUT) };
+    client.fetch(&[by_name(at)], &[from], read, retry).await.remove(0)?.unless_stuck()
 }
 
 /// What a partition here has of the source's log.
@@ -91,25 +96,51 @@ impl Verifier<'_> {
         };
         // After the starts here, which follow them.
         let starts = look_up(&mirror.source.client, &partitions, EARLIEST).await;
-        for ((at, start), end) in partitions.iter().zip(starts).zip(ends) {
-            let text = match (start.and_then(|start| Ok(start..end?)), copied.get(at)) {
-                (Ok(there), Some(here)) => {
-                    self.found.compared += 1;
-                    self.compare_start(at, &there, here).await;
-                    if !is_cutover {
-                        self.compare_end(at, &there, here).await;
-                    }
-                    continue;
-                }
-                (Err(error), _) => explain(&error),
-                (_, None) => "no leader of the partition answers here".to_owned(),
-            };
-            self.found.add(Verdict::NotChecked, &at.topic, at.partition, text);
+        let sources = starts.into_iter().zip(ends).map(|(start, end)| Ok(start?..end?));
+        let all: Vec<(_, Result<_, ClientError>)> = partitions.into_iter().zip(sources).collect();
+        for some in all.chunks(PROBED_MAX) {
+            let compared: Vec<_> = some
+                .iter()
+                .map(|(at, there)| self.compare_log(at, there, copied.get(at), is_cutover))
+                .collect();
+            for found in join_all(compared).await {
+                self.found.merge(found);
+            }
         }
         Ok(())
     }
 
-    async fn compare_start(&mut self, at: &TopicPartition, there: &Range<Offset>, here: &Copied) {
+    async fn compare_log(
+        &self,
+        at: &TopicPartition,
+        there: &Result<Range<Offset>, ClientError>,
+        here: Option<&Copied>,
+        is_cutover: bool,
+    ) -> Comparison {
+        let mut found = Comparison::default();
+        let text = match (there, here) {
+            (Ok(there), Some(here)) => {
+                found.compared += 1;
+                self.compare_start(at, there, here, &mut found).await;
+                if !is_cutover {
+                    self.compare_end(at, there, here, &mut found).await;
+                }
+                return found;
+            }
+            (Err(error), _) => explain(error),
+            (_, None) => "no leader of the partition answers here".to_owned(),
+        };
+        found.add(Verdict::NotChecked, &at.topic, at.partition, text);
+        found
+    }
+
+    async fn compare_start(
+        &self,
+        at: &TopicPartition,
+        there: &Range<Offset>,
+        here: &Copied,
+        found: &mut Comparison,
+    ) {
         let lacking = there.start..here.offsets.start.min(there.end);
         if !self.may_have_records(at, lacking.clone()).await {
             return;
@@ -125,19 +156,25 @@ impl Verifier<'_> {
             (Impact::Nothing, "the topic takes writes here, and has deleted them")
         };
         let text = format!("{}; {why}", only_at_source(&lacking));
-        self.found.add(Verdict::Missing, &at.topic, at.partition, text).impact = impact;
+        found.add(Verdict::Missing, &at.topic, at.partition, text).impact = impact;
     }
 
-    async fn compare_end(&mut self, at: &TopicPartition, there: &Range<Offset>, here: &Copied) {
+    async fn compare_end(
+        &self,
+        at: &TopicPartition,
+        there: &Range<Offset>,
+        here: &Copied,
+        found: &mut Comparison,
+    ) {
         let lacking = here.offsets.end.max(there.start)..there.end;
         let state = self.view.topics[&at.topic].state;
         if let Some(reason) = here.failure.as_ref().filter(|_| state.is_read_only()) {
-            self.found.add(Verdict::Differs, &at.topic, at.partition, reason);
+            found.add(Verdict::Differs, &at.topic, at.partition, reason);
         } else if self.may_have_records(at, lacking.clone()).await {
             let text = format!("{}; the topic is {state}", only_at_source(&lacking));
-            self.found.add(Verdict::Missing, &at.topic, at.partition, text);
+            found.add(Verdict::Missing, &at.topic, at.partition, text);
         }
-        self.found.ranges.push(SharedRange {
+        found.ranges.push(SharedRange {
             topic: at.topic.to_string(),
             partition: at.partition.0,
             from: there.start.max(here.offsets.start),

@@ -31,11 +31,17 @@ pub struct Cutover {
 
 impl Mirror {
     /// Checks that the topics can be cut over. Brokers notice unmoved producers only in a topic that forwards, so each
-    /// is made to until it has for [`QUIET`].
+    /// is made to for [`QUIET`], less the time for which the source is known to have had no new records. `announce` is
+    /// told how long that will take.
     ///
     /// # Errors
     /// They cannot, or should not; the message says why.
-    pub fn check_cutover(&self, client: &mut Client, cutover: Cutover) -> Result<Progress> {
+    pub fn check_cutover(
+        &self,
+        client: &mut Client,
+        cutover: Cutover,
+        announce: &dyn Fn(Duration),
+    ) -> Result<Progress> {
         let name = self.name();
         self.ensure_visible()?;
         let idle = names(&self.topics_in(&|state| state.is_read_only() && !state.copies()));
@@ -52,16 +58,22 @@ impl Mirror {
         }
         self.ensure_ready(&progress, cutover)?;
         let unwatched = self.topics_in(&|state| state == MirrorState::Mirroring);
-        // `forward` may have run just now, or a partition may have a new leader.
-        let filled = progress.topics.iter().flat_map(|topic| topic.partitions.iter().flatten());
-        let watched_ms = filled.map(|one| one.watched_ms.unwrap_or(0)).min().unwrap_or(0);
-        let left = QUIET.saturating_sub(Duration::from_millis(watched_ms.unsigned_abs()));
+        let left = left_to_watch(&progress);
         if cutover.is_forced || left.is_zero() {
             return Ok(progress);
         }
         self.set(client, &unwatched, MirrorState::Forwarding)?;
+        announce(left);
         client.sleep(left);
-        let watched = self.progress(client);
+        let watched = self.progress(client).and_then(|progress| {
+            // A record may have been copied just before its topic began to forward.
+            let rest = left_to_watch(&progress).min(QUIET.saturating_sub(left));
+            if rest.is_zero() {
+                return Ok(progress);
+            }
+            client.sleep(rest);
+            self.progress(client)
+        });
         self.set(client, &unwatched, MirrorState::Mirroring)?;
         let progress = watched?;
         self.ensure_quiet(&progress).map(|()| progress)
@@ -171,6 +183,13 @@ impl Mirror {
             }
         }
     }
+}
+
+/// Returns what some partition lacks of [`QUIET`]. `forward` may have run just now, or it may have a new leader.
+fn left_to_watch(progress: &Progress) -> Duration {
+    let filled = progress.topics.iter().flat_map(|topic| topic.partitions.iter().flatten());
+    let watched_ms = filled.map(|one| one.watched_ms.unwrap_or(0)).min().unwrap_or(0);
+    QUIET.saturating_sub(Duration::from_millis(watched_ms.unsigned_abs()))
 }
 
 /// Names a producer in a sentence.

@@ -1,12 +1,15 @@
 //! Compares this cluster with all that a mirror's source has (docs/operate/mirroring.md#verifying).
 //!
-//! A broker compares one [`StateKind`] in each call. Only the offsets of groups are compared here.
+//! A broker compares one [`StateKind`] in each call. Only the offsets of groups are compared here. Several calls run
+//! at a time, so that they share their round trips to the source.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use chronik_calls::mirror::{Comparison, Difference, Impact, SharedRange, SourceGroup, Verdict};
+use chronik_calls::mirror::{
+    ComparedBatches, Comparison, Difference, Impact, SharedRange, SourceGroup, Verdict,
+};
 use chronik_calls::{CompareMirrorBatches, CompareMirrorState};
 use chronik_config::{Exclusion, StateKind, matches_pattern};
 
@@ -17,6 +20,13 @@ use crate::{Client, Error, platform};
 
 /// The most topics whose logs or settings one call compares.
 const TOPICS_MAX: usize = 100;
+/// The most calls at a time that compare state, and that compare batches.
+const STATE_CALLS_MAX: usize = 8;
+const BATCH_CALLS_MAX: usize = 16;
+/// About what one call reads from the source to compare batches.
+const BATCH_CALL_BYTES: u64 = 1 << 20;
+/// Calls that take longer than this together are limited by the line, so fewer are made at a time.
+const SLOW_CALLS: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The most obstacles in the message of a refused cut-over.
 const LISTED_MAX: usize = 20;
@@ -146,34 +156,59 @@ impl Mirror {
         verified: &mut Verified,
         advance: &mut dyn FnMut(u64),
     ) {
-        for SharedRange { topic, partition, from, to } in verified.ranges() {
+        let begin = |SharedRange { topic, partition, from, to }| {
+            (CompareMirrorBatches { mirror: self.name().to_owned(), topic, partition, from, to }, 0)
+        };
+        // Each partition's next call, and how many of its records were found compacted.
+        let mut pending: VecDeque<_> = verified.ranges().into_iter().map(begin).collect();
+        let throttle = self.config.bytes_per_second;
+        let count_max = throttle
+            .map_or(BATCH_CALLS_MAX, |rate| ((rate / BATCH_CALL_BYTES) as usize).clamp(1, BATCH_CALLS_MAX));
+        let mut count = 1;
+        while !pending.is_empty() {
             let found = verified.kinds.entry(StateKind::Records).or_default();
-            let mut call =
-                CompareMirrorBatches { mirror: self.name().to_owned(), topic, partition, from, to };
-            let mut compacted = 0;
-            while call.from < to {
-                let step = match client.retry(|client| client.ask_mirror(None, &call)) {
-                    Ok(step) => step,
+            let (calls, compacted): (Vec<_>, Vec<_>) = pending.drain(..count.min(pending.len())).unzip();
+            let began = platform::elapsed();
+            let mut bytes = 0;
+            for ((call, mut compacted), step) in
+                calls.iter().zip(compacted).zip(client.ask_mirror_together(&calls))
+            {
+                let CompareMirrorBatches { topic, partition, from, to, .. } = call;
+                bytes += step.as_ref().map_or(0, |step| step.bytes);
+                match step {
                     Err(error) => {
-                        let text = format!("from offset {} on: {error}", call.from);
-                        found.add(Verdict::NotChecked, &call.topic, partition, text);
-                        break;
+                        found.add(
+                            Verdict::NotChecked,
+                            topic,
+                            partition,
+                            format!("from offset {from} on: {error}"),
+                        );
                     }
-                };
-                if let Some(offset) = step.difference {
-                    found.add(Verdict::Differs, &call.topic, partition, format!("first at offset {offset}"));
-                    break;
+                    Ok(ComparedBatches { difference: Some(offset), .. }) => {
+                        found.add(Verdict::Differs, topic, partition, format!("first at offset {offset}"));
+                    }
+                    Ok(step) => {
+                        advance(step.next.min(*to).0.abs_diff(from.0));
+                        compacted += step.compacted;
+                        if step.next < *to {
+                            pending.push_front((
+                                CompareMirrorBatches { from: step.next, ..call.clone() },
+                                compacted,
+                            ));
+                            continue;
+                        }
+                    }
                 }
-                advance(step.next.min(to).0.abs_diff(call.from.0));
-                compacted += step.compacted;
-                call.from = step.next;
-                if let Some(rate) = self.config.bytes_per_second {
-                    client.sleep(Duration::from_millis(step.bytes * 1000 / rate.max(1)));
+                if compacted > 0 {
+                    let text =
+                        format!("the log here is compacted, and lacks {}", counted(compacted, "record"));
+                    found.add(Verdict::NotChecked, topic, partition, text).impact = Impact::Nothing;
                 }
             }
-            if compacted > 0 {
-                let text = format!("the log here is compacted, and lacks {}", counted(compacted, "record"));
-                found.add(Verdict::NotChecked, &call.topic, partition, text).impact = Impact::Nothing;
+            let is_slow = platform::elapsed() > began + SLOW_CALLS;
+            count = if is_slow { count.div_ceil(2) } else { count_max.min(2 * count) };
+            if let Some(rate) = throttle {
+                client.sleep(Duration::from_millis(bytes * 1000 / rate.max(1)));
             }
         }
     }
@@ -207,8 +242,7 @@ impl Mirror {
         let own = names(&self.topics_in(&|state| state.is_read_only() || !is_cutover));
         let is_copying = !self.topics_in(&MirrorState::is_read_only).is_empty();
         let mut kinds = BTreeMap::new();
-        // The groups that read only other topics.
-        let mut unrelated = BTreeSet::new();
+        let mut calls = Vec::new();
         for (kind, _) in StateKind::ALL {
             if !is_whole && !kind.moves_with_topics() || exclusions.iter().any(|one| one.covers_all(kind)) {
                 continue;
@@ -224,26 +258,39 @@ impl Mirror {
                 StateKind::Topic => vec![Some(verify.topics.clone())],
                 _ => vec![Some(own.clone())],
             };
-            let mut found = Comparison::default();
-            for topics in scopes {
-                let call = CompareMirrorState {
-                    mirror: self.name().to_owned(),
-                    kind: kind.to_string(),
-                    topics,
-                    is_cutover,
-                };
-                found.merge(client.retry(|client| client.ask_mirror(None, &call))?);
+            kinds.insert(kind, Comparison::default());
+            calls.extend(scopes.into_iter().map(|topics| {
+                (
+                    kind,
+                    CompareMirrorState {
+                        mirror: self.name().to_owned(),
+                        kind: kind.to_string(),
+                        topics,
+                        is_cutover,
+                    },
+                )
+            }));
+        }
+        // Groups come after records, whose comparison lets the copy catch up: its end limits their offsets.
+        let stages = calls.chunk_by(|_, (kind, _)| *kind != StateKind::Group);
+        for some in stages.flat_map(|stage| stage.chunks(STATE_CALLS_MAX)) {
+            let (of, calls): (Vec<_>, Vec<_>) = some.iter().cloned().unzip();
+            for (kind, found) in of.into_iter().zip(client.ask_mirror_together(&calls)) {
+                kinds.entry(kind).or_default().merge(found?);
             }
+        }
+        // The groups that read only other topics.
+        let mut unrelated = BTreeSet::new();
+        for (&kind, found) in &mut kinds {
             let others = found.groups.extract_if(.., |one| !is_whole && one.offsets.is_empty());
             unrelated.extend(others.filter(|one| one.has_offsets).map(|one| one.name));
             found.differences.retain(|one| kind != StateKind::GroupSetting || !unrelated.contains(&one.name));
-            self.compare_groups(client, &mut found, is_cutover)?;
+            self.compare_groups(client, found, is_cutover)?;
             // Applications belong at the source until the cut-over.
             for one in found.differences.iter_mut().filter(|one| one.verdict == Verdict::InUse && is_copying)
             {
                 one.impact = Impact::Nothing;
             }
-            kinds.insert(kind, found);
         }
         Ok(Verified { kinds, exclusions, is_cutover })
     }

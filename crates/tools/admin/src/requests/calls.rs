@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chronik_calls::{Call, DescribeBalancer, Refusal, mirror};
 use chronik_types::{ErrorCode, NodeId};
+use futures_util::future::join_all;
 
 use super::{Client, Error, Topic};
 
@@ -93,6 +94,26 @@ impl Client {
         self.ask(node, "the mirrors", call).map_err(|error| match error {
             Error::Refused { code: ErrorCode::InvalidRequest, message: Some(why), .. } => Error::Mirror(why),
             other => other,
+        })
+    }
+
+    /// Like [`Client::ask_mirror`] with retries, for calls that change nothing and run at the same time. A broker
+    /// answers a connection's calls one by one, so each gets its own. The iterator repeats those that have failed.
+    pub(crate) fn ask_mirror_together<C: Call>(
+        &mut self,
+        calls: &[C],
+    ) -> impl Iterator<Item = Result<C::Answer, Error>> {
+        let together = if calls.len() > 1 { calls } else { &[] };
+        while self.siblings.len() < together.len() {
+            self.siblings.push(self.another());
+        }
+        let asked = self.siblings.iter().zip(together).map(|(sibling, call)| async move {
+            let channel = sibling.route.any().await.ok()?;
+            channel.request(i16::MAX, sibling.bootstrap.timeout, call.clone()).await.ok()?.result.ok()
+        });
+        let mut answers = self.block_on(join_all(asked)).into_iter();
+        calls.iter().map(move |call| {
+            answers.next().flatten().map_or_else(|| self.retry(|client| client.ask_mirror(None, call)), Ok)
         })
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chronik_admin::mirror::{Cutover, MirrorState, QUIET, names};
+use chronik_admin::mirror::{Cutover, MirrorState, names};
 use chronik_admin::text::{named, time};
 use chronik_admin::view::mirrors as view;
 use chronik_admin::{note, platform};
@@ -66,10 +66,10 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         let source = if cutover.fences { "refuses their producers" } else { "is no longer copied" };
         confirm(&format!("This moves {} here. Afterwards the source {source}.", named(&topics)))?;
     }
-    if !cutover.is_forced && !mirror.topics_in(&|state| state == MirrorState::Mirroring).is_empty() {
-        note!("watching the source for producers, for {} s", QUIET.as_secs());
-    }
-    let progress = mirror.check_cutover(&mut client, cutover)?;
+    let announce = |time: Duration| {
+        note!("watching the source for producers, for {} s", time.as_millis().div_ceil(1000));
+    };
+    let progress = mirror.check_cutover(&mut client, cutover, &announce)?;
     let unmoved = view::unmoved(&progress.unmoved);
     if unmoved.len > 0 {
         printer.rows(&unmoved)?;

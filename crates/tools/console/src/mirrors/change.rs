@@ -136,7 +136,7 @@ pub(crate) fn change(visit: &Visit) -> Result<Answer> {
         }
         Action::Cutover => {
             mirror.verify_cutover(&mut client, &Verify { wait: CUTOVER.lag_max, ..Verify::default() })?;
-            mirror.check_cutover(&mut client, CUTOVER)?;
+            mirror.check_cutover(&mut client, CUTOVER, &|_| {})?;
             mirror.cut_over(&mut client, CUTOVER)?;
             mirror.finish_cutover(&mut client, &[])?;
         }
