@@ -2,11 +2,13 @@
 
 import itertools
 import json
+import os
 import re
 
 import pytest
 
-from harness import client, shares, workers
+from faults import leader_changes
+from harness import client, load, shares, workers
 from harness.brokers import NODES, REPLICATED
 from harness.client import unique
 from harness.proc import eventually, wait_until
@@ -95,6 +97,23 @@ def test_each_kind_leads(servers, kinds, must_lead):
             return
         replace_leader(cluster, id_)
     pytest.fail(f"only {have_led} led in {TURNS_MAX} elections")
+
+
+@pytest.mark.long
+def test_each_kind_replicates_from_the_others(servers):
+    """Only two Chronik nodes stream to each other. With CHRONIK_BASELINE, node 3 runs that earlier build."""
+    cluster = servers.cluster(REPLICATED, kinds={1: "chronik", 2: "kafka", 3: "chronik"})
+    cluster.nodes[3].binary = os.environ.get("CHRONIK_BASELINE")
+    cluster.start()
+    topic = client.create_topic(cluster.bootstrap, "copied", assignment=[[1, 2, 3], [2, 3, 1], [3, 1, 2]])
+    writer = load.Writer(servers, cluster.bootstrap, load.partitions(topic, 3), rate=1000)
+    for fault in leader_changes.elect, leader_changes.move, leader_changes.elect:
+        load.wait_for_progress([writer])
+        fault(cluster)
+    load.wait_for_progress([writer])
+    writer.stop()
+    client.wait_in_sync(cluster)
+    load.verify(cluster.bootstrap, topic, [writer])
 
 
 @pytest.mark.long
