@@ -386,7 +386,8 @@ impl Lifecycle {
 
     /// Like [`Cluster::wait_for`], but ends early if metadata beyond `reported` is loaded during another broker's
     /// controlled shutdown. That broker may stop only when all others have reported that they know the new leaders. It
-    /// also ends early if this broker's cordons have changed, or an election waits for its log ends.
+    /// also ends early if this broker's cordons have changed, an election waits for its log ends, or it is no longer the
+    /// only broker: from then on it can be replaced within the failure timeout, and must know that.
     async fn until_next_heartbeat(&self, changed: &Wait, most: Duration, reported: Offset) {
         let mut deadline = self.cluster.env.sleep(most);
         let is_leaving = |broker: &Broker| broker.in_controlled_shutdown && !broker.fenced;
@@ -396,6 +397,7 @@ impl Lifecycle {
                 image.state.brokers().any(|one| is_leaving(one))
                     || self.replicas.unreported_cordons(image).is_some()
                     || self.awaiting_comparison(image).next().is_some()
+                    || self.heartbeat_interval() < most
             };
             if self.cluster.images.end() > reported && is_news(&self.cluster.image()) {
                 return;

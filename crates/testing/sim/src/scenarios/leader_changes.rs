@@ -91,8 +91,6 @@ impl Run {
             });
         }
         self.clients.run("c2", |here| here.produce_with_acks_one(acknowledged.clone(), ACKS_ONE));
-        // The first heartbeats of a broker that knows of no other announce no failure timeout.
-        self.cluster.run_for(600 * MS)?;
         for _ in 0..CHANGES {
             let before = acknowledged.times().len();
             self.cluster.expect_within(SETTLE_MAX, "whole, and taking records", |cluster| {
