@@ -193,7 +193,7 @@ impl Connection {
     /// Reserves memory for a partially received request of `size` bytes (`queued.max.request.bytes`). If that fails,
     /// returns `false` and wakes the task when it should retry.
     pub fn reserve_room(&mut self, size: usize, cx: &mut Context<'_>) -> bool {
-        if size <= SMALL_BYTES || self.arriving > 0 {
+        if size <= SMALL_BYTES || self.arriving > 0 || (size <= REQUEST_BYTES_MAX && self.is_streaming()) {
             return true;
         }
         loop {
@@ -385,7 +385,13 @@ impl Connection {
             || (self.is_authenticated()
                 && self.in_progress.len() < REQUESTS_MAX
                 && self.bytes < REQUEST_BYTES_MAX
-                && self.shared.in_flight.has_room())
+                && (self.shared.in_flight.has_room() || self.is_streaming()))
+    }
+
+    /// Whether the next request is a follower's confirmation. It is read regardless of the node's memory limit, since the
+    /// produce requests that hold the memory wait for it.
+    fn is_streaming(&self) -> bool {
+        self.in_progress.back().is_some_and(|last| last.is_streamed) && self.is_node()
     }
 
     fn is_throttled(&self) -> bool {

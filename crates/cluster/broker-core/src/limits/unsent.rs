@@ -178,7 +178,7 @@ impl Unread {
     }
 
     /// Returns the size of the buffers that are counted.
-    fn held(&self) -> usize {
+    pub fn held(&self) -> usize {
         self.own.bytes.load(Ordering::Relaxed)
     }
 

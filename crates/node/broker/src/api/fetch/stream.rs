@@ -10,13 +10,17 @@ use std::task::Poll;
 use std::time::Duration;
 
 use chronik_replica::partition::ReaderKind;
-use chronik_runtime::wait::{Wait, WaitOrDeadline};
+use chronik_runtime::wait::{Wait, WaitOrDeadline, unless};
 use chronik_types::ErrorCode;
 use chronik_wire::fetch::{FetchRequest, FetchResponse, STREAM_REQUESTS};
 
 use super::pass::Pass;
 use crate::context::RequestContext;
 use crate::reply::{Started, parked};
+
+/// No records are added while more bytes than this wait for the socket. On a full link they would gain nothing, and one
+/// busy partition would queue a whole window ahead of the others.
+const UNSENT_BYTES_MAX: usize = 128 << 10;
 
 /// Adds an authorized request to its connection's stream.
 pub(super) fn start(context: &RequestContext, request: FetchRequest) -> Started {
@@ -34,9 +38,7 @@ pub(super) fn start(context: &RequestContext, request: FetchRequest) -> Started 
     }
     let context = context.clone();
     parked(async move {
-        // This needs no waker: the connection polls a request when the one before it has been answered.
-        let is_oldest = || context.client.stream.lock().answered == turn;
-        poll_fn(|_| if is_oldest() { Poll::Ready(()) } else { Poll::Pending }).await;
+        polled_until(|| context.client.stream.lock().answered == turn).await;
         let response = Box::pin(answer(&context, epoch, max_wait)).await;
         context.client.stream.lock().answered += 1;
         response.unwrap_or_else(|code| FetchResponse::empty(code, 0))
@@ -78,10 +80,11 @@ async fn answer(
                 follower.heard.set_answered(follower.now + limits.max_wait);
             }
         }
+        let is_backed_up = client.unread.held() > UNSENT_BYTES_MAX;
         let next_send = {
             let stream = client.stream.lock();
             is_due |= stream.started - stream.answered > STREAM_REQUESTS;
-            limits.max_bytes = stream.window.room(limits.max_bytes);
+            limits.max_bytes = if is_backed_up { 0 } else { stream.window.room(limits.max_bytes) };
             limits.min_bytes = limits.max_bytes.min(limits.min_bytes).max(1);
             stream.window.next_send()
         };
@@ -116,6 +119,13 @@ async fn answer(
             session.watch.park(&wait);
         }
         let deadline = deadline.get_or_insert_with(|| env.sleep(limits.max_wait));
-        is_due = WaitOrDeadline { wait: &wait, deadline }.await != ErrorCode::None;
+        let drained = polled_until(|| is_backed_up && client.unread.held() <= UNSENT_BYTES_MAX);
+        is_due = unless(WaitOrDeadline { wait: &wait, deadline }, drained).await
+            == Some(ErrorCode::RequestTimedOut);
     }
+}
+
+/// Waits without a waker. The connection polls its oldest request whenever it has taken a response or written bytes.
+async fn polled_until(is_done: impl Fn() -> bool) {
+    poll_fn(|_| if is_done() { Poll::Ready(()) } else { Poll::Pending }).await;
 }
