@@ -136,14 +136,24 @@ impl Quorum {
         None
     }
 
-    /// Submits the commands whose leaders are ready, or whose time is up.
+    /// Submits the commands whose leaders are ready or replaced, or whose time is up.
     fn resume_deferred(&self, state: &mut State) {
         let now = self.env.elapsed();
-        let Some(ActiveController { handovers, .. }) = &mut state.controlling else { return };
+        let Some(controlling) = &mut state.controlling else { return };
+        let mut deferred = std::mem::take(&mut controlling.handovers.deferred);
+        let leads = |(leader, key): &Handover| {
+            controlling.state().find(*key).is_some_and(|it| it.2.leader == *leader)
+        };
+        // A leader that has been replaced meanwhile will never report, and its successor needs the whole time.
+        for outdated in deferred.iter_mut().filter(|it| !it.missing.iter().all(leads)) {
+            outdated.missing.clear();
+            outdated.submitted.decide_by = None;
+        }
         let is_due = |Deferred { submitted, missing, .. }: &mut Deferred| {
             missing.is_empty() || submitted.decide_by.is_none_or(|deadline| now >= deadline)
         };
-        let due: Vec<_> = handovers.deferred.extract_if(.., is_due).collect();
+        let due: Vec<_> = deferred.extract_if(.., is_due).collect();
+        controlling.handovers.deferred = deferred;
         for Deferred { submitted, missing, .. } in due {
             if let Some((leader, _)) = missing.first() {
                 tracing::info!(
