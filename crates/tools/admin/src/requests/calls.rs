@@ -103,15 +103,19 @@ impl Client {
         &mut self,
         calls: &[C],
     ) -> impl Iterator<Item = Result<C::Answer, Error>> {
-        let together = if calls.len() > 1 { calls } else { &[] };
-        while self.siblings.len() < together.len() {
-            self.siblings.push(self.another());
+        let together = if calls.len() > 1 && self.siblings.is_some() { calls } else { &[] };
+        let mut siblings = self.siblings.take();
+        if let Some(siblings) = siblings.as_mut().filter(|siblings| siblings.len() < together.len()) {
+            siblings.resize_with(together.len(), || self.another());
         }
-        let asked = self.siblings.iter().zip(together).map(|(sibling, call)| async move {
+        let asked = siblings.iter().flatten().zip(together).map(|(sibling, call)| async move {
             let channel = sibling.route.any().await.ok()?;
             channel.request(i16::MAX, sibling.bootstrap.timeout, call.clone()).await.ok()?.result.ok()
         });
-        let mut answers = self.block_on(join_all(asked)).into_iter();
+        let answers = self.block_on(join_all(asked));
+        // Their connections may be the cause, by using up `max.connections.per.ip`.
+        self.siblings = siblings.filter(|_| answers.iter().all(Option::is_some));
+        let mut answers = answers.into_iter();
         calls.iter().map(move |call| {
             answers.next().flatten().map_or_else(|| self.retry(|client| client.ask_mirror(None, call)), Ok)
         })

@@ -96,8 +96,8 @@ pub struct Client {
     tasks: Arc<Tasks>,
     route: Arc<MetadataRoute>,
     pub(crate) topics: TopicClient,
-    /// Clients with connections of their own, for calls that run at the same time.
-    siblings: Vec<Client>,
+    /// Clients with connections of their own, for calls that run at the same time. `None` once one has failed.
+    siblings: Option<Vec<Client>>,
     /// Set if it runs inside a node.
     pub(crate) visitor: Option<Arc<Visitor>>,
 }
@@ -137,7 +137,16 @@ impl Client {
             request_timeout: bootstrap.timeout,
             rack: None,
         };
-        Client { executor, connector, bootstrap, tasks, route, topics, siblings: Vec::new(), visitor: None }
+        Client {
+            executor,
+            connector,
+            bootstrap,
+            tasks,
+            route,
+            topics,
+            siblings: Some(Vec::new()),
+            visitor: None,
+        }
     }
 
     /// Creates a client of the same cluster, with connections of its own.
