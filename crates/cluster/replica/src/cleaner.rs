@@ -28,6 +28,9 @@ use crate::partitions::Partitions;
 use crate::removal::remove_later;
 use crate::schedule::{Next, Work};
 
+/// How often a throttled cleaner looks whether its limit has been raised, or it keeps deleted segments open.
+const THROTTLE_RECHECK: Duration = Duration::from_secs(1);
+
 /// The log cleaner, which tracks the logs being cleaned and the uncleanable ones.
 pub struct Cleaner {
     env: Arc<dyn Env>,
@@ -213,9 +216,13 @@ impl Cleaner {
                     return Err(error);
                 }
             }
-            let pause = pause(self, &config, io_bytes);
-            if !pause.is_zero() {
-                self.env.sleep(pause).await;
+            let mut pause = pause(self, &config, io_bytes);
+            while !pause.is_zero() && !cleaning.has_lost_input() && partition.is_open() {
+                self.env.sleep(pause.min(THROTTLE_RECHECK)).await;
+                pause = pause.saturating_sub(THROTTLE_RECHECK);
+                if self.config.load().cleaner.io_bytes_per_second > config.io_bytes_per_second {
+                    (pause, self.state.lock().free_at) = (Duration::ZERO, Duration::ZERO);
+                }
             }
         }
     }
