@@ -57,6 +57,7 @@ impl Copies {
                 running.push(Box::pin(async move { Event::Fetched(id, fetched.await) }));
             }
             if !fetcher.may_fetch() {
+                fetcher.probe_if_overdue(now);
                 continue;
             }
             let allowed = fetcher.throttled_until.max(self.throttled_until);

@@ -17,7 +17,7 @@ use chronik_runtime::owner::Party;
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{LeaderEpoch, Millis, Name, NodeId, Offset, TopicId};
-use chronik_wire::messages::{FetchRequest, FetchResponse};
+use chronik_wire::messages::{ApiVersionsRequest, FetchRequest, FetchResponse};
 use futures_util::future::{BoxFuture, join_all};
 
 use super::position::Position;
@@ -36,6 +36,10 @@ const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const GROUP_BYTES_MAX: u64 = 48 << 20;
 /// How long a response waits for the commit of the one before it. A partition that takes longer is fetched again later.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A request that partitions have to wait for is suspect after this time.
+const PROBE_AFTER: Duration = Duration::from_secs(2);
+/// Longer than a source may throttle a connection, since a probe that times out closes it.
+const PROBE_TIMEOUT: Duration = Duration::from_mins(2);
 /// The last version of Fetch that names topics, and the first with `last_fetched_epoch`.
 const BY_NAME: i16 = 12;
 
@@ -88,6 +92,8 @@ pub(super) struct Fetcher {
     /// Whether a request is out, or its response is not yet checked.
     pub(super) is_busy: bool,
     pub(super) is_appending: bool,
+    /// The elapsed time from which the connection may be probed, once for each request.
+    probe_at: Option<Duration>,
     /// A response that waits until the one before it is appended.
     pub(super) arrived: Option<Fetched>,
     /// The elapsed time at which the last response was checked.
@@ -155,6 +161,7 @@ impl Fetcher {
             leaving: BTreeMap::new(),
             is_busy: false,
             is_appending: false,
+            probe_at: None,
             arrived: None,
             checked_at: None,
             wanted_bytes: 0,
@@ -215,6 +222,18 @@ impl Fetcher {
     pub(super) fn may_fetch(&self) -> bool {
         self.is_idle()
             || !self.is_busy && !self.behind.is_empty() && self.leaving.is_empty() && !self.is_disconnected()
+    }
+
+    /// Sends something if new partitions wait for an overdue response. A host that has lost power while the fetch was
+    /// parked, and is back, resets the connection only then.
+    pub(super) fn probe_if_overdue(&mut self, now: Duration) {
+        if self.is_busy
+            && !self.due.is_empty()
+            && self.probe_at.take_if(|at| *at <= now).is_some()
+            && self.channel.is_open()
+        {
+            drop(self.channel.request(0, PROBE_TIMEOUT, ApiVersionsRequest::default()));
+        }
     }
 
     /// Ends a request whose response is checked. Returns its sample, unless it had to open the connection.
@@ -292,6 +311,7 @@ impl Fetcher {
         );
         let channel = Arc::clone(&self.channel);
         self.is_busy = true;
+        self.probe_at = Some(began + PROBE_AFTER);
         Box::pin(async move {
             let response = response.await.map_err(|error| explain(&channel.failed(error)));
             let waited = mirror.env().elapsed().saturating_sub(began);
