@@ -1,6 +1,6 @@
 """Replicas under Kafka's own tools: reassignments, elections, follower fetching, and brokers that come back.
 
-Each test has a cluster of four nodes. Node 4 is only a broker, so the quorum does not notice when it is away.
+Most tests have a cluster of four nodes. Node 4 is only a broker, so the quorum does not notice when it is away.
 """
 
 import json
@@ -14,6 +14,7 @@ from confluent_kafka.admin import NewPartitions, NewTopic
 
 from harness import client
 from harness.asserts import assert_contains
+from harness.brokers import REPLICATED
 from harness.options import sized
 from harness.proc import eventually, wait_until
 from harness.tools import command
@@ -298,3 +299,13 @@ def test_group_keeps_its_offset_after_a_bit_flips_in_the_coordinators_log(server
     consumer.close()
     assert committed.offset == 20
     victim.wait_for_output("records cannot be read")
+
+
+@pytest.mark.chronik_only
+def test_confirmations_are_read_while_producers_hold_all_request_memory(servers):
+    """Otherwise each commit would wait until all of a stream's parked fetches have timed out, which takes minutes."""
+    limits = {"queued.max.request.bytes": 1_000_000, "socket.request.max.bytes": 1_000_000,
+              "replica.fetch.wait.max.ms": 10_000}
+    nodes = servers.cluster(REPLICATED | limits).start()
+    topic = client.create_topic(nodes.bootstrap, "large", 1, 3)
+    client.produce(nodes.bootstrap, topic, [{"value": bytes(600_000)}] * 12, timeout=25)
