@@ -173,6 +173,9 @@ impl Quorum {
                     }
                 }),
             ),
+            Err(error) if error.is_disk_full() => {
+                tracing::info!(%error, "old segments of the metadata log stay until the disk has room");
+            }
             Err(error) => self.env.halt(&format!("old metadata log segments cannot be removed: {error}")),
         }
     }
