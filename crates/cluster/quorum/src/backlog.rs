@@ -65,6 +65,8 @@ pub(super) struct Submitted {
     pub(super) pending: Arc<Pending>,
     /// Set once it has waited for handovers: the elapsed time at which it is decided without them.
     pub(super) decide_by: Option<Duration>,
+    /// Whether that time has been put off, for handovers that it did not need at first.
+    pub(super) is_prolonged: bool,
 }
 
 /// The commands that are not decided to their end.

@@ -484,7 +484,13 @@ impl<A: Ask> Answer<A> {
         let pending = Pending::new();
         let asked = Answer { pending: Arc::clone(&pending), answer: std::marker::PhantomData };
         (
-            Submitted { subject: Subject::of(&command, failure_timeout), command, pending, decide_by: None },
+            Submitted {
+                subject: Subject::of(&command, failure_timeout),
+                command,
+                pending,
+                decide_by: None,
+                is_prolonged: false,
+            },
             asked,
         )
     }

@@ -154,8 +154,15 @@ impl Quorum {
         };
         let due: Vec<_> = deferred.extract_if(.., is_due).collect();
         controlling.handovers.deferred = deferred;
-        for Deferred { submitted, missing, .. } in due {
-            if let Some((leader, _)) = missing.first() {
+        for Deferred { mut submitted, missing, .. } in due {
+            let has_untold_leader = |controlling: &ActiveController| {
+                !controlling.missing_handovers(&submitted.command, self.env.now(), now).0.is_subset(&missing)
+            };
+            let is_late = submitted.decide_by.is_some_and(|deadline| now + DRAIN_MAX / 2 >= deadline);
+            if is_late && !submitted.is_prolonged && state.controlling.as_ref().is_some_and(has_untold_leader)
+            {
+                (submitted.decide_by, submitted.is_prolonged) = (None, true);
+            } else if let Some((leader, _)) = missing.first() {
                 tracing::info!(
                     %leader, partitions = missing.len(),
                     "leaders change before the followers have caught up: records acknowledged with acks=1 may be lost"
