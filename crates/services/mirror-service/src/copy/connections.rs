@@ -41,7 +41,7 @@ impl Copies {
         }
     }
 
-    /// Starts the requests that are due. Returns the elapsed time at which a throttle allows another.
+    /// Starts the requests that are due. Returns the elapsed time at which a throttle ends or a probe is due.
     pub(super) fn start_fetches<'a>(
         &mut self,
         mirror: &'a Mirror,
@@ -57,7 +57,7 @@ impl Copies {
                 running.push(Box::pin(async move { Event::Fetched(id, fetched.await) }));
             }
             if !fetcher.may_fetch() {
-                fetcher.probe_if_overdue(now);
+                wake = wake.into_iter().chain(fetcher.probe_if_overdue(now)).min();
                 continue;
             }
             let allowed = fetcher.throttled_until.max(self.throttled_until);

@@ -225,15 +225,15 @@ impl Fetcher {
     }
 
     /// Sends something if new partitions wait for an overdue response. A host that has lost power while the fetch was
-    /// parked, and is back, resets the connection only then.
-    pub(super) fn probe_if_overdue(&mut self, now: Duration) {
-        if self.is_busy
-            && !self.due.is_empty()
-            && self.probe_at.take_if(|at| *at <= now).is_some()
-            && self.channel.is_open()
-        {
+    /// parked, and is back, resets the connection only then. Returns the elapsed time at which to call this again.
+    pub(super) fn probe_if_overdue(&mut self, now: Duration) -> Option<Duration> {
+        if !self.is_busy || self.due.is_empty() || !self.channel.is_open() {
+            return None;
+        }
+        if self.probe_at.take_if(|at| *at <= now).is_some() {
             drop(self.channel.request(0, PROBE_TIMEOUT, ApiVersionsRequest::default()));
         }
+        self.probe_at
     }
 
     /// Ends a request whose response is checked. Returns its sample, unless it had to open the connection.

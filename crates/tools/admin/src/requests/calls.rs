@@ -98,7 +98,7 @@ impl Client {
     }
 
     /// Like [`Client::ask_mirror`] with retries, for calls that change nothing and run at the same time. A broker
-    /// answers a connection's calls one by one, so each gets its own. The iterator repeats those that have failed.
+    /// answers a connection's calls one by one, so each gets its own. The iterator repeats all if one has failed.
     pub(crate) fn ask_mirror_together<C: Call>(
         &mut self,
         calls: &[C],
@@ -112,9 +112,13 @@ impl Client {
             let channel = sibling.route.any().await.ok()?;
             channel.request(i16::MAX, sibling.bootstrap.timeout, call.clone()).await.ok()?.result.ok()
         });
-        let answers = self.block_on(join_all(asked));
-        // Their connections may be the cause, by using up `max.connections.per.ip`.
-        self.siblings = siblings.filter(|_| answers.iter().all(Option::is_some));
+        let mut answers = self.block_on(join_all(asked));
+        if answers.iter().all(Option::is_some) {
+            self.siblings = siblings;
+        } else {
+            // Their connections may have used up `max.connections.per.ip`, which also spoils the other answers.
+            answers.clear();
+        }
         let mut answers = answers.into_iter();
         calls.iter().map(move |call| {
             answers.next().flatten().map_or_else(|| self.retry(|client| client.ask_mirror(None, call)), Ok)
