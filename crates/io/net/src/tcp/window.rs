@@ -19,6 +19,8 @@ const NEAR_BYTES: u32 = 100 << 10;
 const NEAR_NODE_BYTES: u32 = 512 << 10;
 /// What the kernel holds for a far client beyond the bytes in flight, and so for one that has stopped reading.
 pub(super) const UNSENT_BYTES_MAX: u32 = 128 << 10;
+/// The same for a far follower. On a full link, a commit of any partition waits behind these bytes.
+const NODE_UNSENT_BYTES_MAX: u32 = 512 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SendBuffer {
@@ -32,7 +34,7 @@ impl SendBuffer {
     fn choose(round_trip: Duration, is_node: bool, queue_delay: Duration) -> SendBuffer {
         match is_node {
             true if round_trip < NEAR => SendBuffer::Fixed(NEAR_NODE_BYTES),
-            true => SendBuffer::Growing { unsent_bytes_max: None },
+            true => SendBuffer::Growing { unsent_bytes_max: Some(NODE_UNSENT_BYTES_MAX) },
             // A near client that connects while the link is full has the queue in all of its round trips.
             false if round_trip < NEAR + queue_delay * 5 / 4 => SendBuffer::Fixed(NEAR_BYTES),
             false => SendBuffer::OF_LISTENER,

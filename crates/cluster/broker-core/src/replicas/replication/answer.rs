@@ -50,14 +50,21 @@ enum FollowUp {
 /// What is left to do for the responses that share one sync.
 #[derive(Default)]
 pub(super) struct Round {
-    /// Whether a response had records, be they void.
-    pub(super) has_records: bool,
+    /// The size of the records, including void ones.
+    bytes: usize,
     syncs: ByKey<Arc<Partition>>,
     diverged: Vec<(Key, Option<EpochEnd>)>,
     starting_over: Vec<(Key, Offset, Option<Verified>)>,
     /// The partitions that go to the catch-up fetcher, or back from it.
     leaving: Keys,
     backlog_bytes: usize,
+}
+
+impl Round {
+    /// Returns the bytes that were received, and the number of partitions to sync.
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.bytes, self.syncs.len())
+    }
 }
 
 impl Fetcher {
@@ -69,7 +76,7 @@ impl Fetcher {
                 let committed = data.high_watermark;
                 let records = data.records.take().unwrap_or_default();
                 let is_streamed = data.continued_offset != Offset::NONE && !records.is_empty();
-                round.has_records |= !records.is_empty();
+                round.bytes += records.len();
                 let is_backlog = self.inbox.is_catch_up() && records.len() >= BACKLOG_BYTES_MIN;
                 // Verifying old messages decompresses them, which is too slow for this thread.
                 let records = if Message::parse(&records).is_ok() {

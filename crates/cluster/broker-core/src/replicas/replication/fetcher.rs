@@ -43,6 +43,8 @@ const HELD_BACK_MAX: Duration = Duration::from_secs(1);
 const NEVER: Duration = Duration::MAX;
 /// The wait between two attempts to add partitions that send no request, so that other tasks get the thread.
 const YIELD: Duration = Duration::from_millis(1);
+/// A stream's window holds what the follower appends and syncs in this time.
+const ROUND_TIME: Duration = Duration::from_millis(100);
 /// The most partitions that one request adds to the session.
 const ADDED_MAX: usize = 2000;
 
@@ -72,6 +74,10 @@ pub(super) struct Fetcher {
     in_flight: VecDeque<InFlight>,
     /// Whether the leader has agreed to a stream in this session.
     is_streamed: bool,
+    /// In a stream, the session epoch of the last request that is known to have taken effect.
+    applied_epoch: i32,
+    /// The most bytes that a stream may send ahead, by the speed of the last round ([`window_after`]).
+    window_bytes: u32,
     /// Whether the leader has yet to be told that records have been processed, which makes room in its window.
     has_made_room: bool,
     /// Whether a partition has got its first consumer since the last request.
@@ -117,6 +123,8 @@ pub(super) async fn run(replicas: Arc<Replicas>, inbox: Arc<Inbox>) {
         skips: Skips::default(),
         in_flight: VecDeque::new(),
         is_streamed: false,
+        applied_epoch: -1,
+        window_bytes: u32::MAX,
         has_made_room: false,
         has_new_consumer: false,
         failures: 0,
@@ -156,6 +164,7 @@ impl Fetcher {
 
     /// Processes the oldest response, and those behind it that have arrived, with one sync.
     async fn run_round(&mut self, mut answer: Result<FetchResponse, CallError>) {
+        let began = self.replicas.cluster.env.elapsed();
         let mut round = Round::default();
         let error = loop {
             match answer {
@@ -167,8 +176,14 @@ impl Fetcher {
             let Some(Poll::Ready(next)) = next.await else { break None };
             answer = next;
         };
-        self.has_made_room |= round.has_records;
+        let (bytes, partitions) = round.size();
+        self.has_made_room |= bytes > 0;
         self.finish(round).await;
+        // No producer waits for the rounds of a catch-up fetcher.
+        if bytes > 0 && !self.inbox.is_catch_up() {
+            let took = self.replicas.cluster.env.elapsed().saturating_sub(began);
+            self.window_bytes = window_after(bytes, took, partitions, self.config().partition_bytes_max);
+        }
         match error {
             Some(error) => self.lost(&error).await,
             None => self.note_answered(),
@@ -178,7 +193,11 @@ impl Fetcher {
     async fn receive(&mut self, response: FetchResponse, round: &mut Round) {
         let epoch = self.in_flight.pop_front().map_or(0, |request| request.session_epoch);
         self.failures = 0;
-        self.replicas.cluster.health.responsive.lock().insert(self.leader());
+        // A leader that no request reaches goes on answering those in its reserve.
+        let applied_before = std::mem::replace(&mut self.applied_epoch, response.stream_epoch);
+        if response.stream_epoch <= 0 || response.stream_epoch != applied_before {
+            self.replicas.cluster.health.responsive.lock().insert(self.leader());
+        }
         self.is_streamed = response.stream_epoch >= 0 && response.error_code.is_none();
         if let Err(code) = self.session.answered(epoch, response.error_code, response.session_id) {
             tracing::debug!(leader = %self.leader(), %code, "the leader refuses the fetch session");
@@ -336,6 +355,9 @@ impl Fetcher {
     fn send(&self, channel: &Arc<Channel>, asking: SessionRequest, may_wait: bool) -> InFlight {
         let mut config = self.config();
         config.wait_ms = if may_wait { config.wait_ms } else { 0 };
+        if self.is_streamed {
+            config.response_bytes_max = config.response_bytes_max.min(self.window_bytes);
+        }
         let session_epoch = asking.epoch;
         let oldest = self.in_flight.front().map_or(session_epoch, |request| request.session_epoch);
         let stream_epoch = if self.is_streamed || session_epoch == 0 { oldest } else { -1 };
@@ -556,6 +578,14 @@ impl Fetcher {
     }
 }
 
+/// Returns a stream's window after a round that has synced `bytes` of so many `partitions`. More than a slow disk takes
+/// would only make all partitions wait behind a busy one. It is never below what a single response could have held.
+fn window_after(bytes: usize, took: Duration, partitions: usize, partition_bytes_max: u32) -> u32 {
+    let by_speed = bytes as u128 * ROUND_TIME.as_micros() / took.as_micros().max(1);
+    let least = partitions.max(1) as u128 * u128::from(partition_bytes_max);
+    u32::try_from(by_speed.max(least)).unwrap_or(u32::MAX)
+}
+
 fn request(
     asking: SessionRequest,
     config: &ReplicationConfig,
@@ -578,5 +608,19 @@ fn request(
         FetchRequest { replica_state: state, ..request }
     } else {
         FetchRequest { replica_id: id, ..request }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_window_follows_the_disk_down_to_a_single_response() {
+        let window = |ms, partitions| window_after(10_000, Duration::from_millis(ms), partitions, 1000);
+        assert_eq!(
+            [window(10, 1), window(400, 1), window(4000, 1), window(4000, 7)],
+            [100_000, 2500, 1000, 7000]
+        );
     }
 }
