@@ -46,6 +46,8 @@ struct Deferred {
     missing: BTreeSet<Handover>,
     /// When they are to start, in elapsed time.
     start: Duration,
+    /// The brokers that were active when it was set aside.
+    active: Vec<NodeId>,
 }
 
 /// The planned changes of leader.
@@ -68,6 +70,10 @@ impl Handovers {
 }
 
 impl ActiveController {
+    fn active_brokers(&self) -> Vec<NodeId> {
+        self.state().brokers().filter(|broker| broker.is_active()).map(|broker| broker.id).collect()
+    }
+
     /// Returns the handovers that `command` needs and that are not ready, and how long they may take.
     fn missing_handovers(
         &self,
@@ -132,7 +138,8 @@ impl Quorum {
         let last_told = leaders.map(|leader| leader.next_heartbeat).max();
         let latest = submitted.decide_by.map(|deadline| deadline.saturating_sub(DRAIN_MAX));
         let start = last_told.min(latest).unwrap_or(now);
-        controlling.handovers.deferred.push(Deferred { submitted, missing, start });
+        let active = controlling.active_brokers();
+        controlling.handovers.deferred.push(Deferred { submitted, missing, start, active });
         None
     }
 
@@ -141,6 +148,13 @@ impl Quorum {
         let now = self.env.elapsed();
         let Some(controlling) = &mut state.controlling else { return };
         let mut deferred = std::mem::take(&mut controlling.handovers.deferred);
+        // The balancer begins nothing just after a broker has left or returned. It plans again instead.
+        let is_overtaken = |it: &mut Deferred| {
+            matches!(it.submitted.command, Command::Balance(_)) && it.active != controlling.active_brokers()
+        };
+        for overtaken in deferred.extract_if(.., is_overtaken) {
+            overtaken.submitted.pending.refuse(ErrorCode::OperationNotAttempted);
+        }
         let leads = |(leader, key): &Handover| {
             controlling.state().find(*key).is_some_and(|it| it.2.leader == *leader)
         };
