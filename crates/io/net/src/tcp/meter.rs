@@ -128,7 +128,8 @@ impl Meter {
         self.period.bytes += bytes as u64;
         if let Some((since, (_, info))) = self.waiting_since.take().zip(self.sampled.as_ref()) {
             // In a longer wait, one of the two processes was busy with something else.
-            self.period.waited += (now - since).min(info.receive_round_trip.max(info.round_trip_min) * 2);
+            let longest = info.receive_round_trip.max(info.round_trip_min) * 2;
+            self.period.waited += (now - since).min(longest);
         }
         if self.sampled.as_ref().is_none_or(|(at, _)| now >= *at + SAMPLE_INTERVAL) {
             self.sample(stream, now);

@@ -303,7 +303,8 @@ impl Fetcher {
                 ..Default::default()
             }
         };
-        let (sent, began) = (mirror.env().now(), mirror.env().elapsed());
+        let sent = mirror.env().now();
+        let began = mirror.env().elapsed();
         let response = self.channel.ask_up_to(
             if self.id.group.has_topic_ids { i16::MAX } else { BY_NAME },
             TIMEOUT,
