@@ -61,8 +61,6 @@ pub enum Purpose {
     Load,
     /// A partition leader's requests to a transaction coordinator.
     Transactions,
-    /// The same requests, when they are repeated because the previous transaction was still completing.
-    TransactionRetries,
     /// Transaction markers from a coordinator to the partition leaders.
     Markers,
     /// Requests to a share coordinator.
@@ -91,7 +89,6 @@ impl Purpose {
                 Destination::Controller
             }
             Purpose::Transactions
-            | Purpose::TransactionRetries
             | Purpose::Markers
             | Purpose::ShareState
             | Purpose::Liveness

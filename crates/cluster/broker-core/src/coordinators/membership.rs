@@ -33,9 +33,8 @@ pub async fn ask(coordinators: &Arc<Coordinators>, request: &Partitions) -> Vec<
     let began = coordinators.cluster.env.elapsed();
     let deadline = began + Duration::from_millis(config.transactions.retry_max_ms);
     let pause_max = Duration::from_millis(config.transactions.retry_pause_ms);
-    let mut purpose = Purpose::Transactions;
     loop {
-        let codes = once(coordinators, request, purpose).await;
+        let codes = once(coordinators, request).await;
         let codes = codes.unwrap_or_else(|code| vec![code; request.partitions.len()]);
         let may_change =
             request.inclusion != Inclusion::Verify && codes.contains(&ErrorCode::ConcurrentTransactions);
@@ -45,24 +44,20 @@ pub async fn ask(coordinators: &Arc<Coordinators>, request: &Partitions) -> Vec<
             return codes;
         }
         coordinators.cluster.env.sleep(pause).await;
-        // A retry is answered after a commit. Other producers' refusals, which need none, must not queue behind it.
-        purpose = Purpose::TransactionRetries;
     }
 }
 
-async fn once(
-    coordinators: &Arc<Coordinators>,
-    request: &Partitions,
-    purpose: Purpose,
-) -> Result<Vec<ErrorCode>, ErrorCode> {
+async fn once(coordinators: &Arc<Coordinators>, request: &Partitions) -> Result<Vec<ErrorCode>, ErrorCode> {
     let leader = CoordinatorTopic::TRANSACTIONS.leader(&coordinators.cluster.image().state, &request.id);
     let leader = leader.ok_or(ErrorCode::CoordinatorNotAvailable)?;
     if leader == coordinators.cluster.node_id() {
         let shard = coordinators.shard_of::<TransactionShard>(&request.id)?;
         return shard.ask(&**coordinators, request.clone().into()).await.and_then(Partitions::reply);
     }
-    let channel =
-        coordinators.cluster.channel_to(leader, purpose).ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let channel = coordinators
+        .cluster
+        .channel_to(leader, Purpose::Transactions)
+        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let message = message(request);
     let answer = channel.ask(ANSWER_MAX, move |_| message).await.map_err(|error| {
         tracing::debug!(%leader, %error, "the transaction coordinator did not respond");
