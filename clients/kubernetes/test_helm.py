@@ -252,6 +252,27 @@ def test_a_cluster_lives_through_its_operations(release, kubelet, load):
 
 
 @pytest.mark.long
+def test_a_lost_quorum_is_recovered_in_the_pods(release):
+    def switch(value, then=""):
+        release.follow(f"maintenance={value}")
+        release.run(then)
+        release.replaced(lambda: release.follow("delete pods --selector"), *PODS)
+
+    install_as_in_the_guide(release)
+    release.chronik("produce", "orders", stdin="coffee\n")
+    switch("true", then="kubectl delete pvc data-0-kafka-{0,1} --wait=false")
+    assert_contains(release.follow("recover-quorum --config"), "brokers 0,1,2")
+    release.follow("recover-quorum --execute")
+    assert_contains(release.follow("recover-quorum --rejoin"), "has no metadata")
+    release.chronik("cluster", "recover-quorum", "--rejoin", "--execute",
+                    "--config=/etc/chronik/config/node-1.properties", pod="kafka-1")
+    switch("false")
+    release.settled(3)
+    release.chronik("cluster", "recovery", "--confirm")
+    assert_contains(release.chronik("consume", "orders"), "coffee")
+
+
+@pytest.mark.long
 def test_a_cluster_on_a_platform_grows_its_volumes_and_is_uninstalled(release, kubelet, load):
     release.plane.call("POST", "/apis/storage.k8s.io/v1/storageclasses", {
         "metadata": {"name": "growing"}, "provisioner": "stand-in", "allowVolumeExpansion": True})

@@ -13,6 +13,8 @@ clusterId: ""
 clusterDomain: cluster.local
 # Keys of server.properties. They override those of the chart, and `null` removes one. Secrets must be `${env:NAME}` or `${dir:FOLDER:FILE}`.
 config: {}
+# Keep the pods and their volumes, but run no node in them, so that `chronik cluster recover-quorum` can.
+maintenance: false
 # Labels of everything that the chart creates, including the pods.
 labels: {}
 

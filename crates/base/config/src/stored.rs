@@ -11,7 +11,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use chronik_types::{LeaderEpoch, Millis, ProducerId, TopicId};
+use chronik_types::{LeaderEpoch, Millis, NodeId, ProducerId, TopicId};
 
 use crate::{Lookup, MirrorState};
 
@@ -26,6 +26,7 @@ pub(crate) fn is_readable(key: &str, value: &str) -> bool {
         MirroredTopic::KEY => MirroredTopic::decode(value).is_some(),
         CopiedSettings::KEY => CopiedSettings::decode(value).is_some(),
         TableOrigin::KEY => TableOrigin::decode(value).is_some(),
+        QuorumRecovery::KEY => QuorumRecovery::decode(value).is_some(),
         MirrorSources::KEY => MirrorSources::decode(value).is_some(),
         DeletedCopies::KEY => DeletedCopies::decode(value).is_some(),
         ProducerIdMin::KEY => ProducerIdMin::decode(value).is_some(),
@@ -304,6 +305,47 @@ impl Stored for DeletedCopies {
 
     fn read(fields: &Fields<'_>) -> Option<Self> {
         fields.all("t").map(DeletedCopies)
+    }
+}
+
+/// Of the cluster: the last recovery of its quorum.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QuorumRecovery {
+    /// When the last record of the recovered metadata was written.
+    pub copy_written: Millis,
+    /// Brokers that the elections wait for, although they may not be registered.
+    pub awaited: BTreeSet<NodeId>,
+    /// Brokers that they do not wait for.
+    pub excluded: BTreeSet<NodeId>,
+    pub is_confirmed: bool,
+}
+
+impl QuorumRecovery {
+    /// Whether the cluster's records say that a recovery waits for the operator's confirmation.
+    pub fn is_pending(cluster: &dyn Lookup) -> bool {
+        Self::of(cluster).is_some_and(|recovery| !recovery.is_confirmed)
+    }
+}
+
+impl Stored for QuorumRecovery {
+    const KEY: &str = "chronik.state.quorum.recovery";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("copy_written", [self.copy_written]);
+        fields.add("awaited", &self.awaited);
+        fields.add("excluded", &self.excluded);
+        fields.add("is_confirmed", [self.is_confirmed]);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        let brokers = |name| Some(fields.all(name)?.into_iter().map(NodeId).collect());
+        Some(QuorumRecovery {
+            copy_written: Millis(fields.one("copy_written")?),
+            awaited: brokers("awaited")?,
+            excluded: brokers("excluded")?,
+            is_confirmed: fields.one("is_confirmed")?,
+        })
     }
 }
 

@@ -197,6 +197,7 @@ impl Quorum {
     /// Truncates the log to `end`, including batches that are still waiting for disk space.
     fn truncate(&self, state: &mut State, end: Offset) {
         debug_assert!(end >= state.builder.end(), "metadata that was applied is never truncated");
+        state.history.truncate(end);
         state.unappended.retain(|bytes| Header::parse(bytes).is_ok_and(|header| header.base_offset() < end));
         if let Err(error) = state.store.lower_log_bounds(&state.log, end) {
             return self.env.halt(&format!("metadata log cannot be truncated: {error}"));

@@ -34,6 +34,7 @@ impl Quorum {
         };
         // A node that appends has given up any snapshot that it was fetching.
         state.snapshots.fetched = None;
+        state.history.append(&bytes);
         state.unappended.push_back(bytes);
         self.append_pending(state);
     }
@@ -128,6 +129,7 @@ impl Quorum {
             state.store.record_log_bounds(&state.log);
         }
         self.report_durable(&mut state);
+        state.note_committed();
         let is_due = state.dirty;
         state.syncing = is_due;
         self.settle(state);

@@ -16,6 +16,7 @@ use chronik_records::batch::BatchIter;
 use chronik_types::{LeaderEpoch, Offset};
 
 use super::batches::{Fault, READ_BYTES, control_records, corrupt, for_each_record, read_batches};
+use super::history::{self, History};
 use super::inputs::Boot;
 use super::snapshot_reader::Content;
 use super::snapshots::{self, Snapshots};
@@ -24,6 +25,7 @@ use super::{damage, features};
 
 pub(super) struct Booted {
     pub(super) log: Log,
+    pub(super) history: History,
     pub(super) store: Store,
     pub(super) options: RaftOptions,
     pub(super) raft: chronik_raft::Boot,
@@ -88,18 +90,27 @@ pub(super) fn load(boot: Boot) -> Result<Booted, LogError> {
             damage::truncate_unknown_epoch(&boot, &store, &mut log, &mut found.state, state.epoch)?;
     }
     store.record_log_bounds(&log);
+    let committed = history::read_committed(&boot.bounds, found.state.end)?;
+    let mut history = found.history;
+    history.truncate(found.state.end);
+    history.committed = history.committed.max(committed);
+    if !chronik_types::planted!(MixHistories) {
+        found.state.committed = committed;
+    }
     let raft = chronik_raft::Boot { quorum_state, log: found.state, has_lost_log };
     let snapshots = Snapshots::new(boot.snapshots);
-    Ok(Booted { log, store, options: boot.raft, raft, builder, snapshots })
+    Ok(Booted { log, history, store, options: boot.raft, raft, builder, snapshots })
 }
 
 #[derive(Default)]
 struct Found {
     state: LogState,
+    history: History,
 }
 
 impl Found {
     fn note_snapshot(&mut self, id: SnapshotId, content: Content) {
+        self.history = content.history(id);
         let last = Offset(id.offset.0 - 1);
         self.state.kraft_versions.extend(content.kraft_version.map(|version| (last, version)));
         self.state.voter_sets.extend(content.voters.map(|voters| (last, voters)));
@@ -113,6 +124,7 @@ impl Found {
         let mut at = self.state.start;
         while at < log.end_offset() {
             let bytes = read_batches(log, at, log.end_offset(), READ_BYTES)?;
+            self.history.append(&bytes);
             for batch in BatchIter::new(&bytes) {
                 let batch = batch.map_err(|error| corrupt(log.dir(), &error))?;
                 let header = batch.header();

@@ -39,6 +39,7 @@ impl State {
 impl Quorum {
     pub(super) fn committed(&self, state: &mut State, high_watermark: Offset) {
         state.committed = high_watermark;
+        state.note_committed();
         self.apply_more(state);
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::Arc;
 
-use chronik_raft::{Address, is_top_level};
+use chronik_raft::{Address, OTHER_HISTORY, is_top_level};
 use chronik_types::ErrorCode;
 use parking_lot::Mutex;
 
@@ -26,6 +26,14 @@ pub struct Contacts(Mutex<BTreeMap<(Arc<str>, u16), Contact>>);
 impl Contacts {
     /// Records a response from `at` with the given error code.
     pub(super) fn answered(&self, at: &Address, error: ErrorCode) {
+        if error == OTHER_HISTORY && !self.has_other_history(at) {
+            tracing::error!(
+                controller = %format_args!("{}:{}", at.host, at.port),
+                "this controller's metadata log has another history than this node's: one of them was lost, restored or \
+                 recovered. They refuse each other, and nothing is deleted. After a recovery, stop all nodes that were \
+                 not part of it, and start them again. Otherwise see `chronik cluster recover-quorum --help`"
+            );
+        }
         // Errors that are not top-level are a normal part of an election.
         self.keep(at, if is_top_level(error) { Contact::Refused(error) } else { Contact::Answered });
     }
@@ -49,6 +57,16 @@ impl Contacts {
         matches!(self.0.lock().get(&(Arc::clone(host), port)), Some(Contact::Silent(_)))
     }
 
+    /// Whether this address has refused the last request for the history of this node's log.
+    pub(super) fn has_other_history(&self, at: &Address) -> bool {
+        self.0.lock().get(&(Arc::clone(&at.host), at.port)) == Some(&Contact::Refused(OTHER_HISTORY))
+    }
+
+    /// Whether any address has.
+    pub fn has_met_other_history(&self) -> bool {
+        self.0.lock().values().any(|contact| *contact == Contact::Refused(OTHER_HISTORY))
+    }
+
     /// Returns the first address in `asked` if all of them reported a different cluster id.
     pub fn of_another_cluster(&self, asked: &[(Arc<str>, u16)]) -> Option<(Arc<str>, u16)> {
         let contacts = self.0.lock();
@@ -67,6 +85,7 @@ impl Contacts {
                 Contact::Refused(ErrorCode::InconsistentClusterId) => {
                     "belongs to another cluster (INCONSISTENT_CLUSTER_ID)".to_owned()
                 }
+                Contact::Refused(OTHER_HISTORY) => "has another history of the metadata log".to_owned(),
                 Contact::Refused(code) => format!("refuses this node ({code})"),
             };
             let between = if text.is_empty() { "" } else { ", " };

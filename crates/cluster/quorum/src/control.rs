@@ -298,6 +298,7 @@ impl Quorum {
         let command = MaintainInternalTopics { is_broker: state.controller_options.is_combined };
         if controlling.backlog.is_empty()
             && !state.is_waiting_for_disk()
+            && !controlling.state().is_recovering()
             && command.is_due(controlling.state(), &state.controller_options.cluster)
         {
             let asked = self.ask_locked(state, command);

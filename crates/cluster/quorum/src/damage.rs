@@ -22,9 +22,7 @@ use super::snapshot_reader::Content;
 use super::store::Store;
 
 /// Marker file next to the metadata log: this voter lost acknowledged records and has not caught up yet.
-const CATCHING_UP_MARKER: &str = "catching-up";
-/// Marker file created by an operator: truncate the log at the damage, even though no other node has a copy.
-const TRUNCATE_MARKER: &str = "cut-damaged-log";
+pub(super) const CATCHING_UP_MARKER: &str = "catching-up";
 
 /// Returns the latest intact snapshot, and the end offset of the newest damaged one (zero if none).
 pub(super) fn latest_snapshot(
@@ -54,6 +52,9 @@ pub(super) fn open_log(
 ) -> Result<(Log, bool), LogError> {
     let known = boot.bounds.get(TopicId::METADATA, PartitionIndex(0));
     let known_durable = known.map_or(boot.recovery_point, |known| known.end).max(lost);
+    let covered = found.snapshot.map_or(Offset::ZERO, |id| id.offset);
+    // A recovery has replaced the log with a snapshot far beyond its end.
+    let known_durable = if known_durable < covered { Offset::ZERO } else { known_durable };
     let was_forgotten = store.exists(CATCHING_UP_MARKER)?;
     let mut open = open(boot, known_durable);
     if chronik_types::planted!(TrustDamagedLog) {
@@ -64,7 +65,6 @@ pub(super) fn open_log(
         Some(log) => Ok((log, Recovery::default())),
         None => Log::open(&boot.files, open.clone()),
     };
-    let covered = found.snapshot.map_or(Offset::ZERO, |id| id.offset);
     let damage = match opened {
         Ok((log, recovery)) if log.start_offset() <= covered || lost == Offset::ZERO => {
             log_recovery(&recovery);
@@ -81,7 +81,7 @@ pub(super) fn open_log(
     let voters = voters(boot, found)?;
     let own = boot.raft.key();
     let votes = boot.raft.can_vote && voters.contains(own);
-    if votes && voters.len() == 1 && !store.exists(TRUNCATE_MARKER)? {
+    if votes && voters.len() == 1 {
         return Err(advise(damage, store));
     }
     if boot.raft.can_vote && voters.len() > 1 {
@@ -96,7 +96,6 @@ pub(super) fn open_log(
     if log.start_offset() > covered {
         log.truncate_fully_and_start_at(covered, boot.now)?;
     }
-    store.remove(TRUNCATE_MARKER)?;
     Ok((log, boot.raft.can_vote && voters.len() > 1))
 }
 
@@ -208,15 +207,13 @@ fn voters(boot: &Boot, found: &LogState) -> Result<VoterSet, LogError> {
 
 /// Adds recovery instructions for a single-controller cluster to the error.
 fn advise(damage: LogError, store: &Store) -> LogError {
-    let (path, offset) = match &damage {
-        LogError::Damaged { path, offset, .. } => (path.clone(), *offset),
-        _ => (store.dir().to_path_buf(), Offset::ZERO),
+    let path = match &damage {
+        LogError::Damaged { path, .. } => path.clone(),
+        _ => store.dir().to_path_buf(),
     };
     let reason = format!(
-        "{damage}. Nothing was changed, and no other controller has a copy: restore the file from a backup. To go on with the \
-         metadata up to offset {offset} only, make an empty file {} and start again: topics that were created later are then \
-         kept, with their records, in directories that end in -stray",
-        store.path(TRUNCATE_MARKER).display()
+        "{damage}. Nothing was changed, and no other controller has a copy. `chronik cluster recover-quorum` goes on with \
+         a broker's copy, a backup, or the part before the damage"
     );
     LogError::Corrupt { path, reason }
 }

@@ -18,7 +18,9 @@ mod contacts;
 mod control;
 mod damage;
 mod features;
+mod guard;
 mod handover;
+pub mod history;
 mod image_loader;
 mod inputs;
 mod inspect;
@@ -28,6 +30,7 @@ mod messages;
 pub mod metadata_batch;
 mod net;
 mod planted;
+pub mod recovery;
 pub mod reserve;
 mod room;
 mod silence;
@@ -106,6 +109,7 @@ pub struct Quorum {
 struct State {
     raft: Raft,
     log: Log,
+    history: history::History,
     store: Store,
     syncing: bool,
     dirty: bool,
@@ -178,6 +182,7 @@ impl Quorum {
         let state = State {
             raft,
             log: booted.log,
+            history: booted.history,
             store: booted.store,
             syncing: false,
             dirty: false,
@@ -273,12 +278,14 @@ impl Quorum {
         })
     }
 
-    /// Returns the current leader, as far as this node knows.
+    /// Returns the current leader, as far as this node knows. One whose log has another history does not count.
     pub fn leadership(&self) -> Leadership {
         let state = self.state.lock();
+        let mut address = state.raft.leader_address();
+        let is_foreign = address.take_if(|at| self.contacts.has_other_history(at)).is_some();
         Leadership {
-            leader: state.raft.leader(),
-            address: state.raft.leader_address(),
+            leader: state.raft.leader().filter(|_| !is_foreign),
+            address,
             is_controlling: state.controlling.is_some(),
         }
     }

@@ -15,7 +15,7 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 
 use super::batches::read_batches;
-use super::messages::{Answering, Inbound, Served, ask};
+use super::messages::{Answering, Inbound, Sender, Served, ask};
 use super::store::SnapshotChunk;
 use super::{Quorum, State};
 
@@ -91,7 +91,8 @@ impl Quorum {
         self: &Arc<Self>,
         version: i16,
     ) -> Result<(), (ErrorCode, Option<String>)> {
-        let answered = self.awaiting(|token| Event::UpgradeKRaftVersion { token, version });
+        let answered =
+            self.awaiting(|state, token| self.step(state, Event::UpgradeKRaftVersion { token, version }));
         match answered.await.0 {
             RaftResponse::Ack(ack) if ack.error == ErrorCode::None => Ok(()),
             RaftResponse::Ack(ack) => Err((ack.error, ack.message)),
@@ -100,23 +101,30 @@ impl Quorum {
     }
 
     fn submit_request(self: &Arc<Self>, inbound: Inbound) -> Answered {
-        let Inbound { cluster_id, request } = inbound;
+        let Inbound { cluster_id, history, request } = inbound;
         let is_fetch = matches!(request, RaftRequest::Fetch(_));
-        let answered = self.awaiting(|token| Event::Request { token, cluster_id, request });
+        let answered = self.awaiting(|state, token| {
+            // Raft has an error of its own for another cluster.
+            let is_ours = cluster_id.as_deref() == Some(&state.controller_options.cluster.cluster_id);
+            match state.refusal(&request, history.as_deref().filter(|_| is_ours)) {
+                Some(refusal) => self.respond(state, token, refusal),
+                None => self.step(state, Event::Request { token, cluster_id, request }),
+            }
+        });
         if is_fetch {
             self.fetches.notify();
         }
         answered
     }
 
-    fn awaiting(self: &Arc<Self>, event: impl FnOnce(Token) -> Event) -> Answered {
+    fn awaiting(self: &Arc<Self>, handle: impl FnOnce(&mut State, Token)) -> Answered {
         let slot = Arc::<Slot>::default();
         let mut state = self.state.lock();
         let token = Token(state.next_token);
         state.next_token += 1;
         state.inbound.insert(token, Arc::clone(&slot));
         if state.accepts_requests() {
-            self.step(&mut state, event(token));
+            handle(&mut state, token);
         }
         self.settle(state);
         Answered { quorum: Arc::clone(self), token, slot, is_done: false }
@@ -174,16 +182,16 @@ impl Quorum {
         let controller_options = Arc::clone(&state.controller_options);
         let channel = self.peers.channel(&to.host, to.port, Purpose::Quorum);
         let cluster_id = controller_options.cluster.cluster_id.clone().into();
+        let sender = Sender { cluster_id, history: Some(state.history.for_request()) };
         self.sending.fetch_add(1, Ordering::AcqRel);
         let this = self.this.clone();
         let peer = to.clone();
         self.tasks.spawn(async move {
             let timeout = controller_options.request_timeout + HOLD;
-            let answer =
-                ask(&channel, timeout, request, cluster_id, &controller_options.quorum_listener).await;
+            let answer = ask(&channel, timeout, request, sender, &controller_options.quorum_listener).await;
             let Some(this) = this.upgrade() else { return };
             this.sending.fetch_sub(1, Ordering::AcqRel);
-            this.handle_event(match answer {
+            match answer {
                 Ok(response) => {
                     // A bootstrap server has no node id, so a successful response from one counts as hearing from the
                     // leader.
@@ -191,14 +199,14 @@ impl Quorum {
                         |leader| leader == peer.id || peer.id.0 < 0 && response.error() == ErrorCode::None;
                     this.state.lock().leader_silence.take_if(|silence| is_leader(silence.leader));
                     this.contacts.answered(&peer, response.error());
-                    Event::Response { id, response }
+                    this.handle_response(id, response);
                 }
                 Err(error) => {
                     tracing::debug!(?peer, %error, "a raft request got no response");
                     this.contacts.silent(&peer, error.to_string());
-                    Event::SendFailed { id, gone: error.is_gone() }
+                    this.handle_event(Event::SendFailed { id, gone: error.is_gone() });
                 }
-            });
+            }
         });
     }
 }

@@ -7,9 +7,10 @@ use chronik_metadata::cluster::ClusterState;
 use chronik_metadata::records::Change;
 use chronik_raft::{ControlRecord, SnapshotId, VoterSet};
 use chronik_records::batch::{Batch, BatchError, BatchIter};
-use chronik_types::Offset;
+use chronik_types::{Millis, Name, Offset};
 
 use super::batches::{control_records, corrupt, for_each_run};
+use super::history::History;
 
 /// The decoded contents of a snapshot.
 #[derive(Default)]
@@ -20,6 +21,15 @@ pub(super) struct Content {
     pub(super) bootstrap: Vec<Change>,
     pub(super) kraft_version: Option<i16>,
     pub(super) voters: Option<VoterSet>,
+    /// When its last record was appended to the log.
+    pub(super) written: Millis,
+    history: Option<Name>,
+}
+
+impl Content {
+    pub(super) fn history(&self, id: SnapshotId) -> History {
+        History::of_snapshot(self.history.as_deref(), id.offset, id.epoch)
+    }
 }
 
 /// A snapshot that is being decoded.
@@ -95,6 +105,10 @@ impl SnapshotReader {
         batch.verify_crc().map_err(|error| corrupt(path, &error))?;
         if batch.header().is_control() {
             let read = control_records(batch, |_, key, value| match ControlRecord::decode(key, value) {
+                Ok(Some(ControlRecord::SnapshotHeader(header))) => {
+                    content.written = Millis(header.last_contained_log_timestamp);
+                    content.history = header.history;
+                }
                 Ok(Some(ControlRecord::KRaftVersion(version))) => content.kraft_version = Some(version),
                 Ok(Some(ControlRecord::Voters(voters))) => content.voters = Some(voters),
                 Ok(Some(ControlRecord::SnapshotFooter(_))) => *has_footer = true,
@@ -116,7 +130,7 @@ impl SnapshotReader {
 mod tests {
     use chronik_metadata::records::{PartitionRecord, TopicRecord};
     use chronik_raft::SnapshotContext;
-    use chronik_types::{LeaderEpoch, Millis, PartitionIndex};
+    use chronik_types::{LeaderEpoch, PartitionIndex};
 
     use super::*;
     use crate::snapshot_file::BATCH_RECORDS;
@@ -131,7 +145,7 @@ mod tests {
             state.apply(&Change::new(PartitionRecord { partition_id: index, ..Default::default() }));
         }
         let context = SnapshotContext { id: ID, kraft_version: 0, voters: None };
-        let bytes = encode(&state, &context, Millis(0), Millis(0)).flatten().collect();
+        let bytes = encode(&state, &context, Name::default(), Millis(0), Millis(0)).flatten().collect();
         (state, bytes)
     }
 

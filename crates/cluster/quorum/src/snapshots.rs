@@ -13,13 +13,15 @@ use chronik_config::MetadataLogConfig;
 use chronik_log::LogError;
 use chronik_metadata::cluster::ClusterState;
 use chronik_metadata::image::ImageBuilder;
-use chronik_raft::{ControlRecord, Event, SnapshotContext, SnapshotFooter, SnapshotHeader, SnapshotId};
+use chronik_raft::{
+    ControlRecord, Event, SnapshotContext, SnapshotFooter, SnapshotHeader, SnapshotId, is_recovered_since,
+};
 use chronik_runtime::env::Urgency;
-use chronik_types::Millis;
+use chronik_types::{Millis, Name, Offset};
 
 use super::snapshot_reader::{Content, SnapshotReader};
 use super::store::SnapshotChunk;
-use super::{Quorum, State, features};
+use super::{Quorum, State, features, recovery};
 use crate::snapshot_file::{BATCH_RECORDS, SnapshotFile};
 
 /// Tracks when the next snapshot is due.
@@ -61,10 +63,11 @@ impl Snapshots {
 pub(super) fn encode<'a>(
     state: &'a ClusterState,
     context: &SnapshotContext,
+    history: Name,
     last_timestamp: Millis,
     now: Millis,
 ) -> impl Iterator<Item = Vec<u8>> + use<'a> {
-    let header = SnapshotHeader { last_contained_log_timestamp: last_timestamp.0 };
+    let header = SnapshotHeader { last_contained_log_timestamp: last_timestamp.0, history: Some(history) };
     let mut begin = vec![ControlRecord::SnapshotHeader(header)];
     if context.kraft_version > 0 {
         begin.push(ControlRecord::KRaftVersion(context.kraft_version));
@@ -113,9 +116,10 @@ impl Quorum {
         let last_timestamp = state.snapshots.last_timestamp;
         let store = state.store.clone();
         let this = self.this.clone();
+        let history = state.history.for_snapshot(image.end);
         let wall = self.env.now();
         let work = move || {
-            let pieces = encode(&image.state, &context, last_timestamp, wall);
+            let pieces = encode(&image.state, &context, history, last_timestamp, wall);
             let written = store.write_snapshot(context.id, pieces);
             let Some(this) = this.upgrade() else { return };
             this.snapshot_taken(context.id, written);
@@ -206,7 +210,8 @@ impl Quorum {
         if let Some(reason) = features::refusal(&content.state) {
             return self.env.halt(&reason);
         }
-        if let Err(error) = state.store.accept_fetched(id) {
+        if let Err(error) = self.keep_superseded_log(state, id).and_then(|()| state.store.accept_fetched(id))
+        {
             if error.is_disk_full() {
                 // After a failed sync the file's contents are unknown, so fetch it again.
                 tracing::warn!(%error, "there is no room for a fetched snapshot: it is fetched again");
@@ -223,11 +228,24 @@ impl Quorum {
             return self.env.halt(&format!("metadata log cannot be emptied for a snapshot: {error}"));
         }
         tracing::info!(end = %id.offset, epoch = %id.epoch, "installed the leader's metadata snapshot");
+        state.history = content.history(id);
         let published = state.builder.replace(content.state, id.offset, id.epoch);
         state.snapshots.bytes_since = 0;
         self.publish(state, published);
         let kraft_version = content.kraft_version;
         self.step(state, Event::SnapshotInstalled { id, kraft_version, voters: content.voters });
+    }
+
+    /// Keeps a copy of this node's log, if the snapshot that is about to replace it is of a recovered quorum.
+    fn keep_superseded_log(&self, state: &State, id: SnapshotId) -> Result<(), LogError> {
+        let end = state.log.end_offset();
+        if end > Offset::ZERO
+            && is_recovered_since(state.history.epoch(), id.epoch)
+            && let Some(kept) = recovery::keep_files(state.store.disk(), state.store.dir(), self.env.now())?
+        {
+            tracing::warn!(%end, kept = %kept.display(), "the quorum was recovered: its metadata replaces this node's copy");
+        }
+        Ok(())
     }
 
     /// Reads a chunk of a snapshot for a follower.

@@ -87,6 +87,10 @@ impl Store {
         &self.dir
     }
 
+    pub(super) fn bounds(&self) -> &LogBounds {
+        &self.bounds
+    }
+
     pub(super) fn disk(&self) -> &dyn Disk {
         &**self.files.disk()
     }
@@ -207,7 +211,7 @@ impl Store {
     }
 
     fn path_of(&self, id: SnapshotId) -> PathBuf {
-        self.dir.join(format!("{:020}-{:010}.checkpoint", id.offset.0, id.epoch.0))
+        self.dir.join(snapshot_name(id))
     }
 
     pub(super) fn fetched_path_of(&self, id: SnapshotId) -> PathBuf {
@@ -333,8 +337,12 @@ impl Store {
     }
 }
 
+pub(super) fn snapshot_name(id: SnapshotId) -> String {
+    format!("{:020}-{:010}.checkpoint", id.offset.0, id.epoch.0)
+}
+
 /// Parses the end offset and epoch from a name like `00000000000000000042-0000000003.checkpoint` (KIP-630).
-fn snapshot_id(name: &str) -> Option<SnapshotId> {
+pub(super) fn snapshot_id(name: &str) -> Option<SnapshotId> {
     let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
     let is_padded = offset.len() == 20 && epoch.len() == 10;
     let id =

@@ -20,6 +20,10 @@ pub(super) fn note(bounds: &LogBounds, state: &QuorumState) {
     }
 }
 
+pub(super) fn forget(bounds: &LogBounds) {
+    bounds.forget(SLOT.0, SLOT.1);
+}
+
 pub(super) fn noted(bounds: &LogBounds) -> Option<QuorumState> {
     let Bounds { start, end } = bounds.get(SLOT.0, SLOT.1)?;
     let id = |id: i64| Some(NodeId(id as i32)).filter(|id| *id != NodeId::NONE);

@@ -68,6 +68,11 @@ pub enum Event {
     /// The shell considers the leader failed because it has been unresponsive, although the fetch timeout has not
     /// expired. A follower abandons its requests and acts as if the leader's process had died.
     LeaderSilent,
+    /// A peer is in the epoch of a recovered quorum. Unlike a response, this counts even if its request was abandoned.
+    Recovered {
+        /// The peer's epoch.
+        epoch: LeaderEpoch,
+    },
     /// The log is durable up to `end`. The shell must read the log's durable offset when it delivers this event, after
     /// carrying out all earlier actions, so that a sync started before a truncation does not count for later appends.
     Durable {

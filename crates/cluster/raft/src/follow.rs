@@ -17,7 +17,7 @@ use crate::{
 
 /// The warning for a leader whose log lacks records that this node knows to be committed.
 const LOST_LOG: &str =
-    "its log lacks metadata that is committed here: restore the controllers' log, which was lost";
+    "its log lacks metadata that is committed here: see `chronik cluster recover-quorum --help`";
 
 impl Raft {
     /// Whether a Fetch may be sent: the whole log is durable and no snapshot is being installed.
@@ -221,7 +221,7 @@ impl Raft {
     /// Truncates the log to the leader's diverging epoch `end`. Returns false if that would remove committed records.
     fn truncate_diverged(&mut self, end: OffsetAndEpoch) -> bool {
         let cut = self.log.cut(end);
-        if cut < self.high_watermark.unwrap_or(Offset::ZERO)
+        if cut < self.high_watermark.unwrap_or(Offset::ZERO).max(self.committed_before)
             || cut < self.log.start()
             || end.offset < Offset::ZERO
         {
@@ -271,7 +271,9 @@ impl Raft {
     }
 
     fn begin_snapshot(&mut self, id: SnapshotId) -> bool {
-        let behind = self.high_watermark.unwrap_or(Offset::ZERO) >= id.offset || id.epoch > self.state.epoch;
+        let behind = self.high_watermark.unwrap_or(Offset::ZERO) >= id.offset
+            || self.committed_before > id.offset
+            || id.epoch > self.state.epoch;
         let RoleState::Follower(following) = &mut self.role else { return false };
         if behind {
             return false;

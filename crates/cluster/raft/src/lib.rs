@@ -43,6 +43,7 @@ mod peers;
 mod poll;
 mod quorum_state;
 mod raft;
+mod recovery;
 mod rng;
 mod roles;
 #[cfg(test)]
@@ -63,4 +64,5 @@ pub use options::RaftOptions;
 pub use peers::Address;
 pub use quorum_state::{QuorumState, QuorumStateError};
 pub use raft::{NotLeader, Proposal, Proposed, Raft, SnapshotContext};
+pub use recovery::{RECOVERY_EPOCHS, is_recovered_since};
 pub use roles::Role;

@@ -54,6 +54,8 @@ pub struct LogState {
     pub start_epoch: LeaderEpoch,
     /// The offset of the next record.
     pub end: Offset,
+    /// The log is committed at least up to here.
+    pub committed: Offset,
     /// The epochs in the log, ascending.
     pub epochs: Vec<EpochStart>,
     /// The latest snapshot, if there is one (after `kafka-storage format --standalone`: 0/e0).

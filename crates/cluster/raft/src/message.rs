@@ -56,6 +56,19 @@ pub enum RaftResponse {
 }
 
 impl RaftResponse {
+    /// Returns the sender's epoch, if this kind of response has one.
+    pub fn epoch(&self) -> Option<LeaderEpoch> {
+        match self {
+            RaftResponse::Vote(answer) => Some(answer.hint.epoch),
+            RaftResponse::BeginQuorumEpoch(answer)
+            | RaftResponse::EndQuorumEpoch(answer)
+            | RaftResponse::UpdateVoter(answer) => Some(answer.hint.epoch),
+            RaftResponse::Fetch(answer) => Some(answer.hint.epoch),
+            RaftResponse::FetchSnapshot(answer) => Some(answer.hint.epoch),
+            RaftResponse::Ack(_) | RaftResponse::ApiVersions(_) => None,
+        }
+    }
+
     /// Returns the top-level or partition-level error code, or `NONE` on success.
     pub fn error(&self) -> ErrorCode {
         match self {
@@ -314,11 +327,15 @@ pub struct ApiVersionsResponse {
     pub versions: Option<KRaftVersionRange>,
 }
 
-/// Whether Kafka puts this error at the top of a response rather than at the partition.
+/// The error for a Chronik node whose metadata log has another history. Kafka's quorum does not use the code.
+pub const OTHER_HISTORY: ErrorCode = ErrorCode::InconsistentTopicId;
+
+/// Whether this error goes at the top of a response rather than at the partition, as in Kafka.
 pub fn is_top_level(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::InconsistentClusterId
+            | OTHER_HISTORY
             | ErrorCode::InvalidRequest
             | ErrorCode::UnsupportedVersion
             | ErrorCode::ClusterAuthorizationFailed

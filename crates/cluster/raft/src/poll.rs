@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, NodeId};
 
 use crate::{
-    OffsetAndEpoch, Raft, RaftResponse, RequestId, ResignReason,
+    OffsetAndEpoch, Raft, RaftResponse, RequestId, ResignReason, is_recovered_since,
     peers::RequestKind,
     roles::{Leading, RoleState},
 };
@@ -76,6 +76,7 @@ impl Raft {
     fn may_start_election(&self) -> bool {
         let may_vote = self.options.can_vote && !self.stopping && self.installing.is_none();
         let may_vote = may_vote && self.next_epoch().is_some() && !self.has_lost_log;
+        let may_vote = may_vote && !is_recovered_since(self.log.end().epoch, self.state.epoch);
         may_vote && (self.is_voter() || self.log.may_return(self.key(), self.high_watermark))
     }
 

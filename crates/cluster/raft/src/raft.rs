@@ -65,6 +65,8 @@ pub struct Raft {
     pub(crate) role: RoleState,
     pub(crate) log: Log,
     pub(crate) high_watermark: Option<Offset>,
+    /// What the previous run knew to be committed. It is never given up, but applied only when a leader confirms it.
+    pub(crate) committed_before: Offset,
     pub(crate) leader_endpoints: Endpoints,
     pub(crate) peers: Peers,
     pub(crate) rng: Rng,
@@ -85,6 +87,7 @@ impl Raft {
     /// The only voter of a quorum becomes leader at once, in the next epoch. A node that was leader when it stopped
     /// starts as resigned: it must not append in that epoch again, since it may have lost the epoch's last records.
     pub fn start(now: Duration, options: RaftOptions, boot: Boot) -> (Raft, Vec<Action>) {
+        let committed_before = boot.log.committed;
         let log = Log::new(boot.log);
         let state = boot.quorum_state.unwrap_or(QuorumState::EMPTY);
         let peers = Peers::new(options.request_timeout, options.retry_backoff);
@@ -95,6 +98,7 @@ impl Raft {
             state,
             log,
             high_watermark: known,
+            committed_before,
             leader_endpoints: Endpoints::EMPTY,
             peers,
             rng,
@@ -138,6 +142,9 @@ impl Raft {
                     // Delay a little, so that a voter that noticed the silence earlier can retry its pre-vote first.
                     self.on_leader_gone(now + self.options.leader_gone_timeout / 2);
                 }
+            }
+            Event::Recovered { epoch } => {
+                self.learn(now, epoch, None, Endpoints::EMPTY, false);
             }
             Event::Durable { end } => self.on_durable(now, end),
             Event::SnapshotTaken { id } => {

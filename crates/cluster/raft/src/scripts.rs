@@ -462,7 +462,7 @@ fn a_follower_cuts_what_diverges_but_nothing_committed() {
     check(
         &answer(&mut raft, 6, &sent, 2, RaftResponse::Fetch(response)),
         expect![[r#"
-            Suspect { peer: Some(2), what: "its log lacks metadata that is committed here: restore the controllers' log, which was lost" }
+            Suspect { peer: Some(2), what: "its log lacks metadata that is committed here: see `chronik cluster recover-quorum --help`" }
             Send to 3@n3:9093: Fetch(FetchRequest { replica: 1@dir1, current_epoch: 1, fetch_offset: 3, last_fetched_epoch: 1, high_watermark: 3, max_wait: 500ms, max_bytes: 1048576 })
         "#]],
     );

@@ -186,7 +186,7 @@ impl Raft {
     }
 
     /// Builds an error response of the type that matches `request`.
-    pub(crate) fn refusal(&self, request: &RaftRequest, error: ErrorCode) -> RaftResponse {
+    pub fn refusal(&self, request: &RaftRequest, error: ErrorCode) -> RaftResponse {
         match request {
             RaftRequest::Vote(_) => {
                 RaftResponse::Vote(VoteResponse { error, hint: self.hint(), granted: false })

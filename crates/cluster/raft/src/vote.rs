@@ -11,8 +11,8 @@ use std::time::Duration;
 use chronik_types::{ErrorCode, LeaderEpoch, NodeId, Offset};
 
 use crate::{
-    QuorumState, Raft, RaftRequest, RaftResponse, ReplicaKey, Token, VoteRequest, VoteResponse,
-    peers::RequestKind, roles::RoleState, transition::LAST_EPOCH,
+    Action, QuorumState, Raft, RaftRequest, RaftResponse, ReplicaKey, Token, VoteRequest, VoteResponse,
+    peers::RequestKind, recovery::is_just_recovered, roles::RoleState, transition::LAST_EPOCH,
 };
 
 impl Raft {
@@ -27,6 +27,10 @@ impl Raft {
                         "a vote is given in the epoch that is stored with it"
                     );
                     self.give_vote(now, request.candidate);
+                    // Nothing can have been lost of a history that is just beginning.
+                    if is_just_recovered(request.log_end.epoch) && std::mem::take(&mut self.has_lost_log) {
+                        self.out.push(Action::LogRestored);
+                    }
                 } else if granted && let RoleState::Follower(following) = &mut self.role {
                     // Delay this node's own election, which would split the vote with the candidate that it just
                     // approved.
@@ -81,6 +85,7 @@ impl Raft {
         }
         let up_to_date = if self.has_lost_log {
             self.is_only_other_voter(request.candidate)
+                || (is_just_recovered(request.log_end.epoch) && request.log_end.is_not_behind(self.log.end()))
         } else {
             request.log_end.is_not_behind(self.log.end())
         };

@@ -264,6 +264,9 @@ fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(Log
 
 /// Picks the dirtiest log that is due for compaction and creates its job. Blocks.
 fn pick(cleaner: &Cleaner) -> Option<Job> {
+    if cleaner.config.load().maintenance.is_recovering {
+        return None;
+    }
     let mut dirty = cleaner.choosing.lock();
     let now = cleaner.clocks.now(&*cleaner.env);
     let partitions = cleaner.checkpoints.partitions();

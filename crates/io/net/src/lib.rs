@@ -18,3 +18,9 @@ pub mod stores;
 pub mod tcp;
 pub mod transport;
 pub mod url;
+
+/// Whether a process accepts connections at an address. Blocks for up to `timeout` for each address of the host.
+pub fn is_listening(host: &str, port: u16, timeout: std::time::Duration) -> bool {
+    let mut addresses = std::net::ToSocketAddrs::to_socket_addrs(&(host, port)).into_iter().flatten();
+    addresses.any(|address| std::net::TcpStream::connect_timeout(&address, timeout).is_ok())
+}

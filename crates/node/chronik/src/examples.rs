@@ -54,6 +54,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("cluster rebalance", "chronik cluster rebalance --execute"),
     ("cluster move", "chronik cluster move orders-0 --to 2,3,4 --execute"),
     ("cluster unregister", "chronik cluster unregister 4"),
+    ("cluster recover-quorum", "chronik cluster recover-quorum --config server.properties"),
+    ("cluster recovery", "chronik cluster recovery --confirm"),
     ("cluster features", "chronik cluster features --upgrade"),
     ("cluster why", "chronik cluster why orders-0"),
     ("transaction list", "chronik transaction list --open"),

@@ -15,6 +15,7 @@ use chronik_server::logging::{self, Format};
 use chronik_server::{Launch, Supervisor};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
+use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -26,6 +27,9 @@ pub struct Arguments {
     /// Log level: error, warn, info, debug or trace; also by module, such as info,chronik_broker=debug
     #[arg(long, default_value = "info", env = "CHRONIK_LOG", value_name = "FILTER")]
     log: String,
+    /// Do not run the node, but wait for SIGTERM; this keeps a container alive for offline commands
+    #[arg(long)]
+    maintenance: bool,
     /// The socket on which to notify systemd that the node is ready (`Type=notify`)
     #[arg(long, env = "NOTIFY_SOCKET", value_name = "SOCKET", hide = true)]
     notify_socket: Option<OsString>,
@@ -40,6 +44,9 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<()> {
     // Set up logging first, so that everything after it is logged. The log goes to stdout, where `docker logs` and
     // Kafka's users expect it.
     let _log = logging::begin(&arguments.log, std::io::stdout(), format)?;
+    if arguments.maintenance {
+        return wait_for_sigterm();
+    }
     let file = arguments.file.clone().or_else(|| arguments.config.config.clone());
     let given = loader::Arguments { config: file, set: arguments.config.set.clone() };
     let loaded = loader::load(&given)?;
@@ -55,6 +62,15 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<()> {
     let dirs = storage::directories(&loaded.node);
     server::run(Launch::alone(loaded.node, loaded.file), &supervisor)
         .map_err(|error| with_advice(&error, &given, &dirs))
+}
+
+fn wait_for_sigterm() -> Result<()> {
+    tokio::runtime::Builder::new_current_thread().enable_io().build()?.block_on(async {
+        let mut terminated = signal(SignalKind::terminate())?;
+        tracing::warn!("the node does not run, because of --maintenance");
+        terminated.recv().await;
+        Ok(())
+    })
 }
 
 /// Adds hints to a startup error that depend on the command line or the OS user, which the lower layers do not know.

@@ -217,6 +217,22 @@ crate::call::calls! {
     DescribeAccessRisks {} -> Vec<(String, String)>,
         versions 0.., by EachBroker, needs [DescribeConfigs on Cluster], Reads;
 
+    /// Describes the last recovery of the quorum, if there was one.
+    DescribeRecovery {} -> Option<Recovery>,
+        versions 0.., by AnyBroker, needs [Describe on Cluster], Reads;
+
+    /// After a recovery of the quorum: makes a broker a replica of partitions whose logs it has.
+    ClaimReplicas { broker: NodeId, broker_epoch: i64, partitions: Vec<(TopicId, i32)> } -> (),
+        versions 0.., by Controller, needs [ClusterAction on Cluster], Changes (broker);
+
+    /// Lets the elections of a recovery go ahead without these brokers.
+    ExcludeFromRecovery { brokers: Vec<NodeId> } -> (),
+        versions 0.., by Controller, needs [Alter on Cluster], Changes (brokers);
+
+    /// Resumes what a recovery has paused: retention, compaction, tiering and balancing.
+    ConfirmRecovery {} -> (),
+        versions 0.., by Controller, needs [Alter on Cluster], Changes;
+
     /// Makes the cluster hand out no producer id below `id`. The minimum never falls.
     RaiseProducerIdMin { id: i64 } -> (),
         versions 0.., by Controller, needs [AlterConfigs on Cluster], Changes (id);
@@ -273,6 +289,18 @@ crate::field::messages! {
         pub denied_only: Vec<String>,
         /// The groups of the user's newest token, if the user has delegation tokens or has owned background work.
         pub of_token: Vec<String>,
+    }
+
+    /// How far the recovery of a quorum has come.
+    pub struct Recovery {
+        /// When the last record of the recovered metadata was written.
+        pub copy_written_ms: i64,
+        pub is_confirmed: bool,
+        /// The partitions that have not elected a leader since.
+        pub waiting_partitions: usize,
+        /// The brokers that those elections wait for.
+        pub missing_brokers: Vec<NodeId>,
+        pub excluded_brokers: Vec<NodeId>,
     }
 
     /// What has become of a [`WriteRegistry`].

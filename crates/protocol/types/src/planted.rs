@@ -84,6 +84,8 @@ faults! {
     ClaimNothingLost,
     /// A killed broker whose disk shows no loss is elected without a comparison with the other eligible replicas.
     TrustKilledReplica,
+    /// Nodes take each other's metadata logs for the same history, and forget at a restart what is committed.
+    MixHistories,
     /// A batch is judged by its sequence number although the one before it has just been refused.
     JudgeBatchAfterRefusal,
     /// A leader that has just taken over reports a gap in a producer's sequence.

@@ -124,6 +124,10 @@ impl Service for Tiering {
             });
         }
         plan.want_fn(Kind::single("tier-store").only(), (), &self, store::run);
+        if state.is_recovering() {
+            // All other tasks delete objects, by metadata that may be out of date.
+            return;
+        }
         plan.want_fn(Kind::single("tier-scheduler").only(), (), &self, schedule::run);
         plan.want_fn(Kind::single("tier-cleanup").only(), (), &self, cleanup::run);
         plan.want_fn(Kind::single("tier-saved-state").only(), (), &self, save::run);

@@ -509,6 +509,15 @@ impl LogDir {
         Ok(renamed)
     }
 
+    /// Undoes [`LogDir::set_stray`], durably. The partition must have no log here.
+    ///
+    /// # Errors
+    /// The rename or the sync fails.
+    pub fn take_back_stray(&self, stray: &Path, topic_partition: &TopicPartition) -> Result<(), LogError> {
+        self.files.disk().rename(stray, &self.log_path(topic_partition)).context("rename", stray)?;
+        self.sync_names()
+    }
+
     /// Whether the partition's log here is a copy whose move was interrupted before the original was deleted.
     ///
     /// # Errors

@@ -66,6 +66,7 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     }),
     ("gray-failure", scenarios::gray_failure::run, 1, |_| true),
     ("disk-moves", scenarios::disk_moves::run, 2, |sum| ![sum.moves, sum.crashes, sum.records].contains(&0)),
+    ("lost-quorum", scenarios::lost_quorum::run, 3, |_| true),
     ("lost-writes", scenarios::lost_writes::run, 1, |_| true),
     ("flush-settings", scenarios::flush_settings::run, 1, |_| true),
     ("zones", scenarios::zones::run, 2, |_| true),

@@ -57,6 +57,7 @@ pub const SEARCHES: &[(PlantedFault, Scenario, &str)] = &[
     (PlantedFault::IgnoreGrayFailures, scenarios::gray_failure::run, "still in the way"),
     (PlantedFault::ClaimNothingLost, scenarios::lost_writes::run, ""),
     (PlantedFault::TrustKilledReplica, scenarios::lost_writes::run, ""),
+    (PlantedFault::MixHistories, scenarios::lost_quorum::run, "another history"),
     (PlantedFault::JudgeBatchAfterRefusal, scenarios::leader_changes::run, "OUT_OF_ORDER"),
     (PlantedFault::JudgeGapAtNewLeader, scenarios::leader_changes::run, "OUT_OF_ORDER"),
     (PlantedFault::JudgeGapAtReplacedLeader, scenarios::leader_changes::run, "OUT_OF_ORDER"),

@@ -57,6 +57,9 @@ spec:
         - {{- include "chronik.container" $ | nindent 10 }}
           args:
             - start
+            {{- if $v.maintenance }}
+            - --maintenance
+            {{- end }}
             - --config=/etc/chronik/config/node-$(CHRONIK_NODE).properties
             {{- if and $isBroker $v.racks.enabled }}
             - --set=broker.rack=${machine:$(MACHINE):{{ $v.racks.label }}}
@@ -87,6 +90,7 @@ spec:
             - {name: clients, containerPort: 9092}
             {{- end }}
           resources: {{ toJson $pool.resources }}
+          {{- if not $v.maintenance }}
           startupProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 1, failureThreshold: 900}
           livenessProbe: {httpGet: {path: /livez, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 30}
           readinessProbe: {httpGet: {path: /readyz/in-sync, port: http}, periodSeconds: 1, timeoutSeconds: 5}
@@ -94,6 +98,7 @@ spec:
             preStop:
               exec:
                 command: [/chronik, cluster, can-stop, --wait={{ $v.stopWaitSeconds }}s, --timeout=5s]
+          {{- end }}
           volumeMounts:
             - {name: config, mountPath: /etc/chronik/config, readOnly: true}
             {{- include "chronik.adminMounts" $ | nindent 12 }}

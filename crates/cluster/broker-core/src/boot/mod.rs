@@ -72,7 +72,7 @@ impl BrokerCore {
         let partitions = Arc::new(Partitions::default());
         let cluster_id = storage.cluster_id.clone();
         let metadata_dir = storage.metadata_dir;
-        let Scanned { dirs, unclaimed, futures, markers, mut metadata } =
+        let Scanned { dirs, unclaimed, futures, strays, markers, mut metadata } =
             scan::scan(storage, options.config.log_dirs.len(), options.reserve_bytes)?;
         if chronik_types::planted!(ClaimNothingLost) {
             metadata.clean_epoch = dirs[0].data.bounds.epoch().unwrap_or(metadata.clean_epoch);
@@ -107,6 +107,8 @@ impl BrokerCore {
             dirs: Arc::clone(&dirs),
             unclaimed,
             futures,
+            strays,
+            history: Default::default(),
             markers,
             opened: Opened::default(),
             unopened: IndexMap::default(),

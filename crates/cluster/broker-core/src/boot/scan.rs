@@ -25,6 +25,7 @@ use super::options::NodeOptions;
 use crate::replicas::found::{FoundLog, Unclaimed};
 use crate::replicas::moves::found::{FoundFuture, FoundFutures};
 use crate::replicas::moves::markers::Markers;
+use crate::replicas::unexpected::FoundStray;
 use crate::start_error::StartError;
 use crate::storage::{self, Storage};
 
@@ -38,6 +39,7 @@ pub(super) struct Scanned {
     pub(super) dirs: Vec<Dir>,
     pub(super) unclaimed: Unclaimed,
     pub(super) futures: FoundFutures,
+    pub(super) strays: Vec<FoundStray>,
     pub(super) markers: Markers,
     pub(super) metadata: FoundMetadata,
 }
@@ -66,6 +68,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
         clean_epoch: BrokerEpoch(-1),
         lossless_epoch: BrokerEpoch(-1),
     };
+    let mut strays = Vec::new();
     let mut clean_epochs = Vec::new();
     let mut epochs = Vec::new();
     let mut markers = Markers::default();
@@ -85,6 +88,8 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
             if &*log.topic_partition.topic == "__cluster_metadata" {
                 metadata.clean = found.clean;
                 metadata.recovery_point = log.recovery_point;
+            } else if let (DirKind::Stray, Some(topic_id)) = (log.kind, log.topic_id) {
+                strays.push(FoundStray { name: log.topic_partition, topic_id, dir: at, path: log.path });
             } else if matches!(log.kind, DirKind::Current | DirKind::Future) {
                 let found = FoundLog {
                     dir: at,
@@ -130,7 +135,7 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
     epochs.truncate(broker_dirs);
     metadata.clean_epoch = last_epoch(&clean_epochs);
     metadata.lossless_epoch = last_epoch(&epochs);
-    Ok(Scanned { dirs, unclaimed, futures, markers, metadata })
+    Ok(Scanned { dirs, unclaimed, futures, strays, markers, metadata })
 }
 
 fn log_replay(dir: &Path, replayed: &Replayed) {

@@ -19,6 +19,9 @@ impl ControllerRequest for BrokerRegistrationRequest {
             tracing::info!(broker = %broker.0, "a broker that still uses ZooKeeper was not registered");
             return refused(ErrorCode::BrokerIdNotRegistered);
         }
+        if self.cluster_id == cluster.cluster_id && !cluster.quorum.continues(self.history.as_deref()) {
+            return refused(ErrorCode::NotController);
+        }
         let (endpoints, features) = super::registered!(self);
         let command = RegisterBroker {
             id: broker,

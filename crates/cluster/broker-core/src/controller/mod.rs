@@ -11,6 +11,7 @@ mod broker_registration;
 mod controller_registration;
 pub mod create_topics;
 pub mod describe_quorum;
+pub mod recovery;
 pub mod stored_state;
 pub mod user_groups;
 

@@ -10,7 +10,7 @@ use chronik_calls::{
 use chronik_config::stored::{self, TableOrigin, UserGroups};
 use chronik_config::{Grant, GrantKind, TableMode};
 use chronik_metadata::cluster::{
-    AlterStoredState, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
+    AlterStoredState, Ask, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
 };
 use chronik_types::acl::{Operation, ResourceType};
 use chronik_types::{ErrorCode, ProducerId};
@@ -96,7 +96,10 @@ async fn create_restored_topic(
     alter(cluster, command).await
 }
 
-pub(super) async fn alter(cluster: Arc<Cluster>, command: AlterStoredState) -> Result<(), Refusal> {
+pub(super) async fn alter(
+    cluster: Arc<Cluster>,
+    command: impl Ask<Answer = Result<(), CommandError>>,
+) -> Result<(), Refusal> {
     let result = cluster.ask_and_await_brokers(command).await?;
     result.map_err(|CommandError { code, message }| {
         message.map_or_else(|| code.into(), |message| Refusal::new(code, message))

@@ -65,7 +65,7 @@ pub async fn check_may_format(
 }
 
 async fn ask_controllers(peers: &Peers, config: &NodeConfig) -> Result<(), StartError> {
-    for (host, port) in others(config) {
+    for (host, port) in other_controllers(config) {
         let Some(answer) = describe(peers, &host, port).await else { continue };
         let at = format!("{host}:{port}");
         if let Some(configured) = config.cluster_id.as_deref().filter(|id| **id != *answer.cluster_id) {
@@ -95,7 +95,7 @@ async fn ask_controllers(peers: &Peers, config: &NodeConfig) -> Result<(), Start
 
 /// Decides whether this controller begins the cluster or joins it. `None` if it is the only one.
 async fn initial_voters(env: &dyn Env, peers: &Peers, config: &NodeConfig) -> Option<InitialVoters> {
-    let others = others(config);
+    let others = other_controllers(config);
     let first = config.quorum.bootstrap_servers.first().filter(|_| !others.is_empty())?;
     if others.contains(first) {
         return Some(InitialVoters::Elsewhere);
@@ -144,7 +144,7 @@ async fn was_in_a_cluster(peers: &Peers, config: &NodeConfig, host: &Arc<str>, p
 /// # Errors
 /// They all belong to another cluster, so retrying cannot help.
 pub(crate) async fn check_cluster_id(cluster: &Cluster) -> Result<(), StartError> {
-    let asked = others(&cluster.options);
+    let asked = other_controllers(&cluster.options);
     let Some((host, port)) = cluster.quorum.contacts().of_another_cluster(&asked) else { return Ok(()) };
     let answer = describe(&cluster.peers, &host, port).await;
     let theirs =
@@ -160,7 +160,7 @@ pub(crate) async fn check_cluster_id(cluster: &Cluster) -> Result<(), StartError
 }
 
 /// Returns the configured controllers other than this node.
-fn others(config: &NodeConfig) -> Vec<(Arc<str>, u16)> {
+pub fn other_controllers(config: &NodeConfig) -> Vec<(Arc<str>, u16)> {
     let voters = config.quorum.voters.iter().filter(|voter| voter.id != config.node_id);
     let voters = voters.map(|voter| (Arc::clone(&voter.host), voter.port));
     let own = |host: &str, port: u16| {

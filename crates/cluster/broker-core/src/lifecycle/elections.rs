@@ -3,14 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_calls::ClaimReplicas;
+use chronik_client::peers::Purpose;
 use chronik_metadata::cluster::Located;
 use chronik_metadata::image::MetadataImage;
 use chronik_replica::partition::Partition;
-use chronik_types::{LeaderEpoch, Offset};
+use chronik_types::{ErrorCode, LeaderEpoch, Offset};
 use chronik_wire::messages::broker_heartbeat_request::{HandedOver, ReplicaLogEnd};
 use chronik_wire::messages::broker_heartbeat_response::Handover;
 
-use super::Lifecycle;
+use super::{BACKOFF, Lifecycle};
 
 /// The most log ends in one heartbeat.
 const LOG_ENDS_MAX: usize = 16_384;
@@ -33,6 +35,32 @@ impl Lifecycle {
         reports.into_iter().zip(partitions).filter(|(_, it)| is_ready(it)).map(|(report, _)| report).collect()
     }
 
+    /// After a recovery of the quorum: becomes a replica of the waiting partitions whose logs are here.
+    pub(super) async fn claim_unlisted_logs(&self) {
+        while self.cluster.image().state.recovery().is_some() {
+            let loaded = self.cluster.images.next();
+            let reconcile = Arc::clone(&self.replicas.reconcile);
+            let unlisted = self.cluster.run_maintenance(move || reconcile.lock().unlisted_logs()).await;
+            if unlisted.is_empty() {
+                return;
+            }
+            let call = ClaimReplicas {
+                broker: self.cluster.node_id(),
+                broker_epoch: self.cluster.broker_epoch().0,
+                partitions: unlisted.iter().take(LOG_ENDS_MAX).map(|(id, index)| (*id, index.0)).collect(),
+            };
+            let reply = self
+                .cluster
+                .ask_controller(Purpose::Forwarding, self.cluster.controller_timeout(), call)
+                .await;
+            // Kafka's controller has no such call, so the logs are set aside.
+            if reply.is_err_and(|code| code == ErrorCode::UnsupportedVersion) {
+                return;
+            }
+            self.cluster.wait_for(&loaded, BACKOFF).await;
+        }
+    }
+
     /// Returns this broker's partitions whose next leader is found by comparing logs.
     pub(super) fn awaiting_comparison<'a>(
         &self,
@@ -44,12 +72,19 @@ impl Lifecycle {
 
     /// Returns where the logs of those partitions end.
     pub(super) fn log_ends(&self, image: &MetadataImage) -> Vec<ReplicaLogEnd> {
-        let ends = self.awaiting_comparison(image).take(LOG_ENDS_MAX).map(|(topic, index, registered)| {
-            let end = self.replicas.partitions.get(topic.id, index).and_then(|partition| partition.log_end());
-            let (last_epoch, end_offset) = end.unwrap_or((LeaderEpoch::NONE, Offset::NONE));
-            let leader_epoch = registered.leader_epoch;
-            ReplicaLogEnd { topic_id: topic.id, partition: index, leader_epoch, last_epoch, end_offset }
-        });
+        // The election of a recovery waits for a log that may yet be opened.
+        let is_awaited = |(topic, index, it): &Located<'_>| {
+            it.rare.awaits_recovery && self.replicas.unserved.has_closed_log((topic.id, *index))
+        };
+        let ends = self.awaiting_comparison(image).filter(|it| !is_awaited(it)).take(LOG_ENDS_MAX).map(
+            |(topic, index, registered)| {
+                let end =
+                    self.replicas.partitions.get(topic.id, index).and_then(|partition| partition.log_end());
+                let (last_epoch, end_offset) = end.unwrap_or((LeaderEpoch::NONE, Offset::NONE));
+                let leader_epoch = registered.leader_epoch;
+                ReplicaLogEnd { topic_id: topic.id, partition: index, leader_epoch, last_epoch, end_offset }
+            },
+        );
         ends.collect()
     }
 }

@@ -118,6 +118,9 @@ fn tick_journals(replicas: &Arc<Replicas>) {
 }
 
 fn retention(replicas: &Arc<Replicas>) {
+    if replicas.cluster.config.load().maintenance.is_recovering {
+        return;
+    }
     let mut blocked = BlockedRetention::new();
     let mut unchecked = Vec::new();
     let now = || replicas.cluster.clocks.now(&*replicas.cluster.env);

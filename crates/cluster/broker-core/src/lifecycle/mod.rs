@@ -31,7 +31,7 @@ use chronik_wire::messages::{
 
 use crate::cluster::Cluster;
 use crate::lifecycle::readiness::{Readiness, Stage};
-use crate::replicas::{Replicas, replication};
+use crate::replicas::{Replicas, replication, unexpected};
 use crate::start_error::StartError;
 
 /// The backoff before retrying a request that found no controller or got a retriable error.
@@ -106,7 +106,9 @@ impl Lifecycle {
             tracing::debug!(last, "not registered yet");
             self.readiness.reached(Stage::Registering(last));
             admission::check_cluster_id(&self.cluster).await?;
-            if self.cluster.env.elapsed() >= deadline {
+            if self.cluster.env.elapsed() >= deadline
+                && !self.cluster.quorum.contacts().has_met_other_history()
+            {
                 let waited_ms = self.cluster.options.registration_timeout_ms;
                 let why = self.waits_for().unwrap_or_default();
                 return Err(StartError::NoController { waited_ms, why });
@@ -117,7 +119,12 @@ impl Lifecycle {
         self.catch_up().await;
         self.cluster.set_caught_up();
         self.readiness.reached(Stage::Opening);
-        unless(self.replicas.begin_partitions(), self.keep_session()).await;
+        let open = async {
+            self.claim_unlisted_logs().await;
+            self.replicas.begin_partitions().await;
+        };
+        unless(open, self.keep_session()).await;
+        unexpected::record_followed_metadata(&self.replicas);
         replication::start_directory_reports(&self.replicas);
         self.wait_until_unfenced().await;
         let beating = Arc::clone(self);
@@ -237,6 +244,7 @@ impl Lifecycle {
             rack: self.cluster.options.rack.clone(),
             log_dirs: self.replicas.broker_dirs().map(|dir| dir.data.id).collect(),
             previous_broker_epoch: self.previous_epoch,
+            history: Some(self.cluster.quorum.encoded_history()),
             killed_broker_epoch: self.killed_epoch,
             ..Default::default()
         }
@@ -575,10 +583,16 @@ impl Lifecycle {
 
     /// Appends to `text` which controllers are unreachable or reject this node.
     fn with_complaints(&self, text: String) -> String {
-        match self.cluster.quorum.contacts().complaints() {
+        let text = match self.cluster.quorum.contacts().complaints() {
             complaints if complaints.is_empty() => text,
             complaints => format!("{text}: {complaints}"),
+        };
+        if self.cluster.quorum.history().is_empty() {
+            return text;
         }
+        format!(
+            "{text}. If controllers have lost their disks, were restored, or have moved, see `chronik cluster recover-quorum --help`"
+        )
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) mod remote_reads;
 pub mod replication;
 mod service;
 mod settings;
+pub(crate) mod unexpected;
 pub mod unserved;
 mod volumes;
 
@@ -124,7 +125,8 @@ impl Replicas {
             }
             self.dirs[at].deleted.lock().extend(leftovers);
         }
-        self.reconcile.lock().begin(opened);
+        let history = self.cluster.quorum.history();
+        self.reconcile.lock().begin(opened, history);
     }
 
     /// Marks a directory's replicas as unavailable, or as available again, and reports that to the controller.

@@ -53,7 +53,7 @@ impl Reconcile {
     }
 
     /// Syncs and closes the partition, if it is open.
-    fn sync_and_close(&mut self, topic: &Topic, index: PartitionIndex) -> Option<FoundLog> {
+    pub(super) fn sync_and_close(&mut self, topic: &Topic, index: PartitionIndex) -> Option<FoundLog> {
         let partition = self.partitions.get(topic.id, index)?;
         if let Err(error) = partition.close_cleanly() {
             partition.dir().failed(&error);

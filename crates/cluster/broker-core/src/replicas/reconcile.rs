@@ -19,6 +19,7 @@ use chronik_metadata::cluster::{
     UNAVAILABLE_DIRECTORY,
 };
 use chronik_metadata::image::{MetadataImage, Published};
+use chronik_quorum::history::History;
 use chronik_replica::dirs::Dir;
 use chronik_replica::partition::{LeaderAssignment, Partition};
 use chronik_replica::partitions::Partitions;
@@ -41,6 +42,7 @@ use super::moves::found::FoundFutures;
 use super::moves::markers::Markers;
 use super::outdated::OutdatedSettings;
 use super::replication::Replication;
+use super::unexpected::FoundStray;
 use super::unserved::UnservedReplicas;
 use crate::replicas::recently_fenced::{RecentlyFenced, serves_at};
 
@@ -63,6 +65,9 @@ pub(crate) struct Reconcile {
     pub(crate) dirs: Arc<Vec<Dir>>,
     pub(crate) unclaimed: Unclaimed,
     pub(crate) futures: FoundFutures,
+    pub(crate) strays: Vec<FoundStray>,
+    /// The history of the metadata log, as of [`Reconcile::begin`].
+    pub(crate) history: History,
     pub(crate) markers: Markers,
     pub(crate) opened: Opened,
     /// Logs that could not be opened or are kept closed, each with the reason. Their partitions stay offline until the
@@ -177,9 +182,11 @@ impl Reconcile {
 
     /// Opens all of this broker's partitions, once the image includes its registration. Logs that no partition claims
     /// are deleted or set aside. `opened` holds the logs that were recovered in advance.
-    pub(crate) fn begin(&mut self, opened: Opened) {
+    pub(crate) fn begin(&mut self, opened: Opened, history: History) {
         assert!(!self.has_begun, "partitions are opened once per run");
         self.has_begun = true;
+        self.history = history;
+        self.strays = Vec::new();
         let Some(image) = self.image.clone() else { return };
         self.outdated.report(&image.state, self.node, image.state.configs().map(|(resource, _)| resource));
         // Topics may have been reconfigured since `found_logs`.
@@ -266,6 +273,7 @@ impl Reconcile {
         assert!(self.has_begun, "no partition is opened before the node has caught up with the metadata");
         let Some(registered) = topic.partition(index) else { return };
         if !registered.replicas.contains(&self.node) {
+            self.keep_if_recovering(image, topic, index);
             return self.remove(topic.id, &topic.name, index);
         }
         self.check_tiered(image, topic, index);
@@ -448,32 +456,6 @@ impl Reconcile {
             return None;
         }
         Some(found)
-    }
-
-    /// Discards a log found on disk that this broker does not host. It is deleted if its topic is known to be deleted
-    /// or its partition reassigned. An unknown topic suggests lost metadata instead (a controller may have lost its
-    /// disk), so then the log is only set aside (`LogManager.isStrayReplica`).
-    fn discard_log(&mut self, name: &TopicPartition, id: TopicId, at: usize) {
-        self.dirs[at].recovered();
-        self.dirs[at].data.bounds.forget(id, name.partition);
-        let is_known = self.image.as_ref().is_some_and(|image| image.state.topic(id).is_some());
-        if is_known || self.deleted.contains(&id) {
-            tracing::info!(partition = %name, topic_id = %id, "removing the log of a partition that is no longer on this broker");
-            return self.delete_files(at, name);
-        }
-        let dir = &self.dirs[at];
-        dir.entries.lock().remove(name);
-        match dir.log_dir.set_stray(name, Uuid::from_u128(self.env.random())) {
-            Ok(None) => {}
-            Ok(Some(path)) => tracing::warn!(
-                partition = %name, topic_id = %id, path = %path.display(),
-                "the topic of a log is unknown to the cluster: it is kept as a stray log; remove it if nobody needs it"
-            ),
-            Err(error) => {
-                dir.has_unknown_folders.store(true, Ordering::Relaxed);
-                dir.data.failed(&error);
-            }
-        }
     }
 
     /// Reports the replica's directory to the controller, if the image has a different one. A damaged log is reported

@@ -93,6 +93,12 @@ impl UnservedReplicas {
         self.0.lock().insert((topic.id, index), (name, why));
     }
 
+    /// Whether the replica has a log in a working directory, which is closed for now.
+    pub(crate) fn has_closed_log(&self, key: Key) -> bool {
+        let is_gone = |why| matches!(why, Unserved::DirectoryFailed | Unserved::DirectoryMissing);
+        self.0.lock().get(&key).is_some_and(|(_, why)| !is_gone(*why))
+    }
+
     pub(super) fn remove(&self, key: Key) {
         self.0.lock().remove(&key);
     }

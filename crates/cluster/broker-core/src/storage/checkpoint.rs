@@ -33,7 +33,7 @@ pub(super) fn voters(voters: &VoterSet, now: Millis) -> Vec<u8> {
 }
 
 fn header(last: Millis) -> ControlRecord {
-    ControlRecord::SnapshotHeader(SnapshotHeader { last_contained_log_timestamp: last.0 })
+    ControlRecord::SnapshotHeader(SnapshotHeader { last_contained_log_timestamp: last.0, history: None })
 }
 
 #[cfg(test)]

@@ -265,7 +265,7 @@ pub(crate) fn own_endpoints(config: &NodeConfig) -> Endpoints {
     )
 }
 
-fn voter(id: NodeId, directory: Uuid, endpoints: Endpoints) -> Voter {
+pub(super) fn voter(id: NodeId, directory: Uuid, endpoints: Endpoints) -> Voter {
     Voter {
         key: ReplicaKey::new(id, DirectoryId(directory)),
         endpoints,

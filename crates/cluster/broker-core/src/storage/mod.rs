@@ -8,6 +8,7 @@ mod checkpoint;
 mod dirs;
 mod error;
 mod format;
+mod recover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,11 +20,13 @@ use chronik_replica::data_dir::PROBE;
 use chronik_types::{Millis, TopicPartition, uuid_to_text};
 use uuid::Uuid;
 
+pub use chronik_quorum::recovery::MetadataCopy;
 use dirs::metadata_dir;
 pub use dirs::{METADATA_LOG, check, directories, lock, new_id};
 pub use error::StorageError;
 pub(crate) use format::own_endpoints;
 pub use format::{Format, FormatOutcome, InitialVoters, format_directories};
+pub use recover::{RecoverQuorum, rejoin_quorum};
 
 /// The node's locked directories.
 #[derive(Debug)]

@@ -81,6 +81,8 @@ pub enum Cause {
     UncleanElection,
     /// The most complete of the eligible replicas was elected, after all of them had stopped uncleanly.
     MostCompleteElected,
+    /// The most complete replica was elected, after the quorum was recovered.
+    Recovered,
     /// Another replica was elected.
     Election,
     /// A broker put its replica into a log directory.
@@ -107,6 +109,7 @@ impl fmt::Display for Cause {
             Cause::PreferredElection => "preferred replica elected",
             Cause::UncleanElection => "unclean election: records may be lost",
             Cause::MostCompleteElected => "most complete replica elected after unclean stops",
+            Cause::Recovered => "most complete replica elected after the quorum was recovered",
             Cause::Election => "election",
             Cause::DirectoryAssigned => "log directory assigned",
             Cause::EligibilityCleared => "min.insync.replicas changed",
@@ -124,7 +127,7 @@ pub(super) fn of(step: &Step, events: &[(Place, BrokerEvent)]) -> Cause {
         return Cause::UncleanElection;
     }
     if before.awaits_comparison() && after.has_leader() && events.is_empty() {
-        return Cause::MostCompleteElected;
+        return if before.rare.awaits_recovery { Cause::Recovered } else { Cause::MostCompleteElected };
     }
     if step.balancer_reason.is_some() && !after.is_reassigning() {
         return if before.is_reassigning() { Cause::MoveCancelled } else { Cause::LeadershipMoved };

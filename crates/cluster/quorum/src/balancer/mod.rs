@@ -221,7 +221,7 @@ impl Quorum {
     /// Runs a round of automatic balancing, unless a command would have to wait.
     pub(crate) fn balance(&self, state: &mut State) {
         let now = self.env.elapsed();
-        let is_held_up = state.is_waiting_for_disk();
+        let is_held_up = state.is_waiting_for_disk() || state.builder.state().is_recovering();
         let Some(ActiveController { balancer, leader, backlog, handovers, .. }) = &mut state.controlling
         else {
             return;

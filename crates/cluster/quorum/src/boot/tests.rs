@@ -91,7 +91,9 @@ fn written(covered: i64) -> (MemoryDisk, Offset) {
     store.record_log_bounds(&log);
     let id = SnapshotId { offset: Offset(covered), epoch: LeaderEpoch(2) };
     let context = SnapshotContext { id, kraft_version: 1, voters: Some(voters(2)) };
-    store.write_snapshot(id, snapshots::encode(&ClusterState::default(), &context, NOW, NOW)).unwrap();
+    store
+        .write_snapshot(id, snapshots::encode(&ClusterState::default(), &context, "".into(), NOW, NOW))
+        .unwrap();
     let done = log.begin_checkpoint().unwrap().unwrap().run();
     let recovery_point = log.finish_checkpoint(done).unwrap();
     disk.kill();
@@ -105,6 +107,7 @@ fn expected(covered: i64) -> LogState {
         start: Offset(covered),
         start_epoch: LeaderEpoch(2),
         end: Offset(covered + 2),
+        committed: Offset::ZERO,
         epochs: vec![epoch(2, covered), epoch(3, covered + 1)],
         snapshot: Some(SnapshotId { offset: Offset(covered), epoch: LeaderEpoch(2) }),
         kraft_versions: vec![(Offset(covered - 1), 1)],

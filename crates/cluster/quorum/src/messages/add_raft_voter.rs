@@ -25,7 +25,7 @@ impl Served for AddRaftVoterRequest {
             endpoints: leader::endpoints(endpoints),
             ack_when_committed: self.ack_when_committed,
         });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, _: Answering<'_>, _: Bytes) -> AddRaftVoterResponse {

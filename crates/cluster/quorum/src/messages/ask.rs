@@ -20,6 +20,12 @@ use super::{
     remove_raft_voter, update_raft_voter, vote,
 };
 
+/// What every request says about the log of the node that sends it.
+pub(crate) struct Sender {
+    pub(crate) cluster_id: Name,
+    pub(crate) history: Option<Name>,
+}
+
 /// Why a request to a peer produced no usable response.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum Failed {
@@ -46,7 +52,7 @@ pub(crate) async fn ask(
     channel: &Arc<Channel>,
     timeout: Duration,
     request: RaftRequest,
-    cluster_id: Name,
+    sender: Sender,
     listener: &str,
 ) -> Result<RaftResponse, Failed> {
     let request = Arc::new(request);
@@ -55,7 +61,7 @@ pub(crate) async fn ask(
     let answer = channel.call(timeout, move |peer, correlation_id| {
         let (key, versions) = api(&sent);
         let version = peer.choose(key, versions).ok_or(CallError::Unsupported { api: key })?;
-        let frame = encode(&sent, version, correlation_id, &client_id, &cluster_id)?;
+        let frame = encode(&sent, version, correlation_id, &client_id, &sender)?;
         Ok(Encoded { version, frame })
     });
     match answer.await {
@@ -106,24 +112,39 @@ pub(super) fn encode(
     version: i16,
     correlation_id: i32,
     client_id: &str,
-    cluster_id: &Name,
+    sender: &Sender,
 ) -> Result<Bytes, EncodeError> {
     let at = Framing { version, correlation_id, client_id };
+    let cluster_id = &sender.cluster_id;
+    let history = sender.history.clone();
     match request {
-        RaftRequest::Vote(request) => at.frame(&vote::request(request, version, cluster_id)),
-        RaftRequest::BeginQuorumEpoch(request) => {
-            at.frame(&begin_quorum_epoch::request(request, version, cluster_id))
+        RaftRequest::Vote(request) => {
+            at.frame(&VoteRequest { history, ..vote::request(request, version, cluster_id) })
         }
-        RaftRequest::EndQuorumEpoch(request) => {
-            at.frame(&end_quorum_epoch::request(request, version, cluster_id))
+        RaftRequest::BeginQuorumEpoch(request) => at.frame(&BeginQuorumEpochRequest {
+            history,
+            ..begin_quorum_epoch::request(request, version, cluster_id)
+        }),
+        RaftRequest::EndQuorumEpoch(request) => at.frame(&EndQuorumEpochRequest {
+            history,
+            ..end_quorum_epoch::request(request, version, cluster_id)
+        }),
+        RaftRequest::Fetch(request) => {
+            at.frame(&FetchRequest { history, ..fetch::request(request, version, cluster_id) })
         }
-        RaftRequest::Fetch(request) => at.frame(&fetch::request(request, version, cluster_id)),
-        RaftRequest::FetchSnapshot(request) => {
-            at.frame(&fetch_snapshot::request(request, version, cluster_id))
+        RaftRequest::FetchSnapshot(request) => at.frame(&FetchSnapshotRequest {
+            history,
+            ..fetch_snapshot::request(request, version, cluster_id)
+        }),
+        RaftRequest::AddVoter(request) => {
+            at.frame(&AddRaftVoterRequest { history, ..add_raft_voter::request(request, cluster_id) })
         }
-        RaftRequest::AddVoter(request) => at.frame(&add_raft_voter::request(request, cluster_id)),
-        RaftRequest::RemoveVoter(request) => at.frame(&remove_raft_voter::request(request, cluster_id)),
-        RaftRequest::UpdateVoter(request) => at.frame(&update_raft_voter::request(request, cluster_id)),
+        RaftRequest::RemoveVoter(request) => {
+            at.frame(&RemoveRaftVoterRequest { history, ..remove_raft_voter::request(request, cluster_id) })
+        }
+        RaftRequest::UpdateVoter(request) => {
+            at.frame(&UpdateRaftVoterRequest { history, ..update_raft_voter::request(request, cluster_id) })
+        }
         RaftRequest::ApiVersions => at.frame(&api_versions_request()),
     }
 }

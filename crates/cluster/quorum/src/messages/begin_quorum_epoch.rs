@@ -31,7 +31,7 @@ impl Served for BeginQuorumEpochRequest {
             epoch: partition.leader_epoch,
             endpoints: leader::endpoints(endpoints),
         });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> BeginQuorumEpochResponse {

@@ -40,7 +40,7 @@ impl Served for EndQuorumEpochRequest {
             preferred: successors.chain(candidates).collect(),
             endpoints: leader::endpoints(endpoints),
         });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> EndQuorumEpochResponse {

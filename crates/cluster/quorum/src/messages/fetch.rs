@@ -48,7 +48,7 @@ impl Served for fetch::FetchRequest {
             max_wait: Duration::from_millis(max_wait_ms),
             max_bytes: self.max_bytes.clamp(0, BYTES_MAX).unsigned_abs(),
         });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, to: Answering<'_>, read: Bytes) -> FetchResponse {

@@ -46,7 +46,7 @@ impl Served for FetchSnapshotRequest {
             position: partition.position.cast_unsigned(),
             max_bytes: self.max_bytes.clamp(0, BYTES_MAX).unsigned_abs(),
         });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, to: Answering<'_>, read: Bytes) -> FetchSnapshotResponse {

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use chronik_raft::{RaftRequest, RaftResponse};
 use chronik_wire::DecodeError;
 
-pub(crate) use ask::ask;
+pub(crate) use ask::{Sender, ask};
 
 /// The topic of all raft messages. The partition is always 0.
 const METADATA: &str = "__cluster_metadata";
@@ -56,6 +56,8 @@ pub trait Served: Sized {
 pub struct Inbound {
     /// The sender's cluster id, if the request has one.
     pub cluster_id: Option<Arc<str>>,
+    /// The history of the sender's log. Kafka sends none.
+    pub history: Option<Arc<str>>,
     pub request: RaftRequest,
 }
 

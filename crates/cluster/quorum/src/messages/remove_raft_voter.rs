@@ -14,7 +14,7 @@ impl Served for RemoveRaftVoterRequest {
     fn inbound(self) -> Result<Inbound, RemoveRaftVoterResponse> {
         let voter = ReplicaKey::new(self.voter_id, DirectoryId(self.voter_directory_id));
         let request = RaftRequest::RemoveVoter(RemoveVoterRequest { voter });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, _: Answering<'_>, _: Bytes) -> RemoveRaftVoterResponse {

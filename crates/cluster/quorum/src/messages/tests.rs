@@ -232,13 +232,13 @@ fn read(name: &str, version: i16, body: &[u8]) -> Result<RaftResponse, Fault> {
 
 #[test]
 fn requests_are_kafkas_bytes() {
-    let cluster_id = CLUSTER.into();
+    let sender = Sender { cluster_id: CLUSTER.into(), history: None };
     let mut seen = 0;
     for (name, version, body) in kafkas() {
         let Some(request) = request(name, None) else { continue };
         let (_, (oldest, newest)) = ask::api(&request);
         assert!((oldest..=newest).contains(&version), "{name} {version}");
-        let frame = ask::encode(&request, version, 7, "me", &cluster_id).unwrap();
+        let frame = ask::encode(&request, version, 7, "me", &sender).unwrap();
         assert_eq!(frame[frame.len() - body.len()..], body[..], "{name} {version}");
         assert_eq!(frame[8..14], [0, 0, 0, 7, 0, 2], "{name} {version}: correlation and client id");
         seen += 1;
@@ -250,7 +250,7 @@ fn requests_are_kafkas_bytes() {
 fn kafkas_requests_are_understood() {
     for (name, version, body) in kafkas() {
         let Some(request) = request(name, Some(version)) else { continue };
-        let expected = Inbound { cluster_id: Some(CLUSTER.into()), request };
+        let expected = Inbound { cluster_id: Some(CLUSTER.into()), history: None, request };
         assert_eq!(inbound(name, version, &body), Some(expected), "{name} {version}");
     }
 }
@@ -300,9 +300,9 @@ fn an_older_peer_is_not_asked_what_it_cannot_know() {
     assert_eq!(ask::api(&request("AddRaftVoterUncommittedRequest", None).unwrap()), (80, (1, 1)));
     assert_eq!(ask::api(&request("AddRaftVoterRequest", None).unwrap()), (80, (0, 1)));
     assert_eq!(ask::api(&request("FetchRequest", None).unwrap()), (1, (13, 18)));
-    let cluster_id = CLUSTER.into();
+    let sender = Sender { cluster_id: CLUSTER.into(), history: None };
     for version in 0..=4 {
-        assert!(ask::encode(&RaftRequest::ApiVersions, version, 1, "me", &cluster_id).is_ok());
+        assert!(ask::encode(&RaftRequest::ApiVersions, version, 1, "me", &sender).is_ok());
     }
 }
 

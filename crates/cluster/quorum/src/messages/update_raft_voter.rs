@@ -28,7 +28,7 @@ impl Served for UpdateRaftVoterRequest {
                 max: versions.max_supported_version,
             },
         });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> UpdateRaftVoterResponse {

@@ -28,7 +28,7 @@ impl Served for VoteRequest {
             log_end: OffsetAndEpoch { offset: partition.last_offset, epoch: partition.last_offset_epoch },
             pre_vote: partition.pre_vote,
         });
-        Ok(Inbound { cluster_id: self.cluster_id, request })
+        Ok(Inbound { cluster_id: self.cluster_id, history: self.history, request })
     }
 
     fn answer(response: RaftResponse, to: Answering<'_>, _: Bytes) -> VoteResponse {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
-use chronik_broker_core::controller::{alter_mirror, balance, stored_state, user_groups};
+use chronik_broker_core::controller::{alter_mirror, balance, recovery, stored_state, user_groups};
 use chronik_broker_core::{BrokerCore, Service};
 use chronik_mirror_service::Mirrors;
 use chronik_registry_service::Registry;
@@ -60,6 +60,7 @@ impl Services {
         let all: Vec<_> = rows.into_iter().flatten().collect();
         let mut handlers = Handlers::default();
         core.cluster.supervisor.calls(&mut handlers);
+        recovery::add_handlers(&core.cluster, &mut handlers);
         stored_state::add_handlers(&core.cluster, &mut handlers);
         alter_mirror::add_handlers(&core.cluster, &mut handlers);
         balance::add_handlers(&core.cluster, &mut handlers);

@@ -235,11 +235,18 @@ fn no_other_api_has_a_field_of_ours_that_clients_could_use() {
     assert_eq!(
         found,
         [
+            "AddRaftVoter",
+            "BeginQuorumEpoch",
             "BrokerHeartbeat",
             "BrokerRegistration",
+            "EndQuorumEpoch",
             "Fetch",
+            "FetchSnapshot",
             "InitializeShareGroupState",
             "ReadShareGroupState",
+            "RemoveRaftVoter",
+            "UpdateRaftVoter",
+            "Vote",
             "WriteShareGroupState"
         ],
         "add a call instead"

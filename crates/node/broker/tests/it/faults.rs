@@ -393,9 +393,11 @@ fn a_log_of_a_topic_that_the_cluster_never_heard_of_is_set_aside() {
     let refused = Node::boot(Arc::new(TestEnv::default()), options(&disk, &quorum))
         .err()
         .map(|error| error.to_string());
-    assert!(refused.is_some_and(|error| error.contains("cut-damaged-log")), "nobody else has it");
-    disk.create_dir_all(metadata).unwrap();
-    disk.open(&metadata.join("cut-damaged-log"), Mode::Create).unwrap();
+    assert!(refused.is_some_and(|error| error.contains("recover-quorum")), "nobody else has it");
+    let stopped = options(&disk, &quorum);
+    let bounds = chronik_log::LogBounds::open(&stopped.disk, Path::new("/data"));
+    let nothing = chronik_broker::storage::MetadataCopy::default();
+    nothing.recover((&*stopped.disk, metadata, &bounds), None, [].into(), Default::default()).unwrap();
     let _second = node(&disk, &quorum);
     let names: Vec<String> =
         disk.list(Path::new("/data")).unwrap().into_iter().map(|entry| entry.name).collect();

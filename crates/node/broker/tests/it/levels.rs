@@ -33,7 +33,7 @@ fn formatted(snapshot: &[u8], directory_id: &str) -> MemoryDisk {
 /// Like [`formatted`], for a static quorum with these bootstrap records.
 fn formatted_with(records: &[Change]) -> MemoryDisk {
     let mut file = SnapshotFile::new(LeaderEpoch(0), NOW);
-    file.control(&[ControlRecord::SnapshotHeader(SnapshotHeader { last_contained_log_timestamp: 0 })]);
+    file.control(&[ControlRecord::SnapshotHeader(SnapshotHeader::default())]);
     file.changes(records);
     file.control(&[ControlRecord::SnapshotFooter(SnapshotFooter)]);
     formatted(&file.bytes, "cSWSmE8GQIaLosLJj17xIQ")

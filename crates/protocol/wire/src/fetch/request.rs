@@ -12,6 +12,8 @@ use crate::messages::{self, Message};
 use crate::topic::TopicKey;
 use chronik_types::Name;
 
+const HISTORY_TAG: u32 = 10_001;
+
 /// A Fetch request. Fields that a version lacks hold Kafka's default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchRequest {
@@ -42,6 +44,8 @@ pub struct FetchRequest {
     /// Set by a Chronik follower that asks for a stream (v18, tagged): the session epoch of the oldest request whose
     /// response it has not processed.
     pub stream_epoch: Option<i32>,
+    /// The history of the sender's metadata log, in a fetch of that log (v13, tagged, Chronik's own).
+    pub history: Option<Name>,
 }
 
 /// Which records a consumer may see.
@@ -104,6 +108,7 @@ impl RequestBody for FetchRequest {
         let mut replica_epoch = BrokerEpoch(-1);
         let mut cluster_id = None;
         let mut stream_epoch = -1;
+        let mut history = None;
         let max_wait_ms = body.i32("max wait")?;
         let min_bytes = body.i32("min bytes")?;
         let max_bytes = body.i32("max bytes")?;
@@ -127,6 +132,7 @@ impl RequestBody for FetchRequest {
                     body.skip_tags()?;
                 }
                 STREAM_TAG if version >= STREAM_VERSION => stream_epoch = body.i32("stream epoch")?,
+                HISTORY_TAG if version >= 13 => history = body.nullable_string("history")?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -145,6 +151,7 @@ impl RequestBody for FetchRequest {
             forgotten,
             rack_id,
             stream_epoch: (stream_epoch >= 0).then_some(stream_epoch),
+            history,
         })
     }
 }

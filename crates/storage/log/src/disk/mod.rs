@@ -411,7 +411,10 @@ pub fn require(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 }
 
 /// Removes a file, unless it is missing already.
-pub(crate) fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// It exists, and cannot be removed.
+pub fn remove_if_there(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     unless_missing(disk.remove_file(path)).map(drop)
 }
 

@@ -62,6 +62,8 @@ pub struct Invariants {
     pub tiered: Option<tiered::History>,
     /// Whether replicas may differ, since the scenario elects uncleanly and switches compaction off.
     pub ignores_replicas: bool,
+    /// Whether the metadata log was lost or set back, so that nodes cannot be compared with each other or with the past.
+    pub has_several_histories: bool,
     /// What automatic balancing has done.
     pub balancing: Balancing,
     /// The deleted files that nodes have open.
@@ -109,6 +111,11 @@ impl Invariants {
     pub fn check_node(&mut self, id: NodeId, now: Duration, node: &Node) -> Result<(), Violation> {
         self.checks += 1;
         let seen = node.inspect();
+        if self.has_several_histories {
+            only_the_leader_proposes::check(id, &seen.quorum)?;
+            isr_in_replicas::check(&seen.image)?;
+            return leaders_are_unfenced::check(&seen.image);
+        }
         let last = self.last.remove(&id);
         let quorum_changed = last.as_ref().is_none_or(|last| last.quorum != seen.quorum);
         let image_changed = last.as_ref().is_none_or(|last| !Arc::ptr_eq(&last.image, &seen.image));

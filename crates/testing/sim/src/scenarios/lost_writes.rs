@@ -92,7 +92,7 @@ fn come_back_first(
 }
 
 /// Copies a folder durably, in one instant, as a snapshot of a volume does.
-fn copy_folder(disk: &MemoryDisk, from: &Path, to: &Path) -> Result<()> {
+pub(super) fn copy_folder(disk: &MemoryDisk, from: &Path, to: &Path) -> Result<()> {
     disk.create_dir_all(to)?;
     for entry in disk.list(from)? {
         if entry.is_dir {

@@ -17,6 +17,7 @@ pub mod gray_failure;
 pub mod groups;
 pub mod leader_changes;
 pub mod long_full_disk;
+pub mod lost_quorum;
 pub mod lost_writes;
 pub mod mirror;
 pub mod operator;

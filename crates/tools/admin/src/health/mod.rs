@@ -12,6 +12,7 @@ mod deferred;
 mod finding;
 mod mirrors;
 mod network;
+mod recovery;
 mod schedules;
 mod tables;
 mod tasks;
@@ -39,6 +40,7 @@ use crate::facts::Facts;
 /// Runs all checks of a cluster. A check that cannot be made is a warning.
 pub fn judge(client: &mut Client, facts: &Facts) -> Vec<Finding> {
     let mut findings = facts.quorum().map(quorum).unwrap_or_default();
+    findings.extend(answering(facts).first().and_then(|broker| recovery::check(client, *broker)));
     findings.extend(cluster::problems(facts));
     let is_in_trouble = findings.iter().any(Finding::is_wrong);
     findings.extend(cluster::under_min_isr(client, facts));

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use chronik_calls::{
-    Call, ClearTableOrigin, CreateRestoredTopic, DescribeClusterState, DescribeTopicState,
-    RaiseProducerIdMin, SetTableOrigin, SetTopicRecall,
+    Call, ClearTableOrigin, ConfirmRecovery, CreateRestoredTopic, DescribeClusterState, DescribeRecovery,
+    DescribeTopicState, ExcludeFromRecovery, RaiseProducerIdMin, Recovery, SetTableOrigin, SetTopicRecall,
 };
 use chronik_config::stored::{ProducerIdMin, RecalledTopics, Stored, TableOrigin};
-use chronik_types::{ErrorCode, TopicId};
+use chronik_types::{ErrorCode, NodeId, TopicId};
 
 use super::{Client, Error, NewTopic};
 
@@ -75,6 +75,30 @@ impl Client {
             return Ok(());
         }
         self.ask_any("the recall", &SetTopicRecall { topic_id, is_recalled })
+    }
+
+    /// Returns the last recovery of the quorum, if there was one.
+    ///
+    /// # Errors
+    /// The cluster does not respond, or the user may not describe it.
+    pub fn recovery(&mut self) -> Result<Option<Recovery>, Error> {
+        self.ask_any("the recovery", &DescribeRecovery {})
+    }
+
+    /// Lets its elections go ahead without these brokers.
+    ///
+    /// # Errors
+    /// There was no recovery, a broker is unknown, or the user may not alter the cluster.
+    pub fn exclude_from_recovery(&mut self, brokers: Vec<NodeId>) -> Result<(), Error> {
+        self.ask_any("the recovery", &ExcludeFromRecovery { brokers })
+    }
+
+    /// Resumes what it has paused.
+    ///
+    /// # Errors
+    /// There was no recovery, it waits for a broker, or the user may not alter the cluster.
+    pub fn confirm_recovery(&mut self) -> Result<(), Error> {
+        self.ask_any("the recovery", &ConfirmRecovery {})
     }
 
     pub(crate) fn raise_producer_ids(&mut self, id: i64) -> Result<(), Error> {

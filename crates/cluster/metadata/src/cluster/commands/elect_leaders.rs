@@ -102,7 +102,11 @@ pub(super) fn elect(
     }
     let rules = Rules { unclean: election == Election::Unclean, ..topic_rules.of(topic) };
     let target = Target::of(partition);
-    let target = if election == Election::Preferred { target.preferred_first() } else { target };
+    let target = match election {
+        Election::Preferred => target.preferred_first(),
+        Election::Unclean if partition.rare.awaits_recovery => target.compared(false),
+        Election::Unclean => target,
+    };
     let acceptable = |node| may_lead(context, partition, node);
     target.change(topic.id, index, &rules, &acceptable).ok_or_else(|| none(election))
 }

@@ -16,7 +16,10 @@ pub struct ElectUncleanLeaders;
 
 pub(super) fn decide(context: &Context<'_>, _: ElectUncleanLeaders) -> Decision<Change, Elected> {
     let topic_rules = TopicRules::open(context);
-    let allowed = context.state.leaderless().filter(|(topic, _, _)| topic_rules.of(topic).unclean);
+    let allowed = context
+        .state
+        .leaderless()
+        .filter(|(topic, _, it)| topic_rules.of(topic).unclean && !it.rare.awaits_recovery);
     bounded(allowed.filter_map(|(topic, index, partition)| {
         elect(context, &topic_rules, Election::Unclean, topic, index, partition).ok()
     }))

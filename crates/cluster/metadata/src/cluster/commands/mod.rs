@@ -38,6 +38,7 @@ mod mirror_settings;
 mod next_step;
 mod past_compaction;
 mod policy;
+mod recovery;
 mod register_broker;
 mod register_controller;
 mod remove_expired_tokens;
@@ -85,6 +86,7 @@ pub use fence_brokers::FenceBrokers;
 pub use heartbeat::{BrokerStatus, Heartbeat};
 pub use maintain_internal_topics::MaintainInternalTopics;
 pub use next_step::NextStep;
+pub use recovery::{AdvanceRecovery, Margins};
 pub use register_broker::RegisterBroker;
 pub use register_controller::RegisterController;
 pub use remove_expired_tokens::RemoveExpiredTokens;
@@ -354,6 +356,8 @@ commands! {
     ElectLeaderless in elect_leaderless -> ();
     /// Elect the most complete of the eligible replicas, after all of them have stopped uncleanly.
     ElectMostComplete in elect_most_complete -> Elected;
+    /// Take a step after the quorum was recovered.
+    AdvanceRecovery in recovery -> Result<(), CommandError>;
     /// Continue one of the commands above, or the unregistration of a broker.
     NextStep in next_step -> std::convert::Infallible;
     /// Create topics.

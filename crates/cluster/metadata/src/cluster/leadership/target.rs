@@ -229,6 +229,9 @@ impl<'a> Target<'a> {
 
     /// Returns the new leader, and whether the election is unclean (may lose acknowledged records).
     fn candidate(&self, rules: &Rules, acceptable: &dyn Fn(NodeId) -> bool) -> (NodeId, bool) {
+        if self.partition.rare.awaits_recovery && self.compared.is_none() {
+            return (NodeId::NONE, false);
+        }
         let in_sync = |node: NodeId| self.isr.contains(&node) && acceptable(node);
         let in_elr = |node: NodeId| (self.elr.contains(&node) || self.compared.is_some()) && acceptable(node);
         let has_led_last =

@@ -62,6 +62,8 @@ pub struct RareLists {
     /// Whether the last leader went on below `min.insync.replicas`, and so may have acknowledged what most of the ELR lacks.
     /// It is noted only for an ELR with more than `min.insync.replicas` members.
     pub was_leader_alone: bool,
+    /// Whether the partition has had no leader since the quorum was recovered. All its replicas are compared.
+    pub awaits_recovery: bool,
     /// Why automatic balancing has begun the reassignment in progress. An operator's has none.
     pub balancer_reason: Option<Name>,
 }
@@ -74,6 +76,7 @@ impl Emptiable for RareLists {
         last_known_elr: Nodes::new(),
         unverified: Nodes::new(),
         was_leader_alone: false,
+        awaits_recovery: false,
         balancer_reason: None,
     };
 
@@ -107,14 +110,18 @@ impl Partition {
 
     /// Whether the partition's next leader can be found by comparing the logs of its unverified replicas.
     pub fn awaits_comparison(&self) -> bool {
-        let RareLists { elr, unverified, last_known_elr, .. } = &*self.rare;
+        let RareLists { elr, unverified, last_known_elr, awaits_recovery, .. } = &*self.rare;
         self.isr.is_empty()
-            && (unverified.len() > 1 || (elr.len() == 1 && elr == unverified && elr != last_known_elr))
+            && (*awaits_recovery
+                || unverified.len() > 1
+                || (elr.len() == 1 && elr == unverified && elr != last_known_elr))
     }
 
     /// Whether a replica's log takes part in that comparison. The last leader's does even if it may have lost records.
     pub fn is_compared(&self, node: NodeId) -> bool {
-        self.rare.elr.contains(&node) || self.rare.last_known_elr.contains(&node)
+        self.rare.elr.contains(&node)
+            || self.rare.last_known_elr.contains(&node)
+            || (self.rare.awaits_recovery && self.replicas.contains(&node))
     }
 
     /// Returns the new leader if `change` is an unclean election.
@@ -174,6 +181,7 @@ impl Partition {
                 last_known_elr: Nodes::from_slice(record.last_known_elr.as_deref().unwrap_or_default()),
                 unverified: Nodes::from_slice(&record.unverified_replicas),
                 was_leader_alone: record.was_leader_alone,
+                awaits_recovery: record.awaits_recovery,
                 balancer_reason: record.balancer_reason.clone(),
             }),
             leader: record.leader,
@@ -207,6 +215,7 @@ impl Partition {
             balancer_reason: self.rare.balancer_reason.clone(),
             unverified_replicas: self.rare.unverified.to_vec(),
             was_leader_alone: self.rare.was_leader_alone,
+            awaits_recovery: self.rare.awaits_recovery,
             ..Default::default()
         };
         Change::versioned(record, version.partition_record())
@@ -250,6 +259,9 @@ impl Partition {
         if change.replicas.is_some() || change.adding_replicas.is_some() || change.removing_replicas.is_some()
         {
             self.rare.balancer_reason = change.balancer_reason.clone().filter(|_| self.is_reassigning());
+        }
+        if self.rare.awaits_recovery && change.leader.0 >= 0 {
+            self.rare.awaits_recovery = false;
         }
         self.rare.shrink();
         if change.leader != NO_LEADER_CHANGE {

@@ -6,8 +6,8 @@
 mod voters;
 
 use bytes::Bytes;
-use chronik_types::NodeId;
 use chronik_types::codec::{DecodeError, Schema};
+use chronik_types::{Name, NodeId};
 use thiserror::Error;
 
 pub use self::voters::{DirectoryId, Endpoint, Endpoints, KRaftVersionRange, ReplicaKey, Voter, VoterSet};
@@ -43,10 +43,12 @@ pub struct LeaderChange {
 }
 
 /// The first record of a snapshot.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct SnapshotHeader {
     /// The append time of the last record that the snapshot contains, in ms since the Unix epoch.
     pub last_contained_log_timestamp: i64,
+    /// The elections that the snapshot covers, in a tagged field that Kafka ignores.
+    pub history: Option<Name>,
 }
 
 /// The last record of a snapshot.
@@ -95,8 +97,9 @@ impl ControlRecord {
                 stored::LeaderChangeMessage { leader_id: change.leader, voters, granting_voters }
                     .encode_versioned(0)
             }
-            &ControlRecord::SnapshotHeader(SnapshotHeader { last_contained_log_timestamp }) => {
-                stored::SnapshotHeaderRecord { last_contained_log_timestamp }.encode_versioned(0)
+            ControlRecord::SnapshotHeader(header) => {
+                let SnapshotHeader { last_contained_log_timestamp, history } = header.clone();
+                stored::SnapshotHeaderRecord { last_contained_log_timestamp, history }.encode_versioned(0)
             }
             ControlRecord::SnapshotFooter(SnapshotFooter) => {
                 stored::SnapshotFooterRecord {}.encode_versioned(0)
@@ -142,9 +145,9 @@ fn decode_value(record_type: i16, value: Bytes) -> Result<ControlRecord, DecodeE
             ControlRecord::LeaderChange(LeaderChange { leader: change.leader_id, voters, granting })
         }
         3 => {
-            let stored::SnapshotHeaderRecord { last_contained_log_timestamp } =
+            let stored::SnapshotHeaderRecord { last_contained_log_timestamp, history } =
                 Schema::decode_versioned(value)?;
-            ControlRecord::SnapshotHeader(SnapshotHeader { last_contained_log_timestamp })
+            ControlRecord::SnapshotHeader(SnapshotHeader { last_contained_log_timestamp, history })
         }
         4 => stored::SnapshotFooterRecord::decode_versioned(value)
             .map(|_| ControlRecord::SnapshotFooter(SnapshotFooter))?,
@@ -228,6 +231,7 @@ mod tests {
             (
                 ControlRecord::SnapshotHeader(SnapshotHeader {
                     last_contained_log_timestamp: 0x01a2_077e_1534,
+                    history: None,
                 }),
                 "00 00 00 00 01 a2 07 7e 15 34 00",
             ),

@@ -68,6 +68,7 @@ pub(crate) fn fetch(request: messages::FetchRequest, version: i16) -> FetchReque
         forgotten: request.forgotten_topics_data.into_iter().map(forgotten).collect(),
         rack_id: request.rack_id,
         stream_epoch: Some(request.stream_epoch).filter(|epoch| *epoch >= 0),
+        history: request.history.clone(),
     }
 }
 

@@ -1,0 +1,148 @@
+//! Decides what becomes of a log that the metadata does not assign to this broker.
+//!
+//! It is deleted only if the metadata is a continuation of what the log's directory has last followed. Otherwise it may
+//! be the metadata that is out of date, and the log is set aside as a stray one (`LogManager.isStrayReplica`). After the
+//! quorum was recovered, such logs take part in their partitions' elections.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use chronik_metadata::cluster::{PartitionKey, Topic};
+use chronik_metadata::image::MetadataImage;
+use chronik_quorum::history::Position;
+use chronik_types::{PartitionIndex, TopicId, TopicPartition};
+use uuid::Uuid;
+
+use super::Replicas;
+use super::found::FoundLog;
+use super::reconcile::Reconcile;
+
+/// A log that an earlier run has set aside.
+pub(crate) struct FoundStray {
+    pub(crate) name: TopicPartition,
+    pub(crate) topic_id: TopicId,
+    pub(crate) dir: usize,
+    pub(crate) path: PathBuf,
+}
+
+/// Keeps a record in each directory of the metadata that its logs have followed.
+pub(crate) fn record_followed_metadata(replicas: &Arc<Replicas>) {
+    for at in 0..replicas.broker_dirs().count() {
+        let here = Arc::clone(replicas);
+        replicas.cluster.tasks.spawn(async move {
+            let dir = &here.dirs[at];
+            while !dir.data.is_offline() {
+                let loaded = here.cluster.images.next();
+                let end = here.cluster.images.end();
+                // A log that could not be set aside must not be deleted by the next start.
+                let is_tidy = !dir.has_unknown_folders.load(Ordering::Relaxed);
+                let position = if is_tidy {
+                    here.cluster.quorum.history().position(end)
+                } else {
+                    Some(Position::UNREACHED)
+                };
+                let bounds = Arc::clone(&dir.data.bounds);
+                here.cluster.run_maintenance(move || Position::note_in_directory(position, &bounds)).await;
+                loaded.over().await;
+            }
+        });
+    }
+}
+
+impl Reconcile {
+    /// Deletes or sets aside a log that the start has found in the directory with index `at`.
+    pub(super) fn discard_log(&mut self, name: &TopicPartition, id: TopicId, at: usize) {
+        self.dirs[at].recovered();
+        self.dirs[at].data.bounds.forget(id, name.partition);
+        if !self.is_obsolete(id, at) {
+            return self.set_aside(name, id, at);
+        }
+        tracing::info!(partition = %name, topic_id = %id, "removing the log of a partition that is no longer on this broker");
+        self.delete_files(at, name);
+    }
+
+    fn is_obsolete(&self, id: TopicId, at: usize) -> bool {
+        let Some(image) = self.image.as_ref().filter(|image| !image.state.is_recovering()) else {
+            return false;
+        };
+        match Position::of_directory(&self.dirs[at].data.bounds) {
+            Some(position) => self.history.has_passed(position, image.end),
+            // Kafka or an earlier release has used the directory last.
+            None => {
+                (image.state.topic(id).is_some() || self.deleted.contains(&id))
+                    && image.state.recovery().is_none()
+            }
+        }
+    }
+
+    /// Sets a replica aside that leaves this broker before a recovery is confirmed. It may have records that it had to
+    /// truncate.
+    pub(super) fn keep_if_recovering(&mut self, image: &MetadataImage, topic: &Topic, index: PartitionIndex) {
+        if self.partitions.get(topic.id, index).is_some()
+            && image.state.is_recovering()
+            && let Some(closed) = self.sync_and_close(topic, index)
+        {
+            self.set_aside(
+                &TopicPartition { topic: topic.name.clone(), partition: index },
+                topic.id,
+                closed.dir,
+            );
+        }
+    }
+
+    /// Renames a closed log, so that it stays until an operator deletes it.
+    fn set_aside(&self, name: &TopicPartition, id: TopicId, at: usize) {
+        let dir = &self.dirs[at];
+        dir.entries.lock().remove(name);
+        match dir.log_dir.set_stray(name, Uuid::from_u128(self.env.random())) {
+            Ok(None) => {}
+            Ok(Some(path)) => tracing::warn!(
+                partition = %name, topic_id = %id, path = %path.display(),
+                "the metadata does not assign this log to this broker, and may be out of date: it is kept as a stray log. \
+                 `chronik recover` shows and deletes its records"
+            ),
+            Err(error) => {
+                dir.has_unknown_folders.store(true, Ordering::Relaxed);
+                dir.data.failed(&error);
+            }
+        }
+    }
+
+    /// Before the logs are opened: returns the partitions that await the election of a recovery, and have a log here
+    /// although this broker is not among their replicas. Stray logs of such partitions get their names back first. Blocks.
+    pub(crate) fn unlisted_logs(&mut self) -> Vec<PartitionKey> {
+        let Some(image) = self.image.clone() else { return Vec::new() };
+        let awaiting =
+            |id, index| image.state.topic(id)?.partition(index).filter(|it| it.rare.awaits_recovery);
+        for stray in std::mem::take(&mut self.strays) {
+            if awaiting(stray.topic_id, stray.name.partition).is_some() {
+                self.take_back(&stray);
+            }
+        }
+        let keys = self.unclaimed.iter().filter_map(|(name, found)| Some((found.topic_id?, name.partition)));
+        keys.filter(|&(id, index)| awaiting(id, index).is_some_and(|it| !it.replicas.contains(&self.node)))
+            .collect()
+    }
+
+    /// Makes a stray log the partition's log, unless this broker has another one of it.
+    fn take_back(&mut self, stray: &FoundStray) {
+        let Some(topic) = self.image.as_ref().and_then(|image| image.state.topic(stray.topic_id)) else {
+            return;
+        };
+        // The name of a stray folder may be shortened.
+        let name = TopicPartition { topic: topic.name.clone(), partition: stray.name.partition };
+        if let Some(current) = self.claim(&name, stray.topic_id) {
+            self.unclaimed.insert(&name, Box::new(current));
+            return;
+        }
+        let dir = &self.dirs[stray.dir];
+        if let Err(error) = dir.log_dir.take_back_stray(&stray.path, &name) {
+            return dir.data.failed(&error);
+        }
+        tracing::info!(partition = %name, "the recovered metadata knows a stray log: it is used again");
+        dir.needs_recovery();
+        let found = FoundLog { topic_id: Some(stray.topic_id), ..FoundLog::nothing(stray.dir) };
+        self.unclaimed.insert(&name, Box::new(found));
+    }
+}

@@ -1,0 +1,165 @@
+//! The recovery of a lost quorum from one copy of its metadata (docs/design/quorum-recovery.md).
+//!
+//! The copy may be stale, so it cannot say who has a partition's records. Its partitions begin without leader, ISR and
+//! ELR. Each broker claims the logs that the copy does not list before it asks to be unfenced, and once all brokers are
+//! unfenced, [`super::ElectMostComplete`] compares the logs.
+
+use std::collections::BTreeSet;
+
+use chronik_config::stored::{ProducerIdMin, QuorumRecovery};
+use chronik_types::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, ProducerId};
+
+use super::stored_state::store;
+use super::{Change, CommandError, Context, Decision, InitialLevels, broker_in_epoch};
+use crate::cluster::leadership::{Target, TopicRules};
+use crate::cluster::{ClusterState, ConfigResource, PartitionKey};
+use crate::records::{PartitionRecord, ProducerIdsRecord, Record};
+
+/// By how much a recovery raises the counters that the lost quorum may have raised after the copy was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Margins {
+    /// The metadata offset, and with it the brokers' epochs.
+    pub offsets: i64,
+    /// Each partition's leader epoch and partition epoch.
+    pub partition_epochs: i32,
+    /// Far less than the range of a cluster that mirrors, so that the ids stay within it.
+    pub producer_ids: i64,
+}
+
+impl Margins {
+    /// Returns the margins of the `count`th recovery since a copy was made.
+    pub fn times(count: i32) -> Margins {
+        Margins {
+            offsets: 1_000_000_000 * i64::from(count),
+            partition_epochs: 100_000 * count,
+            producer_ids: 100_000_000 * i64::from(count),
+        }
+    }
+}
+
+impl ClusterState {
+    /// Returns the cluster's last recovery, if it has had one.
+    pub fn recovery(&self) -> Option<QuorumRecovery> {
+        self.stored(&ConfigResource::all_brokers())
+    }
+
+    /// Whether a recovery waits for the operator's confirmation. Nothing is deleted unasked until then.
+    pub fn is_recovering(&self) -> bool {
+        self.recovery().is_some_and(|recovery| !recovery.is_confirmed)
+    }
+
+    /// Returns the brokers that the elections of a recovery wait for. Any of them may hold a log that the copy does not list.
+    pub fn missing_brokers(&self, recovery: &QuorumRecovery) -> BTreeSet<NodeId> {
+        let all = self.brokers().map(|broker| broker.id).chain(recovery.awaited.iter().copied());
+        let is_here = |id: &NodeId| self.broker(*id).is_some_and(|it| it.is_active() && it.is_chronik());
+        all.filter(|id| !is_here(id) && !recovery.excluded.contains(id)).collect()
+    }
+
+    /// Returns the state with which a recovered quorum begins.
+    #[must_use]
+    pub fn recovered(&self, margins: Margins, recovery: &QuorumRecovery) -> ClusterState {
+        let mut state = ClusterState::default();
+        let levels = if self.is_empty() { InitialLevels::default().records() } else { Vec::new() };
+        for mut change in levels.into_iter().chain(self.snapshot()) {
+            match &mut change.record {
+                Record::RegisterController(_) => continue,
+                Record::RegisterBroker(broker) => broker.fenced = true,
+                Record::Partition(partition) => reset(partition, margins.partition_epochs),
+                _ => {}
+            }
+            state.apply(&change);
+        }
+        let cluster = ConfigResource::all_brokers();
+        let lowest = self.stored(&cluster).map_or(ProducerId(0), |ProducerIdMin(id)| id);
+        let next_producer_id =
+            ProducerId(self.next_producer_id().max(lowest).0.saturating_add(margins.producer_ids));
+        state.apply(&Change::new(ProducerIdsRecord { next_producer_id, ..Default::default() }));
+        state.apply(&store(&cluster, Some(recovery)));
+        state
+    }
+}
+
+fn reset(partition: &mut PartitionRecord, margin: i32) {
+    *partition = PartitionRecord {
+        leader: NodeId::NONE,
+        leader_epoch: LeaderEpoch(partition.leader_epoch.0.saturating_add(margin)),
+        partition_epoch: PartitionEpoch(partition.partition_epoch.0.saturating_add(margin)),
+        isr: Vec::new(),
+        eligible_leader_replicas: None,
+        last_known_elr: None,
+        unverified_replicas: Vec::new(),
+        was_leader_alone: false,
+        leader_recovery_state: 0,
+        balancer_reason: None,
+        awaits_recovery: true,
+        ..std::mem::take(partition)
+    };
+}
+
+/// Takes a step of the recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdvanceRecovery {
+    /// A broker has logs of these partitions, although it is not among their replicas. It becomes one, as if a
+    /// reassignment were removing it: it can be elected, and leaves once all listed replicas are in sync.
+    Claim { broker: NodeId, epoch: BrokerEpoch, partitions: BTreeSet<PartitionKey> },
+    /// The elections no longer wait for these brokers.
+    Exclude(BTreeSet<NodeId>),
+    /// The operator accepts the result.
+    Confirm,
+}
+
+pub(super) fn decide(
+    context: &Context<'_>,
+    command: AdvanceRecovery,
+) -> Decision<Change, Result<(), CommandError>> {
+    match changes(context, command) {
+        Ok(changes) => Decision { changes, reply: Ok(()) },
+        Err(error) => Decision::reply(Err(error)),
+    }
+}
+
+fn changes(context: &Context<'_>, command: AdvanceRecovery) -> Result<Vec<Change>, CommandError> {
+    let state = context.state;
+    let refused = |message: String| Err(CommandError::new(ErrorCode::InvalidRequest, message));
+    let Some(mut recovery) = state.recovery() else {
+        return refused("The quorum of this cluster was never recovered.".to_owned());
+    };
+    match command {
+        AdvanceRecovery::Claim { broker, epoch, partitions } => {
+            broker_in_epoch(context, broker, epoch)?;
+            return Ok(claim(context, broker, &partitions));
+        }
+        AdvanceRecovery::Exclude(brokers) => {
+            let is_unknown = |id: &&NodeId| state.broker(**id).is_none() && !recovery.awaited.contains(id);
+            if let Some(id) = brokers.iter().find(is_unknown) {
+                return refused(format!("The recovery does not wait for a broker {id}."));
+            }
+            recovery.excluded.extend(brokers);
+        }
+        AdvanceRecovery::Confirm => {
+            let is_waiting = state.leaderless().any(|(.., partition)| partition.rare.awaits_recovery);
+            if let Some(id) = state.missing_brokers(&recovery).first().filter(|_| is_waiting) {
+                return refused(format!(
+                    "The elections still wait for broker {id}. Start it, or go on with `chronik cluster recovery \
+                     --without {id}`."
+                ));
+            }
+            recovery.is_confirmed = true;
+        }
+    }
+    Ok(vec![store(&ConfigResource::all_brokers(), Some(&recovery))])
+}
+
+fn claim(context: &Context<'_>, broker: NodeId, partitions: &BTreeSet<PartitionKey>) -> Vec<Change> {
+    let topic_rules = TopicRules::open(context);
+    let found = partitions.iter().filter_map(|key| context.state.find(*key));
+    let unlisted = found.filter(|(.., it)| it.rare.awaits_recovery && !it.replicas.contains(&broker));
+    let added = unlisted.filter_map(|(topic, index, partition)| {
+        let with_broker = |nodes: &[NodeId]| [nodes, &[broker]].concat();
+        let removing = with_broker(&partition.rare.removing_replicas);
+        Target::of(partition)
+            .replicas(with_broker(&partition.replicas), partition.rare.adding_replicas.to_vec(), removing)
+            .change(topic.id, index, &topic_rules.of(topic), &|_| false)
+    });
+    added.collect()
+}

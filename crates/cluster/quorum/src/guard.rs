@@ -1,0 +1,77 @@
+//! Keeps nodes whose metadata logs have different histories apart, before raft sees their messages.
+
+use chronik_raft::{Event, OTHER_HISTORY, RaftRequest, RaftResponse, RequestId, is_recovered_since};
+use chronik_types::{Name, Offset};
+
+use super::history::{self, History, Relation};
+use super::{Quorum, State};
+
+impl State {
+    fn relation(&self, peer: Option<&History>) -> Relation {
+        let peer = peer.filter(|_| !chronik_types::planted!(MixHistories));
+        peer.map_or(Relation::Same, |peer| self.history.relation(peer))
+    }
+
+    /// Returns the response to a request that raft must not see.
+    pub(super) fn refusal(&self, request: &RaftRequest, history: Option<&str>) -> Option<RaftResponse> {
+        let epoch = match request {
+            RaftRequest::Vote(request) => Some(request.epoch),
+            RaftRequest::BeginQuorumEpoch(request) => Some(request.epoch),
+            RaftRequest::EndQuorumEpoch(request) => Some(request.epoch),
+            _ => None,
+        };
+        let is_accepted = match self.relation(history.and_then(History::decode).as_ref()) {
+            Relation::Same | Relation::Newer => true,
+            // Raft answers a stale epoch with its own, from which the peer learns of the recovery.
+            Relation::Older => epoch.is_none_or(|epoch| epoch < self.raft.epoch()),
+            Relation::Different => false,
+        };
+        (!is_accepted).then(|| self.raft.refusal(request, OTHER_HISTORY))
+    }
+
+    /// Notes a new high watermark, or that more of the log is durable.
+    pub(super) fn note_committed(&mut self) {
+        self.history.is_in_use |= self.committed > Offset::ZERO;
+        let end = self.committed.min(self.log.durable_offset());
+        if end > self.history.committed {
+            self.history.committed = end;
+            history::note_committed(self.store.bounds(), end);
+        }
+    }
+}
+
+impl Quorum {
+    /// Passes a response to raft, unless it would take this node from a working quorum to a recovered one.
+    pub(super) fn handle_response(&self, id: RequestId, response: RaftResponse) {
+        let mut state = self.state.lock();
+        match response.epoch().filter(|epoch| is_recovered_since(state.raft.epoch(), *epoch)) {
+            None => self.step(&mut state, Event::Response { id, response }),
+            Some(_) if state.history.is_in_use => {
+                self.step(&mut state, Event::SendFailed { id, gone: false })
+            }
+            Some(epoch) => {
+                self.step(&mut state, Event::Response { id, response });
+                self.step(&mut state, Event::Recovered { epoch });
+            }
+        }
+        self.settle(state);
+    }
+
+    /// Returns the history of this node's metadata log.
+    pub fn history(&self) -> History {
+        self.state.lock().history.clone()
+    }
+
+    /// Returns the same for a node's registration.
+    pub fn encoded_history(&self) -> Name {
+        self.state.lock().history.for_request()
+    }
+
+    /// Whether this controller may register a node with that history: the node's log must be part of this one.
+    pub fn continues(&self, history: Option<&str>) -> bool {
+        let state = self.state.lock();
+        let peer = history.and_then(History::decode).filter(|_| !chronik_types::planted!(MixHistories));
+        state.relation(peer.as_ref()) == Relation::Same
+            && peer.is_none_or(|peer| peer.committed <= state.raft.log_end())
+    }
+}

@@ -1,0 +1,28 @@
+//! A recovery of the quorum that is not finished.
+
+use chronik_calls::DescribeRecovery;
+use chronik_types::NodeId;
+
+use super::Finding;
+use crate::Client;
+use crate::text::{counted, joined};
+
+pub(super) fn check(client: &mut Client, broker: NodeId) -> Option<Finding> {
+    let recovery = client.ask(Some(broker), "the recovery", &DescribeRecovery {}).ok()??;
+    if !recovery.missing_brokers.is_empty() {
+        let ids = joined(&recovery.missing_brokers, ",");
+        let waiting = counted(recovery.waiting_partitions, "partition");
+        return Some(Finding::wrong(
+            "recovery",
+            format!("the quorum was recovered, and the election of {waiting} waits for these brokers: {ids}"),
+            format!("start them; if they are lost, run `chronik cluster recovery --without {ids}`"),
+        ));
+    }
+    (!recovery.is_confirmed).then(|| {
+        Finding::warning(
+            "recovery",
+            "the quorum was recovered, so retention, compaction, tiering and balancing are paused, and disks fill up",
+            "check what `chronik cluster recovery` lists, and then run it with --confirm",
+        )
+    })
+}
