@@ -51,6 +51,7 @@ pub(super) fn request(request: &AddVoterRequest, cluster_id: &Name) -> AddRaftVo
         voter_directory_id: request.voter.directory.0,
         listeners: request.endpoints.0.iter().map(listener).collect(),
         ack_when_committed: request.ack_when_committed,
+        ..Default::default()
     }
 }
 

@@ -106,6 +106,7 @@ pub(super) fn request(
         replica_id: request.replica.id,
         max_bytes: i32::try_from(request.max_bytes).unwrap_or(i32::MAX),
         topics: vec![topic],
+        ..Default::default()
     }
 }
 

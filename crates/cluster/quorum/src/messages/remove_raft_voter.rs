@@ -32,6 +32,7 @@ pub(super) fn request(request: &RemoveVoterRequest, cluster_id: &Name) -> Remove
         cluster_id: Some(cluster_id.clone()),
         voter_id: request.voter.id,
         voter_directory_id: request.voter.directory.0,
+        ..Default::default()
     }
 }
 

@@ -69,6 +69,7 @@ pub(super) fn request(request: &UpdateVoterRequest, cluster_id: &Name) -> Update
         voter_directory_id: request.voter.directory.0,
         listeners: request.endpoints.0.iter().map(listener).collect(),
         kraft_version_feature: versions,
+        ..Default::default()
     }
 }
 

@@ -70,7 +70,12 @@ pub(super) fn request(request: &chronik_raft::VoteRequest, version: i16, cluster
     }
     let topic = TopicData { topic_name: METADATA.into(), partitions: vec![partition] };
     let voter = if version >= 1 { request.voter.id } else { NodeId::NONE };
-    VoteRequest { cluster_id: Some(cluster_id.clone()), voter_id: voter, topics: vec![topic] }
+    VoteRequest {
+        cluster_id: Some(cluster_id.clone()),
+        voter_id: voter,
+        topics: vec![topic],
+        ..Default::default()
+    }
 }
 
 pub(super) fn read(version: i16, frame: Bytes, listener: &str) -> Result<RaftResponse, Fault> {

@@ -49,6 +49,7 @@ async fn add(session: &mut Session, target: &NodePlan) -> Result<ErrorCode, Lost
         voter_directory_id: target.directory,
         listeners: vec![listener],
         ack_when_committed: true,
+        ..Default::default()
     };
     let response = session.call(1, &request).await?;
     Ok(response.error_code)
@@ -59,6 +60,7 @@ async fn remove(session: &mut Session, target: &NodePlan) -> Result<ErrorCode, L
         cluster_id: Some(CLUSTER_ID.into()),
         voter_id: target.id,
         voter_directory_id: target.directory,
+        ..Default::default()
     };
     let response = session.call(0, &request).await?;
     Ok(response.error_code)

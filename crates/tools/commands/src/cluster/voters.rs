@@ -108,6 +108,7 @@ pub fn remove_voter(client: &mut Client, id: NodeId, directory: Uuid) -> Result<
             cluster_id: None,
             voter_id: id,
             voter_directory_id: directory,
+            ..Default::default()
         })?;
         Ok((response.error_code, response.error_message))
     })

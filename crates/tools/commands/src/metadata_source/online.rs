@@ -120,6 +120,7 @@ fn snapshot(leader: &mut Client, quorum: &Quorum, id: SnapshotId) -> Result<Byte
                 replica_id: NodeId(-1),
                 max_bytes: PIECE_BYTES_MAX,
                 topics: vec![topic],
+                ..Default::default()
             }
         })?;
         Error::check("read a snapshot of the metadata", response.error_code, None)?;
