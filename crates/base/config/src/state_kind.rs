@@ -18,6 +18,8 @@ pub enum StateKind {
     Group,
     GroupSetting,
     Schema,
+    /// The Iceberg table of a topic.
+    Table,
     TransactionalId,
     /// ACLs, with the declared members of the groups of users that they name.
     Acl,
@@ -38,13 +40,14 @@ pub struct UnknownKind(String);
 
 impl StateKind {
     /// Every kind, with its word.
-    pub const ALL: [(StateKind, &str); 13] = [
+    pub const ALL: [(StateKind, &str); 14] = [
         (StateKind::Topic, "topic"),
         (StateKind::Records, "records"),
         (StateKind::TopicSetting, "topic-setting"),
         (StateKind::Group, "group"),
         (StateKind::GroupSetting, "group-setting"),
         (StateKind::Schema, "schema"),
+        (StateKind::Table, "table"),
         (StateKind::TransactionalId, "transactional-id"),
         (StateKind::Acl, "acl"),
         (StateKind::User, "user"),
@@ -54,7 +57,7 @@ impl StateKind {
         (StateKind::BrokerSetting, "broker-setting"),
     ];
 
-    /// Whether a mirror copies it with its topics, so that a cut-over must not leave it behind.
+    /// Whether it goes with a mirror's topics, so that a cut-over must not leave it behind unnoticed.
     pub fn moves_with_topics(self) -> bool {
         match self {
             StateKind::Topic
@@ -62,6 +65,7 @@ impl StateKind {
             | StateKind::TopicSetting
             | StateKind::Group
             | StateKind::GroupSetting
+            | StateKind::Table
             | StateKind::Acl => true,
             // Schemas are in a topic, and the cut-over itself imports transactional ids.
             StateKind::Schema
@@ -77,7 +81,9 @@ impl StateKind {
     /// Returns the kind of the item that it belongs to.
     fn owner(self) -> StateKind {
         match self {
-            StateKind::Records | StateKind::TopicSetting | StateKind::Schema => StateKind::Topic,
+            StateKind::Records | StateKind::TopicSetting | StateKind::Schema | StateKind::Table => {
+                StateKind::Topic
+            }
             StateKind::GroupSetting => StateKind::Group,
             other => other,
         }

@@ -199,6 +199,12 @@ impl Reader<'_> {
 }
 
 impl TopicConfig {
+    /// Whether the settings keep all records out, as those of a copy and the fence of a cut-over do.
+    pub fn is_closed(&self) -> bool {
+        const CLOSED_BELOW: u32 = 128;
+        self.writer != Writer::Clients || self.max_message_bytes < CLOSED_BELOW
+    }
+
     /// Resolves the effective configuration of a topic with these overrides.
     pub fn resolve(overrides: &dyn Lookup, layers: &Layers<'_>) -> TopicConfig {
         let read = Reader { overrides, layers };

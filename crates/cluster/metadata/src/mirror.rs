@@ -38,6 +38,8 @@ pub enum Action {
     },
     /// Begins to mirror those topics that match the mirror's patterns, which a `stop` may have removed since the survey.
     StartMatching(Survey),
+    /// Replaces the copy with this id by an empty one, which keeps the settings that do not follow the source.
+    Replace { topic: String, id: chronik_types::TopicId, survey: Survey },
     /// Gives mirrored topics the source's settings and partitions, and raises their leader epochs if they are too low.
     Follow(Vec<SourceTopic>),
     /// Gives groups, by name, the settings that they have at the source.

@@ -164,7 +164,7 @@ crate::field::messages! {
         /// The number of the source's items that were compared.
         pub compared: usize,
         pub differences: Vec<Difference>,
-        /// For records: what [`crate::CompareMirrorBatches`] can compare.
+        /// For records: what [`crate::CompareMirrorRecords`] can compare.
         pub ranges: Vec<SharedRange>,
         /// For groups: what the caller has to compare.
         pub groups: Vec<SourceGroup>,
@@ -222,16 +222,45 @@ crate::field::messages! {
         pub finished: i64,
     }
 
-    /// The result of [`crate::CompareMirrorBatches`].
-    pub struct ComparedBatches {
-        /// Where to go on.
+    /// The result of [`crate::CompareMirrorRecords`].
+    #[derive(Default)]
+    pub struct ComparedRecords {
+        /// Where to go on. It has not advanced if a transaction is open there.
         pub next: Offset,
+        /// Whether one side has deleted all records before that.
+        pub has_expired: bool,
         /// What was read from the source.
         pub bytes: u64,
         /// The source's records that a compacted log here lacks.
         pub compacted: usize,
-        /// The first offset whose records differ.
-        pub difference: Option<Offset>,
+        /// Where and how the records first differ.
+        pub difference: Option<String>,
+        /// The committed records with a key: all if the call wants them, or else from the first that one side lacks.
+        pub keys: Vec<KeyedRecord>,
+        /// The last stable offsets.
+        pub source_end: Offset,
+        pub own_end: Offset,
+        /// Whether the topic has taken writes here for longer than it keeps tombstones.
+        pub may_have_deleted: bool,
+    }
+
+    /// A committed record.
+    #[derive(Copy)]
+    pub struct KeyedRecord {
+        /// A hash of its key.
+        pub key: u64,
+        pub offset: Offset,
+        /// Who has it.
+        pub side: Side,
+        pub is_tombstone: bool,
+    }
+
+    /// The clusters of a mirror.
+    #[derive(Copy)]
+    pub enum Side {
+        Both = 0,
+        Source = 1,
+        Here = 2,
     }
 }
 
@@ -239,6 +268,11 @@ impl SourceTopic {
     /// Whether the source mirrors it from this cluster, and so has nothing of its own in it.
     pub fn is_copy_from_here(&self) -> bool {
         self.is_read_only && self.has_id_from_here
+    }
+
+    /// Whether it has the fence of a cut-over. That hides its codec, which a copy shows.
+    pub fn is_fenced(&self) -> bool {
+        self.is_read_only && !self.settings.contains_key("compression.type")
     }
 }
 

@@ -124,9 +124,16 @@ crate::call::calls! {
         -> mirror::Comparison,
         versions 0.., by AnyBroker, needs [Alter on Cluster], SendsSecret (mirror, kind);
 
-    /// Compares the first batches between two offsets of a partition with the source's.
-    CompareMirrorBatches { mirror: String, topic: String, partition: i32, from: Offset, to: Offset }
-        -> mirror::ComparedBatches,
+    /// Compares the first committed records between two offsets of a partition with the source's, or reads one side.
+    CompareMirrorRecords {
+        mirror: String,
+        topic: String,
+        partition: i32,
+        from: Offset,
+        to: Offset,
+        side: mirror::Side,
+        wants_keys: bool,
+    } -> mirror::ComparedRecords,
         versions 0.., by AnyBroker, needs [Alter on Cluster, Read on Topic(topic)],
         SendsSecret (mirror, topic, partition);
 
@@ -136,6 +143,10 @@ crate::call::calls! {
         -> Vec<mirror::Refusal>,
         versions 0.., by Controller, needs [Alter on Cluster],
         Changes (mirror, from_ms, is_failback, topics = mirror::names(&survey.topics));
+
+    /// Replaces the copy that has this id by an empty one with the same settings, or changes nothing.
+    ReplaceMirrorTopic { mirror: String, topic: String, id: TopicId, survey: mirror::Survey } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [Alter on Cluster, Delete on Topic(topic)], Changes (mirror, topic);
 
     /// Pauses, resumes, recovers, cuts over or stops all of these mirrored topics, or none.
     SetMirrorState { mirror: String, topics: Vec<String>, state: String } -> Vec<mirror::Refusal>,

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
 use chronik_calls::{
-    CheckMirror, CompareMirrorBatches, CompareMirrorState, DescribeMirrors, FinishMirrorCutover,
+    CheckMirror, CompareMirrorRecords, CompareMirrorState, DescribeMirrors, FinishMirrorCutover,
     ListSourceTopics, Refusal, RewindMirrorOffsets,
 };
 use chronik_config::MirrorState;
-use chronik_types::{ErrorCode, TopicPartition};
+use chronik_types::ErrorCode;
 
 use crate::check::check;
 use crate::mirror::Mirror;
@@ -41,13 +41,10 @@ pub(crate) fn add_handlers(service: &Arc<Mirrors>, handlers: &mut Handlers) {
         let kind = kind.parse().map_err(failed)?;
         verify::compare(&*find(&mirrors, &mirror)?, kind, topics, is_cutover).await.map_err(failed)
     });
-    handlers.add(
-        service,
-        |mirrors, _, CompareMirrorBatches { mirror, topic, partition, from, to }| async move {
-            let at = TopicPartition::new(topic, partition);
-            verify::batches::compare(&*find(&mirrors, &mirror)?, at, from..to).await.map_err(failed)
-        },
-    );
+    handlers.add(service, |mirrors, _, call: CompareMirrorRecords| async move {
+        let mirror = find(&mirrors, &call.mirror)?;
+        verify::batches::compare(&mirror, call).await.map_err(failed)
+    });
     handlers.add(service, |mirrors, _, FinishMirrorCutover { mirror, topics }| async move {
         follow::finish(&*find(&mirrors, &mirror)?, &names(&topics)).await.map_err(failed)
     });

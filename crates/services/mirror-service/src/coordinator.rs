@@ -43,7 +43,7 @@ pub(crate) async fn run(mirror: Arc<Mirror>) {
             schemas::run(&mirror),
         );
         unless(work, mirror.until(|view| (!is_coordinator(view)).then_some(()))).await;
-        for area in ["topics", "uncopied", "cutover", "writes", "acls", "schemas"] {
+        for area in ["topics", "uncopied", "fenced", "cutover", "writes", "acls", "schemas"] {
             mirror.report(area, None);
         }
     }
@@ -58,6 +58,7 @@ async fn follow_topics(mirror: &Mirror) {
         if !has_work(&mirror.view()) {
             mirror.report("topics", None);
             mirror.report("uncopied", None);
+            mirror.report("fenced", None);
         }
         let view = mirror.until(|view| has_work(view).then(|| view.clone())).await;
         let outcome = follow_once(mirror, &view, &mut followed).await;
@@ -75,6 +76,11 @@ fn follows(state: MirrorState) -> bool {
     state == MirrorState::Mirroring || state.forwards()
 }
 
+/// Whether a fence at the source cannot be this cluster's own.
+pub(crate) fn needs_open_source(state: MirrorState) -> bool {
+    matches!(state, MirrorState::Mirroring | MirrorState::Forwarding | MirrorState::Paused)
+}
+
 async fn follow_once(
     mirror: &Mirror,
     view: &View,
@@ -89,6 +95,11 @@ async fn follow_once(
     let found = survey(&mirror.source, named, |name| is_known(name) || is_new(name)).await;
     let Survey { cluster_id, topics } = found?;
     let (mut changed, new): (Vec<_>, Vec<_>) = topics.into_iter().partition(|topic| is_known(&topic.name));
+    let present = mirror.view().topics;
+    let fenced = changed.iter().filter(|topic| {
+        topic.is_fenced() && present.get(&*topic.name).is_some_and(|of| needs_open_source(of.state))
+    });
+    mirror.report("fenced", list(fenced.map(|topic| topic.name.clone()).collect::<Vec<_>>()));
     note_begun(mirror, view, &mut changed).await;
     followed.retain(|name, _| is_known(name));
     changed.retain(|topic| followed.get(&topic.name) != Some(topic));

@@ -93,10 +93,13 @@ impl Registry {
     }
 
     /// Returns the range for new ids, if records here may have ids that this registry does not know. They do not if all
-    /// mirrored topics are from the source whose schemas have moved here in a cut-over.
+    /// mirrored topics are from the source whose schemas have moved here in a cut-over that has fenced it.
     fn id_range(&self) -> Option<IdRange> {
         let image = self.cluster.image();
-        let moved = image.state.mirrored(&self.config.topic).filter(|of| of.state == MirrorState::Moved);
+        let moved = image.state.mirrored(&self.config.topic).filter(|of| {
+            of.state == MirrorState::Moved
+                && image.state.mirror(&of.mirror).is_some_and(|mirror| mirror.fences)
+        });
         let has_unknown_ids = image
             .state
             .mirrored_topics()
@@ -140,6 +143,14 @@ impl Registry {
         }
         let outcome = self.decide(requester, request, &snapshot, self.id_range()).await;
         if !outcome.records.is_empty() {
+            if partition.settings().topic.is_closed() {
+                let advice = format!(
+                    "The registry is read-only: max.message.bytes keeps all records out of {}, as after a cut-over. \
+                     Make the change in the cluster that has taken over.",
+                    self.config.topic
+                );
+                return Ok((RegistryAnswer::Response(Code::NotPermitted.with(advice).into()), Offset::ZERO));
+            }
             self.commit(&partition, Fence { epoch, end: Some(snapshot.next) }, &outcome.records).await?;
             tracing::info!(
                 method = request.method(),

@@ -15,7 +15,7 @@ use chronik_client::peers::{Channel, Peers, Purpose};
 use chronik_client::produce::Acks;
 use chronik_client::route::{PartitionRef, Routed, TopicRef};
 use chronik_client::topic_client::{Attempt, Led, Retry, TopicClient};
-use chronik_config::{GrantKind, TopicConfig, Writer};
+use chronik_config::GrantKind;
 use chronik_records::batch::HEADER_LEN;
 use chronik_runtime::backoff::Backoff;
 use chronik_runtime::env::Env;
@@ -31,8 +31,6 @@ use crate::store::{Outbox, Outcome, Round};
 
 /// The most bytes of records in a round.
 const ROUND_BYTES_MAX: usize = 1 << 20;
-/// A `max.message.bytes` below this is meant to keep all records out, as during a cut-over.
-const CLOSED_BELOW: u32 = 128;
 /// How long a round may fail before the operator is told.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -43,11 +41,6 @@ pub(crate) struct Target {
     pub(crate) partitions: i32,
     /// The most bytes of records in a batch.
     pub(crate) bytes_max: usize,
-}
-
-/// Whether a topic's settings keep everything from being written to it.
-pub(crate) fn is_closed(config: &TopicConfig) -> bool {
-    config.writer != Writer::Clients || config.max_message_bytes < CLOSED_BELOW
 }
 
 /// Checks that the owner of a schedule may still send its records to the target.
@@ -68,7 +61,7 @@ impl Target {
         if config.schedule.is_some() || cluster.internal_topic(name).is_some() {
             return Err(format!("the target {name} is a schedule or an internal topic; name another"));
         }
-        if is_closed(&config) {
+        if config.is_closed() {
             return Err(format!("the target {name} is read-only; see `chronik topic describe {name}`"));
         }
         let bytes_max =

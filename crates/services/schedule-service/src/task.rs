@@ -24,7 +24,7 @@ use crate::Schedules;
 use crate::source::Source;
 use crate::status::{Handle, Query};
 use crate::store::{Fault, Limits, Log, Outcome, Retention, Round, Store};
-use crate::target::{Sender, Target, is_closed};
+use crate::target::{Sender, Target};
 
 /// The least time between two passes, unless records are overdue. It trades lateness for larger rounds.
 const PACE: Duration = Duration::from_millis(25);
@@ -249,7 +249,7 @@ impl Task<'_> {
         if self.store.outbox.is_empty() && self.store.next_due().is_none_or(|due| due > now) {
             self.idle_at = now;
         }
-        let schedule = topic.schedule.as_ref().filter(|_| !is_closed(topic));
+        let schedule = topic.schedule.as_ref().filter(|_| !topic.is_closed());
         while self.store.ingested < stable {
             // A read-only schedule cannot flush, so it knows only of the records that fit into its buffer.
             let bytes_max = if schedule.is_some() { usize::MAX } else { self.store.room() };

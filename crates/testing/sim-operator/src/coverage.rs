@@ -53,7 +53,7 @@ const EXCUSED_APIS: [(&str, &[ApiKey]); 4] = [
     ),
 ];
 
-/// The least percentage of the records that must be judged without an excuse.
+/// The least percentage of the records that must have no excuse for being lost, repeated or torn.
 const STRICT_PERCENT_MIN: u64 = 90;
 
 /// How a record has passed its first check.
@@ -92,6 +92,9 @@ pub struct Coverage {
     /// The commits of tables whose rows were judged.
     pub(crate) commits: u64,
     pub(crate) verdicts: BTreeMap<Verdict, u64>,
+    /// The records that each kind of excuse has concerned, and those that none has.
+    pub(crate) excused: BTreeMap<Excuse, u64>,
+    pub(crate) unexcused: u64,
     /// The records of copies that were compared with their sources.
     pub(crate) copied: u64,
     pub(crate) cutovers: u64,
@@ -127,6 +130,10 @@ impl Coverage {
         for (verdict, count) in &other.verdicts {
             *self.verdicts.entry(*verdict).or_default() += count;
         }
+        for (excuse, count) in &other.excused {
+            *self.excused.entry(*excuse).or_default() += count;
+        }
+        self.unexcused += other.unexcused;
         self.keys.extend(&other.keys);
         self.apis.extend(&other.apis);
         self.pairs.extend(&other.pairs);
@@ -161,7 +168,7 @@ impl Coverage {
         ];
         let events = events.into_iter().filter(|(_, count)| *count == 0).map(|(event, _)| event.to_owned());
         let is_lax = self.strict_percent() < STRICT_PERCENT_MIN;
-        let strict = is_lax.then(|| format!("{STRICT_PERCENT_MIN}% of the records judged without an excuse"));
+        let strict = is_lax.then(|| format!("{STRICT_PERCENT_MIN}% of the records owed exactly once"));
         keys.chain(apis).chain(pairs).chain(events).chain(strict).collect()
     }
 }
@@ -211,9 +218,17 @@ impl fmt::Display for Coverage {
         });
         write!(
             f,
-            ", {}% of the records judged without an excuse ({})",
+            ", {}% of the records owed exactly once ({})",
             self.strict_percent(),
             joined(verdicts, ", ")
+        )?;
+        let percent = |count: u64| 100 * count / self.verdicts.values().sum::<u64>().max(1);
+        let excused = self.excused.iter().map(|(excuse, count)| format!("{excuse:?} {}%", percent(*count)));
+        write!(
+            f,
+            ", {}% without an excuse of any kind ({})",
+            percent(self.unexcused),
+            joined(excused, ", ")
         )?;
         self.by_libraries.iter().try_for_each(|(kind, count)| write!(f, ", {kind} {count} records"))
     }

@@ -3,7 +3,7 @@
 //! An excuse names single records, or those of one topic or group up to the end of the round in which it is given. The
 //! history of a run has each excuse with the word that allows it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_metadata::cluster::{REMOTE_LOG_METADATA_TOPIC, TABLES_TOPIC};
 
@@ -107,6 +107,17 @@ impl Excuses {
     pub(crate) fn allows(&self, excuse: Excuse, record: &Sent) -> bool {
         let applies = excuse != Excuse::Repeat || !record.is_sent_once;
         record.excuses.contains(&excuse) || applies && self.covers(excuse, &record.topic, record.round)
+    }
+
+    /// Returns every kind of excuse that was given for a record, its topic or table, or one of these groups.
+    pub(crate) fn kinds_for(&self, record: &Sent, groups: &[String]) -> BTreeSet<Excuse> {
+        let concerns = |subject: &String| {
+            subject == ALL || subject.split(' ').next() == Some(&*record.topic) || groups.contains(subject)
+        };
+        let given =
+            self.last.iter().filter(|((_, subject), last)| **last >= record.round && concerns(subject));
+        let kinds = given.map(|((excuse, _), _)| *excuse).chain(record.excuses.iter().copied());
+        kinds.chain(self.may_tear(record).then_some(Excuse::Tear)).collect()
     }
 
     /// Whether a record is in a transaction that may be torn.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use chronik_calls::{
     AcceptMirrorGaps, AdvanceMirrorState, Arguments, Call, CopyMirrorAcls, FollowGroupSettings,
-    FollowSourceTopics, Refusal, Reply, Right, Row, SetMirrorState, StartMatchingTopics, StartMirrorTopics,
+    FollowSourceTopics, Refusal, ReplaceMirrorTopic, Reply, Right, Row, SetMirrorState, StartMatchingTopics,
+    StartMirrorTopics,
 };
 use chronik_config::MirrorState;
 use chronik_metadata::acl::CLUSTER_NAME;
@@ -41,6 +42,7 @@ macro_rules! actions {
 
 actions! {
     StartMirrorTopics { survey, from_ms, is_failback } => Action::Start { survey, from_ms, is_failback };
+    ReplaceMirrorTopic { topic, id, survey } => Action::Replace { topic, id, survey };
     SetMirrorState { topics, state } => Action::Set { topics, state: parse(&state)?, coordinator: None };
     AcceptMirrorGaps { topics } => Action::AcceptGaps(topics);
     StartMatchingTopics { survey } => Action::StartMatching(survey);
@@ -61,6 +63,12 @@ async fn alter(
     principal: Option<Name>,
     change: Change,
 ) -> Result<Vec<mirror::Refusal>, Refusal> {
+    if matches!(change.action, Action::Replace { .. }) && !cluster.config.load().topics.delete_enabled {
+        return Err(Refusal::new(
+            ErrorCode::TopicDeletionDisabled,
+            "The controller has delete.topic.enable=false.",
+        ));
+    }
     let command = AlterMirror { principal, change, seed: Seed(cluster.env.random()) };
     Ok(cluster.ask_and_await_brokers(command).await?)
 }

@@ -13,7 +13,7 @@ use chronik_client::topic_client::Retry;
 use chronik_config::MirrorState;
 use chronik_metadata::mirror::PartitionStatus;
 use chronik_runtime::backoff::Backoff;
-use chronik_types::{ErrorCode, Name, NodeId, Offset, TopicPartition};
+use chronik_types::{ErrorCode, Name, NodeId, Offset, TopicId, TopicPartition};
 
 use super::RETRY_PAUSE;
 use crate::error::{Error, is_retriable};
@@ -148,8 +148,27 @@ pub(super) async fn wait(mirror: &Mirror, needed: &BTreeSet<Name>, trigger: &Tri
     }
     let view = mirror.view();
     moved.retain(|one| needed.contains(&one.topic) && (is_essential(one) || has_leader_here(&view, one)));
+    let replaced = replaced_at_source(mirror, &moved).await?;
+    moved.retain(|one| !replaced.contains(&one.topic));
     passed.extend(final_offsets(mirror, moved).await?);
     Ok(passed)
+}
+
+/// Returns the topics of `moved` that the source has created again. Its offsets in those belong to other records.
+async fn replaced_at_source(mirror: &Mirror, moved: &[TopicPartition]) -> Result<BTreeSet<Name>, Error> {
+    let names: BTreeSet<Name> = moved.iter().map(|one| one.topic.clone()).collect();
+    if names.is_empty() {
+        return Ok(names);
+    }
+    let found = mirror.source.metadata(Some(&Vec::from_iter(names))).await;
+    let found = found.map_err(|error| Error::at_source("the topics cannot be listed", &error))?;
+    let view = mirror.view();
+    let replaced = found.topics.into_iter().filter_map(|topic| {
+        let name = topic.name?;
+        let ids = [view.topics.get(&name)?.source_id, topic.topic_id];
+        (ids[0] != ids[1] && !ids.contains(&TopicId::ZERO)).then_some(name)
+    });
+    Ok(replaced.collect())
 }
 
 fn has_leader_here(view: &View, at: &TopicPartition) -> bool {

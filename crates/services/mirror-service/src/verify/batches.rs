@@ -1,14 +1,16 @@
-//! Compares the batches of a partition with the source's, one fetch at a time.
+//! Compares what a reader of committed records gets from a partition here and at the source, one fetch at a time.
 //!
 //! Batches that are not equal byte for byte are compared by their records: each cluster compacts by itself, and a
-//! mirror upgrades old formats.
+//! mirror upgrades old formats. Whether a record that one side lacks was its key's last shows only later in the log, so
+//! the caller keeps track of those keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_calls::mirror::ComparedBatches;
+use chronik_calls::CompareMirrorRecords;
+use chronik_calls::mirror::{ComparedRecords, KeyedRecord, Side};
 use chronik_client::fetch::{DECOMPRESSED_BYTES_MAX, Fetched};
 use chronik_client::offsets::EARLIEST;
 use chronik_records::batch::{BatchError, Entry, Records, decompress};
@@ -21,88 +23,167 @@ use crate::error::Error;
 use crate::mirror::Mirror;
 
 const FETCH_BYTES: i32 = 1 << 20;
+/// The most keys in one answer.
+const KEYS_MAX: usize = 50_000;
 
-/// Compares the first batches in `range`.
-pub(crate) async fn compare(
-    mirror: &Mirror,
-    at: TopicPartition,
-    range: Range<Offset>,
-) -> Result<ComparedBatches, Error> {
+/// What is compared of a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Digest {
+    content: u64,
+    key: Option<u64>,
+    is_tombstone: bool,
+    /// False for a marker, and in an aborted transaction.
+    is_visible: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Options {
+    /// Whether this cluster may lack records.
+    is_compacted: bool,
+    wants_keys: bool,
+}
+
+/// Compares the first batches that the call names.
+pub(crate) async fn compare(mirror: &Mirror, call: CompareMirrorRecords) -> Result<ComparedRecords, Error> {
+    let CompareMirrorRecords { topic, partition, from, to, side, wants_keys, .. } = call;
+    let at = &TopicPartition::new(topic, partition);
     let source = &mirror.source.client;
-    let own = mirror.cluster().topic_client("mirror-verify");
-    let (there, here) =
-        join(fetch(source, &at, range.start, FETCH_BYTES), fetch(&own, &at, range.start, FETCH_BYTES)).await;
-    for (client, fetched) in [(source, &there), (&own, &here)] {
+    let own = &mirror.cluster().topic_client("mirror-verify");
+    let read = |client, is_read: bool| async move {
+        if is_read {
+            fetch(client, at, from, FETCH_BYTES, true).await
+        } else {
+            Ok(Fetched::new(at.partition, from, Bytes::new()))
+        }
+    };
+    let (there, here) = join(read(source, side != Side::Here), read(own, side != Side::Source)).await;
+    for (client, fetched) in [(source, &there), (own, &here)] {
         // Retention goes on meanwhile.
         if fetched.as_ref().is_err_and(|error| error.code() == ErrorCode::OffsetOutOfRange)
-            && let Ok(next) = look_up(client, std::slice::from_ref(&at), EARLIEST).await.remove(0)
-            && next > range.start
+            && let Ok(next) = look_up(client, std::slice::from_ref(at), EARLIEST).await.remove(0)
+            && next > from
         {
-            return Ok(ComparedBatches { next, bytes: 0, compacted: 0, difference: None });
+            return Ok(ComparedRecords { next, has_expired: true, ..ComparedRecords::default() });
         }
     }
     let there = there?;
     let here = here.map_err(Error::UnreadableCopy)?;
-    let is_compacted = mirror.cluster().topic_config(&mirror.view().image, &at.topic).cleanup_compact;
-    Ok(blocking::run(mirror.env(), move || compare_fetched(&there, &here, range, is_compacted)).await?)
+    let config = mirror.cluster().topic_config(&mirror.view().image, &at.topic);
+    let writable = config.mirrored.as_ref().filter(|of| !of.state.is_read_only());
+    let may_have_deleted = here.high_watermark > to
+        && writable.is_some_and(|of| mirror.env().now().0.abs_diff(of.since.0) >= config.delete_retention_ms);
+    let options = Options { is_compacted: config.cleanup_compact || side != Side::Both, wants_keys };
+    let compared =
+        blocking::run(mirror.env(), move || compare_fetched(&there, &here, from..to, options)).await?;
+    Ok(ComparedRecords { may_have_deleted, ..compared })
+}
+
+/// Returns the end of what a reader of committed records gets. An old source has no last stable offset.
+fn stable_end(fetched: &Fetched) -> Offset {
+    if fetched.last_stable < Offset::ZERO { fetched.high_watermark } else { fetched.last_stable }
 }
 
 fn compare_fetched(
     there: &Fetched,
     here: &Fetched,
     range: Range<Offset>,
-    is_compacted: bool,
-) -> Result<ComparedBatches, BatchError> {
-    // A log that returns nothing ends in a gap.
-    let ends = [there.next, here.next].into_iter().filter(|next| *next > range.start);
-    let range = range.start..ends.fold(range.end, Offset::min);
-    let theirs = unmatched_records(there, here, &range)?;
-    let own = unmatched_records(here, there, &range)?;
-    let differs = |offset: &&Offset| match (theirs.get(offset), own.get(offset)) {
-        (Some(there), Some(here)) => there != here,
-        (Some(_), None) => !is_compacted,
-        // Only compaction leaves a gap at the source, whose policy may be hidden, or another than the copy's.
-        (None, _) => false,
+    options: Options,
+) -> Result<ComparedRecords, BatchError> {
+    // A log that returns nothing has a gap up to its end, or up to an open transaction.
+    let reach = |fetched: &Fetched| match stable_end(fetched) {
+        _ if fetched.next > range.start => fetched.next,
+        stable if stable < fetched.high_watermark => stable.max(range.start),
+        _ => range.end,
     };
-    Ok(ComparedBatches {
+    let range = range.start..range.end.min(reach(there)).min(reach(here));
+    let mut compared = ComparedRecords {
         next: range.end,
         bytes: there.records.len() as u64,
-        compacted: theirs.keys().filter(|offset| is_compacted && !own.contains_key(offset)).count(),
-        difference: theirs.keys().chain(own.keys()).filter(differs).min().copied(),
-    })
+        source_end: stable_end(there),
+        own_end: stable_end(here),
+        ..ComparedRecords::default()
+    };
+    let theirs = entries(there, range.end);
+    let own = entries(here, range.end);
+    let is_same = |(one, other): (&(Entry<'_>, bool), &(Entry<'_>, bool))| {
+        one.0.as_bytes() == other.0.as_bytes() && one.1 == other.1
+    };
+    if !options.wants_keys && theirs.len() == own.len() && theirs.iter().zip(&own).all(is_same) {
+        return Ok(compared);
+    }
+    let theirs = digests(&theirs, &range)?;
+    let own = digests(&own, &range)?;
+    for &offset in theirs.keys().chain(own.keys()).collect::<BTreeSet<_>>() {
+        if compared.keys.len() == KEYS_MAX {
+            compared.next = offset;
+            break;
+        }
+        let (side, record) = match (theirs.get(&offset), own.get(&offset)) {
+            (Some(there), Some(here)) if there == here => (Side::Both, there),
+            (Some(there), None) if options.is_compacted => (Side::Source, there),
+            // Only compaction leaves a gap at the source, whose policy may be hidden, or another than the copy's.
+            (None, Some(here)) => (Side::Here, here),
+            (there, here) => {
+                let same = there.zip(here).filter(|(there, here)| there.content == here.content);
+                let why = same.map_or("", |(there, _)| {
+                    if there.is_visible {
+                        ": its transaction is committed at the source, and aborted here"
+                    } else {
+                        ": its transaction is aborted at the source, and committed here"
+                    }
+                });
+                compared.difference = Some(format!("first at offset {offset}{why}"));
+                break;
+            }
+        };
+        let Digest { key, is_tombstone, is_visible: true, .. } = *record else { continue };
+        compared.compacted += usize::from(side == Side::Source);
+        if side != Side::Both || options.wants_keys || !compared.keys.is_empty() {
+            compared.keys.extend(key.map(|key| KeyedRecord { key, offset, side, is_tombstone }));
+        }
+    }
+    Ok(compared)
 }
 
-/// Returns a hash of each record in `range` whose batch `other` does not have.
-fn unmatched_records(
-    fetched: &Fetched,
-    other: &Fetched,
+/// Returns the batches that have offsets below `end`, each with whether a reader of committed records gets it.
+fn entries(fetched: &Fetched, end: Offset) -> Vec<(Entry<'_>, bool)> {
+    let visible: BTreeSet<Offset> = fetched.batches().map(|batch| batch.entry().next_offset()).collect();
+    let mut next = fetched.from;
+    let below = fetched.entries().take_while(|entry| std::mem::replace(&mut next, entry.next_offset()) < end);
+    below.map(|entry| (entry, visible.contains(&entry.next_offset()))).collect()
+}
+
+fn digests(
+    entries: &[(Entry<'_>, bool)],
     range: &Range<Offset>,
-) -> Result<BTreeMap<Offset, u64>, BatchError> {
-    let matched: BTreeSet<&[u8]> = other.entries().map(Entry::as_bytes).collect();
-    let mut hashes = BTreeMap::new();
-    for entry in fetched.entries().filter(|entry| !matched.contains(entry.as_bytes())) {
+) -> Result<BTreeMap<Offset, Digest>, BatchError> {
+    let mut digests = BTreeMap::new();
+    for &(entry, is_visible) in entries {
         let mut upgraded = Bytes::new();
         let batch = entry.to_batch(&mut upgraded, DECOMPRESSED_BYTES_MAX)?;
         let header = batch.header();
         for record in Records::new(header, &decompress(batch, DECOMPRESSED_BYTES_MAX)?) {
             let record = record?;
-            if record.offset >= range.end {
-                return Ok(hashes);
+            if !range.contains(&record.offset) {
+                continue;
             }
             let mut hasher = DefaultHasher::new();
+            record.key.hash(&mut hasher);
+            let key = record.key.map(|_| hasher.finish());
             (header.producer_id().0, header.is_transactional(), header.is_control()).hash(&mut hasher);
-            (record.timestamp.0, record.key, record.value).hash(&mut hasher);
+            (record.timestamp.0, record.value).hash(&mut hasher);
             record.headers.iter().for_each(|one| (one.key, one.value).hash(&mut hasher));
-            hashes.extend((record.offset >= range.start).then(|| (record.offset, hasher.finish())));
+            let is_tombstone = record.value.is_none();
+            digests.insert(record.offset, Digest { content: hasher.finish(), key, is_tombstone, is_visible });
         }
     }
-    Ok(hashes)
+    Ok(digests)
 }
 
 #[cfg(test)]
 mod tests {
     use chronik_records::batch::{BatchBuilder, Compression, NewRecord};
-    use chronik_types::{Millis, PartitionIndex};
+    use chronik_types::{Millis, PartitionIndex, ProducerEpoch, ProducerId};
 
     use super::*;
 
@@ -110,11 +191,13 @@ mod tests {
     fn log(letters: &str) -> Fetched {
         let batches =
             (0..).zip(letters.bytes()).filter(|(_, letter)| *letter != b' ').flat_map(|(offset, letter)| {
-                let mut batch = BatchBuilder::new(Compression::None).base_offset(Offset(offset));
+                let batch = BatchBuilder::new(Compression::None).base_offset(Offset(offset));
+                let mut batch = batch.producer(ProducerId(1), ProducerEpoch(0), 0).transactional();
+                let text = [letter];
                 batch.push(NewRecord {
                     timestamp: Millis(1),
-                    key: None,
-                    value: Some(&[letter]),
+                    key: Some(&text),
+                    value: Some(&text),
                     headers: &[],
                 });
                 batch.build()
@@ -122,24 +205,45 @@ mod tests {
         Fetched::new(PartitionIndex(0), Offset::ZERO, batches.collect())
     }
 
+    fn compared(there: &Fetched, here: &Fetched, is_compacted: bool) -> ComparedRecords {
+        compare_fetched(there, here, Offset::ZERO..Offset(3), Options { is_compacted, wants_keys: false })
+            .unwrap()
+    }
+
     #[test]
     fn only_compaction_explains_a_missing_record_and_nothing_a_changed_one() {
-        for (there, here, is_compacted, expected) in [
-            ("abc", "abcx", false, (3, 0, None)),
-            ("abc", "ab", false, (2, 0, None)),
-            ("abc", "axc", true, (3, 0, Some(1))),
-            ("abc", "a c", false, (3, 0, Some(1))),
-            ("a c", "abc", false, (3, 0, None)),
-            ("abc", "", false, (3, 0, Some(0))),
-            (" bc", "a c", true, (3, 1, None)),
+        use Side::{Both, Here, Source};
+        for (there, here, is_compacted, next, sides, difference) in [
+            ("abc", "abcx", false, 3, &[][..], None),
+            ("abc", "ab", false, 2, &[], None),
+            ("abc", "axc", true, 3, &[], Some(1)),
+            ("abc", "a c", false, 3, &[], Some(1)),
+            ("a c", "abc", false, 3, &[Here, Both], None),
+            ("abc", "", false, 3, &[], Some(0)),
+            (" bc", "a c", true, 3, &[Here, Source, Both], None),
         ] {
-            let found =
-                compare_fetched(&log(there), &log(here), Offset::ZERO..Offset(3), is_compacted).unwrap();
+            let found = compared(&log(there), &log(here), is_compacted);
+            assert_eq!(found.next.0, next, "{there}, {here}");
+            assert_eq!(found.keys.iter().map(|one| one.side).collect::<Vec<_>>(), sides, "{there}, {here}");
             assert_eq!(
-                (found.next.0, found.compacted, found.difference.map(|at| at.0)),
-                expected,
+                found.difference,
+                difference.map(|at| format!("first at offset {at}")),
                 "{there}, {here}"
             );
         }
+    }
+
+    #[test]
+    fn equal_bytes_differ_if_one_side_has_aborted_them() {
+        let aborted = Fetched { aborted: vec![(Offset(1), ProducerId(1))], ..log("abc") };
+        assert!(compared(&log("abc"), &aborted, true).difference.unwrap().ends_with("aborted here"));
+        assert!(compared(&aborted, &log("abc"), true).difference.unwrap().ends_with("committed here"));
+        assert_eq!(compared(&aborted, &aborted, false).difference, None);
+    }
+
+    #[test]
+    fn an_open_transaction_is_no_gap() {
+        let open = Fetched { high_watermark: Offset(3), ..log("") };
+        assert_eq!(compared(&open, &log("abc"), true).next, Offset::ZERO);
     }
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use chronik_calls::mirror::{Impact, Verdict};
+use chronik_calls::mirror::{Impact, UNLISTED, Verdict};
 use chronik_client::Error as ClientError;
 use chronik_config::{MirrorConfig, Source as ConfigSource, describe_broker, describe_client_metrics};
 use chronik_metadata::acl::{Acl, WILDCARD};
 use chronik_metadata::cluster::{ConfigResource, QuotaEntity, ResourceKind};
-use chronik_types::acl::{PatternType, ResourceType};
+use chronik_types::acl::{PatternType, Permission, ResourceType};
 use chronik_types::{ErrorCode, Name};
 use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use chronik_wire::messages::{
@@ -40,12 +40,19 @@ impl Verifier<'_> {
     /// since one with a wildcard or a prefix is also for names that do not exist yet.
     pub(super) async fn acls(&mut self) -> Result<(), Error> {
         let source = match remote::acls(&self.mirror.source).await {
-            Err(error) if error.code() == ErrorCode::SecurityDisabled => return Ok(()),
+            Err(error) if error.code() == ErrorCode::SecurityDisabled => {
+                if self.mirror.cluster().options.authorizer.is_some() {
+                    let text = "the source allows everything, and here its clients need ACLs";
+                    self.found.add(Verdict::Differs, UNLISTED, "", text).impact = Impact::Nothing;
+                }
+                return Ok(());
+            }
             acls => acls?,
         };
-        let state = &self.view.image.state;
         let mut topics = self.own_topics();
         topics.retain(|name| self.mirror.cluster().internal_topic(name).is_none());
+        self.own_acls(&source.iter().collect(), &topics);
+        let state = &self.view.image.state;
         let all: BTreeSet<Acl> = state.acls().filter_map(|record| Acl::from_record(record)).collect();
         let mut groups = BTreeSet::new();
         for acl in &source {
@@ -74,6 +81,39 @@ impl Verifier<'_> {
             );
         }
         Ok(())
+    }
+
+    /// Reports the ACLs that only this cluster has: denials, copies of rights that the source has revoked, and as notes
+    /// all others that apply to `topics`.
+    fn own_acls(&mut self, source: &BTreeSet<&Acl>, topics: &[Name]) {
+        let state = &self.view.image.state;
+        let copied = state.copied_acls(&self.mirror.name);
+        let is_at_source = |acl: &Acl, name: &str| {
+            let prefixes = (1..=name.len()).filter_map(|end| Some((PatternType::Prefixed, name.get(..end)?)));
+            let mut patterns = prefixes.chain([WILDCARD, name].map(|name| (PatternType::Literal, name)));
+            patterns
+                .any(|(pattern, name)| source.contains(&Acl { pattern, name: name.into(), ..acl.clone() }))
+        };
+        let mut extra = BTreeSet::new();
+        for topic in topics {
+            let own = state.acls_of(ResourceType::Topic, topic).map(|acl| Acl::clone(acl));
+            extra.extend(own.filter(|acl| !is_at_source(acl, topic)));
+        }
+        let others = state.acls().filter_map(|record| Acl::from_record(record)).filter(|acl| {
+            self.topics.is_none()
+                && acl.resource != ResourceType::Topic
+                && (acl.permission == Permission::Deny || copied.contains_key(acl))
+                && !is_at_source(acl, &acl.name)
+        });
+        for acl in extra.into_iter().chain(others) {
+            let text = format!("only this cluster has {acl}");
+            self.found.add(Verdict::Differs, &acl.principal, &acl.name, text).impact =
+                if acl.permission == Permission::Deny || copied.contains_key(&acl) {
+                    Impact::Cutover
+                } else {
+                    Impact::Nothing
+                };
+        }
     }
 
     pub(super) async fn users(&mut self) -> Result<(), Error> {

@@ -40,8 +40,9 @@ pub(super) async fn fetch(
     at: &TopicPartition,
     from: Offset,
     bytes_max: i32,
+    is_committed: bool,
 ) -> Result<Fetched, ClientError> {
-    let read = Read { bytes_max, wait: TIMEOUT / 4, is_committed: false };
+    let read = Read { bytes_max, wait: TIMEOUT / 4, is_committed };
     // The fetch may wait behind those of other partitions.
     let retry = Retry { abandons_calls: false, ..Retry::within(TIMEOUT) };
     client.fetch(&[by_name(at)], &[from], read, retry).await.remove(0)?.unless_stuck()
@@ -146,7 +147,13 @@ impl Verifier<'_> {
             return;
         }
         let of = &self.view.topics[&at.topic];
-        let (impact, why) = if of.from.is_some() {
+        let is_schedule = self.mirror.cluster().topic_config(&self.view.image, &at.topic).schedule.is_some();
+        let (impact, why) = if is_schedule && of.state.is_read_only() {
+            (
+                Impact::Cutover,
+                "they may be pending; `chronik mirror recover --anew` copies it again if --topic names it",
+            )
+        } else if of.from.is_some() {
             (Impact::Shutdown, "the copy was started with --from")
         } else if self.view.config.limits_retention() {
             (Impact::Shutdown, "the copy has its own retention")
@@ -174,6 +181,16 @@ impl Verifier<'_> {
             let text = format!("{}; the topic is {state}", only_at_source(&lacking));
             found.add(Verdict::Missing, &at.topic, at.partition, text);
         }
+        let older = here.offsets.start..there.start.min(here.offsets.end);
+        let newer = there.end.max(here.offsets.start)..here.offsets.end;
+        // A running copy is ahead of the end that was read before.
+        for extra in [Some(older), (!state.copies()).then_some(newer)].into_iter().flatten() {
+            if !extra.is_empty() {
+                let text =
+                    format!("the source no longer has offsets {} to {}", extra.start, extra.end.plus(-1));
+                found.add(Verdict::Differs, &at.topic, at.partition, text).impact = Impact::Nothing;
+            }
+        }
         found.ranges.push(SharedRange {
             topic: at.topic.to_string(),
             partition: at.partition.0,
@@ -188,7 +205,8 @@ impl Verifier<'_> {
             if range.is_empty() {
                 break;
             }
-            let Ok(fetched) = fetch(&self.mirror.source.client, at, range.start, PROBE_BYTES).await else {
+            let Ok(fetched) = fetch(&self.mirror.source.client, at, range.start, PROBE_BYTES, false).await
+            else {
                 break;
             };
             if fetched.next == range.start {

@@ -1,11 +1,12 @@
 //! A broker's part of `chronik mirror verify`: it compares one kind of state at a time, and changes nothing.
 //!
-//! Every comparison starts from what the source has. What the source does not reveal is reported as not checked.
+//! It asks what a user of the source would get here. What the source does not reveal is reported as not checked.
 
 pub(crate) mod batches;
 mod cluster;
 mod groups;
 mod logs;
+mod tables;
 mod topics;
 
 use chronik_calls::mirror::{Comparison, Impact, UNLISTED, Verdict};
@@ -42,6 +43,7 @@ pub(crate) async fn compare(
         StateKind::Group => verifier.groups().await,
         StateKind::GroupSetting => verifier.group_settings().await,
         StateKind::Schema => verifier.schemas().await,
+        StateKind::Table => verifier.tables().await,
         StateKind::TransactionalId => verifier.transactions().await,
         StateKind::Acl => verifier.acls().await,
         StateKind::User => verifier.users().await,

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_calls::mirror::{Impact, UNLISTED, Verdict};
-use chronik_config::{MirrorConfig, RegistryConfig, Scope, Source as ConfigSource, describe_topic, find};
+use chronik_config::{
+    MirrorConfig, RegistryConfig, Schedule, Scope, Source as ConfigSource, describe_topic, find,
+};
 use chronik_metadata::cluster::{ConfigResource, ResourceKind};
 use chronik_metadata::mirror::{MARKER_BYTES, can_be_mirrored};
 use chronik_types::{ErrorCode, Name, TopicId};
@@ -12,6 +14,7 @@ use chronik_wire::messages::describe_configs_response::DescribeConfigsResourceRe
 use chronik_wire::messages::metadata_request::MetadataRequestTopic;
 
 use super::{PROBE, Verifier};
+use crate::coordinator::needs_open_source;
 use crate::error::Error;
 use crate::follow::remote;
 use crate::source::TIMEOUT;
@@ -68,6 +71,11 @@ impl Verifier<'_> {
             self.found.compared += 1;
             let state = &self.view.image.state;
             let start = format!("`chronik mirror start {} --topic {name}`", self.mirror.name);
+            if topic.is_fenced() && self.view.topics.get(name).is_some_and(|of| needs_open_source(of.state)) {
+                let text = "the source refuses its producers, as after a cut-over to another cluster, which has its \
+                            newer records";
+                self.found.add(Verdict::Differs, name, "(fenced)", text);
+            }
             let (verdict, text) = match (state.topic_named(name), self.view.topics.get(name)) {
                 (None, _) => (Verdict::Missing, format!("{start} copies it")),
                 (Some(_), None) if topic.is_copy_from_here() => continue,
@@ -121,11 +129,29 @@ impl Verifier<'_> {
                 Some(Err(code)) => format!("the source answers {code}"),
                 Some(Ok(entries)) if !entries.is_empty() => {
                     self.compare_settings(&name, &entries);
+                    self.compare_target(&name).await?;
                     continue;
                 }
                 _ => "the source shows no settings".to_owned(),
             };
             self.found.add(Verdict::NotChecked, &name, "", text);
+        }
+        Ok(())
+    }
+
+    /// A schedule's pending records are in its log. They also need their target.
+    async fn compare_target(&mut self, topic: &Name) -> Result<(), Error> {
+        let state = &self.view.image.state;
+        let target =
+            state.config(&ConfigResource::topic(topic.clone())).and_then(|own| Schedule::target_in(own));
+        let Some(target) = target.filter(|target| state.topic_named(target).is_none()) else { return Ok(()) };
+        let found = self.mirror.source.metadata(Some(&[target.into()])).await?.topics;
+        if found.iter().any(|one| one.error_code != ErrorCode::UnknownTopicOrPartition) {
+            let text = format!(
+                "its pending records go to {target}, which `chronik mirror start {} --topic {target}` copies",
+                self.mirror.name
+            );
+            self.found.add(Verdict::Missing, topic, Schedule::TARGET, text);
         }
         Ok(())
     }

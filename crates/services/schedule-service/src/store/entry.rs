@@ -1,7 +1,7 @@
 //! The encoding of a pending record or its tombstone, which is the same in the buffer, in tables and in the outbox.
 //!
 //! ```text
-//! length u32 | due i64 | offset i64 | 0 | id | refusal | key | value | (header's name | header's value)*
+//! length u32 | due i64 | offset i64 | kind | id | refusal | key | value | (header's name | header's value)*
 //! length u32 | due i64 | offset i64 | 1 | name u128
 //! ```
 //!
@@ -14,6 +14,12 @@ use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 const FRAME_LEN: usize = 21;
 const NULL: u8 = 255;
 const LONG: u8 = 254;
+/// The kinds of entries. The first releases also stored rejected records as `RECORD`.
+const RECORD: u8 = 0;
+const TOMBSTONE: u8 = 1;
+const REJECTED: u8 = 2;
+/// A rejected record that is being delivered again.
+const RETRY: u8 = 3;
 
 /// A record's *name*, by which cancellations look it up: the hash of its id, or of its position if it has no id.
 pub(crate) type NameHash = u128;
@@ -38,6 +44,16 @@ pub(crate) fn hash_id(id: &[u8]) -> NameHash {
     xxh3_128(id)
 }
 
+/// Returns the name of the rejected record with an id. A pending one may have reused the id while that was being sent.
+pub(crate) fn rejected_name(id: NameHash) -> NameHash {
+    !id
+}
+
+/// Marks the record that `bytes` begin with as a retry. Its id names it only if it is rejected again.
+pub(crate) fn mark_retry(bytes: &mut [u8]) {
+    bytes[FRAME_LEN - 1] = RETRY;
+}
+
 /// Returns the lowest position after this one.
 pub(crate) fn after(position: Position) -> Position {
     Position { offset: position.offset.saturating_add(1), ..position }
@@ -51,7 +67,7 @@ pub(crate) fn put_record<'a>(
     headers: impl Iterator<Item = Header<'a>>,
 ) {
     let start = out.len();
-    put_frame(out, position, 0);
+    put_frame(out, position, if content.refusal.is_some() { REJECTED } else { RECORD });
     let Content { id, refusal, key, value } = content;
     for field in [id, refusal, key, value] {
         put_field(out, field);
@@ -67,7 +83,7 @@ pub(crate) fn put_record<'a>(
 /// Returns the entry that cancels the record at `position`.
 pub(crate) fn tombstone(position: Position, name: NameHash) -> Vec<u8> {
     let mut out = Vec::with_capacity(FRAME_LEN + 16);
-    put_frame(&mut out, position, 1);
+    put_frame(&mut out, position, TOMBSTONE);
     out.put_u128(name);
     out
 }
@@ -124,17 +140,23 @@ impl<'a> Entry<'a> {
     }
 
     pub(crate) fn is_tombstone(self) -> bool {
-        self.0[FRAME_LEN - 1] == 1
+        self.0[FRAME_LEN - 1] == TOMBSTONE
     }
 
-    /// Returns the entry's key in a table's hash index. Only tombstones and records with an id are indexed, and not
-    /// those that are rejected, since a newer record may have reused the id.
+    /// Whether the target has ever rejected it.
+    pub(crate) fn was_rejected(self) -> bool {
+        self.0[FRAME_LEN - 1] == RETRY || self.content().0.refusal.is_some()
+    }
+
+    /// Returns the entry's key in a table's hash index. Only tombstones and records with an id are indexed.
     pub(crate) fn indexed_name(self) -> Option<NameHash> {
         let mut fields = &self.0[FRAME_LEN..];
-        if self.is_tombstone() {
-            return fields.try_get_u128().ok();
+        match self.0[FRAME_LEN - 1] {
+            TOMBSTONE => fields.try_get_u128().ok(),
+            REJECTED => take_field(&mut fields).map(hash_id).map(rejected_name),
+            RETRY => None,
+            _ => take_field(&mut fields).filter(|_| take_field(&mut fields).is_none()).map(hash_id),
         }
-        take_field(&mut fields).filter(|_| take_field(&mut fields).is_none()).map(hash_id)
     }
 
     /// Returns the name that its tombstone has.

@@ -1,5 +1,6 @@
 //! Follows the committed records of the schedule: adds them to the buffer, and carries out their cancellations.
 
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
 use chronik_calls::headers::{self, Position, Request};
@@ -184,7 +185,7 @@ impl Store {
                     self.add(entry);
                 }
                 Change::Rejected(range) => {
-                    Entry::all(&decoded.entries[range]).for_each(|entry| self.add(entry));
+                    self.add_rejected(log, &decoded.entries[range]).await?;
                 }
                 Change::CancelId(name) => {
                     if !self.cancel_id(log, name).await? {
@@ -210,13 +211,45 @@ impl Store {
         }
     }
 
-    /// Returns whether a record with this id was pending.
+    /// Of the rejected records with one id, only the newest is kept.
+    async fn add_rejected(&mut self, log: &impl Log, entries: &[u8]) -> Result<(), Fault> {
+        let entries: Vec<_> = Entry::all(entries).collect();
+        let mut known = BTreeMap::new();
+        for entry in &entries {
+            if let Some(name) = entry.indexed_name() {
+                known.extend(self.latest(log, name).await?.map(|latest| (name, latest)));
+            }
+        }
+        for entry in entries {
+            let position = entry.position();
+            if let Some(name) = entry.indexed_name() {
+                match known.get(&name) {
+                    Some(latest) if latest.position > position => continue,
+                    Some(latest) if !latest.is_tombstone => self.cancel(latest.position, name),
+                    _ => {}
+                }
+                known.insert(name, Named { position, is_tombstone: false });
+            }
+            self.add(entry);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a record with this id was pending or rejected.
     async fn cancel_id(&mut self, log: &impl Log, name: NameHash) -> Result<bool, Fault> {
-        let Some(Named { position, is_tombstone: false }) = self.latest(log, name).await? else {
-            return Ok(false);
-        };
-        self.cancel(position, name);
-        Ok(true)
+        let pending = self.latest(log, name).await?;
+        // The counts are unknown while the store is loaded.
+        let may_be_rejected = self.counts.rejected > 0 || self.checkpoint == Offset::NONE;
+        let rejected =
+            if may_be_rejected { self.latest(log, entry::rejected_name(name)).await? } else { None };
+        let mut is_found = false;
+        for (name, latest) in [(name, pending), (entry::rejected_name(name), rejected)] {
+            if let Some(Named { position, is_tombstone: false }) = latest {
+                self.cancel(position, name);
+                is_found = true;
+            }
+        }
+        Ok(is_found)
     }
 
     /// Cancels the record at `position`, which is pending.
@@ -246,16 +279,17 @@ impl Store {
         now: Millis,
     ) -> Result<(), Fault> {
         let found = self.take_out(log, position).await?;
-        let Some((content, headers)) = found.as_deref().and_then(Entry::first).map(Entry::content) else {
-            return Ok(());
-        };
+        let Some(original) = found.as_deref().and_then(Entry::first) else { return Ok(()) };
+        let (content, headers) = original.content();
         // The copy must sort before the original. If a new leader replays this request and a step covers the original,
         // it makes no copy. That is correct only if the copy has been delivered too.
         let due_ms = now.0.min(position.due_ms.saturating_sub(1));
-        let content =
-            Content { id: content.id.filter(|_| content.refusal.is_none()), refusal: None, ..content };
+        let content = Content { refusal: None, ..content };
         let mut copy = Vec::new();
         entry::put_record(&mut copy, Position { due_ms, offset: offset.0 }, content, headers);
+        if original.was_rejected() {
+            entry::mark_retry(&mut copy);
+        }
         self.add(Entry::first(&copy).expect("it has just been encoded"));
         Ok(())
     }

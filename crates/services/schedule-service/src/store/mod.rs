@@ -7,7 +7,7 @@
 //! oldest table's remaining records back into the buffer. All I/O goes through [`Log`], and the time is an argument.
 //!
 //! - A record is in one place: the buffer, a table or the outbox. A tombstone is newer than its record's table.
-//! - Of the records with one id, at most one is pending, and it has the highest offset.
+//! - Of the records with one id, at most one is pending, and it has the highest offset. At most one is rejected.
 //! - The store can be rebuilt from the last checkpoint, its manifest, and the log since that manifest's flush.
 
 mod entry;
@@ -421,7 +421,10 @@ impl Store {
                 if self.unstable.may_have(name) {
                     return Err(Fault::OpenTransaction(self.ingested));
                 }
-                if let Some(named) = self.latest(log, name).await? {
+                for name in [name, entry::rejected_name(name)] {
+                    let Some(named) = self.latest(log, name).await?.filter(|_| listed.is_empty()) else {
+                        continue;
+                    };
                     let found = self.get(log, named.position).await?;
                     listed.extend(found.as_deref().and_then(Entry::first).map(describe));
                 }

@@ -131,6 +131,7 @@ struct World {
     /// What the target did with each round, by its epoch.
     rounds: BTreeMap<i16, Outcome>,
     refused: BTreeSet<u32>,
+    ids: BTreeMap<u32, u8>,
 }
 
 fn number(entry: Entry<'_>) -> u32 {
@@ -153,7 +154,7 @@ impl World {
     }
 
     fn cancel_id(&mut self, id: u8) {
-        self.model.retain(|position, (_, own)| *own != Some(id) || position.due_ms == NEVER);
+        self.model.retain(|_, (_, own)| *own != Some(id));
     }
 
     async fn act(&mut self, action: &Action) -> Result<(), Fault> {
@@ -167,6 +168,7 @@ impl World {
                     all.extend(id.map(|id| (headers::ID, id.to_string())));
                     batch.push((offset as u32, all));
                     id.inspect(|id| self.cancel_id(*id));
+                    self.ids.extend(id.map(|id| (offset as u32, id)));
                     self.model.insert(position, (offset as u32, id));
                     self.positions.push(position);
                 }
@@ -233,7 +235,9 @@ impl World {
             for (position, number) in &rejected {
                 assert_eq!(self.outgoing.remove(number), Some(position.offset));
                 self.refused.insert(*number);
-                self.model.insert(*position, (*number, None));
+                let id = self.ids.get(number).copied();
+                self.model.retain(|at, (_, own)| at.due_ms != NEVER || id.is_none() || *own != id);
+                self.model.insert(*position, (*number, id));
                 self.positions.push(*position);
             }
             return if rejected.is_empty() { Ok(()) } else { self.store.save(&self.log, self.now).await };
@@ -313,6 +317,7 @@ async fn new_world(memory: usize) -> World {
         outgoing: BTreeMap::new(),
         rounds: BTreeMap::new(),
         refused: BTreeSet::new(),
+        ids: BTreeMap::new(),
     }
 }
 

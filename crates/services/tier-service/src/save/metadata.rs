@@ -95,7 +95,8 @@ fn unsaved(state: &ClusterState) -> Unsaved {
         | StateKind::TopicSetting
         | StateKind::Group
         | StateKind::GroupSetting
-        | StateKind::Schema => 0,
+        | StateKind::Schema
+        | StateKind::Table => 0,
         // The metadata only tells whether there are any.
         StateKind::TransactionalId => state.topic_named(CoordinatorTopic::TRANSACTIONS.name).is_some().into(),
         StateKind::Acl => state.acls().len(),

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
 
+use super::records::Log;
 use crate::excuses::Excuse;
-use crate::ledger::{Delivery, Feature, Job};
+use crate::ledger::{Delivery, Feature, Job, Place};
 use crate::operator::Operator;
 use crate::settings::Level;
 
 impl Operator {
-    pub(super) fn check_key_order(&mut self, job: &Job) -> Result<()> {
+    /// `logs` have the records that are known to be still there.
+    pub(super) fn check_key_order(&mut self, job: &Job, logs: &[Log]) -> Result<()> {
         let level = Level::Group(job.group.clone());
         if self.settings.constant(&level, "chronik.share.order", "none") != Some("key") {
             self.excuses.give(Excuse::Reorder, &job.group, "chronik.share.order");
@@ -36,10 +38,13 @@ impl Operator {
                 } else {
                     // A new leader pauses only the keys of records that are in the log.
                     let covers = |excuse| self.excuses.covers(excuse, &job.topic, before.round);
-                    let may_be_gone = before.place.offset < next.place.offset
-                        && (covers(Excuse::Compact) || covers(Excuse::Expire));
-                    !may_be_gone
-                        && before.place.offset >= self.excuses.floor(&job.topic, before.place.partition)
+                    let Place { partition, offset, .. } = before.place;
+                    let may_be_gone = offset < self.excuses.floor(&job.topic, partition)
+                        || offset < next.place.offset && (covers(Excuse::Compact) || covers(Excuse::Expire));
+                    // An earlier round has had its own evidence.
+                    let is_there = next.round == ledger.round
+                        && logs.iter().any(|log| log.partition == partition && log.at(offset).is_some());
+                    !may_be_gone || is_there
                 };
                 ensure!(
                     !was_kept || before.held_until < next.received,

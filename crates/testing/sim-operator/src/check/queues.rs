@@ -42,10 +42,10 @@ impl Operator {
             // The cleaner or retention may have removed a record before the queue got to it.
             retain_common(&mut logs, &self.read(&job.topic)?.1);
             self.check_pauses(job)?;
-            self.check_key_order(job)?;
-            if self.check_delivered(job, &logs).is_err() {
+            if self.check_key_order(job, &logs).is_err() || self.check_delivered(job, &logs).is_err() {
                 // Each replica compacts by itself, and the queue may have read from another.
                 retain_common(&mut logs, &self.within(BOUND, |it| it.read_topic(&job.topic, true))?.1);
+                self.check_key_order(job, &logs)?;
                 self.check_delivered(job, &logs)?;
             }
             self.check_isolation(job)?;

@@ -67,9 +67,16 @@ impl Operator {
         logs.iter().try_for_each(|log| judge.check(log, &owed))?;
         let found: BTreeSet<usize> =
             logs.iter().flat_map(|log| &log.records).filter_map(Found::serial).collect();
+        let readers = ledger.jobs(|_| true).into_iter().filter(|job| job.topic == topic);
+        let groups: Vec<String> = readers.map(|job| job.group).collect();
         for serial in owed {
             let sent = &mut ledger.records[serial];
             if !std::mem::replace(&mut sent.is_counted, true) {
+                let kinds = self.excuses.kinds_for(sent, &groups);
+                self.coverage.unexcused += u64::from(kinds.is_empty());
+                for kind in kinds {
+                    *self.coverage.excused.entry(kind).or_default() += 1;
+                }
                 *self
                     .coverage
                     .verdicts

@@ -24,9 +24,12 @@ impl Operator {
             let [kind, name, part] = ["kind", "name", "part"].map(|field| text(&item[field]));
             let stays = match kind {
                 "topic" | "schema" => false,
-                "records" => match text(&item["text"]).strip_prefix("first at offset ") {
-                    Some(offset) => self.was_compacted_at(copy, name, part.parse()?, offset.parse()?)?,
-                    None => false,
+                // A mirror does not copy tables.
+                "table" => true,
+                "records" => match text(&item["text"]).strip_prefix("first at offset ").map(str::parse) {
+                    Some(Ok(offset)) => self.was_compacted_at(copy, name, part.parse()?, offset)?,
+                    // A key may have been deleted at the copy since.
+                    _ => item["verdict"] == "not checked" && text(&item["text"]).contains("tombstones"),
                 },
                 _ if item["verdict"] == "not checked" => mirror.is_blind,
                 "topic-setting" => !PROMISED.contains(&part),

@@ -216,6 +216,15 @@ fn problem(name: &str, area: &str) -> Finding {
                  TOPIC` leaves one at the source"
             ),
         ),
+        "fenced" => Finding::warning(
+            ABOUT,
+            format!(
+                "{name}: topics are fenced at the source, as after a cut-over, and get no more records there"
+            ),
+            format!(
+                "mirror the cluster that has taken over; `chronik mirror stop {name}` keeps the copies as they are"
+            ),
+        ),
         "group-settings" => Finding::warning(
             ABOUT,
             format!("{name}: the settings of groups do not follow the source"),

@@ -6,6 +6,7 @@
 mod cutover;
 mod definition;
 mod login;
+mod records;
 mod recover;
 mod start;
 mod status;

@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use chronik_calls::AcceptMirrorGaps;
+use chronik_calls::{AcceptMirrorGaps, ReplaceMirrorTopic};
 use chronik_metadata::mirror::Survey;
 
-use super::{
-    Mirror, MirrorState, Mirrored, PartitionStatus, Progress, Remedy, Start, ensure_accepted, names,
-};
-use crate::{Client, Error, platform};
+use super::{Mirror, MirrorState, Mirrored, PartitionStatus, Progress, Remedy, ensure_accepted, names};
+use crate::{Client, platform};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -20,7 +18,7 @@ pub enum Recovery {
     Truncate,
     /// The same, and it goes on although it may have missed tombstones.
     AcceptGaps,
-    /// Its topic is deleted and copied again from the source's start. The time of a former `--from` could now name a
+    /// Its topic is replaced, and copied again from the source's start. The time of a former `--from` could now name a
     /// later offset than it did, since timestamps need not ascend and the record that it found may be gone.
     Anew,
 }
@@ -95,31 +93,17 @@ impl Mirror {
     fn copy_anew(&self, client: &mut Client, topics: &[&Mirrored]) -> Result<()> {
         let wanted = names(topics);
         let survey = self.survey(client, wanted.clone())?;
-        // A copy is deleted only if another can be made.
         self.ensure_found(&survey, &wanted).context("nothing was deleted")?;
-        ensure!(
-            self.config.cluster_id.is_none()
-                || self.config.cluster_id.as_deref() == survey.cluster_id.as_deref(),
-            "nothing was deleted: another cluster answers at the source's address"
-        );
         for Mirrored { topic, .. } in topics {
-            let name = &topic.name;
-            match client.delete_topic(name) {
-                // An attempt whose response was lost may have deleted it.
-                Ok(()) | Err(Error::NothingToDelete { .. }) => {}
-                Err(error) => return Err(error.into()),
-            }
-            let own = survey.topics.iter().filter(|one| one.name == *name).cloned().collect();
-            let survey = Survey { cluster_id: survey.cluster_id.clone(), topics: own };
-            let created = self.create(client, &survey, &Start::default());
-            created.map_err(Into::into).and_then(|refusals| ensure_accepted(&refusals)).with_context(
-                || {
-                    format!(
-                        "{name} is deleted, and needs `chronik mirror start {} --topic {name}`",
-                        self.name()
-                    )
-                },
-            )?;
+            let own = survey.topics.iter().filter(|one| one.name == topic.name).cloned().collect();
+            let call = ReplaceMirrorTopic {
+                mirror: self.name().to_owned(),
+                topic: topic.name.clone(),
+                id: topic.id,
+                survey: Survey { cluster_id: survey.cluster_id.clone(), topics: own },
+            };
+            ensure_accepted(&client.change_mirror(&call)?)
+                .with_context(|| format!("{} is unchanged", topic.name))?;
         }
         Ok(())
     }

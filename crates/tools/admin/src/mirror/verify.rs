@@ -3,14 +3,12 @@
 //! A broker compares one [`StateKind`] in each call. Only the offsets of groups are compared here. Several calls run
 //! at a time, so that they share their round trips to the source.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use chronik_calls::mirror::{
-    ComparedBatches, Comparison, Difference, Impact, SharedRange, SourceGroup, Verdict,
-};
-use chronik_calls::{CompareMirrorBatches, CompareMirrorState};
+use chronik_calls::CompareMirrorState;
+use chronik_calls::mirror::{Comparison, Difference, Impact, SharedRange, SourceGroup, Verdict};
 use chronik_config::{Exclusion, StateKind, matches_pattern};
 
 use super::{GroupStatus, Mirror, MirrorState, names};
@@ -20,13 +18,8 @@ use crate::{Client, Error, platform};
 
 /// The most topics whose logs or settings one call compares.
 const TOPICS_MAX: usize = 100;
-/// The most calls at a time that compare state, and that compare batches.
+/// The most calls at a time.
 const STATE_CALLS_MAX: usize = 8;
-const BATCH_CALLS_MAX: usize = 16;
-/// About what one call reads from the source to compare batches.
-const BATCH_CALL_BYTES: u64 = 1 << 20;
-/// Calls that take longer than this together are limited by the line, so fewer are made at a time.
-const SLOW_CALLS: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The most obstacles in the message of a refused cut-over.
 const LISTED_MAX: usize = 20;
@@ -146,71 +139,6 @@ impl Mirror {
             obstacles[0].item(),
             self.name()
         )
-    }
-
-    /// Compares every batch in [`Verified::ranges`], within the mirror's throttle. `advance` is told each number of
-    /// offsets that is done.
-    pub fn compare_batches(
-        &self,
-        client: &mut Client,
-        verified: &mut Verified,
-        advance: &mut dyn FnMut(u64),
-    ) {
-        let begin = |SharedRange { topic, partition, from, to }| {
-            (CompareMirrorBatches { mirror: self.name().to_owned(), topic, partition, from, to }, 0)
-        };
-        // Each partition's next call, and how many of its records were found compacted.
-        let mut pending: VecDeque<_> = verified.ranges().into_iter().map(begin).collect();
-        let throttle = self.config.bytes_per_second;
-        let count_max = throttle
-            .map_or(BATCH_CALLS_MAX, |rate| ((rate / BATCH_CALL_BYTES) as usize).clamp(1, BATCH_CALLS_MAX));
-        let mut count = 1;
-        while !pending.is_empty() {
-            let found = verified.kinds.entry(StateKind::Records).or_default();
-            let (calls, compacted): (Vec<_>, Vec<_>) = pending.drain(..count.min(pending.len())).unzip();
-            let began = platform::elapsed();
-            let mut bytes = 0;
-            for ((call, mut compacted), step) in
-                calls.iter().zip(compacted).zip(client.ask_mirror_together(&calls))
-            {
-                let CompareMirrorBatches { topic, partition, from, to, .. } = call;
-                bytes += step.as_ref().map_or(0, |step| step.bytes);
-                match step {
-                    Err(error) => {
-                        found.add(
-                            Verdict::NotChecked,
-                            topic,
-                            partition,
-                            format!("from offset {from} on: {error}"),
-                        );
-                    }
-                    Ok(ComparedBatches { difference: Some(offset), .. }) => {
-                        found.add(Verdict::Differs, topic, partition, format!("first at offset {offset}"));
-                    }
-                    Ok(step) => {
-                        advance(step.next.min(*to).0.abs_diff(from.0));
-                        compacted += step.compacted;
-                        if step.next < *to {
-                            pending.push_front((
-                                CompareMirrorBatches { from: step.next, ..call.clone() },
-                                compacted,
-                            ));
-                            continue;
-                        }
-                    }
-                }
-                if compacted > 0 {
-                    let text =
-                        format!("the log here is compacted, and lacks {}", counted(compacted, "record"));
-                    found.add(Verdict::NotChecked, topic, partition, text).impact = Impact::Nothing;
-                }
-            }
-            let is_slow = platform::elapsed() > began + SLOW_CALLS;
-            count = if is_slow { count.div_ceil(2) } else { count_max.min(2 * count) };
-            if let Some(rate) = throttle {
-                client.sleep(Duration::from_millis(bytes * 1000 / rate.max(1)));
-            }
-        }
     }
 
     fn verify_within(&mut self, client: &mut Client, verify: &Verify, is_cutover: bool) -> Result<Verified> {
@@ -344,8 +272,42 @@ impl Mirror {
                 difference.text = format!("its offset in partition {} is {}{why}", at.1, difference.text);
                 difference.impact = impact;
             }
+            if !follows {
+                self.report_ahead(client, &there, &here, found);
+            }
         }
         Ok(())
+    }
+
+    /// Reports where a group that no longer follows is ahead in a copy. That is right if it has moved. If its members
+    /// are still at the source, somebody else has used its id here.
+    fn report_ahead(
+        &self,
+        client: &mut Client,
+        there: &SourceGroup,
+        here: &BTreeMap<(String, i32), i64>,
+        found: &mut Comparison,
+    ) {
+        let name = &there.name;
+        let is_copy = |topic: &String| {
+            self.topics.iter().any(|one| one.topic.name == *topic && one.of.state.is_read_only())
+        };
+        let mut ahead: Vec<_> =
+            there.offsets.iter().filter(|(at, offset)| here.get(*at) > Some(*offset)).collect();
+        ahead.dedup_by_key(|((topic, _), _)| topic.clone());
+        ahead.retain(|((topic, _), _)| is_copy(topic));
+        if ahead.is_empty() || group::describe(client, name).is_ok_and(|own| !own.members.is_empty()) {
+            return;
+        }
+        for (at, offset) in ahead {
+            let text = format!(
+                "its offset in partition {} is {offset} at the source, {} here; if it was only tried here, it would \
+                 skip those records, and `chronik group delete {name}` lets it follow again",
+                at.1, here[at]
+            );
+            found.add(Verdict::Differs, name, &at.0, text).impact =
+                if there.has_members { Impact::Cutover } else { Impact::Nothing };
+        }
     }
 }
 

@@ -91,6 +91,6 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.line(format!("moved in {}: {}", time::lag(Some(took_ms)), named(&topics)))?;
     printer.line(format!(
         "The topics take writes. Move the remaining applications here; their groups' offsets still follow.\nThen \
-         `chronik mirror verify {name}` says whether the source can be switched off."
+         `chronik mirror verify {name} --batches` says whether the source can be switched off."
     ))
 }

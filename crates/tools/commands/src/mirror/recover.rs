@@ -1,10 +1,12 @@
 //! `chronik mirror recover`: lets failed partitions follow the source again.
 
 use anyhow::{Result, bail};
-use chronik_admin::Client;
 use chronik_admin::health::{self, Finding};
 use chronik_admin::mirror::{Mirror, Recovery, names};
+use chronik_admin::table::Table;
 use chronik_admin::text::named;
+use chronik_admin::{Client, note};
+use chronik_config::RegistryConfig;
 use serde_json::json;
 
 use super::selection::Selection;
@@ -41,6 +43,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         (_, true) => (Recovery::AcceptGaps, "go on, and may keep keys that the source has deleted"),
         _ => (Recovery::Truncate, "are truncated where they differ from the source"),
     };
+    if recovery == Recovery::Anew {
+        warn_of_losses(&client, &topics);
+    }
     if !arguments.yes {
         confirm(&format!(
             "These topics {effect}: {}. They may hold the only copy of some records.",
@@ -58,6 +63,22 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         printer.line("`chronik recover DIRECTORY`, on each broker's machine, lists the truncated records")?;
     }
     Ok(())
+}
+
+/// Names what was made from the records that `--anew` deletes.
+fn warn_of_losses(client: &Client, topics: &[String]) {
+    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+    for table in Table::concerning(client, &topics) {
+        note!(
+            "{} gets a new table, made from the source's records; `chronik table list` then also shows the old one",
+            table.status.topic
+        );
+    }
+    if topics.contains(&RegistryConfig::DEFAULT_TOPIC) {
+        note!(
+            "the registry gets the source's schemas, and loses the others; `chronik schema export` saves them first"
+        );
+    }
 }
 
 /// Fails with the reasons and remedies if a recovery has left a partition of these topics failed.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use chronik_admin::mirror::{MirrorState, Verify};
+use chronik_admin::mirror::{MirrorState, Standing, Verify};
 use chronik_admin::text::{counted, joined, time};
 use chronik_admin::view::mirrors as view;
 use chronik_admin::{note, platform};
-use chronik_config::Exclusion;
+use chronik_config::{Exclusion, StateKind};
 use serde_json::{Map, json};
 
 use super::selection::Selection;
@@ -44,7 +44,7 @@ pub struct Arguments {
     selection: Selection,
     #[command(flatten)]
     options: Options,
-    /// Also read every batch from both clusters, and compare it
+    /// Also read both clusters, and compare their committed records and the last value of each key
     #[arg(long)]
     batches: bool,
 }
@@ -56,7 +56,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     if arguments.batches {
         let total: u64 = verified.ranges().iter().map(|one| one.to.0.abs_diff(one.from.0)).sum();
         let mut shown = platform::elapsed();
-        mirror.compare_batches(&mut client, &mut verified, &mut |offsets| {
+        mirror.compare_records(&mut client, &mut verified, &mut |offsets| {
             done += offsets;
             if done == total || platform::elapsed() >= shown + PROGRESS_INTERVAL {
                 note!("compared the batches of {done} of {total} offsets");
@@ -74,7 +74,7 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     printer.document(&json!({
         "name": name,
         "isComplete": obstacles.is_empty(),
-        "maySwitchOff": obstacles.is_empty() && is_whole && !is_copying,
+        "maySwitchOff": obstacles.is_empty() && is_whole && !is_copying && arguments.batches,
         "compared": counts().map(|(kind, count)| (kind, count.into())).collect::<Map<_, _>>(),
         "comparedOffsets": done,
         "differences": differences.objects(),
@@ -95,8 +95,28 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             first.item()
         );
     }
+    let excluded = verified.differences().iter().filter(|one| one.standing == Standing::Excluded).count();
+    let skipped = StateKind::ALL.into_iter().filter(|(kind, _)| !verified.kinds.contains_key(kind));
+    let mut unchecked: Vec<&str> = skipped.map(|(_, word)| word).collect();
+    if !arguments.batches {
+        unchecked.extend([
+            "the records' contents",
+            "which transactions are committed",
+            "the last value of each key",
+        ]);
+    }
+    if excluded > 0 {
+        printer.line(format!("Excluded: {}.", counted(excluded, "difference")))?;
+    }
+    if !unchecked.is_empty() {
+        printer.line(format!("Not checked: {}.", unchecked.join(", ")))?;
+    }
     printer.line(if is_copying {
         format!("The copy is complete so far. Keep the source until after `chronik mirror cutover {name}`.")
+    } else if !arguments.batches {
+        format!(
+            "The rest is complete. Keep the source until `chronik mirror verify {name} --batches` agrees."
+        )
     } else if is_whole {
         "The source can be switched off.".to_owned()
     } else {

@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
-use chronik_config::stored::{MirrorSources, ProducerIdMin};
-use chronik_config::{MirrorConfig, MirroredTopic, RegistryConfig, Schedule, TopicChange, TransactionConfig};
+use chronik_config::stored::{self, MirrorSources, ProducerIdMin};
+use chronik_config::{
+    Grant, GrantKind, MirrorConfig, MirroredTopic, RegistryConfig, Schedule, TopicChange, TransactionConfig,
+};
 use chronik_types::acl::ResourceType;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, PartitionEpoch, PartitionIndex, ProducerId, TopicId};
 
@@ -61,10 +63,7 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
     let Some(mirror) = context.state.mirror(&mirror) else {
         return whole(format!("There is no mirror {mirror}. See `chronik mirror list`."));
     };
-    let policy = Policy::new(context, principal);
-    let assigner = Assigner::new(context);
-    let taken = TakenNames::new(context);
-    let mut planner = Planner { context, mirror, policy, assigner, taken, random: Random::new(seed), now };
+    let mut planner = Planner::new(context, mirror, principal.clone(), seed);
     match action {
         Action::Start { survey, from_ms, is_failback } => {
             planner.start_all(&survey, from_ms, is_failback).unwrap_or_else(whole)
@@ -76,6 +75,14 @@ pub(super) fn decide(context: &Context<'_>, command: AlterMirror) -> Decision<Ch
             });
             planner.start_all(&survey, None, false).unwrap_or_else(whole)
         }
+        Action::Replace { topic, id, survey } => match planner.prepare(&survey) {
+            Ok(_) => {
+                let source =
+                    survey.topics.iter().filter(|one| one.name == topic).map(|one| (&*one.name, one));
+                each(source, |source| planner.replace(source, id, principal.clone(), seed))
+            }
+            Err(message) => whole(message),
+        },
         Action::Follow(topics) => {
             each(topics.iter().map(|topic| (&*topic.name, topic)), |topic| planner.follow(topic))
         }
@@ -179,6 +186,63 @@ fn first_own_epoch(topic: &Topic, random: &mut Random) -> LeaderEpoch {
 }
 
 impl<'a> Planner<'a> {
+    fn new(
+        context: &'a Context<'a>,
+        mirror: MirrorConfig,
+        principal: Option<Name>,
+        seed: Seed,
+    ) -> Planner<'a> {
+        Planner {
+            context,
+            mirror,
+            policy: Policy::new(context, principal),
+            assigner: Assigner::new(context),
+            taken: TakenNames::new(context),
+            random: Random::new(seed),
+            now: context.at.now,
+        }
+    }
+
+    /// Deletes a copy and starts it again in one batch, so that a refusal leaves it as it is.
+    fn replace(
+        &self,
+        source: &SourceTopic,
+        id: TopicId,
+        principal: Option<Name>,
+        seed: Seed,
+    ) -> Result<Vec<Change>, CommandError> {
+        let (topic, _) = self.read_only(&source.name)?;
+        // An attempt whose response was lost has replaced it.
+        if topic.id != id {
+            return Ok(Vec::new());
+        }
+        let resource = ConfigResource::topic(topic.name.clone());
+        let mut mirror = self.mirror.clone();
+        mirror.replication_factor = Some(create_partitions::replication_factor(topic) as u32);
+        let mut grants = Vec::new();
+        for (key, value) in self.context.state.config(&resource).into_iter().flatten() {
+            let follows =
+                MirrorConfig::FOLLOWED.contains(&&**key) && !mirror.topic_settings.contains_key(&**key);
+            if Grant::is_key(key) {
+                grants.push(record(&resource, key, Some(value.clone())));
+            } else if !follows
+                && &**key != LIMIT
+                && !stored::is_key(key)
+                && !key.ends_with(".throttled.replicas")
+            {
+                mirror.topic_settings.insert(key.to_string(), value.to_string());
+            }
+        }
+        let mut changes = super::delete_topics::records(self.context, &[topic]);
+        let mut state = self.context.state.clone();
+        state.apply_all(&changes);
+        let context = Context { state: &state, ..*self.context };
+        let mut planner = Planner::new(&context, mirror, principal, seed);
+        changes.extend(planner.start(source, None, false)?);
+        changes.extend(grants);
+        Ok(changes)
+    }
+
     fn start_all(
         &mut self,
         survey: &Survey,
@@ -191,7 +255,9 @@ impl<'a> Planner<'a> {
             // A new record may name the oldest schema.
             let has_schemas = topic.name == RegistryConfig::DEFAULT_TOPIC
                 || guard_internal_topics::find(self.context, &topic.name).is_some();
-            self.start(topic, from_ms.filter(|_| !has_schemas), is_failback)
+            // And a schedule's oldest record may still be pending.
+            let needs_all = has_schemas || Schedule::target_in(&topic.settings).is_some();
+            self.start(topic, from_ms.filter(|_| !needs_all), is_failback)
         });
         if !decision.changes.is_empty() {
             decision.changes.splice(..0, first);
@@ -452,11 +518,27 @@ impl<'a> Planner<'a> {
             changes.push(record(&ConfigResource::topic(name), LIMIT, limit));
             mirrored.since = self.now;
             mirrored.first_own_epoch = epoch;
+            changes.extend(self.guard_target(name));
         }
         changes.push(state_record(name, &mirrored));
         // Consumers look for a truncation when the leader epoch changes.
         changes.extend(self.raise(topic, epoch, |_| ends || from == Recovering));
         Ok(changes)
+    }
+
+    /// A copied schedule has no owner whose rights are checked. If its target is no topic of the mirror, it may be
+    /// somebody else's here, so the schedule gets an owner without rights until a user sets the target again.
+    fn guard_target(&self, schedule: &str) -> Option<Change> {
+        let resource = ConfigResource::topic(schedule);
+        let settings = self.context.state.config(&resource)?;
+        let target = Schedule::target_in(settings)?;
+        let key = GrantKind::Schedule.key();
+        let is_chosen =
+            settings.contains_key(key) || self.mirror.topic_settings.contains_key(Schedule::TARGET);
+        let principal = format!("Mirror:{}", self.mirror.name);
+        let grant = Grant { principal: &principal, address: [0; 4].into(), needs_read: false };
+        (!is_chosen && self.own(target).is_err())
+            .then(|| record(&resource, key, Some(grant.to_string().into())))
     }
 
     /// An ACL that exists already is not created again, so it never becomes the mirror's.

@@ -38,7 +38,6 @@ pub struct DeletedTopic {
 }
 
 pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<Change, Vec<DeletedTopic>> {
-    let mut changes = Vec::new();
     let mut results: Vec<DeletedTopic> = Vec::new();
     // The position in `results` of each topic to be deleted, to detect duplicates.
     let mut found: BTreeMap<TopicId, usize> = BTreeMap::new();
@@ -65,12 +64,17 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
             results.push(DeletedTopic { name: Some(topic.name.clone()), id: topic.id, result });
         }
     }
-    for deleted in results.iter().filter(|deleted| deleted.result.is_ok()) {
-        changes.push(Change::new(RemoveTopicRecord { topic_id: deleted.id, ..Default::default() }));
-    }
-    let names =
-        results.iter().filter(|deleted| deleted.result.is_ok()).filter_map(|deleted| deleted.name.as_ref());
+    let deleted =
+        results.iter().filter(|one| one.result.is_ok()).filter_map(|one| context.state.topic(one.id));
+    Decision { changes: records(context, &deleted.collect::<Vec<_>>()), reply: results }
+}
+
+/// Returns the records that delete topics.
+pub(super) fn records(context: &Context<'_>, topics: &[&crate::cluster::Topic]) -> Vec<Change> {
+    let removals = topics.iter().map(|topic| RemoveTopicRecord { topic_id: topic.id, ..Default::default() });
+    let mut changes: Vec<Change> = removals.map(Change::new).collect();
+    let names = topics.iter().map(|topic| &topic.name);
     changes.extend(names.clone().filter_map(|name| super::past_compaction::note_deletion(context, name)));
     changes.extend(super::guard_mirrors::note_deletions(context, names));
-    Decision { changes, reply: results }
+    changes
 }
