@@ -300,7 +300,7 @@ def test_a_login_reads_only_its_own_tables_and_writes_nothing(module_servers, no
     assert s3(foreign["config"], "GET", foreign["metadata-location"], secret=keys["s3.secret-access-key"])[0] == 403
     [secret] = (module_servers.directory / "bucket" / folder.split("/", 3)[3] / "keys").iterdir()
     beside = foreign["metadata-location"].split("/", 4)[4]
-    for url in (foreign["metadata-location"], "s3://chronik/", f"{folder}/", f"{folder}/keys/{secret.name}",
+    for url in (foreign["metadata-location"], "s3://sthree-chronik/", f"{folder}/", f"{folder}/keys/{secret.name}",
                 f"{folder}/data/../keys/{secret.name}", f"{folder}/data/%2e%2e%2fkeys%2f{secret.name}",
                 f"{folder}/data/../../../{beside}"):
         assert s3(keys, "GET", url)[0] == 403, url

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import sys
 import time
 import urllib.error
@@ -60,6 +61,10 @@ def send(broker, topic, values, **more):
     Catalog.of(broker).wait_current(broker.bootstrap, topic)
 
 
+def advice(said):
+    return re.search("`chronik ([^`]*)`", said)[1]
+
+
 def stored(bucket, topic):
     [folder] = bucket.glob(f"**/tables/{topic}-*")
     env = {"PYTHONPATH": install.table_readers()}
@@ -72,13 +77,14 @@ def test_no_object_has_an_erased_value_and_no_rebuild_brings_it_back(broker, buc
     names = ["ada@example", "bob@example", "cyd@example", "zoe@example"]
     send(broker, "people", {f"key-{name}": {"id": at, "to": [{"mail": name}]} for at, name in enumerate(names)})
     send(broker, "people", {"odd": {"id": 9, "to": "ada@example"}})
-    assert_contains(run("table erase people --where to.male=x --yes", expect="failure"), "no column to.male")
-    assert_contains(run("table erase people --where id=x --yes", expect="failure"), "has the type long")
+    assert_contains(run("table erase people --where to.male=q --yes", expect="failure"), "no column to.male")
+    assert_contains(run("table erase people --where id=q --yes", expect="failure"), "has the type long")
     assert_contains(run("table erase people --where id=0", expect="failure"), "erases 1 row", "--yes")
     assert_contains(run("table erase people --where id=0 --key key-bob@example --yes"), "erased 0 rows")
-    assert_contains(run("table erase people --where to.mail=ada@example --yes"),
-                    "erased 1 row", "which go by", "1 other row")
-    assert_contains(run("table erase people --where to.mail=ada@example --undecoded --yes"), "erased 1 row")
+    said = run("table erase people --where to.mail=ada@example --yes")
+    assert_contains(said, "erased 1 row", "which go by", "1 other row")
+    assert "Erased from" not in said
+    assert_contains(run(f"{advice(said)} --yes"), "erased 1 row", "Erased from the table", "Not touched")
     assert query("people", "id") == [1, 2, 3]
     assert "ada@example" in stored(bucket, "people")
 
@@ -88,8 +94,41 @@ def test_no_object_has_an_erased_value_and_no_rebuild_brings_it_back(broker, buc
     assert [name for name in names if name in left] == names[1:3]
     state = await_table(run, "people", rows=2)
     assert state["erasureGoneMs"] <= state["erasureDeadlineMs"]
-    assert_contains(run("table verify people"), "0 differences")
     assert_contains(run("table rebuild people"), "2 rows, 0 of them")
+    assert_contains(run("table verify people"), "0 differences")
+
+
+def test_an_erasure_finds_an_identity_wherever_a_table_keeps_it_and_nobody_else(broker, run, query):
+    ann, bob = {"id": 7, "mail": "ann"}, {"id": 17, "mail": "bob7"}
+    create(broker.bootstrap, "guests", APPEND | {"chronik.table.unwrap": "debezium"})
+    send(broker, "guests", {"a": {"op": "c", "after": bob, "ts_ms": 7}, "b": {"op": "d", "before": ann}, "c": ann})
+    run("topic delete guests --execute")
+    create(broker.bootstrap, "guests", APPEND)
+    send(broker, "guests", {"a": bob, "b": [ann], "c": json.dumps(ann), "d": {"id": "7"}, "e": {"id": "A7"}})
+    assert "raw values" in Catalog.of(broker).warnings("guests")
+    run("topic alter guests --set chronik.table=off")
+    await_table(run, "guests", state="off")
+    client.produce(broker.bootstrap, "guests", [{"value": json.dumps(ann)}])
+    assert_contains(run("table erase guests --where id=7 --yes", expect="failure"),
+                    "guests: erased 3 rows", ": erased 2 rows", "switch it on")
+    run("topic alter guests --set chronik.table=append")
+    for value in ["7", "A7"]:
+        assert_contains(run(f"table erase guests --where id={value} --yes"), "guests: erased 1 row", "Erased from")
+    assert query("guests", "id") == [17]
+
+
+def test_a_rebuild_keeps_the_columns_and_asks_about_each_difference(broker, run, query):
+    create(broker.bootstrap, "skus", APPEND)
+    send(broker, "skus", {"a": {"sku": "A-1", "user_id": "ann", "pin": 1},
+                          "b": {"user.id": "u-17", "sku": 4711, "user_id": "bob"}})
+    run("table rebuild skus")
+    assert_contains(run("table rebuild skus --retype sku", expect="failure"),
+                    "sku becomes long", "values of sku that turn null: at least 1", "--yes")
+    assert_contains(run("table rebuild skus --retype sku=text", expect="failure"), "text is not one of")
+    run("topic alter skus --set chronik.table.exclude=pin")
+    assert_contains(run("table rebuild skus --dry-run"), "column pin goes")
+    assert_contains(run("table rebuild skus --yes"), "column pin goes")
+    assert (query("skus", "sku"), query("skus", "user_id")) == (["4711", "A-1"], ["ann", "bob"])
 
 
 def test_a_deleted_key_leaves_the_files_within_the_compaction_lag(broker, bucket, run):
@@ -115,11 +154,11 @@ def test_a_rebuild_changes_a_type_and_keeps_what_the_topic_has_lost(broker, run,
     send(broker, topic, {"b": {"code": "B2"}})
     run(f"topic trim {topic} --before 3 --partition 0 --execute")
     assert_contains(run("doctor", expect=None), f"{topic}: queries may differ", "table rebuild")
-    run(f"table rebuild {topic}")
+    run(f"{advice(run(f'table verify {topic}', expect='failure'))} --yes")
     send(broker, topic, {"d": {"code": "D4"}})
     assert query(topic, "code") == ["1", *(["2"] if mode is APPEND else []), "B2", "C3", "D4"]
     await_table(run, topic, warnings=[])
-    assert_contains(run(f"table verify {topic}"), "0 differences")
+    assert_contains(run(f"table verify {topic}"), "not shown to be right", "not checked")
 
 
 def test_expired_rows_stay_gone_and_expire_without_their_topic(broker, run):

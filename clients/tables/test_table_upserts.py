@@ -122,7 +122,7 @@ def test_a_wider_key_finds_its_row_in_another_partition(node):
     assert (table.rows("id", "body"), table.warnings()) == ([(1, "old"), (3, "new")], [])
     table.commit(event(3, 1, "u", 2, body="late"))
     assert table.warnings() == ["key order"]
-    table.run(f"table rebuild {table.name}")
+    table.run(f"table rebuild {table.name} --yes")
     assert (table.rows("id", "body"), table.warnings()) == ([(1, "old"), (3, "new")], [])
 
 

@@ -89,17 +89,18 @@ crate::call::calls! {
 
     /// Has its committer compare a table with its topic. While that is running there is no answer: call again, with the
     /// same random `ticket`.
-    VerifyTable { topic: String, id: String, ticket: u64 } -> Option<table::Verdict>,
+    CompareTable { topic: String, id: String, ticket: u64 } -> Option<table::Verdict>,
         versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
 
-    /// Removes rows from an append table for good. It is called again like VerifyTable.
-    EraseTableRows { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
+    /// Removes rows from an append table for good. It is called again like CompareTable.
+    EraseFromTable { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
         versions 0.., by Leader, needs [Read on Topic(topic), Delete on Topic(topic)],
         Changes (id, ticket, columns = selection.columns(), is_dry_run = selection.is_dry_run);
 
-    /// Writes a table anew from its topic. It is called again like VerifyTable.
-    RebuildTable { topic: String, id: String, ticket: u64 } -> Option<table::Rebuilt>,
-        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)], Changes (id, ticket);
+    /// Writes a table anew from its topic. It is called again like CompareTable.
+    RewriteTable { topic: String, id: String, ticket: u64, rewrite: table::Rewrite } -> Option<table::Rebuilt>,
+        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)],
+        Changes (id, ticket, is_dry_run = rewrite.is_dry_run);
 
     /// Has its committer delete a table that is switched off. The table is listed until its files are gone.
     DropTable { topic: String, id: String } -> (),

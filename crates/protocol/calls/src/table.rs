@@ -1,5 +1,7 @@
 //! The calls about tables (docs/design/tables.md). Only a table's committer answers for it.
 
+use std::collections::BTreeMap;
+
 use chronik_types::TopicId;
 
 /// The namespace of all tables in the built-in catalog.
@@ -50,33 +52,50 @@ crate::field::messages! {
         pub gone_ms: Option<i64>,
     }
 
-    /// The rows that [`crate::EraseTableRows`] removes.
+    /// The rows that [`crate::EraseFromTable`] removes.
     #[derive(Default)]
     pub struct Selection {
         /// A row must have all of these: a column, with dots between the names of nested fields, and its value as text.
         pub conditions: Vec<(String, String)>,
-        /// Also the rows that have those texts in bytes that were not decoded.
-        pub includes_undecoded: bool,
         /// Only count the rows.
         pub is_dry_run: bool,
     }
 
-    /// The result of [`crate::EraseTableRows`].
-    #[derive(Copy, Default)]
+    /// The result of [`crate::EraseFromTable`].
+    #[derive(Default)]
     pub struct Erased {
         pub rows: u64,
-        /// The rows that stay, although they have the texts in bytes that were not decoded.
+        /// The rows that stay because they cannot be decoded far enough to tell.
         pub undecoded: u64,
-        /// The offsets that the table did not have yet, and that were not searched.
-        pub lag: u64,
+        /// The partitions and offsets of the first of those whose bytes contain the values.
+        pub suspects: Vec<(i32, i64)>,
+        /// Why no column can have one of the values.
+        pub misfit: Option<String>,
+        /// By partition, the table's next offset and the topic's high watermark, or `i64::MAX` if that is unknown.
+        pub offsets: Vec<(i64, i64)>,
+        /// The number of tables that topics of this name have, or have left behind.
+        pub tables: usize,
     }
 
-    /// The result of [`crate::RebuildTable`].
-    #[derive(Copy, Default)]
+    /// What [`crate::RewriteTable`] may change.
+    #[derive(Default)]
+    pub struct Rewrite {
+        /// The columns that get another type, each as `PATTERN` or `PATTERN=TYPE`.
+        pub retyped: Vec<String>,
+        /// The subjects of the differences that do not keep the table from being replaced; `None` is all.
+        pub accepted: Option<Vec<String>>,
+        pub is_dry_run: bool,
+    }
+
+    /// The result of [`crate::RewriteTable`].
+    #[derive(Default)]
     pub struct Rebuilt {
         pub rows: u64,
         /// Those of them that were taken from the old files, since the topic no longer has their records.
         pub kept_rows: u64,
+        /// How the new table differs from the old one, by subject.
+        pub differences: BTreeMap<String, String>,
+        pub is_replaced: bool,
     }
 
     /// The result of [`crate::PreviewTable`].
@@ -118,7 +137,7 @@ crate::field::messages! {
         pub diverged_offsets: u64,
     }
 
-    /// The result of [`crate::VerifyTable`].
+    /// The result of [`crate::CompareTable`].
     #[derive(Default)]
     pub struct Verdict {
         /// The files and the rows of the table, all of which were read.
@@ -131,6 +150,10 @@ crate::field::messages! {
         /// How many differences there are, and the first of them.
         pub differences: u64,
         pub examples: Vec<String>,
+        /// The rows that are null where their record has a value, and the bad records that were skipped.
+        pub incomplete: u64,
+        /// The rows and records for which there is nothing to compare with.
+        pub unchecked: u64,
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_broker_core::calls::{Caller, Handlers};
 use chronik_calls::table::Status;
 use chronik_calls::{
-    DescribeTables, DropTable, EraseTableRows, PreviewTable, RebuildTable, Refusal, VerifyTable,
+    CompareTable, DescribeTables, DropTable, EraseFromTable, PreviewTable, Refusal, RewriteTable,
 };
 use chronik_metadata::acl::CLUSTER_NAME;
 use chronik_runtime::wait::{unless, until};
@@ -28,6 +28,9 @@ const WORK_WAIT: Duration = Duration::from_secs(1);
 const DROP_WAIT: Duration = Duration::from_secs(10);
 /// How long a listing waits for the ends of the topics, before it uses those that it knows.
 const LAG_WAIT: Duration = Duration::from_millis(500);
+/// The bounds on a rebuild's request, which is kept while it waits.
+const RETYPED_MAX: usize = 64;
+const REWRITE_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn add_handlers(service: &Arc<Tables>, handlers: &mut Handlers) {
     handlers.add(service, |tables, caller, DescribeTables { topic }| async move {
@@ -37,20 +40,28 @@ pub(crate) fn add_handlers(service: &Arc<Tables>, handlers: &mut Handlers) {
         let handle = tables.committer_of(&*caller, &id, &topic)?;
         tables.preview(&handle).await.map_err(|failure| refusal(&failure))
     });
-    handlers.add(service, |tables, caller, VerifyTable { topic, id, ticket }| async move {
+    handlers.add(service, |tables, caller, CompareTable { topic, id, ticket }| async move {
         let answer = tables.committer_of(&*caller, &id, &topic)?.ask(ticket, Work::Verify).await?;
         Ok(if let Some(Answer::Verified(verdict)) = answer { Some(verdict) } else { None })
     });
-    handlers.add(service, |tables, caller, EraseTableRows { topic, id, ticket, selection }| async move {
+    handlers.add(service, |tables, caller, EraseFromTable { topic, id, ticket, selection }| async move {
         chronik_table::filter::check_size(&selection.conditions).map_err(|error| refusal(&error.into()))?;
         let answer = tables.committer_of(&*caller, &id, &topic)?.ask(ticket, Work::Erase(selection)).await?;
         Ok(if let Some(Answer::Erased(erased)) = answer { Some(erased) } else { None })
     });
-    handlers.add(service, |tables, caller, RebuildTable { topic, id, ticket }| async move {
+    handlers.add(service, |tables, caller, RewriteTable { topic, id, ticket, rewrite }| async move {
+        let texts = rewrite.retyped.iter().chain(rewrite.accepted.iter().flatten());
+        let bytes: usize = texts.map(|text| size_of::<String>() + text.len()).sum();
+        if rewrite.retyped.len() > RETYPED_MAX || bytes > REWRITE_BYTES_MAX {
+            return Err(Refusal::new(
+                ErrorCode::InvalidRequest,
+                "too many changes are named; use a pattern, or --yes",
+            ));
+        }
         let handle = tables.committer_of(&*caller, &id, &topic)?;
         // The client may just have changed the table's settings through another broker.
         tables.cluster.current_image().await?;
-        let answer = handle.ask(ticket, Work::Rebuild).await?;
+        let answer = handle.ask(ticket, Work::Rebuild(rewrite)).await?;
         Ok(if let Some(Answer::Rebuilt(rebuilt)) = answer { Some(rebuilt) } else { None })
     });
     handlers.add(service, |tables, caller, DropTable { topic, id }| async move {
@@ -61,9 +72,11 @@ pub(crate) fn add_handlers(service: &Arc<Tables>, handlers: &mut Handlers) {
 
 fn refusal(failure: &Failure) -> Refusal {
     let code = match failure {
-        Failure::Filter(_) | Failure::NotAppend | Failure::NotActive | Failure::OtherMode(_) => {
-            ErrorCode::InvalidRequest
-        }
+        Failure::Filter(_)
+        | Failure::Retype(_)
+        | Failure::NotAppend
+        | Failure::NotActive
+        | Failure::OtherMode(_) => ErrorCode::InvalidRequest,
         _ => ErrorCode::KafkaStorageError,
     };
     Refusal::new(code, failure.to_string())

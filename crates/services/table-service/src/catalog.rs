@@ -153,12 +153,18 @@ impl Catalog {
     pub(crate) fn named(&self) -> Vec<(String, Arc<Entry>)> {
         let mut entries = self.entries();
         entries.sort_by_key(|entry| entry.created_ms);
-        let newest: BTreeMap<_, _> =
-            entries.iter().map(|entry| (table_name(&entry.topic), &entry.id)).collect();
+        // Only a topic of exactly the same name takes a table's name: another may be somebody else's.
+        let mut holders = BTreeMap::new();
+        for entry in &entries {
+            let holder = holders.entry(table_name(&entry.topic)).or_insert(entry);
+            if holder.topic == entry.topic {
+                *holder = entry;
+            }
+        }
         let name = |entry: &Entry| {
             let plain = table_name(&entry.topic);
             let own = entry.outside.as_ref().and_then(|outside| outside.name.clone());
-            own.unwrap_or_else(|| if *newest[&plain] == entry.id { plain } else { entry.suffixed_name() })
+            own.unwrap_or_else(|| if holders[&plain].id == entry.id { plain } else { entry.suffixed_name() })
         };
         entries.iter().map(|entry| (name(entry), Arc::clone(entry))).collect()
     }

@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use chronik_broker_core::supervisor::{Context, Run, Task};
-use chronik_calls::table::{Erased, Erasure, Totals};
+use chronik_calls::table::{Erasure, Totals};
 use chronik_config::{GrantKind, TableConfig, TableMode, Writer};
 use chronik_runtime::tasks::Tasks;
 use chronik_runtime::wait::{unless, until};
@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 
 use crate::outside::Client;
 use crate::requests::{Answer, Work};
-use crate::status::{self, Handle, Round};
+use crate::status::{Handle, Round};
 use crate::upsert::KeyCache;
 use crate::{CatalogError, Entry, Failure, Tables, config_of};
 
@@ -275,7 +275,7 @@ impl<'a> Committer<'a> {
         let epochs: Vec<_> = partitions.map(|partition| partition.leader_epoch).collect();
         drop(image);
         let ends = tables.stable_offsets(handle.topic_id, epochs.len()).await;
-        handle.note_ends(ends.iter().map(|end| end.clone().unwrap_or_default()).collect());
+        handle.state.lock().ends = ends.iter().map(|end| end.clone().unwrap_or_default()).collect();
         if let Err(problem) = self.check_writable(config) {
             return Ok(Round { began, is_complete: true, problem: Some(problem.to_string()) });
         }
@@ -350,7 +350,7 @@ impl<'a> Committer<'a> {
         let work = work.filter(|_| matches!(job, Job::Verify | Job::Edit));
         let config = self.tables.active_config(self.handle).ok_or(Failure::NotActive);
         let config = config.and_then(|config| self.check_writable(&config).map(|()| config));
-        self.entry.is_rebuilding = work == Some(Work::Rebuild);
+        self.entry.is_rebuilding = matches!(work, Some(Work::Rebuild(_)));
         self.store_entry().await?;
         let is_requested = work.is_some();
         let tables = Arc::clone(self.tables);
@@ -376,15 +376,13 @@ impl<'a> Committer<'a> {
                     Outcome::Answered(Answer::Verified(tables.verify(&table, &entry, &progress).await?), None)
                 }
                 (_, Some(Work::Erase(selection))) => {
-                    let (erased, change) = tables.erase(&table, &selection).await?;
-                    let ends = tables.active_config(&handle).map(|_| handle.state.lock().round_ends.clone());
-                    let lag = status::lag(&entry.next_offsets, &ends.unwrap_or_default());
-                    Outcome::Answered(Answer::Erased(Erased { lag, ..erased }), change)
+                    let (erased, change) = tables.erase((&table, &entry), &selection).await?;
+                    Outcome::Answered(Answer::Erased(erased), change)
                 }
-                (_, Some(Work::Rebuild)) => {
+                (_, Some(Work::Rebuild(rewrite))) => {
                     let (rebuilt, change) =
-                        Box::pin(tables.rebuild(&handle, &table, &config?, &progress)).await?;
-                    Outcome::Answered(Answer::Rebuilt(rebuilt), Some(change))
+                        Box::pin(tables.rebuild(&handle, &table, &config?, (&progress, &rewrite))).await?;
+                    Outcome::Answered(Answer::Rebuilt(rebuilt), change)
                 }
             })
         };

@@ -3,8 +3,12 @@
 //! The old files go when the earlier snapshots have expired. The sweep that deletes them completes the erasure.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_calls::table::{Erased, Selection};
+use chronik_client::offsets::{LATEST, Lookup};
+use chronik_client::route::TopicRef;
+use chronik_client::topic_client::Retry;
 use chronik_config::TableMode;
 use chronik_runtime::owner::Party;
 use chronik_table::filter::{Filter, Match};
@@ -16,12 +20,14 @@ use chronik_table::table::{Change, Table};
 
 use crate::ingest::SERVICE;
 use crate::output::Output;
-use crate::{Failure, Tables};
+use crate::{Entry, Failure, Tables};
+
+/// The most undecoded rows that are named.
+const SUSPECTS_MAX: usize = 10;
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 struct Search {
     filter: Filter,
-    /// The least that a row must match to be erased.
-    threshold: Match,
     offsets: Offsets,
     erased: Erased,
 }
@@ -29,15 +35,23 @@ struct Search {
 impl Search {
     fn erases(&mut self, rows: &Rows, row: usize) -> bool {
         let found = self.filter.test(rows, row);
-        if found < self.threshold {
-            self.erased.undecoded += u64::from(found == Match::Undecoded);
-            return false;
+        let origin = || Origin::of(&self.filter.columns, rows, row);
+        match found {
+            Match::No => {}
+            Match::Unknown { has_texts } => {
+                self.erased.undecoded += 1;
+                if has_texts && self.erased.suspects.len() < SUSPECTS_MAX {
+                    self.erased.suspects.extend(origin().map(|it| (it.partition.0, it.offset.0)));
+                }
+            }
+            Match::Yes => {
+                self.erased.rows += 1;
+                if let Some(origin) = origin() {
+                    self.offsets.insert(origin.partition, origin.offset);
+                }
+            }
         }
-        if let Some(origin) = Origin::of(&self.filter.columns, rows, row) {
-            self.offsets.insert(origin.partition, origin.offset);
-        }
-        self.erased.rows += 1;
-        true
+        found == Match::Yes
     }
 }
 
@@ -45,19 +59,26 @@ impl Tables {
     /// Returns the change that erases the selected rows, if there are any.
     pub(crate) async fn erase(
         &self,
-        table: &Table,
+        (table, entry): (&Table, &Entry),
         selection: &Selection,
     ) -> Result<(Erased, Option<Change>), Failure> {
-        if table.mode != TableMode::Append {
+        if table.mode != TableMode::Append && !self.is_orphaned(entry) {
             return Err(Failure::NotAppend);
         }
         let mut removals = Removals::of(&table.metadata.properties)?;
-        let mut search = Search {
-            filter: Filter::new(&table.columns, &selection.conditions)?,
-            threshold: if selection.includes_undecoded { Match::Undecoded } else { Match::Yes },
-            offsets: self.files.removed(table).await?.erased,
-            erased: Erased::default(),
+        let filter = Filter::new(&table.columns, &selection.conditions)?;
+        let erased = Erased {
+            misfit: filter.misfit.as_ref().map(ToString::to_string),
+            offsets: self.offsets_and_ends(entry).await,
+            tables: self
+                .catalog
+                .entries()
+                .iter()
+                .filter(|one| one.topic == entry.topic && !one.is_dropping)
+                .count(),
+            ..Erased::default()
         };
+        let mut search = Search { filter, offsets: self.files.removed(table).await?.erased, erased };
         let columns = Arc::clone(&search.filter.columns);
         let deletes = table.deletes()?;
         let bytes_max = self.rows_bytes_max();
@@ -86,6 +107,17 @@ impl Tables {
         removals.erasure = Some(self.store_erased(table, search.offsets).await?);
         change.properties = removals.properties();
         Ok((search.erased, Some(change)))
+    }
+
+    /// Returns [`Erased::offsets`]. The records of an open transaction may yet get rows.
+    async fn offsets_and_ends(&self, entry: &Entry) -> Vec<(i64, i64)> {
+        let id = entry.topic_id();
+        let image = self.cluster.image();
+        let indexes = image.state.topic(id).into_iter().flat_map(|topic| topic.partitions.keys());
+        let all: Vec<_> = indexes.map(|index| TopicRef::Id(id).partition(*index)).collect();
+        let ends = self.client.offsets(&all, Lookup::at(LATEST), Retry::within(TIMEOUT)).await;
+        let next = entry.next_offsets.iter().map(|next| (*next).max(0)).chain(std::iter::repeat(0));
+        next.zip(ends.into_iter().map(|end| end.map_or(i64::MAX, |end| end.0))).collect()
     }
 
     /// Writes the offsets of all erased rows, for the next commit to `table`.

@@ -31,6 +31,8 @@ pub enum Failure {
     Dropping,
     #[error(transparent)]
     Filter(#[from] chronik_table::filter::FilterError),
+    #[error(transparent)]
+    Retype(#[from] chronik_table::convert::RetypeError),
     #[error("cannot read {url}: {source}")]
     File { url: String, source: chronik_table::Error },
     #[error(transparent)]

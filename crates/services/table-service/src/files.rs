@@ -21,6 +21,7 @@ use chronik_table::removals::{Offsets, Removals, Removed};
 use chronik_table::rows::Rows;
 use chronik_table::table::{Deletes, Table};
 use chronik_table::{names, upsert};
+use chronik_types::Millis;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
@@ -37,6 +38,9 @@ pub(crate) const SCAN_BYTES: usize = 1 << 20;
 const CACHED_MAX: usize = 4096;
 /// They are all forgotten when one is added after this time.
 const CACHED_FOR: Duration = Duration::from_mins(5);
+/// The bucket under which a store other than S3 is served, and that of the first releases. Amazon gives nobody a bucket
+/// that begins with `sthree-`, in case a reader asks there.
+const MADE_UP_ROOTS: [&str; 2] = ["s3://sthree-chronik/", "s3://chronik/"];
 
 pub(crate) struct Files {
     env: Arc<dyn Env>,
@@ -45,7 +49,7 @@ pub(crate) struct Files {
     /// What the URLs of keys begin with: in the built-in catalog, and in an outside one.
     served_root: String,
     native_root: String,
-    sizes: Mutex<Cache<u64>>,
+    sizes: Mutex<Cache<(u64, Millis)>>,
     secrets: Mutex<Cache<Bytes>>,
 }
 
@@ -102,7 +106,7 @@ impl Files {
             store => format!("{}/", store.to_string().trim_end_matches('/')),
         };
         let served_root =
-            if matches!(tier.store, StoreConfig::S3(_)) { &native_root } else { "s3://chronik/" }.to_owned();
+            if matches!(tier.store, StoreConfig::S3(_)) { &native_root } else { MADE_UP_ROOTS[0] }.to_owned();
         let counters = Counters::default();
         let store = Arc::new(Counted(env.store()?, counters.clone()));
         Some(Files {
@@ -133,8 +137,11 @@ impl Files {
         fn bare(url: &str) -> &str {
             url.split_once(":/").map_or(url, |(_, rest)| rest).trim_start_matches('/')
         }
-        let key =
-            [&self.native_root, &self.served_root].iter().find_map(|root| bare(url).strip_prefix(bare(root)));
+        let made_up = MADE_UP_ROOTS.into_iter().filter(|_| self.served_root != self.native_root);
+        let key = [&*self.native_root]
+            .into_iter()
+            .chain(made_up)
+            .find_map(|root| bare(url).strip_prefix(bare(root)));
         key.ok_or_else(|| Failure::OtherStore { url: url.to_owned(), store: self.native_root.clone() })
     }
 
@@ -517,11 +524,11 @@ impl Tables {
         Ok(secret)
     }
 
-    /// Returns the size of the file at `url`, or `None` if it does not exist.
+    /// Returns the size of the file at `url` and when it was written, or `None` if it does not exist.
     ///
     /// # Errors
     /// The store fails, or the URL is outside of it.
-    pub async fn file_size(&self, url: &str) -> Result<Option<u64>, Failure> {
+    pub async fn describe_file(&self, url: &str) -> Result<Option<(u64, Millis)>, Failure> {
         if let Some(known) = self.files.sizes.lock().entries.get(url) {
             return Ok(Some(*known));
         }
@@ -532,7 +539,7 @@ impl Tables {
         let key = self.files.key(url)?;
         let found = self.files.store.list(key).await?.into_iter().find(|object| object.key == key);
         Ok(found
-            .map(|object| object.size_bytes)
+            .map(|object| (object.size_bytes, object.modified))
             .inspect(|size| self.files.sizes.lock().insert(url, *size, self.env().elapsed())))
     }
 

@@ -180,6 +180,13 @@ impl Tables {
             if batch.has_holes && has_rows && progress.upserts.may_miss_tombstones(retention_ms, began) {
                 progress.warn_of(Warning::MissedRecords);
             }
+            if batch.has_holes
+                && has_rows
+                && progress.upserts.has_caught_up
+                && progress.upserts.has_placeholders
+            {
+                progress.warn_of_missed_values();
+            }
             if progress.positions != before {
                 progress.upserts.end_round(began, left.is_empty() && problem.is_none());
             }
@@ -405,6 +412,10 @@ impl<'a> Ingest<'a> {
         } else if skips && position.next > Offset::ZERO && self.batch().changes.is_some() {
             self.progress.warn_of(Warning::MissedRecords);
         }
+        let mirrored = self.tables.cluster.image().state.mirrored(&self.topic);
+        if skips && position.next > Offset::ZERO && mirrored.is_some_and(|of| of.failback.is_some()) {
+            self.progress.warn_of(Warning::MissedAfterFailback);
+        }
         self.progress.jump(index, to);
         Ok(Taken::Jumped)
     }
@@ -604,7 +615,9 @@ impl Batch {
         if is_over || self.size_bytes >= self.bytes_max {
             return ControlFlow::Break(Pause::Full);
         }
-        if self.replay_end.is_some_and(|end| record.offset >= end) {
+        if self.replay_end.is_some_and(|end| record.offset >= end)
+            || self.rebuild.as_ref().is_some_and(|rebuild| rebuild.lock().is_beyond(index, record.offset))
+        {
             return ControlFlow::Break(Pause::ReplayEnd);
         }
         if self.rebuild.as_ref().is_some_and(|rebuild| !rebuild.lock().takes(index, record)) {

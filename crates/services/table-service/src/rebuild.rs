@@ -1,18 +1,20 @@
 //! Writes a table anew, from its topic and from those old rows whose records the topic no longer has.
 //!
-//! The ordinary rounds fill a *staged* table, whose files are in the store and whose metadata is only in memory. One
-//! commit then replaces all files and the schema. Until then readers see the old table, and a failure changes nothing.
+//! The ordinary rounds fill a *staged* table, whose files are in the store and whose metadata is only in memory. It is
+//! compared with the old table. If the client has accepted all that differs, one commit replaces all files and the
+//! schema. Until then readers see the old table, and a failure changes nothing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_calls::table::Rebuilt;
+use chronik_calls::table::{Rebuilt, Rewrite};
 use chronik_client::offsets::EARLIEST;
 use chronik_config::{TableConfig, TableMode};
 use chronik_runtime::owner::Party;
-use chronik_table::columns::{Columns, ERROR};
-use chronik_table::convert::{Converter, SOURCE_CHANGE};
+use chronik_table::columns::{Columns, ERROR, OFFSET, PARTITION};
+use chronik_table::convert::Converter;
+use chronik_table::diff::{self, Tally};
 use chronik_table::manifest::Content;
 use chronik_table::progress::{Position, Progress};
 use chronik_table::rebuild::{ORIGIN, Origin, Pass, Replay};
@@ -29,7 +31,7 @@ use crate::status::Handle;
 use crate::upsert::KeyCache;
 use crate::{Failure, Tables};
 
-/// How many of each partition's last offsets are searched for the newest record of an append table.
+/// How many of each partition's last offsets are searched for the newest record.
 const SURVEY_OFFSETS: i64 = 1000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -76,14 +78,14 @@ impl Choice {
 }
 
 impl Tables {
-    /// Returns the change that replaces all of a table.
+    /// Returns the change that replaces all of a table, unless `rewrite` does not allow that.
     pub(crate) async fn rebuild(
         &self,
         handle: &Handle,
         old: &Arc<Table>,
         config: &TableConfig,
-        before: &Progress,
-    ) -> Result<(Rebuilt, Change), Failure> {
+        (before, rewrite): (&Progress, &Rewrite),
+    ) -> Result<(Rebuilt, Option<Change>), Failure> {
         if before.warns_of(Warning::Replaying) {
             return Err(Failure::Interrupted);
         }
@@ -91,16 +93,16 @@ impl Tables {
         let replay = Arc::new(Mutex::new(Replay::new(before.clone(), self.files.removed(old).await?)));
         let mut rebuild =
             Rebuild { tables: self, handle, old, before, config, staged: Arc::clone(old), replay };
-        rebuild.clear(Arc::new(old.columns.anew())).await?;
+        rebuild.clear(Arc::new(old.columns.anew(&config.excluded, &rewrite.retyped)?)).await?;
+        if !rewrite.retyped.is_empty() {
+            rebuild.take_newest_types().await?;
+        }
         let (mut progress, kept_rows) = rebuild.fill().await?;
         let new = Arc::clone(&rebuild.staged);
+        let [old_tally, new_tally] = self.tally([old, &new]).await?;
         // The old positions have the epochs by which a leader tells whether the old rows were of this log.
         rebuild.read(Pass::Survey, before.clone(), &before.next_offsets()).await?;
-        // Old events repeat the warnings whose remedy ends with this rebuild.
-        progress.warnings.retain(|subject, _| !subject.starts_with(SOURCE_CHANGE));
-        if kept_rows == 0 {
-            progress.end_warning(Warning::MissedRecords);
-        }
+        progress.inherit_warnings(before, [&old.columns, &new.columns], &new_tally.offsets, kept_rows > 0);
         // A later round may have replaced the row that an earlier one has warned of, and a kept row has no round.
         if progress.upserts.has_placeholders {
             progress.end_warning(Warning::UnavailableValue);
@@ -108,14 +110,64 @@ impl Tables {
                 progress.warn_of(Warning::UnavailableValue);
             }
         }
+        let mut differences = diff::describe((&old.columns, &old_tally), (&new.columns, &new_tally));
+        if let Some(count) = differences.get_mut(diff::ROWS_COME).filter(|_| before.upserts.keys_move) {
+            count.push_str(", which may be of keys that were deleted under another key schema");
+        }
+        let is_accepted =
+            |subject| rewrite.accepted.as_ref().is_none_or(|accepted| accepted.contains(subject));
+        let is_replaced = !rewrite.is_dry_run && differences.keys().all(is_accepted);
         let sums = new.sums();
+        let rows = sums.records.saturating_sub(sums.position_deletes);
+        let rebuilt = Rebuilt { rows, kept_rows, differences, is_replaced };
+        if !is_replaced {
+            // No sweep would take them before the next commit.
+            let paths: Vec<String> = new.entries().map(|entry| entry.file.path.clone()).collect();
+            for path in paths {
+                self.files.store.delete(self.files.key(&path)?).await?;
+            }
+            return Ok((rebuilt, None));
+        }
         let change = Change {
             columns: Some(Arc::clone(&new.columns)),
             added: new.entries().map(|entry| entry.file.clone()).collect(),
             properties: progress.properties(),
             ..old.emptied()
         };
-        Ok((Rebuilt { rows: sums.records.saturating_sub(sums.position_deletes), kept_rows }, change))
+        Ok((rebuilt, Some(change)))
+    }
+
+    /// Reads the old and the new table twice: for their offsets, and for the values at those that both have.
+    async fn tally(&self, both: [&Table; 2]) -> Result<[Tally; 2], Failure> {
+        let mut tallies = [Tally::default(), Tally::default()];
+        for has_offsets in [false, true] {
+            for table in both {
+                let ids: Vec<_> =
+                    [PARTITION, OFFSET].iter().flat_map(|name| table.columns.own(name)).collect();
+                let columns =
+                    if has_offsets { Arc::clone(&table.columns) } else { table.columns.select(&ids) };
+                let deletes = table.deletes()?;
+                for entry in table.data_files() {
+                    let deleted = self.files.deleted(&entry.file, &deletes.all(entry)).await?;
+                    let mut scan = self.files.scan(&entry.file, &columns, deleted).await?;
+                    while let Some(rows) = scan.next().await? {
+                        let columns = Arc::clone(&columns);
+                        let add = move || {
+                            let [own, other] = &mut tallies;
+                            if has_offsets {
+                                own.add(&columns, &rows, other)
+                            } else {
+                                own.note(&columns, &rows)
+                            }
+                            tallies
+                        };
+                        tallies = self.files.compute(add).await;
+                    }
+                }
+                tallies.reverse();
+            }
+        }
+        Ok(tallies)
     }
 
     /// Whether a live row lacks a value for which Debezium has sent a placeholder.
@@ -139,13 +191,6 @@ impl Rebuild<'_> {
     /// Fills the staged table. Returns its progress, and the number of rows that only the old table had.
     async fn fill(&mut self) -> Result<(Progress, u64), Failure> {
         let ends = self.before.next_offsets();
-        let mut tails = self.before.anew();
-        for ((position, end), start) in tails.positions.iter_mut().zip(&ends).zip(self.starts().await?) {
-            *position =
-                Some(Offset(end - SURVEY_OFFSETS)).filter(|it| *it > start).map_or(*position, Position::at);
-        }
-        self.read(Pass::Survey, tails, &ends).await?;
-        self.take_newest_schema().await?;
         let mut progress = self.before.anew();
         if self.old.mode == TableMode::Append {
             progress = self.read(Pass::Append, progress, &ends).await?;
@@ -173,15 +218,23 @@ impl Rebuild<'_> {
         Ok(starts)
     }
 
-    /// Gives the staged table the columns of the newest record, so that older records are cast to its types.
-    async fn take_newest_schema(&mut self) -> Result<(), Failure> {
+    /// Gives the old columns that the staged table lacks the types of the newest record.
+    async fn take_newest_types(&mut self) -> Result<(), Failure> {
+        let start = Arc::clone(&self.staged.columns);
+        let ends = self.before.next_offsets();
+        let mut tails = self.before.anew();
+        for ((position, end), first) in tails.positions.iter_mut().zip(&ends).zip(self.starts().await?) {
+            *position =
+                Some(Offset(end - SURVEY_OFFSETS)).filter(|it| *it > first).map_or(*position, Position::at);
+        }
+        self.read(Pass::Survey, tails, &ends).await?;
         let Some((index, offset)) = self.replay.lock().newest() else { return Ok(()) };
         let mut from = self.before.anew();
         let mut ends = vec![0; from.positions.len()];
         from.positions[index.0 as usize] = Position::at(offset);
         ends[index.0 as usize] = offset.next().0;
         self.read(Pass::Newest, from, &ends).await?;
-        self.clear(Arc::clone(&self.staged.columns)).await
+        self.clear(Arc::new(self.staged.columns.complete(&start, &self.old.columns))).await
     }
 
     async fn clear(&mut self, columns: Arc<Columns>) -> Result<(), Failure> {

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronik_calls::table::{Erased, Rebuilt, Selection, Verdict};
+use chronik_calls::table::{Erased, Rebuilt, Rewrite, Selection, Verdict};
 use chronik_table::committer::Requested;
 
 use crate::Failure;
@@ -18,7 +18,7 @@ const REQUESTS_MAX: usize = 16;
 pub(crate) enum Work {
     Verify,
     Erase(Selection),
-    Rebuild,
+    Rebuild(Rewrite),
 }
 
 #[derive(Clone)]

@@ -38,8 +38,6 @@ pub(crate) struct Handle {
 pub(crate) struct Shared {
     /// The last stable offsets, when they were last asked for.
     pub(crate) ends: Vec<Offset>,
-    /// Those that the last round was to reach.
-    pub(crate) round_ends: Vec<Offset>,
     /// The last time at which the table had all stable records; at first, the committer's start.
     current_at: Duration,
     /// The id of a table that is to be dropped.
@@ -102,12 +100,6 @@ impl Handle {
         )
     }
 
-    pub(crate) fn note_ends(&self, ends: Vec<Offset>) {
-        let mut state = self.state.lock();
-        state.ends.clone_from(&ends);
-        state.round_ends = ends;
-    }
-
     pub(crate) fn note_round(&self, round: Round) {
         if round.is_complete && round.problem.is_none() {
             self.state.lock().current_at = round.began;
@@ -134,7 +126,7 @@ impl Handle {
 }
 
 /// Returns the number of offsets between a table's next ones and the `ends` of its topic.
-pub(crate) fn lag(next_offsets: &[i64], ends: &[Offset]) -> u64 {
+fn lag(next_offsets: &[i64], ends: &[Offset]) -> u64 {
     let next = |at: usize| next_offsets.get(at).map_or(0, |next| (*next).max(0));
     ends.iter().enumerate().map(|(at, end)| (end.0 - next(at)).max(0) as u64).sum()
 }
@@ -166,6 +158,9 @@ impl Tables {
         let (lag, behind_ms) = if state == State::Active { (lag, behind.as_millis() as u64) } else { (0, 0) };
         let maintenance =
             handle.monitor.reason(MAINTENANCE).map(|problem| format!("its maintenance fails: {problem}"));
+        let named =
+            |text: &String| text.replace("`chronik table rebuild", &format!("`chronik table rebuild {name}"));
+        let warnings = entry.warnings.iter().map(named).collect();
         Status {
             id: entry.id.clone(),
             name,
@@ -180,7 +175,7 @@ impl Tables {
             lag,
             behind_ms,
             totals: entry.totals,
-            warnings: entry.warnings.clone(),
+            warnings,
             erasure: entry.erasure,
             problem: handle.monitor.reason(Monitor::RUN).or(handle.monitor.reason(RECORDS)).or(maintenance),
         }

@@ -74,14 +74,24 @@ impl Tables {
         }
         verifier.compare_rows(table).await?;
         let finish = move |comparison: &mut Comparison, _: Schemas<'_>| comparison.finish(&removed);
-        let Findings { rows, records, differences, examples } = verifier.compute(finish).await;
+        let Findings { rows, records, differences, examples, incomplete, unchecked } =
+            verifier.compute(finish).await;
         let unreferenced = self.unreferenced(table, entry).await?;
         let now = self.env().now();
         let orphans = unreferenced
             .iter()
             .filter(|one| maintenance::is_garbage(&one.key, one.modified, table.version(), now));
         let files = table.entries().count() as u64;
-        Ok(Verdict { files, rows, records, orphans: orphans.count() as u64, differences, examples })
+        Ok(Verdict {
+            files,
+            rows,
+            records,
+            orphans: orphans.count() as u64,
+            differences,
+            examples,
+            incomplete,
+            unchecked,
+        })
     }
 }
 

@@ -77,6 +77,9 @@ pub struct Notes {
     /// Whether the newest schema of Debezium's events lacks it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_dropped: bool,
+    /// Its position in that schema.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) position: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -311,7 +314,7 @@ fn parse_fields(ty: &Value, sources: &Sources) -> Result<Vec<Column>, Error> {
     fields.ok_or_else(|| Error::malformed("a struct of the table has no fields"))?.iter().map(field).collect()
 }
 
-fn primitive(name: &str) -> Option<Primitive> {
+pub(crate) fn primitive(name: &str) -> Option<Primitive> {
     let Some(digits) = name.strip_prefix("decimal(") else {
         return PRIMITIVES.iter().find(|(_, own)| *own == name).map(|(primitive, _)| *primitive);
     };

@@ -10,7 +10,7 @@ use chronik_schema::columns::{Node, NodeId, Shape};
 use chronik_schema::json::{Nesting, TooNested};
 
 use crate::cell::Cell;
-use crate::columns::{DECODED_KEY, EVENT, HEADERS, OWN_PREFIX};
+use crate::columns::{Column, DECODED_KEY, EVENT, HEADERS, OWN_PREFIX, Type};
 use crate::evolve::plain_name;
 
 /// Why a string was left out although no path names it.
@@ -117,6 +117,26 @@ impl Excluded {
             _ => {}
         }
         outcome
+    }
+
+    /// Removes the columns that are left out.
+    pub(crate) fn prune_columns(&self, columns: &mut Vec<Column>, is_union: bool) {
+        columns.retain_mut(|column| {
+            // Every table has that column, if only with nulls.
+            column.name == HEADERS
+                || self.within(column.source(), is_union).is_some_and(|inner| inner.prune_column(column))
+        });
+    }
+
+    fn prune_column(&self, column: &mut Column) -> bool {
+        match &mut column.ty {
+            Type::Struct(fields) => {
+                self.prune_columns(fields, column.notes.is_union);
+                !fields.is_empty()
+            }
+            Type::List(element) => self.prune_column(element),
+            _ => true,
+        }
     }
 
     /// Returns whether anything is left of the node.

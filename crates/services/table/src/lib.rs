@@ -18,6 +18,7 @@ pub mod columns;
 pub mod committer;
 mod connect;
 pub mod convert;
+pub mod diff;
 mod evolve;
 mod exclude;
 pub mod filter;

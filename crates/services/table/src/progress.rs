@@ -7,7 +7,10 @@ use chronik_types::{LeaderEpoch, Offset, PartitionIndex};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
+use crate::columns::Columns;
+use crate::evolve::{MISFIT, SOURCE_CHANGE, TYPE_OF};
 use crate::metadata::Properties;
+use crate::removals::Offsets;
 use crate::upsert::{self, Warning};
 
 const NEXT_OFFSETS: &str = "chronik.next-offsets";
@@ -18,6 +21,7 @@ const DIVERGED: &str = "chronik.diverged-offsets";
 const DIVERGENCES: &str = "chronik.diverged-ranges";
 const GAPS: &str = "chronik.gaps";
 const WARNINGS: &str = "chronik.warnings";
+const OUTDATED: &str = "chronik.outdated-below";
 const UPSERTS: &str = "chronik.upserts";
 const REPLAYS: &str = "chronik.replays";
 /// How many warnings are kept, and the length of each.
@@ -41,6 +45,8 @@ pub struct Progress {
     divergences: BTreeMap<i32, Range<i64>>,
     /// How queries may differ from the source, with the remedy, by subject.
     pub warnings: BTreeMap<String, String>,
+    /// By partition: the rows below this offset may lack a change at their source, of which there is a warning.
+    outdated_below: Vec<i64>,
     pub upserts: upsert::State,
     /// The partitions that an upsert table reads again from their starts, each with the position at which that ends.
     replays: BTreeMap<i32, Position>,
@@ -113,6 +119,7 @@ impl Progress {
             gaps: read(properties, GAPS)?,
             divergences: read(properties, DIVERGENCES)?,
             warnings: read(properties, WARNINGS)?,
+            outdated_below: read(properties, OUTDATED)?,
         })
     }
 
@@ -142,6 +149,7 @@ impl Progress {
         ];
         all.into_iter()
             .chain(upserts.into_iter().flatten())
+            .chain((!self.outdated_below.is_empty()).then(|| (OUTDATED, json!(self.outdated_below))))
             .map(|(key, value)| (key.to_owned(), value.to_string()))
             .collect()
     }
@@ -157,6 +165,61 @@ impl Progress {
     pub fn warn_of(&mut self, warning: Warning) {
         let (subject, text) = warning.describe();
         self.warn(subject, &text);
+    }
+
+    /// Warns of all rows so far, until their source has sent them again.
+    pub(crate) fn warn_of_outdated(&mut self, subject: &str, text: &str) {
+        self.outdated_below = self.next_offsets();
+        self.warn(subject, text);
+    }
+
+    /// Warns that placeholders may have been filled from rows that had missed an update.
+    pub fn warn_of_missed_values(&mut self) {
+        let text = "compaction has removed events before the table had them, so large values that later events leave \
+                    out may be outdated: have Debezium take a snapshot, and then run `chronik table rebuild`";
+        self.warn_of_outdated(&format!("{SOURCE_CHANGE}values"), text);
+    }
+
+    /// Ends a rebuild, after which the table has rows at `offsets`. A warning of `before` that reading the records again
+    /// cannot repeat stays as long as its rows may be there. `keeps_rows` says that some rows are of no such record.
+    pub fn inherit_warnings(
+        &mut self,
+        before: &Progress,
+        [old, new]: [&Columns; 2],
+        offsets: &Offsets,
+        keeps_rows: bool,
+    ) {
+        self.warnings.retain(|subject, _| !subject.starts_with(SOURCE_CHANGE));
+        // The first releases did not store the offsets.
+        self.outdated_below = if before.outdated_below.is_empty() {
+            before.next_offsets()
+        } else {
+            before.outdated_below.clone()
+        };
+        let has_rows = |index: i32, range| offsets.intersects(PartitionIndex(index), range);
+        let is_outdated = (0..).zip(&self.outdated_below).any(|(index, end)| has_rows(index, 0..*end));
+        let is_ahead = before.divergences.iter().any(|(index, lost)| has_rows(*index, lost.clone()));
+        for (subject, text) in &before.warnings {
+            let stays = match subject.strip_prefix(TYPE_OF) {
+                Some(name) => new.all().iter().any(|column| column.name == name && column.id <= old.last_id),
+                None if subject.starts_with(SOURCE_CHANGE) => is_outdated,
+                None if subject == Warning::Restored.describe().0 => keeps_rows && is_ahead,
+                None => keeps_rows && !subject.starts_with(MISFIT),
+            };
+            if stays {
+                self.warn(subject, text);
+            }
+        }
+        let is_added =
+            |name: &str| !name.starts_with(crate::columns::OWN_PREFIX) && old.named(name).is_none();
+        if keeps_rows && new.fields.iter().any(|column| is_added(&column.name)) {
+            let text = "a rebuild has added columns, which are null in the rows whose records the topic no longer had; \
+                        once those rows are replaced or gone, run `chronik table rebuild`";
+            self.warn("kept rows", text);
+        }
+        if !keeps_rows && !self.upserts.has_placeholders {
+            self.end_warning(Warning::MissedRecords);
+        }
     }
 
     pub fn end_warning(&mut self, warning: Warning) {

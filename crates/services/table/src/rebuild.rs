@@ -38,7 +38,7 @@ pub enum Pass {
     /// Converts none, and notes which there are.
     #[default]
     Survey,
-    /// Converts only the newest one of the survey, whose schema is today's.
+    /// Converts only the newest one of the survey, for the columns that are to get its types.
     Newest,
     /// Converts all but the removed ones, and notes those that have got a row.
     Append,
@@ -100,11 +100,15 @@ impl Replay {
         self.newest.map(|(_, partition, offset)| (partition, offset))
     }
 
+    /// Whether the old table has not reached a record. The new one ends there too, so that the two can be compared.
+    pub fn is_beyond(&self, partition: PartitionIndex, offset: Offset) -> bool {
+        offset >= self.before.positions[partition.0 as usize].next
+    }
+
     /// Whether a record is to be converted.
     pub fn takes(&mut self, partition: PartitionIndex, record: &Record<'_>) -> bool {
-        let is_old = record.offset < self.before.positions[partition.0 as usize].next;
         match self.pass {
-            _ if is_old && self.removed.has(partition, record.offset, micros(record.timestamp)) => false,
+            _ if self.removed.has(partition, record.offset, micros(record.timestamp)) => false,
             Pass::Survey => {
                 self.note(partition, record);
                 let is_later = |(time, own, _)| own == partition || time <= record.timestamp;
@@ -114,7 +118,7 @@ impl Replay {
                 false
             }
             Pass::Newest => self.newest() == Some((partition, record.offset)),
-            Pass::Append if is_old && self.before.has_diverged_at(partition, record.offset) => {
+            Pass::Append if self.before.has_diverged_at(partition, record.offset) => {
                 self.diverged.len() < DIVERGED_MAX
             }
             Pass::Append | Pass::Upsert => true,

@@ -75,6 +75,12 @@ impl Offsets {
         self.0.get(&partition).is_some_and(|own| own.contains(offset.0.cast_unsigned()))
     }
 
+    /// Whether a partition has an offset in `range`.
+    pub fn intersects(&self, partition: PartitionIndex, range: std::ops::Range<i64>) -> bool {
+        let below = |own: &RoaringTreemap, end: i64| u64::try_from(end - 1).map_or(0, |last| own.rank(last));
+        self.0.get(&partition).is_some_and(|own| below(own, range.end) > below(own, range.start))
+    }
+
     /// Stores consecutive offsets as ranges.
     pub fn shrink(&mut self) {
         for own in self.0.values_mut() {

@@ -168,9 +168,9 @@ pub(crate) async fn answer(
     let tag = HeaderValue::try_from(format!("\"{name}\"")).expect("the name is printable");
     client.charge_read(REQUEST_BYTES).await;
     let tables = client.tables().ok_or_else(|| denied("This node has no tables."))?;
-    let size = tables.file_size(&url).await.map_err(unavailable)?;
-    let size =
-        size.ok_or_else(|| error(404, "NoSuchKey", "There is no such file. Its snapshot may have expired."))?;
+    let file = tables.describe_file(&url).await.map_err(unavailable)?;
+    let (size, modified) =
+        file.ok_or_else(|| error(404, "NoSuchKey", "There is no such file. Its snapshot may have expired."))?;
     let asked = head
         .headers
         .get(header::RANGE)
@@ -202,13 +202,14 @@ pub(crate) async fn answer(
             .headers_mut()
             .insert(header::CONTENT_RANGE, content_range.try_into().expect("it is printable"));
     }
+    let modified = jiff::Timestamp::from_millisecond(modified.0).unwrap_or_default();
+    let modified = modified.strftime("%a, %d %b %Y %H:%M:%S GMT").to_string();
     response.headers_mut().extend([
         (header::CONTENT_LENGTH, (range.end - range.start).into()),
         (header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream")),
         (header::ACCEPT_RANGES, HeaderValue::from_static("bytes")),
         (header::ETAG, tag),
-        // A file never changes, and clients need some time.
-        (header::LAST_MODIFIED, HeaderValue::from_static("Wed, 01 Jan 2025 00:00:00 GMT")),
+        (header::LAST_MODIFIED, modified.try_into().expect("it is printable")),
     ]);
     Ok(response)
 }

@@ -140,8 +140,9 @@ async fn load(call: &Call<'_>, levels: &str, name: &str, is_tls: bool) -> Result
         )
     };
     call.client.authorize_read(entry).map_err(refused)?;
-    let size = tables.file_size(entry.metadata.as_deref().unwrap_or_default()).await.map_err(unavailable)?;
-    let size = size.unwrap_or(0) as usize;
+    let file =
+        tables.describe_file(entry.metadata.as_deref().unwrap_or_default()).await.map_err(unavailable)?;
+    let size = file.map_or(0, |(size, _)| size as usize);
     call.client.charge_read(size).await;
     call.memory.resize(size)?;
     let metadata = tables.metadata(entry).await.map_err(unavailable)?;

@@ -8,7 +8,7 @@ mod lookup;
 mod patch;
 pub(crate) mod spill;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_table::changes::{Effects, NewRow, Scope};
@@ -26,8 +26,8 @@ pub(crate) use lookup::KeyCache;
 
 /// The rows of a row group in a delete file.
 const GROUP_ROWS: usize = 32 << 10;
-/// How many keys of a round are also looked for in the other partitions. If keys move at all, most do.
-const SAMPLE_KEYS: usize = 4;
+/// How many new keys of a round are looked for in the other partitions, besides all deleted ones. A backfill has more.
+const NEW_KEYS_MAX: usize = 10_000;
 
 /// One round of an upsert table.
 pub(crate) struct Upsert<'a> {
@@ -51,6 +51,9 @@ struct Target<'a> {
 
 /// The index of a [`Target`], and a position in its file.
 type Place = (usize, u64);
+
+/// The keys of each partition that had no row in it.
+type Unmatched = BTreeMap<Scope, Arc<Vec<Key>>>;
 
 /// The data files of a table: the old ones from the smallest on, and then the new ones.
 struct Targets<'a> {
@@ -104,14 +107,15 @@ impl Upsert<'_> {
             let (at, position) = targets.place(patch.row);
             !targets.all[at].is_purged && targets.all[at].positions.binary_search(&position).is_err()
         });
-        if !progress.warns_of(Warning::KeyInTwoPartitions)
-            && self.has_moved_keys(&targets, &effects.keys).await?
-        {
-            progress.warn_of(Warning::KeyInTwoPartitions);
-        }
         let mut old_rows = patch::old_rows(&effects.patches);
         if !chronik_types::planted!(KeepReplacedRows) {
-            self.replace(&mut targets, effects.keys, &mut old_rows).await?;
+            let unmatched = self.replace(&mut targets, effects.keys, &mut old_rows).await?;
+            if effects.rows.len() > 1
+                && !progress.warns_of(Warning::KeyInTwoPartitions)
+                && self.has_moved_keys(&targets, unmatched, effects.deleted).await?
+            {
+                progress.warn_of(Warning::KeyInTwoPartitions);
+            }
         }
         let patched = self.patch(&targets, &effects.patches, &old_rows, progress).await?;
         for row in effects.dead.into_iter().chain(effects.patches.iter().map(|patch| patch.row)) {
@@ -173,24 +177,29 @@ impl Upsert<'_> {
         Ok(())
     }
 
-    /// Whether one of a few keys of the round has a row that stays in another partition.
+    /// Whether a key that had no row in its own partition has one that stays in another.
     async fn has_moved_keys(
         &self,
         targets: &Targets<'_>,
-        keys: &BTreeMap<Scope, Vec<Key>>,
+        unmatched: Unmatched,
+        deleted: Vec<Key>,
     ) -> Result<bool, Failure> {
-        let all = keys.range(Some(0)..).flat_map(|(_, keys)| keys);
-        let step = all.clone().count().div_ceil(SAMPLE_KEYS).max(1);
-        let mut sample: Vec<_> = all.step_by(step).copied().collect();
-        sample.sort_unstable();
+        let choose = move || {
+            let all = unmatched.range(Some(0)..).flat_map(|(_, keys)| keys.iter().copied());
+            let (mut chosen, new): (Vec<_>, Vec<_>) = all.partition(|key| deleted.binary_search(key).is_ok());
+            chosen.extend(new.iter().step_by(new.len().div_ceil(NEW_KEYS_MAX).max(1)));
+            chosen.sort_unstable();
+            chosen.dedup();
+            Arc::new(chosen)
+        };
+        let keys = self.tables.files.compute(choose).await;
         for some in targets.all[..targets.old_count].chunks(CONCURRENT_REQUESTS) {
-            let searches = some.iter().map(|target| {
-                let own = keys.get(&target.file.partition).map_or(&[][..], Vec::as_slice);
-                let others = sample.iter().copied().filter(|key| own.binary_search(key).is_err());
-                self.find(target, Arc::new(others.collect()))
-            });
-            if try_join_all(searches).await?.iter().any(|found| !found.is_empty()) {
-                return Ok(true);
+            let found = try_join_all(some.iter().map(|target| self.find(target, Arc::clone(&keys)))).await?;
+            for (target, found) in some.iter().zip(found).filter(|(_, found)| !found.is_empty()) {
+                let gone: BTreeSet<_> = target.positions.iter().collect();
+                if found.iter().any(|(_, position)| !gone.contains(position)) {
+                    return Ok(true);
+                }
             }
         }
         Ok(false)
@@ -205,7 +214,7 @@ impl Upsert<'_> {
         targets: &mut Targets<'_>,
         keys: BTreeMap<Scope, Vec<Key>>,
         old_rows: &mut patch::OldRows,
-    ) -> Result<(), Failure> {
+    ) -> Result<Unmatched, Failure> {
         let mut keys: BTreeMap<_, _> =
             keys.into_iter().map(|(scope, keys)| (scope, Arc::new(keys))).collect();
         let is_by_partition = !keys.contains_key(&None);
@@ -236,7 +245,7 @@ impl Upsert<'_> {
                 }
             }
         }
-        Ok(())
+        Ok(keys)
     }
 
     /// Writes the delete file of a target. Returns the files to add, and the paths of those to remove.

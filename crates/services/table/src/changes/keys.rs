@@ -13,7 +13,7 @@ use chronik_schema::{Json, Schema};
 
 use crate::cell::Cell;
 use crate::checksum;
-use crate::convert::{Converter, Halt, Lookup, Named, Schemas};
+use crate::convert::{Converter, Halt, Lookup, Named, Schemas, Signature};
 
 /// What Debezium calls the type of every key. It is left out, since JSON without a schema lacks it.
 const USUAL_TYPE: &str = "Key";
@@ -34,6 +34,7 @@ pub(super) enum Identity {
         encoding: u32,
         /// A checksum of its type and its fields, if all keys of the topic should have the same.
         fields: Option<u32>,
+        signature: Signature,
         /// Whether it says which of several tables its row is in.
         names_source: bool,
     },
@@ -68,9 +69,9 @@ impl KeyDecoder {
             (None, Some(json @ [b'{', ..])) => checksum(connect_schema(json)),
             _ => return Ok(Identity::Bytes),
         };
-        let mut key = match self.is_enabled.then(|| converter.key(record, schemas)) {
+        let (mut key, signature) = match self.is_enabled.then(|| converter.key(record, schemas)) {
             Some(Err(Halt::UnknownSchema)) => return Err(Halt::UnknownSchema),
-            Some(Ok(cell)) if !matches!(cell, Cell::Binary(_)) => cell.to_json(),
+            Some(Ok((cell, signature))) if !matches!(cell, Cell::Binary(_)) => (cell.to_json(), signature),
             Some(_) if framed.is_none() => return Ok(Identity::Bytes),
             _ => return Ok(Identity::Undecoded { encoding }),
         };
@@ -84,7 +85,13 @@ impl KeyDecoder {
         };
         // Keys of two types differ although their fields are equal.
         let text = format!("{}{key}", name.filter(|name| *name != USUAL_TYPE).unwrap_or_default());
-        Ok(Identity::Decoded { text, encoding, fields, names_source: key.get(SOURCE_FIELD).is_some() })
+        Ok(Identity::Decoded {
+            text,
+            encoding,
+            fields,
+            signature,
+            names_source: key.get(SOURCE_FIELD).is_some(),
+        })
     }
 
     fn type_of(&mut self, framed: Framed<'_>, schemas: Schemas<'_>) -> Option<&(String, u32)> {

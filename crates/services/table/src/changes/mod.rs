@@ -83,6 +83,8 @@ pub struct Effects {
     pub dead: Vec<NewRow>,
     /// The keys whose older rows are deleted, sorted.
     pub keys: BTreeMap<Scope, Vec<Key>>,
+    /// Those of them that have no row any more, sorted.
+    pub deleted: Vec<Key>,
     pub patches: Vec<Patch>,
     pub purge: Purge,
 }
@@ -227,10 +229,12 @@ impl Changes {
                 state.undecoded_encoding = Some(*encoding);
                 None
             }
-            Identity::Decoded { text, fields, names_source, .. } => {
-                if fields.is_some_and(|own| state.key_fields.replace(own).is_some_and(|former| former != own))
-                {
-                    self.warnings.insert(Warning::KeyFieldsChanged);
+            Identity::Decoded { text, fields, signature, names_source, .. } => {
+                let checksums = state.key_signature.iter_mut().zip(signature);
+                for (known, own) in checksums.chain([(&mut state.key_fields, fields)]) {
+                    if own.is_some_and(|own| known.replace(own).is_some_and(|former| former != own)) {
+                        self.warnings.insert(Warning::KeyFieldsChanged);
+                    }
                 }
                 if state.partitions > 1 && Some(record.timestamp.0) < state.newest_former_ms {
                     self.warnings.insert(Warning::KeyEncodingsOverlap);
@@ -298,6 +302,7 @@ impl Changes {
                 previous[pair[1]] = Some(pair[0] as u32);
             }
             let own = self.records[last];
+            effects.deleted.extend(own.row.is_none().then_some(key));
             if neighbour.replace(own).is_some_and(|other| other.key == key && other.row.or(own.row).is_some())
             {
                 progress.warn_of(Warning::KeyInTwoPartitions);

@@ -1,27 +1,86 @@
 //! Moves rows into the columns of a table that is written anew.
 
+use chronik_config::matches_pattern;
 use chronik_schema::Json;
 use chronik_schema::columns::{Field, Node, NodeId, Shape};
 
 use super::{Converter, Row, add};
 use crate::cell::Cell;
-use crate::columns::{Column, Columns, DECODED_KEY, ERROR, EVENT, EXTRA, Type, VALUE};
+use crate::columns::{Column, Columns, DECODED_KEY, ERROR, EVENT, EXTRA, Notes, Type, VALUE, primitive};
 use crate::evolve::Names;
+use crate::exclude::Excluded;
 use crate::place::{SEE_EXTRA, restore};
 use crate::rows::{Allowance, Rows};
 
+/// Why a column cannot get another type.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RetypeError {
+    #[error(
+        "the table has no column {0:.128} whose type can change; `chronik table describe` lists its columns"
+    )]
+    NoColumn(String),
+    #[error(
+        "{0:.128} is not one of boolean, int, long, float, double, decimal(P,S), string, binary, date, timestamp and \
+         timestamptz"
+    )]
+    NoType(String),
+}
+
 impl Columns {
-    /// Returns the columns with which a rebuild begins: those that no schema declares.
+    /// Returns the columns with which a rebuild begins. It lacks the `excluded` ones. Each of `retyped` is a pattern
+    /// with `=TYPE`, or without that for columns that are left to the records.
+    ///
+    /// # Errors
+    /// A pattern matches no column, or a type is unknown.
+    pub fn anew(&self, excluded: &[String], retyped: &[String]) -> Result<Columns, RetypeError> {
+        let mut new = self.clone();
+        Excluded::new(excluded).prune_columns(&mut new.fields, false);
+        for change in retyped {
+            let (pattern, ty) =
+                change.split_once('=').map_or((&**change, None), |(pattern, ty)| (pattern, Some(ty)));
+            let is_named = |column: &Column| {
+                (Names::Writer.has(column) || [DECODED_KEY, EVENT].contains(&&*column.name))
+                    && matches_pattern(pattern, &column.name)
+            };
+            if !self.fields.iter().any(is_named) {
+                return Err(RetypeError::NoColumn(pattern.to_owned()));
+            }
+            let Some(ty) = ty else {
+                new.fields.retain(|column| !is_named(column));
+                continue;
+            };
+            let ty = primitive(ty).ok_or_else(|| RetypeError::NoType(ty.to_owned()))?;
+            for column in new.fields.iter_mut().filter(|column| is_named(column)) {
+                new.last_id.0 += i32::from(column.id <= self.last_id);
+                column.id = if column.id <= self.last_id { new.last_id } else { column.id };
+                column.ty = Type::Primitive(ty);
+                column.notes.is_union = false;
+            }
+        }
+        Ok(new)
+    }
+
+    /// Returns `start` with the types that these columns have for the `old` ones that it lacks. Those keep their names,
+    /// their fields and their places.
     #[must_use]
-    pub fn anew(&self) -> Columns {
-        let stays =
-            |column: &&Column| Names::Own.has(column) && ![DECODED_KEY, EVENT].contains(&&*column.name);
-        Columns { fields: self.fields.iter().filter(stays).cloned().collect(), last_id: self.last_id }
+    pub fn complete(&self, start: &Columns, old: &Columns) -> Columns {
+        let column = |former: &Column| {
+            start.named(&former.name).cloned().or_else(|| {
+                let holds_it = |one: &&Column| {
+                    start.named(&one.name).is_none() && former.sources.iter().any(|name| name == one.source())
+                };
+                let new = self.fields.iter().find(holds_it)?.clone();
+                let notes =
+                    Notes { is_union: new.notes.is_union, is_large: new.notes.is_large, ..former.notes };
+                Some(Column { id: new.id, ty: new.ty, notes, ..former.clone() })
+            })
+        };
+        Columns { fields: old.fields.iter().filter_map(column).collect(), last_id: self.last_id }
     }
 }
 
 impl Converter {
-    /// Says that the records are read again for a rebuild, which has begun with the newest of them.
+    /// Says that the records are read again for a rebuild, so that none counts as newer than the columns.
     pub fn begin_replay(&mut self) {
         self.layout.evolver.is_replay = true;
     }

@@ -20,13 +20,14 @@ use chronik_schema::{Json, Schema};
 use chronik_types::{Millis, PartitionIndex};
 
 use crate::cell::Cell;
-use crate::columns::{self, Column, Columns, Primitive};
-pub use crate::evolve::SOURCE_CHANGE;
-use crate::evolve::{Binding, Evolver, Names, WARNINGS_MAX};
+use crate::columns::{self, Column, Columns, Primitive, Type};
+use crate::evolve::{Binding, Evolver, MISFIT, Names, SOURCE_CHANGE, WARNINGS_MAX};
 use crate::exclude::{Excluded, TOO_NESTED};
 use crate::place::{Placer, SEE_EXTRA};
 use crate::progress::Progress;
 use crate::rows::{Allowance, Parent, RowSink, Rows, Slot};
+pub use carry::RetypeError;
+pub(crate) use payload::Signature;
 use payload::{Payload, Reader, Readers};
 
 /// The limit on a record's headers: in memory, a header of two bytes takes about a hundred.
@@ -99,6 +100,8 @@ pub struct Converter {
     keys: Readers,
     values: Readers,
     layout: Layout,
+    /// Whether a row has a value that is neither of a schema nor an object of JSON.
+    has_raw_values: bool,
 }
 
 /// The columns, as they change.
@@ -151,7 +154,11 @@ impl Converter {
         let mut layout = Layout { excluded: Excluded::new(&config.excluded), ..Layout::new(columns) };
         layout.evolver.follows_source = config.unwraps_debezium && config.mode == Some(TableMode::Upsert);
         let subject = config.value_subject.clone().filter(|subject| !subject.is_empty());
+        let mut fields = columns.fields.iter().filter(|column| Names::Writer.has(column));
+        let is_raw =
+            |column: &Column| column.name == WHOLE && column.ty == Type::Primitive(Primitive::Binary);
         Converter {
+            has_raw_values: fields.next().is_some_and(is_raw) && fields.next().is_none(),
             keys: Readers::new(Part::Key, None),
             values: Readers::new(Part::Value, subject),
             config,
@@ -167,9 +174,18 @@ impl Converter {
     /// Adds the warnings about the rows so far.
     pub fn report(&self, progress: &mut Progress) {
         for (subject, text) in &self.layout.evolver.warnings {
-            if progress.warnings.len() < WARNINGS_MAX || subject.starts_with(SOURCE_CHANGE) {
+            if subject.starts_with(SOURCE_CHANGE) {
+                progress.warn_of_outdated(subject, text);
+            } else if progress.warnings.len() < WARNINGS_MAX {
                 progress.warn(subject, text);
             }
+        }
+        let has_fields =
+            self.layout.top.iter().any(|column| Names::Writer.has(column) && column.name != WHOLE);
+        if self.has_raw_values && has_fields {
+            let text = "some records are neither of a schema nor an object of JSON, so their fields are null; their \
+                        bytes are in the column value. Have their producer send objects";
+            progress.warn("raw values", text);
         }
     }
 
@@ -177,13 +193,18 @@ impl Converter {
     ///
     /// # Errors
     /// Its schema is not known yet.
-    pub fn key(&mut self, record: &Record<'_>, schemas: Schemas<'_>) -> Result<Cell, Halt> {
+    pub(crate) fn key(
+        &mut self,
+        record: &Record<'_>,
+        schemas: Schemas<'_>,
+    ) -> Result<(Cell, Signature), Halt> {
         let found = self.keys.find(Decoding::Schema, record, schemas);
-        match found.and_then(|key| key.map(|mut key| key.cell()).transpose()) {
-            Ok(Some((cell, None))) => Ok(cell),
-            Ok(_) | Err(Halt::Bad(_)) => {
-                Ok(record.key.map_or(Cell::Null, |bytes| Cell::Binary(bytes.to_vec())))
-            }
+        match found.and_then(|key| key.map(|mut key| Ok((key.cell()?, key.reader.signature))).transpose()) {
+            Ok(Some(((cell, None), signature))) => Ok((cell, signature)),
+            Ok(_) | Err(Halt::Bad(_)) => Ok((
+                record.key.map_or(Cell::Null, |bytes| Cell::Binary(bytes.to_vec())),
+                Signature::default(),
+            )),
             Err(halt) => Err(halt),
         }
     }
@@ -228,7 +249,7 @@ impl Converter {
 
     /// Begins a row with the decoded key and value. After an error there is none.
     fn decode(&mut self, rows: &mut Rows, record: &Record<'_>, schemas: Schemas<'_>) -> Result<Row, Halt> {
-        let Converter { config, keys, values, layout } = self;
+        let Converter { config, keys, values, layout, has_raw_values } = self;
         let is_upsert = config.mode == Some(TableMode::Upsert);
         let mut value = values.find(config.value, record, schemas)?;
         let mut row = Row { is_tombstone: value.is_none(), ..Row::default() };
@@ -273,6 +294,8 @@ impl Converter {
             rows.pop(&layout.top);
             return Err(Halt::Bad(TooLarge::PROBLEM.to_owned()));
         }
+        *has_raw_values |=
+            value.as_ref().is_some_and(|value| value.reader.is_raw() && !value.bytes.is_empty());
         if let Some(name) = value.and_then(|value| value.reader.name.as_ref()) {
             layout.annotate(rows, columns::SCHEMA, Primitive::String, Value::Bytes(name.as_bytes()));
         }
@@ -439,9 +462,10 @@ impl Layout {
             row.errors.push(format!("{name} {why}: {SEE_EXTRA}"));
             let text = format!(
                 "the column {name} is null where its value {why}; those rows have _kafka_error, and the value in \
-                 _kafka_extra. If the field has another type now, run `chronik table rebuild`"
+                 _kafka_extra. If the field has another type now, run `chronik table rebuild --retype {}`",
+                name.split('.').next().unwrap_or_default()
             );
-            self.evolver.warn(format!("column {name}"), text);
+            self.evolver.warn(format!("{MISFIT}{name}"), text);
         }
         if !extra.is_empty() {
             let text = Json::from(extra).to_string();

@@ -12,6 +12,7 @@ use siphasher::sip128::SipHasher13;
 
 use super::{Halt, Lookup, Named, Schemas};
 use crate::cell::{Cell, CellSink, Parents};
+use crate::checksum;
 use crate::columns::Primitive;
 use crate::connect::{self, Connect};
 use crate::evolve::{Binding, WIDTH_MAX};
@@ -41,6 +42,10 @@ enum Encoding {
     Schema(Arc<Schema>, Plan),
 }
 
+/// Checksums of what two schemas of keys must share for their keys to be compared: the full name of their type, and the
+/// types of their fields besides numbers. Each is `None` if the payloads do not tell.
+pub(crate) type Signature = [Option<u32>; 2];
+
 /// Reads the payloads of one [`Source`].
 pub(super) struct Reader {
     source: Source,
@@ -48,6 +53,7 @@ pub(super) struct Reader {
     parents: Parents,
     /// What tells this schema from those of other types of event.
     pub(super) name: Option<String>,
+    pub(super) signature: Signature,
     /// With its generation. `None` until a record has matched.
     pub(super) binding: Option<(u64, Binding)>,
 }
@@ -83,6 +89,20 @@ fn plan(schema: &Schema, message: usize) -> Result<Plan, TooWide> {
     let mut plans =
         [DEPTH_MAX, 10, 8, 6, 5, 4, 3, 2, 1].into_iter().filter_map(|depth| schema.plan(message, depth).ok());
     plans.find(|plan| width(plan) + OWN_WIDTH <= WIDTH_MAX).ok_or(TooWide)
+}
+
+fn signature(shape: &Shape) -> Signature {
+    let kinds = shape.nodes.iter().filter_map(|node| match node {
+        Node::Primitive(Primitive::Date) => Some(1),
+        Node::Primitive(Primitive::Timestamp { is_utc }) => Some(2 + u8::from(*is_utc)),
+        Node::Primitive(Primitive::Binary) => Some(4),
+        Node::Primitive(Primitive::String) => Some(5),
+        Node::Primitive(Primitive::Boolean) => Some(6),
+        _ => None,
+    });
+    let mut kinds: Vec<u8> = kinds.collect();
+    kinds.sort_unstable();
+    [shape.name.as_ref().map(|name| checksum(name.as_bytes())), Some(checksum(&kinds))]
 }
 
 impl Readers {
@@ -140,7 +160,16 @@ impl Readers {
             let id =
                 if let Source::Schema(identifier, _) = source { Some(identifier.to_string()) } else { None };
             let name = encoding.shape().name.as_ref().map(|name| format!("{name:.NAME_CHARS_MAX$}")).or(id);
-            Ok(Reader { source, parents: Parents::of(encoding.shape()), encoding, name, binding: None })
+            let signature =
+                if source == Source::Json { Signature::default() } else { signature(encoding.shape()) };
+            Ok(Reader {
+                source,
+                parents: Parents::of(encoding.shape()),
+                encoding,
+                name,
+                signature,
+                binding: None,
+            })
         })
     }
 
@@ -229,6 +258,10 @@ impl Encoding {
 }
 
 impl Reader {
+    pub(super) fn is_raw(&self) -> bool {
+        matches!(self.source, Source::Binary | Source::String)
+    }
+
     /// Returns `None` if the columns are inferred.
     pub(super) fn shape(&self) -> Option<&Shape> {
         (self.source != Source::Json).then(|| self.encoding.shape())

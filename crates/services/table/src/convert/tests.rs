@@ -83,7 +83,10 @@ impl Topic {
         self.reload();
         let old = Arc::clone(self.converter.columns());
         let rows = std::mem::take(&mut self.rows);
-        self.converter = Converter::new(&Arc::new(old.anew()), self.config.clone());
+        self.converter = Converter::new(
+            &Arc::new(old.anew(&[], &["*".into()]).unwrap_or_else(|_| Columns::clone(&old))),
+            self.config.clone(),
+        );
         let last = self.values.pop().unwrap();
         self.add_bytes(&last);
         self.rows = self.converter.carry(&old, &rows);

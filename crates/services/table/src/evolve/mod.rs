@@ -19,8 +19,11 @@ use crate::rows::{Parent, Slot};
 const RETYPED_ID_MAX: i32 = 10_000;
 /// The most warnings about columns. They leave room for those about rows.
 pub(crate) const WARNINGS_MAX: usize = 10;
-/// What the subjects of the warnings about the DDL of Debezium's source begin with.
-pub const SOURCE_CHANGE: &str = "source column ";
+/// What the subjects of warnings begin with: about rows that Debezium has to send again, about values that do not fit
+/// their column, and about a column's type.
+pub(crate) const SOURCE_CHANGE: &str = "source ";
+pub(crate) const MISFIT: &str = "column ";
+pub(crate) const TYPE_OF: &str = "type of ";
 /// The most primitive columns of a table.
 pub(crate) const WIDTH_MAX: usize = 2000;
 const NAME_CHARS_MAX: usize = 128;
@@ -123,23 +126,25 @@ impl Evolver {
 
     fn warn_of_width(&mut self) {
         let text = "some fields are only in _kafka_extra, because there are too many columns: leave some out with \
-                    chronik.table.exclude, or register a schema for plain JSON; then run `chronik table rebuild`";
+                    chronik.table.exclude, or register a schema for plain JSON; then run `chronik table rebuild \
+                    --retype '*'`";
         self.warn("columns".to_owned(), text.to_owned());
     }
 
     fn warn_of_type(&mut self, Column { name, .. }: &Column, problem: &str) {
         let text = format!(
-            "the column {name} {problem}: `chronik table rebuild` gives it the type of the newest records"
+            "the column {name} {problem}: `chronik table rebuild --retype {name}` gives it the type of the newest \
+             record; for a nested field, name its outermost column"
         );
-        self.warn(format!("type of {name}"), text);
+        self.warn(format!("{TYPE_OF}{name}"), text);
     }
 
     fn warn_of_source(&mut self, name: &str) {
         let text = format!(
-            "the source's column {name} was renamed, added with a default, or added again, and no event says what \
-             earlier rows have in it: have Debezium take a snapshot, and then run `chronik table rebuild`"
+            "the source's column {name} was renamed, replaced, added with a default, or added again, and no event says \
+             what earlier rows have in it: have Debezium take a snapshot, and then run `chronik table rebuild`"
         );
-        self.warn(format!("{SOURCE_CHANGE}{name}"), text);
+        self.warn(format!("{SOURCE_CHANGE}column {name}"), text);
     }
 
     /// Binds the fields of a shape's root to top-level columns. A schema of a higher `age` is newer. Nothing changes
@@ -205,10 +210,14 @@ struct Binder<'a> {
 impl Binder<'_> {
     fn fields(&mut self, columns: &mut Vec<Column>, fields: &[Field], parent: Parent, names: Names) {
         let chosen = self.choose(columns, fields, names);
-        if names == Names::Writer && self.evolver.follows_source && self.age > 0 {
+        let follows = names == Names::Writer
+            && self.evolver.follows_source
+            && self.age > 0
+            && columns.iter().all(|column| !names.has(column) || self.is_newer(column));
+        if follows {
             self.follow_source(columns, fields, &chosen);
         }
-        for (field, id) in fields.iter().zip(chosen) {
+        for (position, (field, id)) in fields.iter().zip(chosen).enumerate() {
             let at = columns.iter().position(|column| Some(column.id) == id);
             let at = at.unwrap_or_else(|| insert(columns, self.create(&field.name, field.node), names));
             let has_alias = field.aliases.iter().any(|alias| alias == columns[at].source());
@@ -225,6 +234,9 @@ impl Binder<'_> {
                 if !column.sources.contains(source) && column.sources.len() < SOURCES_MAX {
                     column.sources.push(source.clone());
                 }
+            }
+            if follows {
+                column.notes.position = Some(position);
             }
             self.widen(column, field.node, parent);
         }
@@ -268,17 +280,30 @@ impl Binder<'_> {
     /// Warns of the DDL that gives rows values which no event has.
     fn follow_source(&mut self, columns: &mut [Column], fields: &[Field], chosen: &[Option<ColumnId>]) {
         let known: Vec<_> = columns.iter_mut().filter(|column| Names::Writer.has(column)).collect();
-        if known.is_empty() || !known.iter().all(|column| self.is_newer(column)) {
+        if known.is_empty() {
             return;
         }
-        let mut has_lost_one = false;
-        for column in known {
-            let is_dropped = !chosen.contains(&Some(column.id));
-            match (std::mem::replace(&mut column.notes.is_dropped, is_dropped), is_dropped) {
-                (false, true) => has_lost_one = true,
-                (true, false) => self.evolver.warn_of_source(&column.name),
-                _ => {}
+        let position = |column: &Column| chosen.iter().position(|id| *id == Some(column.id));
+        let lost: Vec<_> =
+            known.iter().filter(|one| !one.notes.is_dropped && position(one).is_none()).collect();
+        let has_lost_one = !lost.is_empty();
+        for column in &known {
+            let Some(at) = position(column) else { continue };
+            // A column that has taken another's name shows by its place or by its type, or else by its former name.
+            let has_moved = known.iter().any(|other| {
+                other.notes.position > column.notes.position && position(other).is_some_and(|its| its < at)
+            });
+            let is_replaced = lost.iter().any(|gone| match (&gone.ty, &self.shape.nodes[fields[at].node]) {
+                (Type::Primitive(its), Node::Primitive(now)) if gone.ty != column.ty => its == now,
+                _ => gone.notes.position == Some(at + 1) && gone.name.contains(&column.name),
+            });
+            if column.notes.is_dropped || has_moved || is_replaced {
+                self.evolver.warn_of_source(&column.name);
             }
+        }
+        for column in known {
+            column.notes.is_dropped = position(column).is_none();
+            column.notes.position = None;
         }
         for (field, _) in
             fields.iter().zip(chosen).filter(|(field, id)| id.is_none() && (field.is_filled || has_lost_one))

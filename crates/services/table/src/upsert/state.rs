@@ -20,10 +20,11 @@ pub struct State {
     /// The checksums of the encoding and of the fields of the last decoded key.
     pub(crate) key_encoding: Option<u32>,
     pub(crate) key_fields: Option<u32>,
+    pub(crate) key_signature: crate::convert::Signature,
     /// The encoding of the last key that seemed to have one, but was compared as bytes.
     pub(crate) undecoded_encoding: Option<u32>,
     /// Whether keys have had several encodings. A key's bytes choose its partition, so its row may then be in any.
-    pub(crate) keys_move: bool,
+    pub keys_move: bool,
     /// The highest timestamp of the records with decoded keys, and that before the last change of the encoding.
     pub(crate) newest_ms: Option<i64>,
     pub(crate) newest_former_ms: Option<i64>,
@@ -35,7 +36,7 @@ pub struct State {
     pub(crate) truncation: Option<Truncation>,
     /// When the table last had the whole topic; before the first such round, when it last made any.
     pub(crate) read_ms: Option<i64>,
-    pub(crate) has_caught_up: bool,
+    pub has_caught_up: bool,
 }
 
 /// The time of a change event, and then that of its record, in microseconds. It orders events across partitions.
@@ -68,23 +69,25 @@ pub enum Warning {
     KeyDecodingChanged,
     KeyEncodingsOverlap,
     MissedRecords,
+    MissedAfterFailback,
     LostRecords,
     Restored,
     Replaying,
     UnavailableValue,
-    /// The only one of an append table, which has no earlier versions of rows.
+    /// Of an append table, which has no earlier versions of rows.
     Placeholders,
     AmbiguousTruncation,
 }
 
 impl Warning {
     /// Those whose cause is in rows that `chronik table rebuild` keeps.
-    pub(crate) const LASTING: [Warning; 7] = [
+    pub(crate) const LASTING: [Warning; 8] = [
         Warning::KeyInTwoPartitions,
         Warning::PartitionsAdded,
         Warning::KeyFieldsChanged,
         Warning::KeyDecodingChanged,
         Warning::MissedRecords,
+        Warning::MissedAfterFailback,
         Warning::LostRecords,
         Warning::AmbiguousTruncation,
     ];
@@ -102,7 +105,7 @@ impl Warning {
             ),
             Warning::KeyFieldsChanged => (
                 "key fields",
-                "the fields of the key have changed, so later records may not replace earlier rows",
+                "the type or the fields of the key have changed, so later records may replace no rows, or wrong ones",
             ),
             Warning::KeyDecodingChanged => (
                 "key decoding",
@@ -116,6 +119,11 @@ impl Warning {
             Warning::MissedRecords => (
                 "missed records",
                 "records were removed from the topic before the table had them, so deleted keys may still have rows",
+            ),
+            Warning::MissedAfterFailback => (
+                "failback",
+                "records were removed from the topic before the table had them, and it may lack more than it counts: \
+                 nothing shows any more where the clusters of a failback differed",
             ),
             Warning::LostRecords => (
                 "lost records",

@@ -29,6 +29,7 @@ use crate::place::restore;
 use crate::progress::Progress;
 use crate::removals::Removed;
 use crate::rows::Rows;
+use crate::upsert::Warning;
 use values::Rules;
 
 const EXAMPLES_MAX: usize = 10;
@@ -44,6 +45,10 @@ pub struct Findings {
     pub differences: u64,
     /// They name columns, and quote no value.
     pub examples: Vec<String>,
+    /// The rows that say that they lack a value of their record, and the bad records without a row.
+    pub incomplete: u64,
+    /// The rows whose records are gone or cannot be decoded, and the records of keys that may have been deleted.
+    pub unchecked: u64,
 }
 
 /// A comparison that is under way.
@@ -264,16 +269,19 @@ impl Comparison {
         (PartitionIndex(number(columns::PARTITION) as i32), Offset(number(columns::OFFSET)))
     }
 
-    /// Whether a later record has a row's key: in its partition, or with other bytes in another.
+    /// Whether a later record has a row's key: in its partition, or in another unless the table warns of that.
     fn is_replaced(&mut self, row: usize, (index, offset): Place, schemas: Schemas<'_>) -> bool {
         let [key, all, time] =
             [columns::KEY, columns::HEADERS, columns::TIMESTAMP].map(|name| self.own(name, row));
         let Some(key) = bytes(&key) else { return false };
         let (key, spelling) =
             self.identify((key, Framed::of(Part::Key, Some(key), None, headers(&all))), schemas);
+        let warns = self.progress.warns_of(Warning::KeyInTwoPartitions) || self.progress.upserts.keys_move;
         self.latest(key).any(|(own, last)| match time {
             _ if own == index => last.offset > offset,
-            Cell::Timestamp { micros, .. } => last.spelling != spelling && last.timestamp > micros,
+            Cell::Timestamp { micros, .. } => {
+                (last.spelling != spelling || !warns) && last.timestamp > micros
+            }
             _ => false,
         })
     }
@@ -282,6 +290,10 @@ impl Comparison {
     pub fn add(&mut self, rows: Rows, schemas: Schemas<'_>) {
         assert!(self.wanted.is_empty(), "the rows before are compared");
         self.findings.rows += rows.count() as u64;
+        // Each counts as unchecked until it is compared, or found to differ.
+        self.findings.unchecked += rows.count() as u64;
+        self.findings.incomplete +=
+            self.columns.own(columns::ERROR).map_or(0, |id| rows.slices(id).count() as u64);
         self.rows = rows;
         for row in 0..self.rows.count() {
             let place @ (index, offset) = self.place(row);
@@ -303,7 +315,10 @@ impl Comparison {
                 None => continue,
                 Some(_) => {
                     self.wanted.entry(place).or_default().push((row, None));
-                    for (name, source) in self.untouched.remove(&place).into_iter().flatten() {
+                    let untouched = self.untouched.remove(&place).unwrap_or_default();
+                    self.findings.unchecked +=
+                        u64::from(untouched.iter().any(|(_, source)| source.is_none()));
+                    for (name, source) in untouched {
                         if let Some(source) = source {
                             self.wanted.entry((index, source)).or_default().push((row, Some(name)));
                         }
@@ -311,6 +326,7 @@ impl Comparison {
                     continue;
                 }
             };
+            self.findings.unchecked -= 1;
             self.findings.differ(place, problem);
         }
     }
@@ -350,7 +366,10 @@ impl Comparison {
     pub fn compare(&mut self, index: PartitionIndex, record: &Record<'_>, schemas: Schemas<'_>) {
         for (row, only) in self.wanted.remove(&(index, record.offset)).into_iter().flatten() {
             let own = only.is_none().then(|| self.own_difference(row, record)).flatten().map(str::to_owned);
-            if let Some(name) = own.or_else(|| self.difference(row, record, only.as_deref(), schemas)) {
+            let value = self.value(record, schemas);
+            let is_decoded = value.is_some() || self.own(columns::SCHEMA, row) == Cell::Null;
+            self.findings.unchecked -= u64::from(only.is_none() && is_decoded);
+            if let Some(name) = own.or_else(|| self.difference(row, record, only.as_deref(), value)) {
                 self.findings
                     .differ(self.place(row), &format!("has another value than its record in {name:.128}"));
             }
@@ -382,7 +401,7 @@ impl Comparison {
         row: usize,
         record: &Record<'_>,
         only: Option<&str>,
-        schemas: Schemas<'_>,
+        value: Option<(Json, Format)>,
     ) -> Option<String> {
         let has_error = self.own(columns::ERROR, row) != Cell::Null;
         let mut found = self.fields(row, !has_error);
@@ -391,7 +410,7 @@ impl Comparison {
         if raw.is_some() && raw == record.value {
             return None;
         }
-        let Some((value, format)) = self.value(record, schemas) else {
+        let Some((value, format)) = value else {
             // The decoders have lower limits than a row has.
             let is_raw = framed(Part::Value, record).is_none_or(|(_, framed)| framed.is_none())
                 && self.config.value_subject.is_none();
@@ -440,7 +459,10 @@ impl Comparison {
             self.latest.iter().filter(is_outdone).map(|((_, index), at)| (*index, *at)).collect();
         outdone.sort_unstable();
         for (index, partition) in &self.partitions {
-            for (at, noted) in (0..).zip(&partition.records).filter(|(_, noted)| noted.row == Expected::One) {
+            for (at, noted) in (0..)
+                .zip(&partition.records)
+                .filter(|(_, noted)| matches!(noted.row, Expected::One | Expected::Perhaps))
+            {
                 let place = (*index, noted.offset);
                 // An event of the same instant as a TRUNCATE may be on either side of it.
                 let is_gone = self.is_truncated(place, noted.event_micros.saturating_sub(1))
@@ -452,7 +474,12 @@ impl Comparison {
                         Some(noted.timestamp).filter(|time| *time != i64::MIN),
                     )
                 {
-                    findings.differ(place, "has no row");
+                    match noted.row {
+                        Expected::Perhaps => findings.incomplete += 1,
+                        // Compaction keeps a record whose key was deleted in another encoding, and not the tombstone.
+                        _ if self.is_compacted && self.progress.upserts.keys_move => findings.unchecked += 1,
+                        _ => findings.differ(place, "has no row"),
+                    }
                 }
             }
         }

@@ -338,7 +338,7 @@ impl<'a> Judge<'a> {
         // A table begins at the start of the log, and records no gap for what was deleted before.
         let is_before_first = self.firsts.get(&due.partition).is_none_or(|first| due.offset < *first);
         self.is_in_gap(due.partition, due.offset, false)
-            || self.is_in_hidden_divergence(view, due)
+            || view.warns_of_failback && self.is_in_hidden_divergence(view, due)
             || view.warns_of_loss
                 && self.logs.iter().all(|log| log.partition != due.partition || due.offset < log.start)
             || is_before_first && self.may_be_deleted(due.partition, due.offset, due.round)

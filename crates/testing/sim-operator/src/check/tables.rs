@@ -261,6 +261,13 @@ impl Operator {
             return Ok(());
         }
         let outcome = self.command(User::Admin, &format!("table verify {topic}"));
-        outcome.result.with_context(|| format!("false alarm: table verify prints {}", outcome.output))
+        // It also fails for a warning or a bad record, which the load causes on purpose.
+        ensure!(
+            outcome.json()["differences"] == 0,
+            "false alarm: table verify prints {}: {:?}",
+            outcome.output,
+            outcome.result
+        );
+        Ok(())
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct View {
     pub(crate) replays: BTreeMap<i32, (i64, serde_json::Value)>,
     /// Whether it warns that it may lack the rows which lost records had replaced.
     pub(crate) warns_of_loss: bool,
+    /// Whether it warns that it may lack more than its gaps say.
+    pub(crate) warns_of_failback: bool,
     pub(crate) gaps: Vec<Gap>,
     pub(crate) diverged_offsets: u64,
     pub(crate) bad_records: u64,
@@ -145,6 +147,7 @@ impl Files {
             next_offsets: serde_json::from_str(property("chronik.next-offsets", "[]"))?,
             replays: serde_json::from_str(property("chronik.replays", "{}"))?,
             warns_of_loss: property("chronik.warnings", "").contains("\"lost records\""),
+            warns_of_failback: property("chronik.warnings", "").contains("\"failback\""),
             gaps: gaps
                 .iter()
                 .map(|gap| Gap::parse(gap).context("a gap has no offsets"))

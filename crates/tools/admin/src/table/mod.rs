@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chronik_calls::{
-    Call, DescribeTables, DropTable, EraseTableRows, PreviewTable, RebuildTable, VerifyTable,
+    Call, CompareTable, DescribeTables, DropTable, EraseFromTable, PreviewTable, RewriteTable,
 };
 use chronik_config::TableMode;
 use chronik_metadata::cluster::TABLES_TOPIC;
 use chronik_types::{ErrorCode, Millis, NodeId};
 
-pub use chronik_calls::table::{Erased, Preview, Rebuilt, Selection, State, Status, Verdict};
+pub use chronik_calls::table::{Erased, Preview, Rebuilt, Rewrite, Selection, State, Status, Verdict};
 pub use readers::{Catalog, Reader};
 
 use crate::text::{counted, time};
@@ -27,6 +27,9 @@ pub const MODE_KEY: &str = TableMode::KEY;
 
 /// How long a broker is waited for where tables are only a remark.
 const REMARK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often an erasure searches a table that has caught up, and its pause while the table has not.
+const SEARCHES_MAX: usize = 3;
+const LAG_PAUSE: Duration = Duration::from_secs(1);
 
 /// The table of a topic.
 pub struct Table {
@@ -62,7 +65,7 @@ impl Table {
         tables
     }
 
-    /// Returns the table of this name, or else that of the topic of this name.
+    /// Returns the table of the topic of this name, or else the table of this name.
     ///
     /// # Errors
     /// There is none, the service is paused, or the brokers cannot be listed.
@@ -74,7 +77,7 @@ impl Table {
         if let Some(refusal) = refusal.filter(|_| tables.iter().all(|one| one.committer.is_none())) {
             return Err(refusal.into());
         }
-        let best = tables.into_iter().min_by_key(|one| (one.status.name != name, !one.has_topic()));
+        let best = tables.into_iter().min_by_key(|one| (!one.has_topic(), one.status.name != name));
         best.with_context(|| {
             format!(
                 "there is no table {name}; see `chronik table list`, or give a topic one with `chronik topic alter \
@@ -155,7 +158,7 @@ impl Table {
     /// # Errors
     /// The client may not read the topic, or the committer cannot read the table.
     pub fn verify(&self, client: &mut Client) -> Result<Verdict, Error> {
-        self.finish(client, |topic, id, ticket| VerifyTable { topic, id, ticket })
+        self.finish(client, |topic, id, ticket| CompareTable { topic, id, ticket })
     }
 
     /// Removes rows from an append table. [`Table::erasure`] tells when their files are gone.
@@ -163,12 +166,70 @@ impl Table {
     /// # Errors
     /// The client may not read or delete the topic, the selection does not fit the table, or the store fails.
     pub fn erase(&self, client: &mut Client, selection: &Selection) -> Result<Erased, Error> {
-        self.finish(client, |topic, id, ticket| EraseTableRows {
+        self.finish(client, |topic, id, ticket| EraseFromTable {
             topic,
             id,
             ticket,
             selection: selection.clone(),
         })
+    }
+
+    /// Erases until a search finds no such row, in a table that has all records that its topic had at the beginning.
+    /// Returns what was erased, and why that has not come about.
+    ///
+    /// # Errors
+    /// As [`Table::erase`].
+    pub fn erase_all(
+        &self,
+        client: &mut Client,
+        selection: &Selection,
+    ) -> Result<(Erased, Option<String>), Error> {
+        let name = &self.status.name;
+        let mut last = self.erase(client, selection)?;
+        let mut ends: Vec<i64> = last.offsets.iter().map(|(_, end)| *end).collect();
+        let mut rows = last.rows;
+        let mut searches = 0;
+        let mut deadline = client.deadline();
+        let obstacle = loop {
+            ends.iter_mut().zip(&last.offsets).for_each(|(end, (_, now))| *end = (*end).min(*now));
+            let has_all = last.offsets.iter().zip(&ends).all(|((next, _), end)| next >= end);
+            searches += usize::from(has_all);
+            if has_all && last.rows == 0 {
+                break None;
+            } else if searches > SEARCHES_MAX {
+                break Some(format!("{name} keeps getting such rows: stop their producer, and repeat this"));
+            } else if !has_all && self.status.state != State::Active {
+                break Some(format!(
+                    "{name} is off, and has not read all records: switch it on, and repeat this"
+                ));
+            } else if !has_all && crate::platform::elapsed() >= deadline {
+                break Some(format!(
+                    "{name} has not read all records, as behind an open transaction: repeat this once it has caught up"
+                ));
+            } else if !has_all {
+                client.sleep(LAG_PAUSE);
+            }
+            let next = self.erase(client, selection)?;
+            let mut steps = last.offsets.iter().zip(&next.offsets).zip(&ends);
+            if steps.any(|(((before, _), (after, _)), end)| before < after.min(end)) {
+                deadline = client.deadline();
+            }
+            rows += next.rows;
+            last = next;
+        };
+        Ok((Erased { rows, ..last }, obstacle))
+    }
+
+    /// Returns this table, and those that deleted topics of its topic's name have left behind.
+    ///
+    /// # Errors
+    /// The brokers cannot be listed.
+    pub fn with_former(self, client: &mut Client) -> Result<Vec<Table>, Error> {
+        let brokers = client.retry(Client::brokers)?;
+        let mut all = reports(client, &brokers, Some(&self.status.topic)).tables;
+        all.retain(|one| one.status.state == State::Orphaned && one.status.id != self.status.id);
+        all.insert(0, self);
+        Ok(all)
     }
 
     /// Says how far the last erasure is. The text continues "erased rows are".
@@ -187,8 +248,8 @@ impl Table {
     ///
     /// # Errors
     /// The client may not read the topic or change its settings, the table is off, or either cannot be read.
-    pub fn rebuild(&self, client: &mut Client) -> Result<Rebuilt, Error> {
-        self.finish(client, |topic, id, ticket| RebuildTable { topic, id, ticket })
+    pub fn rebuild(&self, client: &mut Client, rewrite: &Rewrite) -> Result<Rebuilt, Error> {
+        self.finish(client, |topic, id, ticket| RewriteTable { topic, id, ticket, rewrite: rewrite.clone() })
     }
 
     /// Returns the table's columns, and a few rows.

@@ -21,6 +21,7 @@ pub enum Reader {
     Daft,
     Spark,
     ClickHouse,
+    Trino,
 }
 
 /// Where readers find a table.
@@ -28,6 +29,8 @@ pub struct Catalog {
     pub url: String,
     pub namespace: String,
     warehouse: Option<String>,
+    /// Where the brokers serve the files of the built-in catalog.
+    files: Option<String>,
     /// The words that stand for the two parts of a login, if one is needed.
     login: Option<[&'static str; 2]>,
 }
@@ -47,7 +50,7 @@ impl Catalog {
             };
             let warehouse = set(WAREHOUSE_KEY).and_then(|one| one.value.clone());
             let login = LOGIN_KEYS.into_iter().find_map(set).map(|_| ["CLIENT_ID", "SECRET"]);
-            return Ok(Catalog { url, namespace, warehouse, login });
+            return Ok(Catalog { url, namespace, warehouse, files: None, login });
         }
         let own = table.status.port.and_then(|port| Registry::url_at(client, committer, port, protocol));
         let base = if own.is_some() { own } else { Registry::url_of(client, protocol)? };
@@ -57,6 +60,7 @@ impl Catalog {
             url: format!("{base}/iceberg"),
             namespace: NAMESPACE.to_owned(),
             warehouse: None,
+            files: Some(base),
             login,
         })
     }
@@ -77,8 +81,15 @@ impl Catalog {
 }
 
 impl Reader {
-    pub const ALL: [Reader; 6] =
-        [Reader::DuckDb, Reader::PyIceberg, Reader::Polars, Reader::Daft, Reader::Spark, Reader::ClickHouse];
+    pub const ALL: [Reader; 7] = [
+        Reader::DuckDb,
+        Reader::PyIceberg,
+        Reader::Polars,
+        Reader::Daft,
+        Reader::Spark,
+        Reader::ClickHouse,
+        Reader::Trino,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -88,6 +99,7 @@ impl Reader {
             Reader::Daft => "Daft",
             Reader::Spark => "Spark",
             Reader::ClickHouse => "ClickHouse",
+            Reader::Trino => "Trino",
         }
     }
 
@@ -105,12 +117,13 @@ impl Reader {
             Reader::Daft => python(catalog, name, "import daft\n", "daft.read_iceberg(table).show(10)"),
             Reader::Spark => spark(catalog, name),
             Reader::ClickHouse => clickhouse(catalog, name),
+            Reader::Trino => trino(catalog, name),
         }
     }
 }
 
 fn duckdb(catalog: &Catalog, name: &str) -> String {
-    let Catalog { url, namespace, warehouse, login } = catalog;
+    let Catalog { url, namespace, warehouse, login, .. } = catalog;
     let warehouse = warehouse.as_deref().unwrap_or_default();
     let login = login.map_or_else(
         || "AUTHORIZATION_TYPE 'none'".to_owned(),
@@ -145,6 +158,35 @@ fn spark(catalog: &Catalog, name: &str) -> String {
     );
     lines.push(format!("-e 'SELECT * FROM chronik.{}.`{name}` LIMIT 10'", catalog.namespace));
     lines.join(" \\\n  ")
+}
+
+/// Trino takes the keys for a table's files from the catalog, but not their endpoint.
+fn trino(catalog: &Catalog, name: &str) -> String {
+    let mut lines = Vec::from(
+        [
+            "# etc/catalog/chronik.properties",
+            "connector.name=iceberg",
+            "iceberg.catalog.type=rest",
+            "iceberg.rest-catalog.vended-credentials-enabled=true",
+            "iceberg.rest-catalog.case-insensitive-name-matching=true",
+        ]
+        .map(str::to_owned),
+    );
+    lines.extend(catalog.properties().map(|(key, value)| match key {
+        "credential" => {
+            format!("iceberg.rest-catalog.security=OAUTH2\niceberg.rest-catalog.oauth2.credential={value}")
+        }
+        _ => format!("iceberg.rest-catalog.{key}={value}"),
+    }));
+    lines.push("fs.native-s3.enabled=true".to_owned());
+    lines.extend(
+        catalog
+            .files
+            .as_ref()
+            .map(|url| format!("s3.endpoint={url}\ns3.path-style-access=true\ns3.region=us-east-1")),
+    );
+    lines.push(format!("# SELECT * FROM chronik.\"{}\".\"{name}\" LIMIT 10;", catalog.namespace));
+    lines.join("\n")
 }
 
 fn clickhouse(catalog: &Catalog, name: &str) -> String {

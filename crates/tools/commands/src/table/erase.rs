@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use chronik_admin::table::{Erased, Selection, Table};
-use chronik_admin::text::counted;
-use chronik_admin::{note, platform};
+use chronik_admin::text::{counted, joined};
+use chronik_admin::{Client, note, platform};
 use serde_json::json;
 
 use crate::Printer;
@@ -16,7 +16,6 @@ use crate::terminal::confirm::confirm;
 const POLL: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
-#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub struct Arguments {
     /// The table, or its topic
     #[arg(add = topics())]
@@ -27,9 +26,6 @@ pub struct Arguments {
     /// Erase the rows with this value, such as customer.id=7; a row must match all that are given
     #[arg(long = "where", value_name = "COLUMN=VALUE", value_parser = condition)]
     conditions: Vec<(String, String)>,
-    /// Also erase the rows that have those values somewhere in bytes that were not decoded into columns
-    #[arg(long)]
-    undecoded: bool,
     /// Only count the rows
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
@@ -49,40 +45,106 @@ fn condition(text: &str) -> Result<(String, String), &'static str> {
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
     let table = Table::named(&mut client, &arguments.name)?;
-    let name = &table.status.name;
+    let topic = table.status.topic.clone();
     let mut conditions = arguments.conditions.clone();
     conditions.extend(arguments.key.clone().map(|key| ("_kafka_key".to_owned(), key)));
-    let mut selection = Selection { conditions, includes_undecoded: arguments.undecoded, is_dry_run: true };
+    // An offset means another record in another table.
+    let is_single =
+        conditions.iter().any(|(column, _)| ["_kafka_partition", "_kafka_offset"].contains(&&**column))
+            || table.status.name.starts_with(&format!("{}__", topic.replace('.', "_")))
+                && arguments.name != topic;
+    let tables = if is_single { vec![table] } else { table.with_former(&mut client)? };
+    let mut selection = Selection { conditions, is_dry_run: true };
     if !arguments.yes && !arguments.dry_run {
-        let rows = table.erase(&mut client, &selection)?.rows;
-        confirm(&format!("This erases {} of {name} for good.", counted(rows as usize, "row")))?;
+        let mut parts = Vec::new();
+        for table in &tables {
+            let rows = table.erase(&mut client, &selection)?.rows;
+            parts.push(format!("{} of {}", counted(rows as usize, "row"), table.status.name));
+        }
+        confirm(&format!("This erases {} for good.", parts.join(" and ")))?;
     }
     selection.is_dry_run = arguments.dry_run;
-    let Erased { rows, undecoded, lag } = table.erase(&mut client, &selection)?;
-    let verb = if arguments.dry_run { "would erase" } else { "erased" };
-    printer.line(format!("{name}: {verb} {}; the topic keeps its records", counted(rows as usize, "row")))?;
+    let mut results = Vec::new();
+    let mut obstacles = Vec::new();
+    for table in &tables {
+        let (erased, obstacle) = if arguments.dry_run {
+            (table.erase(&mut client, &selection)?, None)
+        } else {
+            table.erase_all(&mut client, &selection)?
+        };
+        results.push(erased);
+        obstacles.extend(obstacle);
+    }
+    if let Some(misfit) = &results[0].misfit
+        && obstacles.is_empty()
+        && results.iter().all(|one| one.rows == 0 && one.misfit.is_some() && one.suspects.is_empty())
+    {
+        bail!("no row was found: {misfit}");
+    }
+    if !is_single && results[0].tables > tables.len() {
+        obstacles
+            .push(format!("a deleted topic {topic} has left a table: repeat this with Alter on the cluster"));
+    }
+    let mut documents = Vec::new();
+    for (table, erased) in tables.iter().zip(&results) {
+        documents.push(report(arguments, &mut client, (&table.status.name, erased), printer)?);
+    }
+    let mut document = documents.remove(0);
+    document["formerTables"] = documents.into();
+    document["isComplete"] = (obstacles.is_empty() && !arguments.dry_run).into();
+    printer.document(&document)?;
     printer.flush()?;
-    let mut after = Table::named(&mut client, name)?;
+    ensure!(obstacles.is_empty(), "the erasure is not complete: {}", obstacles.join("; "));
+    if !arguments.dry_run && results.iter().all(|one| one.suspects.is_empty()) {
+        printer.line("Erased from the table: a search finds no such row.")?;
+    }
+    printer
+        .line("Not touched: the topic, its segments in the bucket, its mirrors, and data kept for undelete.")
+}
+
+/// Prints what has happened to one table, and returns that as JSON.
+fn report(
+    arguments: &Arguments,
+    client: &mut Client,
+    (name, erased): (&str, &Erased),
+    printer: &mut Printer,
+) -> Result<serde_json::Value> {
+    let Erased { rows, undecoded, suspects, .. } = erased;
+    let verb = if arguments.dry_run { "would erase" } else { "erased" };
+    printer.line(format!("{name}: {verb} {}", counted(*rows as usize, "row")))?;
+    printer.flush()?;
+    if *undecoded > 0 {
+        note!(
+            "warning: {} of {name} cannot be decoded, and may match too",
+            counted(*undecoded as usize, "other row")
+        );
+    }
+    if let Some((partition, offset)) = suspects.first() {
+        note!(
+            "the bytes at {} contain that text; look at each, and erase it as in `chronik table erase {name} --where \
+             _kafka_partition={partition} --where _kafka_offset={offset}`",
+            joined(
+                suspects
+                    .iter()
+                    .map(|(partition, offset)| format!("offset {offset} of partition {partition}")),
+                ", "
+            )
+        );
+    }
+    let mut after = Table::named(client, name)?;
     let is_pending = |table: &Table| {
         table.reported().is_none_or(|status| status.erasure.is_some_and(|last| last.gone_ms.is_none()))
     };
     while arguments.wait && is_pending(&after) {
         platform::sleep(POLL);
-        after = Table::named(&mut client, name)?;
+        after = Table::named(client, name)?;
     }
-    let erasure = after.status.erasure.unwrap_or_default();
-    printer.document(&json!({
-        "name": name, "rows": rows, "undecoded": undecoded, "lag": lag,
-        "deadlineMs": erasure.deadline_ms, "goneMs": erasure.gone_ms,
-    }))?;
     if let Some(state) = after.erasure().filter(|_| !arguments.dry_run) {
         printer.line(format!("erased rows are {state}"))?;
     }
-    if undecoded > 0 {
-        let rows = counted(undecoded as usize, "other row");
-        note!("warning: the undecoded bytes of {rows} contain that text; --undecoded erases those too");
-    }
-    printer.flush()?;
-    ensure!(lag == 0, "{name} lacks {}: repeat this once it has caught up", counted(lag as usize, "offset"));
-    Ok(())
+    let erasure = after.status.erasure.unwrap_or_default();
+    Ok(json!({
+        "name": name, "rows": rows, "undecoded": undecoded, "suspects": suspects,
+        "deadlineMs": erasure.deadline_ms, "goneMs": erasure.gone_ms,
+    }))
 }
