@@ -89,17 +89,18 @@ crate::call::calls! {
 
     /// Has its committer compare a table with its topic. While that is running there is no answer: call again, with the
     /// same random `ticket`.
-    VerifyTable { topic: String, id: String, ticket: u64 } -> Option<table::Verdict>,
+    CompareTable { topic: String, id: String, ticket: u64 } -> Option<table::Verdict>,
         versions 0.., by Leader, needs [Read on Topic(topic)], Reads;
 
-    /// Removes rows from an append table for good. It is called again like VerifyTable.
-    EraseTableRows { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
+    /// Removes rows from an append table for good. It is called again like CompareTable.
+    EraseFromTable { topic: String, id: String, ticket: u64, selection: table::Selection } -> Option<table::Erased>,
         versions 0.., by Leader, needs [Read on Topic(topic), Delete on Topic(topic)],
         Changes (id, ticket, columns = selection.columns(), is_dry_run = selection.is_dry_run);
 
-    /// Writes a table anew from its topic. It is called again like VerifyTable.
-    RebuildTable { topic: String, id: String, ticket: u64 } -> Option<table::Rebuilt>,
-        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)], Changes (id, ticket);
+    /// Writes a table anew from its topic. It is called again like CompareTable.
+    RewriteTable { topic: String, id: String, ticket: u64, rewrite: table::Rewrite } -> Option<table::Rebuilt>,
+        versions 0.., by Leader, needs [Read on Topic(topic), AlterConfigs on Topic(topic)],
+        Changes (id, ticket, is_dry_run = rewrite.is_dry_run);
 
     /// Has its committer delete a table that is switched off. The table is listed until its files are gone.
     DropTable { topic: String, id: String } -> (),
@@ -124,9 +125,16 @@ crate::call::calls! {
         -> mirror::Comparison,
         versions 0.., by AnyBroker, needs [Alter on Cluster], SendsSecret (mirror, kind);
 
-    /// Compares the first batches between two offsets of a partition with the source's.
-    CompareMirrorBatches { mirror: String, topic: String, partition: i32, from: Offset, to: Offset }
-        -> mirror::ComparedBatches,
+    /// Compares the first committed records between two offsets of a partition with the source's, or reads one side.
+    CompareMirrorRecords {
+        mirror: String,
+        topic: String,
+        partition: i32,
+        from: Offset,
+        to: Offset,
+        side: mirror::Side,
+        wants_keys: bool,
+    } -> mirror::ComparedRecords,
         versions 0.., by AnyBroker, needs [Alter on Cluster, Read on Topic(topic)],
         SendsSecret (mirror, topic, partition);
 
@@ -136,6 +144,10 @@ crate::call::calls! {
         -> Vec<mirror::Refusal>,
         versions 0.., by Controller, needs [Alter on Cluster],
         Changes (mirror, from_ms, is_failback, topics = mirror::names(&survey.topics));
+
+    /// Replaces the copy that has this id by an empty one with the same settings, or changes nothing.
+    ReplaceMirrorTopic { mirror: String, topic: String, id: TopicId, survey: mirror::Survey } -> Vec<mirror::Refusal>,
+        versions 0.., by Controller, needs [Alter on Cluster, Delete on Topic(topic)], Changes (mirror, topic);
 
     /// Pauses, resumes, recovers, cuts over or stops all of these mirrored topics, or none.
     SetMirrorState { mirror: String, topics: Vec<String>, state: String } -> Vec<mirror::Refusal>,
