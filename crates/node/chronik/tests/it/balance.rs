@@ -289,3 +289,22 @@ fn leaders_follow_their_topics_rack_unless_the_topic_is_excluded() {
     assert!(run("cluster rebalance --execute").contains("the topic prefers rack a for its leaders"));
     wait_until("the leaders in rack a", || is_led_by(1));
 }
+
+#[test]
+fn a_standing_throttle_is_never_changed() {
+    let cluster = Cluster::start(&["--nodes", "2"]);
+    let run = |line: &str| cluster.run(&line.split(' ').collect::<Vec<_>>(), "");
+    let refuses = |reason: &str| {
+        let output = cluster.try_run(&["topic", "alter", "orders", "-r", "2", "--throttle", "10MB"], "");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && printed.contains(reason), "{printed}");
+    };
+    run("topic create orders -p 1 -r 1");
+    run("config set --broker 1 leader.replication.throttled.rate=50000000");
+    refuses("leader.replication.throttled.rate of broker 1");
+    run("topic alter orders --set leader.replication.throttled.replicas=0:1");
+    refuses("leader.replication.throttled.replicas of topic orders");
+    run("cluster rebalance --execute");
+    assert!(run("config describe 1").contains("50000000"));
+    assert!(run("topic describe orders").contains("throttled.replicas=0:1"));
+}

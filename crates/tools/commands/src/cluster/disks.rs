@@ -10,7 +10,7 @@ use anyhow::{Result, anyhow, bail};
 use chronik_admin::balance::live_brokers;
 use chronik_admin::text::{counted, named, size};
 use chronik_admin::view::{Cell, View};
-use chronik_admin::{Client, LogDir, Owner, Replica, Space, Wanted, note, platform};
+use chronik_admin::{Client, LogDir, Owner, Replica, Source, Space, Wanted, note, platform};
 use chronik_types::NodeId;
 use serde_json::json;
 
@@ -183,6 +183,10 @@ pub fn rebalance(execution: &Execution, printer: &mut Printer) -> Result<()> {
     Ok(())
 }
 
+fn set_rate(client: &mut Client, node: i32, rate: Option<String>) -> Result<()> {
+    Ok(client.alter_settings(&[(Owner::Broker(NodeId(node)), vec![(RATE.to_owned(), rate)])])?)
+}
+
 fn run(
     mut plans: Vec<Plan>,
     execution: &Execution,
@@ -196,22 +200,30 @@ fn run(
     }
     let interrupted = interrupt::watch()?;
     plans.retain(|plan| plan.left() > 0);
-    let throttled: Vec<i32> =
-        plans.iter().map(|plan| plan.node).filter(|_| execution.throttle.is_some()).collect();
-    let throttle = |client: &mut Client, rate: Option<u64>| {
-        throttled.iter().try_for_each(|node| {
-            let change = (RATE.to_owned(), rate.map(|rate| rate.to_string()));
-            client.alter_settings(&[(Owner::Broker(NodeId(*node)), vec![change])])
-        })
-    };
-    throttle(client, execution.throttle)?;
+    // The limit that each broker had before.
+    let mut former = BTreeMap::new();
+    if let Some(rate) = execution.throttle {
+        for plan in &plans {
+            let found = client.settings_of(&[Owner::Broker(NodeId(plan.node))], Some(&[RATE]))?;
+            let own = found.into_iter().flatten().find(|setting| setting.source == Source::Broker);
+            former.insert(plan.node, own.and_then(|setting| setting.value));
+            set_rate(client, plan.node, Some(rate.to_string()))?;
+        }
+    }
     let failed = run_moves(&mut plans, client, execution.at_once.into(), &interrupted).inspect_err(|_| {
         note!("moves in progress continue by themselves; run this again for the rest");
-        for node in &throttled {
-            note!("the limit stays until: chronik config set --broker {node} --unset {RATE}");
+        for (node, rate) in &former {
+            let undo =
+                rate.as_ref().map_or_else(|| format!("--unset {RATE}"), |rate| format!("{RATE}={rate}"));
+            note!("the limit stays until: chronik config set --broker {node} {undo}");
         }
     })?;
-    throttle(client, None)?;
+    for (node, rate) in former {
+        if let Some(rate) = &rate {
+            note!("broker {node} gets its former limit back: {RATE}={rate}");
+        }
+        set_rate(client, node, rate)?;
+    }
     if let Some((node, name)) = failed.first() {
         bail!(
             "{} did not move, such as {name} of node {node}: the broker's log has the reason",

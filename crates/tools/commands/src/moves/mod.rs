@@ -144,21 +144,23 @@ pub fn carry_out(
     before_copying: impl FnOnce(&mut Client),
 ) -> Result<bool> {
     let interrupted = interrupt::watch()?;
-    execute::hand_over(client, &plan.hand_over)?;
-    before_copying(client);
+    let mut has_limited = false;
     match execution.throttle {
-        Some(rate) => throttle::limit(client, cluster, &plan.moves, rate)?,
+        Some(rate) => has_limited = throttle::limit(client, cluster, &plan.moves, rate)?,
         None if plan.only.is_some() => {}
         // Remove any throttle that an interrupted run left behind.
-        None => throttle::lift(client, cluster)?,
+        None => throttle::lift(client, cluster, false)?,
     }
     let at_once = usize::from(execution.at_once);
-    let carried_out = execute::run_moves(client, &plan.moves, &plan.in_progress, at_once, &interrupted);
+    let carried_out = execute::hand_over(client, &plan.hand_over).and_then(|()| {
+        before_copying(client);
+        execute::run_moves(client, &plan.moves, &plan.in_progress, at_once, &interrupted)
+    });
     // Fetch the state again, since topics may have been created or deleted meanwhile.
     let after = carried_out.and_then(|()| {
         let after = layout(client)?;
         if execution.throttle.is_some() {
-            throttle::lift(client, &after)?;
+            throttle::lift(client, &after, has_limited)?;
         }
         Ok(after)
     });

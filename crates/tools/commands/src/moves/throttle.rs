@@ -4,11 +4,17 @@
 //! The rate is set on every broker. Each topic lists the throttled replicas: the existing ones that are read from, and
 //! the new ones. Both are removed when the plan is done. An interrupted run leaves them in place for its reassignments
 //! in progress; the next run sets its own throttle or removes the old one.
+//!
+//! A throttle that somebody else has set is never changed or removed. An interrupted run could not put it back, so a
+//! command that would have to overwrite one is refused. The commands know their own lists by [`MARK`].
 
 use std::collections::BTreeMap;
 
+use anyhow::{Result, bail};
+use chronik_admin::balance::live_brokers;
 use chronik_admin::{Changes, Client, Error, Owner, Setting, Source};
 use chronik_metadata::planner::Cluster;
+use chronik_types::NodeId;
 use chronik_types::codec::STRING_BYTES_MAX;
 
 use super::Move;
@@ -16,9 +22,15 @@ use super::Move;
 const RATES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 const REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+/// The first entry of the followers' list. It names a partition that no topic has.
+const MARK: &str = "2147483647:0";
 
-/// Throttles `moves` and the reassignments in progress to `rate` bytes per second per broker.
-pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) -> Result<(), Error> {
+/// Throttles `moves` and the reassignments in progress to `rate` bytes per second per broker. Returns whether there is
+/// anything to throttle.
+///
+/// # Errors
+/// A broker or one of the topics has a throttle already, or the settings cannot be changed.
+pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) -> Result<bool> {
     let mut topics: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
     for one in moves {
         let [from, to] = topics.entry(&one.name.topic).or_default();
@@ -32,7 +44,18 @@ pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) 
         }
     }
     if topics.is_empty() {
-        return Ok(());
+        return Ok(false);
+    }
+    let marked = marked_topics(client, cluster)?;
+    let concerned = topics.keys().map(|name| Owner::Topic((*name).to_owned()));
+    refuse_standing(client, &concerned.filter(|it| !marked.contains(it)).collect::<Vec<_>>(), &REPLICAS)?;
+    if marked.is_empty() {
+        for id in client.retry(live_brokers)? {
+            refuse_standing(client, &[Owner::Broker(NodeId(id))], &RATES)?;
+        }
+    }
+    for [_, to] in topics.values_mut() {
+        to.insert(0, MARK.to_owned());
     }
     let rates = changes(RATES, || Some(rate.to_string()));
     let at_brokers = cluster.brokers.iter().map(|broker| (Owner::Broker(broker.id), rates.clone()));
@@ -40,11 +63,39 @@ pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) 
         let mut lists = values(lists).into_iter();
         (Owner::Topic((*name).to_owned()), changes(REPLICAS, || lists.next()))
     });
-    client.alter_settings(&at_brokers.chain(at_topics).collect::<Vec<_>>())
+    // The marks come first, so that no rate is left behind without one.
+    client.alter_settings(&at_topics.chain(at_brokers).collect::<Vec<_>>())?;
+    Ok(true)
+}
+
+/// Fails if one of `owners` has a value of its own for one of `keys`.
+fn refuse_standing(client: &mut Client, owners: &[Owner], keys: &[&'static str]) -> Result<()> {
+    for (owner, settings) in owners.iter().zip(client.settings_of(owners, Some(keys))?) {
+        for Setting { name, value, source, .. } in settings {
+            if matches!(source, Source::Topic | Source::Broker) && value.is_none_or(|it| !it.is_empty()) {
+                let owner = owner.shown();
+                bail!(
+                    "--throttle would overwrite {name} of {owner}, so nothing was moved: leave --throttle out to keep \
+                     that throttle, or remove the setting first"
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the topics that one of these commands has throttled.
+fn marked_topics(client: &mut Client, cluster: &Cluster) -> Result<Vec<Owner>, Error> {
+    let topics: Vec<Owner> =
+        cluster.topics.iter().map(|topic| Owner::Topic(topic.name.to_string())).collect();
+    let found = client.settings_of(&topics, Some(&REPLICAS))?;
+    let is_marked = |setting: &Setting| setting.value.as_deref().is_some_and(|list| list.starts_with(MARK));
+    let marked = topics.into_iter().zip(found).filter(|(_, settings)| settings.iter().any(is_marked));
+    Ok(marked.map(|(topic, _)| topic).collect())
 }
 
 /// Returns the values of a topic's two settings. A value holds about 4,000 replicas. Beyond that, the leaders throttle
-/// the whole topic. The followers' list is only cut, because [`lift`] must still find a list.
+/// the whole topic. The followers' list is only cut, because [`lift`] must still find the mark.
 fn values([from, to]: &[Vec<String>; 2]) -> [String; 2] {
     let from = from.join(",");
     let mut to = to.join(",");
@@ -53,7 +104,7 @@ fn values([from, to]: &[Vec<String>; 2]) -> [String; 2] {
     }
     let cut =
         |list: &str| list.get(..=STRING_BYTES_MAX).and_then(|fits| fits.rfind(',')).unwrap_or(list.len());
-    if to.is_empty() {
+    if to == MARK {
         // Nothing is copied.
         return [from[..cut(&from)].to_owned(), to];
     }
@@ -61,24 +112,16 @@ fn values([from, to]: &[Vec<String>; 2]) -> [String; 2] {
     ["*".to_owned(), to]
 }
 
-/// Removes reassignment throttles, including those set by other tools. A topic whose throttled replicas are only given
-/// as `*` keeps that setting, since it is meant to be permanent. The brokers' rates are removed only if some topic
-/// lists throttled replicas.
-pub fn lift(client: &mut Client, cluster: &Cluster) -> Result<(), Error> {
-    let topics: Vec<Owner> =
-        cluster.topics.iter().map(|topic| Owner::Topic(topic.name.to_string())).collect();
-    let found = client.settings_of(&topics, Some(&REPLICAS))?;
-    let is_listed = |setting: &Setting| {
-        setting.source == Source::Topic && !matches!(setting.value.as_deref(), None | Some("" | "*"))
-    };
-    let limited = topics.into_iter().zip(found).filter(|(_, settings)| settings.iter().any(is_listed));
-    let mut changed: Vec<_> = limited.map(|(topic, _)| (topic, changes(REPLICAS, || None))).collect();
-    if changed.is_empty() {
+/// Removes the throttle that this run or an interrupted one has set. `has_limited` says that this run has, although its
+/// topics may have been deleted since.
+pub fn lift(client: &mut Client, cluster: &Cluster, has_limited: bool) -> Result<(), Error> {
+    let marked = marked_topics(client, cluster)?;
+    if marked.is_empty() && !has_limited {
         return Ok(());
     }
     let at_brokers = cluster.brokers.iter().map(|broker| (Owner::Broker(broker.id), changes(RATES, || None)));
-    changed.extend(at_brokers);
-    client.alter_settings(&changed)
+    let at_topics = marked.into_iter().map(|topic| (topic, changes(REPLICAS, || None)));
+    client.alter_settings(&at_brokers.chain(at_topics).collect::<Vec<_>>())
 }
 
 fn changes(keys: [&str; 2], mut value: impl FnMut() -> Option<String>) -> Changes {
@@ -96,6 +139,6 @@ mod tests {
         assert_eq!(values(&[list(9000), list(1)]), ["*", "0:1"]);
         let [from, to] = values(&[list(9000), list(9000)]);
         assert!(from == "*" && to.len() <= STRING_BYTES_MAX && to.ends_with(",4838:1"));
-        assert_eq!(values(&[list(9000), list(0)]), [to, String::new()]);
+        assert_eq!(values(&[list(9000), vec![MARK.to_owned()]]), [to, MARK.to_owned()]);
     }
 }
