@@ -1,5 +1,6 @@
 //! The planner's input: the brokers, the partitions, and what has been measured of them. `None` is unknown, not zero.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_types::{NodeId, PartitionIndex, TopicId};
@@ -32,6 +33,20 @@ pub struct Broker {
     pub disk: Option<Disk>,
     /// How busy its busiest device is, from 0 to 100.
     pub busy_percent: Option<u8>,
+    /// The parts of `disk`, if it has several.
+    pub volumes: Vec<Volume>,
+    /// Its replicas that have been offline for so long, while it runs, that they are made again elsewhere.
+    pub lost: BTreeSet<(TopicId, PartitionIndex)>,
+}
+
+/// One of a broker's file systems.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Volume {
+    pub disk: Disk,
+    /// Whether the broker may put a new replica there.
+    pub takes_replicas: bool,
+    /// Its replicas. They are needed only if it [is filling](Disk::is_filling).
+    pub replicas: BTreeSet<(TopicId, PartitionIndex)>,
 }
 
 /// What a broker may give and take.
@@ -97,11 +112,25 @@ pub struct Traffic {
 impl Broker {
     /// Returns a broker of which nothing has been measured.
     pub fn new(id: NodeId, rack: Option<Arc<str>>, state: State) -> Broker {
-        Broker { id, rack, state, is_measured: false, disk: None, busy_percent: None }
+        Broker {
+            id,
+            rack,
+            state,
+            is_measured: false,
+            disk: None,
+            busy_percent: None,
+            volumes: Vec::new(),
+            lost: BTreeSet::new(),
+        }
     }
 }
 
 impl Disk {
+    /// Returns the space of a single volume.
+    pub fn new(total_bytes: u64, free_bytes: u64) -> Disk {
+        Disk { total_bytes, free_bytes, room_bytes: free_bytes }
+    }
+
     /// Returns the bytes in use, by replicas and by other files.
     pub fn used_bytes(self) -> u64 {
         self.total_bytes.saturating_sub(self.free_bytes)

@@ -3,8 +3,8 @@
 //! [`plan`] is a pure function from a [`Cluster`] and its measured load to moves, for the controller and for commands.
 //! [`replicate`] plans another replication factor, and [`place`] places new partitions.
 //!
-//! `model` is the cluster as a plan changes it, and `limits` says which steps are allowed. `repair` takes the steps
-//! that are necessary. `load` and `counts` take those that even the brokers out, and `shift` is their search.
+//! `model` is the cluster as a plan changes it, and `limits` says which steps are allowed. `repair` and `relief` take
+//! the steps that are necessary. `load` and `counts` take those that even the brokers out, and `shift` is their search.
 
 mod cluster;
 mod counts;
@@ -14,12 +14,13 @@ mod model;
 mod moves;
 mod place;
 mod reason;
+mod relief;
 mod repair;
 mod shift;
 
-pub use cluster::{Broker, Cluster, Disk, Partition, RATE_MIN, Replicas, State, Topic, Traffic};
+pub use cluster::{Broker, Cluster, Disk, Partition, RATE_MIN, Replicas, State, Topic, Traffic, Volume};
 use model::Model;
-pub use moves::{Blocked, Load, Move, Obstacle, Outcome, Plan};
+pub use moves::{Blocked, FullDisk, Load, Move, Obstacle, Outcome, Plan};
 pub use place::{Placement, PlacementError, extend, place};
 pub use reason::{Figures, Measure, Reason};
 
@@ -33,8 +34,12 @@ const REPEATED_PARTITIONS_MAX: usize = 10_000;
 pub enum Goal {
     /// Empties the brokers that are draining or given up. A plan that has such moves has no others.
     Evacuate,
-    /// Spreads replicas over racks, relieves filling disks, and brings leaders to their topics' racks. Evens out load
-    /// and counts only for a gain that noise does not explain.
+    /// Replaces the lost replicas of running brokers in the same way. If there are none, relieves filling disks.
+    Repair,
+    /// Spreads replicas over racks, and brings leaders to their topics' racks. Evens out counts, and load by moving
+    /// leaderships, but only for a gain that noise does not explain.
+    MaintainCheaply,
+    /// Also copies replicas to even out load.
     Maintain,
     /// Also takes small gains, and evens out counts exactly.
     Balance,
@@ -44,10 +49,13 @@ pub enum Goal {
 pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
     let before = Model::new(cluster);
     let mut model = before.clone();
-    let blocked = repair::evacuate(&mut model);
-    if goal != Goal::Evacuate && model.steps.is_empty() {
+    let blocked = repair::evacuate(&mut model, goal);
+    let mut full_disks = Vec::new();
+    if goal == Goal::Repair && model.steps.is_empty() {
+        full_disks = relief::relieve_disks(&mut model);
+    } else if goal != Goal::Evacuate && model.steps.is_empty() {
         repair::spread_over_racks(&mut model);
-        repair::relieve_disks(&mut model);
+        full_disks = relief::relieve_disks(&mut model);
         repair::prefer_racks(&mut model);
         let rounds = if model.items.len() <= REPEATED_PARTITIONS_MAX { ROUNDS_MAX } else { 1 };
         for _ in 0..rounds {
@@ -59,7 +67,7 @@ pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
             }
         }
     }
-    Plan::between(&before, &model, blocked)
+    Plan { full_disks, ..Plan::between(&before, &model, blocked) }
 }
 
 /// Returns the moves that give each partition of `topic` `factor` replicas. No partition loses its leader.

@@ -6,14 +6,26 @@ use crate::{Disk, Measure, State};
 /// No replica is copied to a disk that would then be fuller, not even to replace a lost one.
 pub(crate) const DISK_FULL_PERCENT: u64 = 90;
 /// A disk that is fuller is relieved.
-const DISK_FILLING_PERCENT: u64 = 80;
+pub(crate) const DISK_FILLING_PERCENT: u64 = 80;
 /// Relief ends here, and balancing fills no disk further. The distance to the mark above keeps replicas from returning.
 pub(crate) const DISK_TARGET_PERCENT: u64 = 75;
 /// The marks do not apply while a broker's replicas are less than this fraction (1/n) of the free space. Other files
 /// fill such a disk, as on a laptop, and moves make no difference to it.
-const LITTLE_DIVISOR: u64 = 10;
+pub(crate) const LITTLE_DIVISOR: u64 = 10;
 /// A device that is this busy takes no writes from one that is less busy.
 pub(crate) const BUSY_PERCENT: u8 = 50;
+
+impl Disk {
+    /// Whether it is so full that replicas should leave it.
+    pub fn is_filling(self) -> bool {
+        self.excess(DISK_FILLING_PERCENT) > 0
+    }
+
+    /// Returns the bytes by which it is more than `percent` full.
+    pub(crate) fn excess(self, percent: u64) -> u64 {
+        self.used_bytes().saturating_sub(self.total_bytes / 100 * percent)
+    }
+}
 
 impl Node {
     /// Whether it can take a replica, and its disk is then at most `percent` full. An unknown disk refuses nothing.
@@ -26,16 +38,15 @@ impl Node {
         })
     }
 
-    /// Returns the bytes that must still leave until its disk is only `percent` full.
-    pub(crate) fn excess(&self, percent: u64) -> u64 {
-        let allowed = |disk: Disk| self.leaving_bytes + disk.total_bytes / 100 * percent;
-        self.broker.disk.map_or(0, |disk| disk.used_bytes().saturating_sub(allowed(disk)))
-    }
-
-    /// Whether its disk is to be relieved. It must hold well over what [`Node::has_room`] would give it again.
-    pub(crate) fn is_filling(&self) -> bool {
-        self.excess(DISK_FILLING_PERCENT) > 0
-            && self.broker.disk.is_some_and(|disk| self.sums.bytes > disk.free_bytes / LITTLE_DIVISOR * 2)
+    /// Whether it stays below the target mark with another replica, on whichever volume it puts that.
+    pub(crate) fn has_ample_room(&self, bytes: u64) -> bool {
+        let open = || self.broker.volumes.iter().filter(|volume| volume.takes_replicas);
+        let added = bytes + self.arriving_bytes / open().count().max(1) as u64;
+        let fits = |disk: Disk| {
+            disk.used_bytes().saturating_add(added) <= disk.total_bytes / 100 * DISK_TARGET_PERCENT
+                || self.sums.bytes + self.leaving_bytes + bytes < disk.free_bytes / LITTLE_DIVISOR
+        };
+        self.has_room(bytes, DISK_TARGET_PERCENT) && open().all(|volume| fits(volume.disk))
     }
 
     pub(crate) fn busy_percent(&self) -> u8 {
@@ -92,7 +103,7 @@ impl Model<'_> {
                 !partition.nodes.contains(&to)
                     && self.keeps_spread(item, from, to)
                     && !self.loses_rack(item, from, to)
-                    && taker.has_room(partition.bytes, DISK_TARGET_PERCENT)
+                    && taker.has_ample_room(partition.bytes)
                     && !(is_busier && self.matters(Measure::Written) && partition.written > self.idle.written)
             }
         };

@@ -37,6 +37,10 @@ pub(crate) fn balance(model: &mut Model<'_>, goal: Goal) {
         releases: &|_, _, _| true,
         accepts: &|_, _| true,
     };
+    if goal == Goal::MaintainCheaply {
+        model.attempt(|model| even(model, shift(Measure::Sent, Role::Leader), percent));
+        return;
+    }
     let writes = shift(Measure::Written, Role::Replica);
     let steps = model.steps.len();
     model.attempt(|model| even(model, writes, percent));

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use chronik_types::NodeId;
+use chronik_types::{NodeId, PartitionIndex, TopicId};
 use smallvec::SmallVec;
 
 use crate::{Broker, Cluster, Measure, Partition, State};
@@ -114,7 +114,8 @@ pub(crate) enum Cause {
     Evacuation,
     Factor,
     Racks,
-    Disk,
+    /// A volume is so many percent full.
+    Disk(u8),
     LeaderRack,
     Device,
     Uneven(Measure),
@@ -261,6 +262,10 @@ impl<'a> Model<'a> {
                 self.nodes[node].leaving_bytes += bytes;
             }
         }
+    }
+
+    pub(crate) fn key(&self, item: usize) -> (TopicId, PartitionIndex) {
+        (self.cluster.topics[self.items[item].topic].id, self.items[item].source.index)
     }
 
     pub(crate) fn level(&self, measure: Measure, node: usize) -> u64 {

@@ -16,6 +16,8 @@ pub struct Plan {
     pub moves: Vec<Move>,
     /// The partitions that should get another replica, or lose one, and cannot.
     pub blocked: Vec<Blocked>,
+    /// The disks that should be relieved urgently, and cannot.
+    pub full_disks: Vec<FullDisk>,
     /// By id.
     pub brokers: Vec<Outcome>,
 }
@@ -40,6 +42,16 @@ pub struct Blocked {
     pub index: PartitionIndex,
     pub replicas: Replicas,
     pub obstacle: Obstacle,
+}
+
+/// A disk that is nearly full, and stays so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a disk of broker {broker} is {used_percent}% full, and none of its replicas can move to another broker"
+)]
+pub struct FullDisk {
+    pub broker: NodeId,
+    pub used_percent: u8,
 }
 
 /// What keeps a partition from moving.
@@ -120,7 +132,12 @@ impl Plan {
             before: load(before, node),
             after: load(after, node),
         };
-        Plan { moves, blocked: blocked.collect(), brokers: (0..after.nodes.len()).map(outcome).collect() }
+        Plan {
+            moves,
+            blocked: blocked.collect(),
+            full_disks: Vec::new(),
+            brokers: (0..after.nodes.len()).map(outcome).collect(),
+        }
     }
 }
 
@@ -170,6 +187,7 @@ fn reason(before: &Model<'_>, after: &Model<'_>, step: Step, cause: Cause) -> Re
     };
     match cause {
         Cause::Evacuation if giver.broker.state == State::Draining => Reason::Drained { broker },
+        Cause::Evacuation if giver.broker.state != State::GivenUp => Reason::Offline { broker },
         Cause::Evacuation => {
             Reason::GivenUp { broker, in_sync: item.source.isr.len(), replicas: item.nodes.len() }
         }
@@ -177,10 +195,7 @@ fn reason(before: &Model<'_>, after: &Model<'_>, step: Step, cause: Cause) -> Re
             Reason::ReplicationFactor { before: item.nodes.len(), after: after.items[step.item].nodes.len() }
         }
         Cause::Racks => Reason::Racks { before: racks(before), after: racks(after) },
-        Cause::Disk => {
-            let used_percent = giver.broker.disk.map_or(0, Disk::used_percent);
-            Reason::FillingDisk { broker, used_percent, bytes: item.bytes }
-        }
+        Cause::Disk(used_percent) => Reason::FillingDisk { broker, used_percent, bytes: item.bytes },
         Cause::LeaderRack => Reason::LeaderRack {
             rack: before.cluster.topics[item.topic].leader_rack.clone().unwrap_or_default(),
         },

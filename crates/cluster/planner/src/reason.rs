@@ -35,6 +35,10 @@ pub enum Reason {
         in_sync: usize,
         replicas: usize,
     },
+    /// The broker runs, but cannot use its replica.
+    Offline {
+        broker: NodeId,
+    },
     ReplicationFactor {
         before: usize,
         after: usize,
@@ -74,6 +78,17 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// Returns the broker that the move takes load from, and the bytes per second, if that is what it is for.
+    pub fn shifted_load(&self) -> Option<(NodeId, u64)> {
+        match *self {
+            Reason::BusyDevice { broker, rate, .. } => Some((broker, rate)),
+            Reason::Uneven { measure: Measure::Written | Measure::Sent, amount, from, .. } => {
+                Some((from.broker, amount))
+            }
+            _ => None,
+        }
+    }
+
     /// Whether the move is due whatever the load and the counts are.
     pub fn is_repair(&self) -> bool {
         !matches!(self, Reason::BusyDevice { .. } | Reason::Uneven { .. } | Reason::UnevenTopic { .. })
@@ -109,6 +124,7 @@ impl fmt::Display for Reason {
             Reason::GivenUp { broker, in_sync, replicas } => {
                 write!(f, "broker {broker} stays away, which leaves {in_sync} of {replicas} replicas in sync")
             }
+            Reason::Offline { broker } => write!(f, "the replica on broker {broker} stays offline"),
             Reason::ReplicationFactor { before, after } => {
                 write!(f, "the replication factor changes from {before} to {after}")
             }

@@ -2,21 +2,26 @@
 
 use std::cmp::Reverse;
 
-use crate::limits::{BUSY_PERCENT, DISK_FULL_PERCENT, DISK_TARGET_PERCENT};
+use crate::limits::{BUSY_PERCENT, DISK_FULL_PERCENT};
 use crate::model::{Cause, Model, Role, Step};
-use crate::{Measure, Obstacle, State};
+use crate::{Goal, Measure, Obstacle, State};
 
-/// A replica with less than this fraction (1/n) of the average size on a filling disk is not worth moving.
-const SMALL_DIVISOR: u64 = 10;
-
-/// Replaces the replicas of brokers that are draining or given up. Returns the partitions where that is impossible.
-pub(crate) fn evacuate(model: &mut Model<'_>) -> Vec<(usize, Obstacle)> {
+/// Replaces the replicas of brokers that are draining or given up, and lost ones if `goal` includes that. Returns the
+/// partitions where that is impossible.
+pub(crate) fn evacuate(model: &mut Model<'_>, goal: Goal) -> Vec<(usize, Obstacle)> {
     let mut leaving = Vec::new();
     for (at, item) in model.items.iter().enumerate() {
+        let may_heal = !item.source.is_moving && !model.cluster.topics[item.topic].is_excluded;
         let leaves = |node: &&usize| match model.nodes[**node].broker.state {
             State::Draining => true,
-            State::GivenUp => !item.source.is_moving && !model.cluster.topics[item.topic].is_excluded,
-            State::Open | State::Cordoned | State::Down => false,
+            State::GivenUp => may_heal,
+            State::Open | State::Cordoned => {
+                may_heal
+                    && goal != Goal::Evacuate
+                    && model.nodes[**node].broker.lost.contains(&model.key(at))
+                    && !model.is_in_sync(at, **node)
+            }
+            State::Down => false,
         };
         leaving.extend(item.nodes.iter().filter(leaves).map(|node| (at, *node)));
     }
@@ -56,7 +61,7 @@ fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Resul
     let partition = &model.items[item];
     partition.leader.ok_or(Obstacle::NoLeader)?;
     let old = replaced.map(|node| &model.nodes[node]);
-    let is_lost = old.is_some_and(|old| old.broker.state == State::GivenUp);
+    let is_lost = old.is_some_and(|old| old.broker.state != State::Draining);
     let is_in_old_rack = |node: usize| old.is_some_and(|old| old.rack == model.nodes[node].rack);
     let mates = |node: usize| model.rack_mates(item, node, replaced.unwrap_or(node));
     let awaits_mate = replaced.is_some_and(|old| model.is_in_sync(item, old))
@@ -74,7 +79,7 @@ fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Resul
             mates(*node),
             is_lost && !is_in_old_rack(*node),
             !model.is_preferred(item, *node),
-            !model.nodes[*node].has_room(partition.bytes, DISK_TARGET_PERCENT),
+            !model.nodes[*node].has_ample_room(partition.bytes),
             burden(model, item, Role::Replica, *node),
         )
     });
@@ -82,7 +87,12 @@ fn new_replica(model: &Model<'_>, item: usize, replaced: Option<usize>) -> Resul
 }
 
 /// Ranks the takers of a role: by their load if the partition adds to it, then by their counts.
-fn burden(model: &Model<'_>, item: usize, role: Role, node: usize) -> (Option<(bool, u64)>, u64, u64) {
+pub(crate) fn burden(
+    model: &Model<'_>,
+    item: usize,
+    role: Role,
+    node: usize,
+) -> (Option<(bool, u64)>, u64, u64) {
     let partition = &model.items[item];
     let measure = if role == Role::Leader { Measure::Sent } else { Measure::Written };
     let weight = partition.weight(role, partition.leader.unwrap_or(node)).of(measure);
@@ -95,7 +105,7 @@ fn burden(model: &Model<'_>, item: usize, role: Role, node: usize) -> (Option<(b
 }
 
 /// Returns the best allowed step that moves a role from `from` to one of the open nodes that are `wanted`.
-fn best_step(
+pub(crate) fn best_step(
     model: &Model<'_>,
     item: usize,
     role: Role,
@@ -122,34 +132,6 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
     for item in 0..model.items.len() {
         while let Some(step) = wider(model, item) {
             model.take(step, Cause::Racks);
-        }
-    }
-}
-
-/// Moves replicas off the disks that are filling, cordoned ones included.
-pub(crate) fn relieve_disks(model: &mut Model<'_>) {
-    let mut filling: Vec<usize> =
-        (0..model.nodes.len()).filter(|node| model.nodes[*node].is_filling()).collect();
-    filling.sort_by_key(|node| Reverse(model.nodes[*node].broker.disk.map(crate::Disk::used_percent)));
-    for from in filling {
-        let sums = model.nodes[from].sums;
-        let small = sums.bytes / sums.replicas.max(1) / SMALL_DIVISOR;
-        let held =
-            model.items.iter().zip(0..).filter(|(item, _)| item.nodes.contains(&from) && item.bytes > small);
-        let mut held: Vec<(u64, usize)> = held.map(|(item, at)| (item.bytes, at)).collect();
-        held.sort_unstable();
-        while let needed @ 1.. = model.nodes[from].excess(DISK_TARGET_PERCENT)
-            && !held.is_empty()
-        {
-            // The largest that is not needlessly large, or else the smallest.
-            let (_, item) =
-                held.remove(held.partition_point(|(bytes, _)| *bytes <= needed).saturating_sub(1));
-            let has_space = |to: usize| {
-                model.nodes[to].broker.disk.is_some() && model.nodes[to].excess(DISK_TARGET_PERCENT) == 0
-            };
-            if let Some(step) = best_step(model, item, Role::Replica, from, has_space) {
-                model.take(step, Cause::Disk);
-            }
         }
     }
 }

@@ -28,6 +28,34 @@ crate::field::messages! {
         pub busy_percent: u8,
     }
 
+    /// The log directories of a broker that has several.
+    #[derive(Default)]
+    pub struct Volumes {
+        pub online: Vec<Volume>,
+        pub has_failed_dir: bool,
+    }
+
+    /// A file system with log directories.
+    #[derive(Default)]
+    pub struct Volume {
+        pub directory_ids: Vec<String>,
+        pub total_bytes: u64,
+        /// As [`Disks::free_bytes`].
+        pub free_bytes: u64,
+        /// Whether one of its directories is not cordoned.
+        pub takes_replicas: bool,
+    }
+
+    /// What the controller knows of a running broker's storage, by disk and by replica.
+    #[derive(Default)]
+    pub struct DiskHealth {
+        pub volumes: Volumes,
+        /// The replicas that have been offline for `chronik.balance.heal.delay.ms`.
+        pub lost: Vec<(TopicId, PartitionIndex)>,
+        /// The replicas of each volume that is filling, by its position in [`Volumes::online`].
+        pub filling: BTreeMap<usize, Vec<(TopicId, PartitionIndex)>>,
+    }
+
     /// The size of a partition, and its clients' traffic in bytes a second. Replication is not included.
     #[derive(Copy, Default)]
     pub struct PartitionLoad {

@@ -253,6 +253,14 @@ crate::call::calls! {
     DescribeLoad {} -> balance::Load,
         versions 0.., by Controller, needs [Describe on Cluster], Reads;
 
+    /// Gives the controller the space of each volume of a broker that has several log directories.
+    ReportVolumes { broker: NodeId, broker_epoch: i64, volumes: balance::Volumes } -> (),
+        versions 0.., by Controller, needs [ClusterAction on Cluster], Reads;
+
+    /// Returns the brokers' volumes, and the replicas that stay offline although their broker runs.
+    DescribeDiskHealth {} -> BTreeMap<NodeId, balance::DiskHealth>,
+        versions 0.., by Controller, needs [Describe on Cluster], Reads;
+
     /// Describes the automatic balancing: its settings, its moves under way, and why it waits.
     DescribeBalancer {} -> balance::Status,
         versions 0.., by Controller, needs [Describe on Cluster, Describe on Topic], Reads;

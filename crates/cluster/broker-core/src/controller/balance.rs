@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_calls::{DescribeBalancer, DescribeLoad, Reply, ReportLoad};
+use chronik_calls::{DescribeBalancer, DescribeDiskHealth, DescribeLoad, Reply, ReportLoad, ReportVolumes};
 use chronik_runtime::owner::Owner;
 use chronik_types::acl::{Operation, ResourceType};
 
@@ -12,6 +12,10 @@ use crate::cluster::{Cluster, ControllerRequest};
 /// Adds the handlers of these calls.
 pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
     handlers.add(cluster, |cluster, _, call: ReportLoad| async move { call.decide(cluster).await.result });
+    handlers.add(cluster, |cluster, _, call: ReportVolumes| async move { call.decide(cluster).await.result });
+    handlers.add(cluster, |cluster, _, DescribeDiskHealth {}| async move {
+        Ok(cluster.quorum.describe_disk_health()?)
+    });
     handlers.add(cluster, |cluster, caller, DescribeLoad {}| async move {
         Ok(cluster
             .quorum
@@ -28,5 +32,12 @@ pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
 impl ControllerRequest for ReportLoad {
     async fn decide(self, cluster: Arc<Cluster>) -> Self::Response {
         Reply { result: cluster.quorum.report_load(self.report).await.map_err(Into::into) }
+    }
+}
+
+impl ControllerRequest for ReportVolumes {
+    async fn decide(self, cluster: Arc<Cluster>) -> Self::Response {
+        let result = cluster.quorum.report_volumes(self.broker, self.broker_epoch, self.volumes);
+        Reply { result: result.map_err(Into::into) }
     }
 }

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chronik_calls::ReportLoad;
-use chronik_calls::balance::{Disks, ReplicaReport, Report};
+use chronik_calls::balance::{Disks, ReplicaReport, Report, Volume, Volumes};
+use chronik_calls::{ReportLoad, ReportVolumes};
 use chronik_client::peers::Purpose;
 use chronik_config::BalanceMode;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::wait::{unless, until};
+use chronik_types::uuid_to_text;
 
 use super::Replicas;
 
@@ -79,9 +80,14 @@ async fn send(replicas: &Arc<Replicas>, head: &mut Report, busy_percent: u8) -> 
     let cluster = &replicas.cluster;
     let lists_all = head.sequence == 0;
     let measured = Arc::clone(replicas);
-    let (disks, mut left) =
+    let ((disks, volumes), mut left) =
         cluster.run_maintenance(move || (disks(&measured), changed(&measured, lists_all))).await;
     head.disks = Disks { busy_percent, ..disks };
+    if cluster.options.log_dirs.len() > 1 {
+        let call = ReportVolumes { broker: head.broker, broker_epoch: head.broker_epoch, volumes };
+        // A controller that misses this, or does not know the call, takes the directories for one disk.
+        drop(cluster.ask_controller(Purpose::Load, cluster.controller_timeout(), call).await);
+    }
     loop {
         let part = left.split_off(left.len().saturating_sub(REPLICAS_MAX));
         let call =
@@ -123,24 +129,35 @@ fn changed(replicas: &Replicas, lists_all: bool) -> Vec<ReplicaReport> {
     reports
 }
 
-/// Sums up the space of the log directories, and counts a volume once that several of them share. Blocks.
-fn disks(replicas: &Replicas) -> Disks {
+/// Returns the space of the log directories, in all and by volume. Several of them may share one. Blocks.
+fn disks(replicas: &Replicas) -> (Disks, Volumes) {
     let config = replicas.cluster.config();
     let mut volumes = BTreeMap::new();
     let mut disks = Disks::default();
     let mut rooms = Vec::new();
     // A directory that has only the metadata log comes last.
     let dirs = replicas.dirs.iter().take(replicas.cluster.options.log_dirs.len());
+    let has_failed_dir = dirs.clone().any(|dir| dir.data.is_offline());
     for dir in dirs.filter(|dir| !dir.data.is_offline()) {
         let Ok(space) = dir.log_dir.space() else { continue };
-        disks.free_bytes += dir.removed_bytes.load(Ordering::Relaxed);
-        rooms.extend((!config.log_dirs.is_cordoned(&dir.data.path)).then_some(space.available_bytes));
-        volumes.insert((dir.data.device.as_ref().map(|device| device.name()), space.total_bytes), space);
+        let takes_replicas = !config.log_dirs.is_cordoned(&dir.data.path);
+        rooms.extend(takes_replicas.then_some(space.available_bytes));
+        let key = (dir.data.device.as_ref().map(|device| device.name()), space.total_bytes);
+        let new = || Volume {
+            total_bytes: space.total_bytes,
+            free_bytes: space.available_bytes,
+            ..Volume::default()
+        };
+        let volume = volumes.entry(key).or_insert_with(new);
+        let removed_bytes = dir.removed_bytes.load(Ordering::Relaxed);
+        volume.free_bytes = volume.free_bytes.saturating_add(removed_bytes).min(volume.total_bytes);
+        volume.takes_replicas |= takes_replicas;
+        volume.directory_ids.push(uuid_to_text(dir.data.id));
     }
-    for space in volumes.values() {
-        disks.total_bytes = disks.total_bytes.saturating_add(space.total_bytes);
-        disks.free_bytes = disks.free_bytes.saturating_add(space.available_bytes);
+    for volume in volumes.values() {
+        disks.total_bytes = disks.total_bytes.saturating_add(volume.total_bytes);
+        disks.free_bytes = disks.free_bytes.saturating_add(volume.free_bytes);
     }
-    let room_bytes = rooms.into_iter().min().unwrap_or(0);
-    Disks { free_bytes: disks.free_bytes.min(disks.total_bytes), room_bytes, ..disks }
+    disks.room_bytes = rooms.into_iter().min().unwrap_or(0);
+    (disks, Volumes { online: volumes.into_values().collect(), has_failed_dir })
 }

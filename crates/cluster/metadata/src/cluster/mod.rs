@@ -31,7 +31,7 @@ pub use internal_topics::{
 };
 pub use leadership::STEP_PARTITIONS;
 pub use options::ClusterOptions;
-pub use planning::add_load;
+pub use planning::{add_disk_health, add_load};
 pub use random::{Random, Seed};
 pub use sessions::Sessions;
 pub use state::*;

@@ -1,6 +1,6 @@
 //! The planner's input, made from the cluster's state and the load that its brokers have reported.
 
-use chronik_calls::balance::Load;
+use chronik_calls::balance::{DiskHealth, Load};
 use chronik_config::leader_rack_in;
 use chronik_planner::{self as planner, Disk, RATE_MIN, State, Traffic};
 use chronik_types::{PartitionIndex, TopicId};
@@ -86,6 +86,19 @@ pub fn add_load(cluster: &mut planner::Cluster, load: &Load) {
                 });
             }
         }
+    }
+}
+
+/// Fills in what is known of a broker's single volumes and replicas.
+pub fn add_disk_health(broker: &mut planner::Broker, health: &DiskHealth) {
+    broker.lost = health.lost.iter().copied().collect();
+    if health.volumes.online.len() > 1 {
+        let volumes = health.volumes.online.iter().enumerate().map(|(at, volume)| planner::Volume {
+            disk: Disk::new(volume.total_bytes, volume.free_bytes),
+            takes_replicas: volume.takes_replicas,
+            replicas: health.filling.get(&at).into_iter().flatten().copied().collect(),
+        });
+        broker.volumes = volumes.collect();
     }
 }
 

@@ -252,3 +252,47 @@ fn fewer_replicas_keep_the_leader_those_in_sync_and_the_racks() {
     partitions[3].isr.truncate(1);
     assert_eq!(shown(&replicate(&cluster, "a", 2)), "a0:13 a1:23 a2:12 a3:OutOfSync");
 }
+
+/// Takes a broker's replicas out of sync, as a full or a failed disk does.
+fn take_offline(cluster: &mut Cluster, id: i32) {
+    give_up(cluster, id);
+    cluster.brokers[id as usize - 1].state = State::Open;
+}
+
+#[test]
+fn a_full_disk_is_relieved_although_its_replicas_are_out_of_sync() {
+    let mut cluster = loaded("...", "12 12 21", &[30, 34, 36]);
+    take_offline(&mut cluster, 1);
+    fill_disks(&mut cluster, &[100, 50, 0]);
+    assert_eq!(shown(&plan(&cluster, Goal::Repair)), "a0:23");
+    fill_disks(&mut cluster, &[100, 50, 70]);
+    assert_eq!(
+        plan(&cluster, Goal::Maintain).full_disks,
+        [FullDisk { broker: NodeId(1), used_percent: 100 }]
+    );
+}
+
+#[test]
+fn a_full_volume_beside_an_empty_one_is_relieved_and_gets_nothing_back() {
+    let mut cluster = loaded("..", "1 1 1 2 2 2 2 2 2", &[14, 20, 25, 5, 5, 5, 5, 5, 5]);
+    fill_disks(&mut cluster, &[59, 30]);
+    let id = cluster.topics[0].id;
+    let volume = |free: u64, indexes: &[i32]| Volume {
+        disk: Disk::new(50 * GIB, free * GIB),
+        takes_replicas: true,
+        replicas: indexes.iter().map(|index| (id, chronik_types::PartitionIndex(*index))).collect(),
+    };
+    cluster.brokers[0].volumes = vec![volume(36, &[]), volume(5, &[1, 2])];
+    assert_eq!(shown(&plan(&cluster, Goal::Balance)), "a1:2");
+}
+
+#[test]
+fn only_the_lost_replicas_of_a_running_broker_are_made_again() {
+    let mut cluster = cluster("...", "12 21");
+    let lost = (cluster.topics[0].id, cluster.topics[0].partitions[0].index);
+    cluster.brokers[0].lost.insert(lost);
+    assert_eq!(shown(&plan(&cluster, Goal::Repair)), "", "it is in sync again");
+    take_offline(&mut cluster, 1);
+    assert_eq!(shown(&plan(&cluster, Goal::Repair)), "a0:23");
+    assert_eq!(shown(&plan(&cluster, Goal::Evacuate)), "", "a drain has other aims");
+}

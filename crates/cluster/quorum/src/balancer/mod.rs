@@ -4,16 +4,18 @@
 //! the state that its steps are decided on, and visits only the brokers and a bounded number of moves. Reports are added
 //! and plans are made on other threads.
 
+mod disks;
 mod history;
 mod moves;
 mod outages;
 mod plan;
+mod price;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_calls::balance::{Load, Report, Status};
+use chronik_calls::balance::{DiskHealth, Load, Report, Status, Volumes};
 use chronik_config::{BalanceConfig, BalanceMode};
 use chronik_metadata::cluster::{Balance, BalanceRules, ClusterMachine, ClusterState};
 use chronik_metadata::records::Change;
@@ -25,22 +27,28 @@ use parking_lot::Mutex;
 
 use crate::control::ActiveController;
 use crate::{Quorum, State};
+use disks::BrokerDisks;
 use history::History;
 pub(crate) use moves::BalanceMetrics;
 use moves::Moves;
 use outages::{Obstacle, Outages};
 use plan::{Plan, Request};
+use price::Price;
 
 /// The report intervals between two plans, and between a move and the next plan. By then every broker has reported its
 /// disks anew, and a change of load that was visible on only some brokers is visible on all.
 const PAUSE_INTERVALS: u32 = 3;
 /// What is left of a plan after so many windows is planned again.
 const PLAN_WINDOWS_MAX: u32 = 12;
+const DEFERRAL: &str =
+    "the load has changed before, and has not yet lasted long enough to copy replicas for it again";
 
 /// What may be done at present.
 #[derive(Default, PartialEq)]
 struct Situation {
-    /// The brokers whose replicas are made again, even if there is an obstacle to all other moves.
+    /// Whether replicas are made again and disks are relieved, even if there is an obstacle to all other moves.
+    may_repair: bool,
+    /// The brokers whose replicas are made again.
     given_up: BTreeSet<NodeId>,
     obstacle: Option<Obstacle>,
 }
@@ -52,6 +60,13 @@ pub(crate) struct Balancer {
     history: Arc<Mutex<History>>,
     measured_since: Duration,
     outages: Outages,
+    /// What the brokers with several log directories have last said of them, each in some broker epoch.
+    volumes: BTreeMap<NodeId, (i64, Volumes)>,
+    disks: BTreeMap<NodeId, Arc<BrokerDisks>>,
+    /// Whether a disk needs a repair that the present plan does not know of.
+    has_new_damage: bool,
+    price: Price,
+    defers_copies: bool,
     situation: Situation,
     moves: Moves,
     /// Where the plan that is being made will be put.
@@ -75,6 +90,11 @@ impl Balancer {
             measured_since: now,
             config,
             outages,
+            volumes: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            has_new_damage: false,
+            price: Price::default(),
+            defers_copies: false,
             situation: Situation::default(),
             moves: Moves::inherit(machine.state(), now),
             planning: None,
@@ -91,6 +111,8 @@ impl Balancer {
         self.has_news = true;
         if changes.iter().any(|change| change.partition().is_none()) {
             self.outages.observe(state, now);
+            self.volumes.retain(|id, (epoch, _)| state.broker(*id).is_some_and(|it| it.epoch.0 == *epoch));
+            self.disks.retain(|id, _| state.broker(*id).is_some_and(|it| !it.fenced));
         }
     }
 
@@ -103,11 +125,14 @@ impl Balancer {
         {
             self.history = Arc::new(Mutex::new(History::new(now, config.report_interval())));
             self.measured_since = now;
+            self.disks.clear();
             machine.set_load(Arc::default());
         }
         self.config = config;
         self.next_plan_at = self.next_plan_at.min(now + self.pause());
         self.drop_plan();
+        self.price = Price::default();
+        self.blocked = None;
     }
 
     fn pause(&self) -> Duration {
@@ -115,21 +140,22 @@ impl Balancer {
     }
 
     fn drop_plan(&mut self) {
-        self.moves.planned.clear();
+        self.price.refund(self.moves.drop_planned());
         self.planning = None;
         self.has_news = true;
         self.was_unbalanced = false;
-        self.blocked = None;
+        self.defers_copies = false;
     }
 
     fn assess(&self, machine: &ClusterMachine, now: Duration) -> Situation {
         let state = machine.state();
         let load = machine.load();
-        let wait = |obstacle| Situation { given_up: BTreeSet::new(), obstacle: Some(obstacle) };
+        let wait = |obstacle| Situation { obstacle: Some(obstacle), ..Situation::default() };
         if self.config.mode != BalanceMode::Auto {
             return Situation::default();
         }
-        let given_up = match self.outages.given_up(state, &self.config, now) {
+        let offline_count = |id| self.disks.get(&id).map_or(0, |disks| disks.offline_count());
+        let given_up = match self.outages.given_up(&rules(machine), offline_count, now) {
             Ok(given_up) => given_up,
             Err(obstacle) => return wait(obstacle),
         };
@@ -146,7 +172,7 @@ impl Balancer {
         } else {
             (Duration::from_millis(load.measured_ms) < self.config.window).then_some(Obstacle::Measuring)
         };
-        Situation { given_up, obstacle }
+        Situation { may_repair: true, given_up, obstacle }
     }
 
     /// Returns the steps to take now.
@@ -165,6 +191,9 @@ impl Balancer {
             self.situation = situation;
             self.drop_plan();
         }
+        if std::mem::take(&mut self.has_new_damage) {
+            self.drop_plan();
+        }
         self.has_news |= self.moves.backoffs.expire(now);
         if let Some(plan) = self.planning.as_ref().and_then(|slot| slot.lock().take()) {
             self.adopt(plan, now);
@@ -176,7 +205,11 @@ impl Balancer {
             }
         }
         let rules = rules(machine);
+        let copying = self.moves.copying_count();
         let mut steps = self.moves.review(&rules, machine.load(), metrics, now);
+        if self.moves.copying_count() < copying {
+            self.next_plan_at = now + self.pause();
+        }
         steps.0.extend(self.moves.advance(&rules, machine.load(), now).0);
         steps
     }
@@ -189,24 +222,34 @@ impl Balancer {
             tracing::warn!(%because, "automatic balancing cannot make a repair");
         }
         self.blocked = plan.blocked;
+        self.price = plan.price;
+        self.defers_copies = plan.defers_copies;
         let is_confirmed = std::mem::replace(&mut self.was_unbalanced, !plan.moves.is_empty());
         self.has_news |= self.was_unbalanced;
         if is_confirmed || !plan.is_optional {
             self.was_unbalanced = false;
             self.moves.planned = plan.moves.into();
+            if let Some(copies) = &plan.copies {
+                self.price.charge(copies);
+            }
         }
     }
 
-    /// Returns what to plan for, if a plan is due. Only healing is planned while copies are under way.
+    /// Returns what to plan for, if a plan is due. Only repairs are planned while copies are under way.
     fn request(&mut self, elects_preferred: bool, now: Duration) -> Option<Request> {
-        let only_heals = self.situation.obstacle.is_some() || self.moves.count() > 0;
-        let is_due = self.config.mode == BalanceMode::Auto
-            && !(only_heals && self.situation.given_up.is_empty())
+        let only_repairs = self.situation.obstacle.is_some() || self.moves.count() > 0;
+        let needs_repair = !self.situation.given_up.is_empty()
+            || self.blocked.is_some()
+            || self.disks.values().any(|disks| disks.needs_repair());
+        let is_due = self.situation.may_repair
+            && (needs_repair || !only_repairs)
             && self.planning.is_none()
             && now >= self.next_plan_at;
         (is_due && std::mem::take(&mut self.has_news)).then(|| Request {
             given_up: self.situation.given_up.clone(),
-            only_heals,
+            disks: self.disks.clone(),
+            only_repairs,
+            price: self.price.clone(),
             elects_preferred,
             backoffs: self.moves.backoffs.clone(),
         })
@@ -241,7 +284,7 @@ impl Quorum {
                 let owner = Owner::node("balancer");
                 let plan = heavy::run(&env, &owner, Duration::MAX, move |_| {
                     let load = history.lock().load(machine.state(), clock.elapsed());
-                    request.plan(&rules(&machine), &load)
+                    request.plan(&rules(&machine), &load, clock.elapsed())
                 });
                 let plan = plan.await;
                 *slot.lock() = Some(plan);
@@ -282,7 +325,7 @@ impl Quorum {
     /// `NOT_CONTROLLER`; `STALE_BROKER_EPOCH` unless the broker is registered with the report's epoch.
     pub async fn report_load(&self, report: Report) -> Result<bool, ErrorCode> {
         let now = self.env.elapsed();
-        let history = self.with_balancer(|balancer, machine| {
+        let known = self.with_balancer(|balancer, machine| {
             let broker = machine.state().broker(report.broker);
             broker.filter(|it| it.epoch.0 == report.broker_epoch).ok_or(ErrorCode::StaleBrokerEpoch)?;
             for replica in &report.replicas {
@@ -293,28 +336,62 @@ impl Quorum {
                     now,
                 );
             }
-            Ok::<_, ErrorCode>(
-                (balancer.config.mode != BalanceMode::Off).then(|| Arc::clone(&balancer.history)),
-            )
+            let volumes = balancer.volumes.get(&report.broker).map(|(_, it)| it.clone()).unwrap_or_default();
+            let disks = balancer.disks.get(&report.broker).cloned().unwrap_or_default();
+            let known = (Arc::clone(&balancer.history), volumes, disks, balancer.config.heal_delay);
+            Ok::<_, ErrorCode>((balancer.config.mode != BalanceMode::Off).then_some(known))
         });
-        let Some(history) = history?? else { return Ok(true) };
+        let Some((history, volumes, disks, heal_delay)) = known?? else { return Ok(true) };
+        let broker = report.broker;
         let image = self.image();
         let added_to = Arc::clone(&history);
         let added = blocking::run(&*self.env, move || {
+            let disks =
+                (!report.has_more).then(|| disks.next(&image.state, &report, volumes, heal_delay, now));
             let mut history = added_to.lock();
-            (history.add(&image.state, &report, now), history.traffic_if_due(now))
+            (history.add(&image.state, &report, now), history.traffic_if_due(now), disks)
         });
-        let (has_all, load) = added.await;
-        if let Some(load) = load {
-            self.with_balancer(|balancer, machine| {
-                if Arc::ptr_eq(&balancer.history, &history) {
-                    balancer.has_news |=
-                        !load.partitions.is_empty() || free_percents(&load).ne(free_percents(machine.load()));
-                    machine.set_load(Arc::new(load));
-                }
-            })?;
-        }
+        let (has_all, load, disks) = added.await;
+        self.with_balancer(|balancer, machine| {
+            if !Arc::ptr_eq(&balancer.history, &history) {
+                return;
+            }
+            if let Some(load) = load {
+                balancer.has_news |=
+                    !load.partitions.is_empty() || free_percents(&load).ne(free_percents(machine.load()));
+                machine.set_load(Arc::new(load));
+            }
+            if let Some(disks) = disks {
+                balancer.has_new_damage |= disks.has_worsened;
+                balancer.disks.insert(broker, Arc::new(disks));
+            }
+        })?;
         Ok(has_all)
+    }
+
+    /// Takes the volumes of a broker that has several log directories. They count from its next report on.
+    ///
+    /// # Errors
+    /// As [`Quorum::report_load`].
+    pub fn report_volumes(&self, broker: NodeId, epoch: i64, volumes: Volumes) -> Result<(), ErrorCode> {
+        self.with_balancer(|balancer, machine| {
+            machine
+                .state()
+                .broker(broker)
+                .filter(|it| it.epoch.0 == epoch)
+                .ok_or(ErrorCode::StaleBrokerEpoch)?;
+            balancer.volumes.insert(broker, (epoch, volumes));
+            Ok(())
+        })?
+    }
+
+    /// Returns what the brokers' last reports have shown of their disks.
+    ///
+    /// # Errors
+    /// `NOT_CONTROLLER`.
+    pub fn describe_disk_health(&self) -> Result<BTreeMap<NodeId, DiskHealth>, ErrorCode> {
+        let all = self.with_balancer(|balancer, _| balancer.disks.clone())?;
+        Ok(all.into_iter().map(|(id, disks)| (id, disks.health.clone())).collect())
     }
 
     /// Returns the sustained load, when it is `owner`'s turn for that work.
@@ -339,14 +416,18 @@ impl Quorum {
         let leader_racks =
             self.image().state.leader_racks().map(|(id, rack)| (id, rack.to_owned())).collect();
         self.with_balancer(|balancer, machine| {
-            let Situation { given_up, obstacle } = balancer.assess(machine, self.env.elapsed());
+            let Situation { given_up, obstacle, .. } = balancer.assess(machine, self.env.elapsed());
+            let deferral = balancer.defers_copies.then(|| DEFERRAL.to_owned());
             Status {
                 mode: balancer.config.mode.name().to_owned(),
                 excluded_topics: balancer.config.excluded_topics.clone(),
                 leader_racks,
                 rate_min: balancer.config.rate_min,
                 given_up: given_up.into_iter().collect(),
-                waits_because: obstacle.map(|it| it.to_string()).or_else(|| balancer.blocked.clone()),
+                waits_because: obstacle
+                    .map(|it| it.to_string())
+                    .or_else(|| balancer.blocked.clone())
+                    .or(deferral),
                 moves: balancer.moves.describe(&self.image().state),
             }
         })
@@ -354,10 +435,12 @@ impl Quorum {
 
     /// Returns the metrics of automatic balancing.
     pub fn balance_metrics(&self) -> Page {
-        let gauges = self.with_balancer(|it, _| (it.moves.count(), it.situation.obstacle.is_some()));
-        let (moves, is_waiting) = gauges.unwrap_or_default();
+        let gauges = self
+            .with_balancer(|it, _| (it.moves.count(), it.situation.obstacle.is_some(), it.blocked.is_some()));
+        let (moves, is_waiting, is_blocked) = gauges.unwrap_or_default();
         self.balance_metrics.moves.set(moves as i64);
         self.balance_metrics.is_waiting.set(i64::from(is_waiting));
+        self.balance_metrics.is_blocked.set(i64::from(is_blocked));
         let mut page = Page::default();
         write_all(&mut page, BalanceMetrics::METRICS, &self.balance_metrics);
         page

@@ -8,8 +8,11 @@ use chronik_metadata::cluster::{
     Balance, BalanceAction, BalanceRules, BalanceStep, ClusterState, Nodes, Partition, PartitionKey, Swap,
     Topic,
 };
+use chronik_metadata::planner::Reason;
 use chronik_runtime::metrics::{Counter, Gauge};
 use chronik_types::{Name, NodeId};
+
+use super::disks::is_offline;
 
 /// A broker sends or receives one copy at a time, or small ones of this size together.
 const COPIES_BYTES_MAX: u64 = 64 << 20;
@@ -32,6 +35,7 @@ chronik_runtime::metrics! {
         cancelled: Counter = "chronik_balance_moves_cancelled_total", "Automatic moves that did not complete";
         pub(super) moves: Gauge = "chronik_balance_moves", "Automatic moves that are planned or under way";
         pub(super) is_waiting: Gauge = "chronik_balance_waiting", "1 while automatic balancing may begin no move";
+        pub(super) is_blocked: Gauge = "chronik_balance_blocked", "1 while lost replicas or a full disk cannot be repaired";
     }
 }
 
@@ -43,6 +47,8 @@ pub(super) struct Planned {
     pub(super) to: Nodes,
     /// The size of one replica.
     pub(super) bytes: u64,
+    pub(super) cause: Reason,
+    /// The text for its records.
     pub(super) reason: Name,
 }
 
@@ -134,6 +140,16 @@ impl Moves {
         self.planned.len().max(self.copying.len())
     }
 
+    pub(super) fn copying_count(&self) -> usize {
+        self.copying.len()
+    }
+
+    /// Drops the rest of the plan. Returns the bytes that it had yet to copy for the sake of load.
+    pub(super) fn drop_planned(&mut self) -> u64 {
+        let for_load = self.planned.drain(..).filter(|it| it.cause.shifted_load().is_some());
+        for_load.map(|it| it.bytes * it.to.iter().filter(|id| !it.from.contains(id)).count() as u64).sum()
+    }
+
     pub(super) fn describe(&self, state: &ClusterState) -> Vec<Move> {
         let moves = self.copying.keys().filter_map(|key| {
             let (topic, index, partition) = state.find(*key)?;
@@ -183,6 +199,10 @@ impl Moves {
                     self.backoffs.targets.insert(swap.to, until);
                     format!("the disk of broker {} has no room for the rest of the copy", swap.to)
                 }
+                Ok(()) if is_offline(rules.state, partition, swap.to) => {
+                    self.backoffs.targets.insert(swap.to, until);
+                    format!("the copy on broker {} is offline", swap.to)
+                }
                 Ok(()) if now < grown_at + patience => return true,
                 Ok(()) => {
                     // Try another target first. If the copy fails there too, the partition may be at fault.
@@ -216,6 +236,9 @@ impl Moves {
         let mut first: Vec<_> = self.planned.drain(..self.planned.len().min(LOOKAHEAD)).collect();
         first.retain(|planned| {
             let Some((topic, _, partition)) = rules.state.find(planned.key) else { return false };
+            if matches!(planned.cause, Reason::Offline { broker } if !is_offline(rules.state, partition, broker)) {
+                return false;
+            }
             let is_urgent =
                 planned.from.iter().any(|id| !planned.to.contains(id) && !partition.isr.contains(id));
             if self.copying.contains_key(&planned.key)
@@ -228,7 +251,8 @@ impl Moves {
             }
             let Some(action) = planned.next(rules, topic, partition) else { return false };
             if let BalanceAction::Swap(Swap { to, .. }) = action {
-                if !is_urgent && partition.isr.len() < partition.replicas.len() {
+                let is_relief = matches!(planned.cause, Reason::FillingDisk { .. });
+                if !is_urgent && !is_relief && partition.isr.len() < partition.replicas.len() {
                     return false;
                 }
                 let brokers = [partition.leader, to];

@@ -5,8 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_config::BalanceConfig;
-use chronik_metadata::cluster::ClusterState;
+use chronik_metadata::cluster::{BalanceRules, ClusterState};
 use chronik_types::{Name, NodeId, planted};
 
 /// Why no move begins.
@@ -53,32 +52,36 @@ impl Outages {
         self.ages(true, now).any(|(_, age)| age < time)
     }
 
-    /// Returns the brokers whose replicas are to be made again, or why not even that may begin.
+    /// Returns the brokers whose replicas are to be made again, or why not even that may begin. `offline_count` gives
+    /// the replicas that a running broker cannot use.
     pub(super) fn given_up(
         &self,
-        state: &ClusterState,
-        config: &BalanceConfig,
+        rules: &BalanceRules<'_>,
+        offline_count: impl Fn(NodeId) -> usize,
         now: Duration,
     ) -> Result<BTreeSet<NodeId>, Obstacle> {
+        let BalanceRules { state, config, .. } = rules;
         let rack = |id: NodeId| state.broker(id)?.rack.as_ref();
         let live_racks: BTreeSet<_> = self.ages(true, now).filter_map(|(id, _)| rack(id)).collect();
         let down: BTreeMap<_, _> =
             self.ages(false, now).filter(|(id, _)| state.load_of(*id).replicas > 0).collect();
-        let all = down.len() + self.ages(true, now).count();
         if let Some((id, _)) = down.iter().find(|(_, age)| **age < config.heal_delay)
             && !planted!(HealAtOnce)
         {
             return Err(Obstacle::Down(*id));
         }
-        if let Some(lost) = down.keys().filter_map(|id| rack(*id)).find(|rack| !live_racks.contains(rack)) {
+        let outage: Vec<NodeId> = down.keys().copied().filter(|id| adds_to_outage(rules, *id)).collect();
+        let all = outage.len() + self.ages(true, now).count();
+        if let Some(lost) = outage.iter().filter_map(|id| rack(*id)).find(|rack| !live_racks.contains(rack)) {
             return Err(Obstacle::RackDown(lost.clone()));
         }
-        if down.len() > (all / 4).max(1) {
-            return Err(Obstacle::ManyDown { down: down.len(), all });
+        if outage.len() > (all / 4).max(1) {
+            return Err(Obstacle::ManyDown { down: outage.len(), all });
         }
-        // A replica that never catches up, as on a failed disk, must not hold up the others for ever.
-        let is_catching_up =
-            |(id, age): &(NodeId, Duration)| *age < config.heal_delay && state.load_of(*id).lagging > 0;
+        // A replica that never catches up must not hold up the others for ever.
+        let is_catching_up = |(id, age): &(NodeId, Duration)| {
+            *age < config.heal_delay && state.load_of(*id).lagging > offline_count(*id)
+        };
         if let Some((id, _)) = self.ages(true, now).find(is_catching_up) {
             return Err(Obstacle::CatchingUp(id));
         }
@@ -87,4 +90,21 @@ impl Outages {
         }
         Ok(down.into_keys().collect())
     }
+}
+
+/// Whether a broker that stays down counts for the size of an outage. It does not once the operator has unregistered it,
+/// or all that can be healed of it is: an old loss must not keep the next one from being healed.
+fn adds_to_outage(rules: &BalanceRules<'_>, id: NodeId) -> bool {
+    let state = rules.state;
+    let mut factors_min = BTreeMap::new();
+    state.broker(id).is_some()
+        && state.load_of(id).lagging > 0
+        && state.partitions_of(id).any(|(topic, _, partition)| {
+            let factor_min = || (!rules.config.excludes(&topic.name)).then(|| rules.factor_min(topic));
+            partition.has_leader()
+                && factors_min
+                    .entry(topic.id)
+                    .or_insert_with(factor_min)
+                    .is_some_and(|min| partition.replicas.len() >= min)
+        })
 }

@@ -4,7 +4,7 @@
 //! - It lowers neither the number of replicas, nor that of those in sync, nor that of their racks, and leaves a leader.
 //! - It touches no excluded topic and no operator's reassignment, and gives a cordoned broker no replica.
 //! - It begins nothing unless the mode is `auto`, while a broker may return or has just returned, or while a whole rack
-//!   or more than a quarter of the brokers is down.
+//!   or more than a quarter of the brokers is down. One that is unregistered, or has nothing left to heal, is not counted.
 //!
 //! A setting that is not in the log may have the value of any node's file.
 
@@ -149,12 +149,31 @@ impl Balancing {
                 up.insert(id);
             } else if self.state.partitions_of(id).next().is_some() {
                 ensure!(ms >= delay_ms, "broker {id} has been down for only {ms} ms");
-                down.insert(id);
+                down.extend(self.awaits_healing(id).then_some(id));
             }
         }
         ensure!(down.len() <= 1 || 3 * down.len() <= up.len(), "the brokers {down:?} are down");
         ensure!(self.racks(&up) == self.racks(&(&up | &down)), "a whole rack is down with {down:?}");
         Ok(())
+    }
+
+    fn awaits_healing(&self, id: NodeId) -> bool {
+        const MIN_ISR: &str = "min.insync.replicas";
+        let patterns = self.values("chronik.balance.exclude").join(",");
+        self.state.broker(id).is_some()
+            && self.state.partitions_of(id).any(|(topic, _, partition)| {
+                let own = self
+                    .state
+                    .config(&ConfigResource::topic(topic.name.clone()))
+                    .and_then(|all| all.get(MIN_ISR));
+                let minima = own.map_or_else(|| self.values(MIN_ISR), |own| vec![&**own]);
+                partition.has_leader()
+                    && !patterns.split(',').any(|it| matches_pattern(it.trim(), &topic.name))
+                    && minima
+                        .iter()
+                        .filter_map(|it| it.parse::<usize>().ok())
+                        .all(|min| min <= partition.replicas.len())
+            })
     }
 
     fn racks(&self, brokers: &BTreeSet<NodeId>) -> usize {

@@ -3,6 +3,7 @@
 //! The brokers 1 to 6 have equal counts: the even partitions are on the first three, and the odd ones on the others.
 //! Broker 7 has never run. The nodes 8 to 10 are the controllers.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use chronik_admin::{Client, Owner};
 use chronik_calls::balance::Status;
 use chronik_calls::{DescribeBalancer, DescribeLoad};
+use chronik_fakes::disk::{Failure, Fault};
 use chronik_metadata::cluster::{ClusterState, Partition};
 use chronik_types::{NodeId, PartitionIndex};
 use chronik_wire::messages::CreateTopicsRequest;
@@ -35,18 +37,24 @@ const THINK_TIME: Duration = Duration::from_millis(60);
 
 type Story = fn(&mut Run) -> Result<()>;
 
-const RACKS: Option<&str> = Some("a,b,c");
+type Settings = &'static [(&'static str, &'static str)];
 
-/// Each story, and the racks that its brokers take in turn.
-const STORIES: [(Option<&str>, Story); 8] = [
+/// The brokers take these racks in turn.
+const RACKS: Settings = &[("broker.rack", "a,b,c")];
+
+/// Each story, and its own settings.
+const STORIES: [(Settings, Story); 11] = [
     (RACKS, a_burst_moves_nothing_and_a_steady_load_comes_to_rest),
     (RACKS, one_lost_broker_is_healed_and_a_larger_outage_is_not),
     (RACKS, a_rolling_restart_is_waited_for),
     (RACKS, a_move_outlives_its_controller_and_is_cancelled_cleanly),
     (RACKS, a_filling_disk_is_relieved),
     (RACKS, a_new_broker_fills_unless_the_topic_is_excluded),
-    (None, a_broker_is_healed_without_racks),
-    (Some("a,b,c,d,e,f"), the_only_broker_of_a_rack_is_not_healed),
+    (&[], a_broker_is_healed_without_racks),
+    (&[("broker.rack", "a,b,c,d,e,f")], the_only_broker_of_a_rack_is_not_healed),
+    (&[("log.segment.delete.delay.ms", "500")], a_full_disk_is_relieved),
+    (&[("log.dirs", "/data,/second")], the_replicas_of_a_failed_disk_are_made_again),
+    (&[], what_is_left_of_one_loss_does_not_block_the_next),
 ];
 
 /// Runs the scenario.
@@ -54,8 +62,8 @@ const STORIES: [(Option<&str>, Story); 8] = [
 /// # Errors
 /// An invariant is violated, or the cluster does not do what the story expects.
 pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
-    let (racks, story) = STORIES[world.seed() as usize % STORIES.len()];
-    let mut run = Run::start(world, racks)?;
+    let (settings, story) = STORIES[world.seed() as usize % STORIES.len()];
+    let mut run = Run::start(world, settings)?;
     story(&mut run)?;
     run.stop_load()?;
     let reader = run.clients();
@@ -161,6 +169,50 @@ fn a_filling_disk_is_relieved(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
+fn a_full_disk_is_relieved(run: &mut Run) -> Result<()> {
+    run.set(Owner::AllBrokers, "chronik.balance", "advise")?;
+    run.set(Owner::AllBrokers, "chronik.balance.min.bytes.per.second", "1000000")?;
+    run.start_load();
+    run.pass(WINDOW * 2)?;
+    let disk = run.tools.cluster().nodes[&NodeId(1)].disk.clone();
+    // At first the broker makes room by itself, from its journal and its reserve.
+    for _ in 0..4 {
+        disk.set_capacity(disk.used_bytes());
+        run.pass(WINDOW / 4)?;
+    }
+    run.expect("the disk is full", |state| !are_whole(state))?;
+    run.set(Owner::AllBrokers, "chronik.balance", "auto")?;
+    run.expect_whole_and_writable()
+}
+
+fn the_replicas_of_a_failed_disk_are_made_again(run: &mut Run) -> Result<()> {
+    run.set(Owner::AllBrokers, "chronik.balance.min.bytes.per.second", "1000000")?;
+    run.start_load();
+    run.pass(WINDOW)?;
+    let failure = Failure::Error(ErrorKind::Other);
+    let fault = Fault { operation: None, path: "/second".to_owned(), after: 0, times: u64::MAX, failure };
+    run.tools.cluster().nodes[&NodeId(1)].disk.inject(fault);
+    run.expect("the disk has failed", |state| !are_whole(state))?;
+    run.expect_rest(HEAL_DELAY * 3 / 4)?;
+    run.expect_whole_and_writable()?;
+    ensure!(partitions(&run.state()).any(|it| it.isr.contains(&NodeId(1))), "the other disk was emptied too");
+    Ok(())
+}
+
+fn what_is_left_of_one_loss_does_not_block_the_next(run: &mut Run) -> Result<()> {
+    run.set(Owner::AllBrokers, "chronik.balance.exclude", "pinned")?;
+    create(&mut run.admin, "scratch", vec![vec![1]])?;
+    create(&mut run.admin, "pinned", vec![vec![1, 3]])?;
+    run.write_some()?;
+    for id in [1, 2] {
+        run.kill(id);
+        run.expect("the broker is healed", |state| {
+            partitions(state).all(|it| !it.replicas.contains(&NodeId(id)))
+        })?;
+    }
+    Ok(())
+}
+
 fn a_new_broker_fills_unless_the_topic_is_excluded(run: &mut Run) -> Result<()> {
     run.write_some()?;
     run.set(Owner::AllBrokers, "chronik.balance.exclude", "ord*")?;
@@ -182,6 +234,27 @@ fn hot(state: &ClusterState) -> [&Partition; 2] {
     HOT.map(|index| partitions(state).nth(index as usize).expect("the topic exists"))
 }
 
+fn are_whole(state: &ClusterState) -> bool {
+    partitions(state).all(|it| it.isr.len() == 3 && it.replicas.len() == 3)
+}
+
+/// Creates a topic whose partitions have these replicas.
+fn create(admin: &mut Client, name: &str, lists: Vec<Vec<i32>>) -> Result<()> {
+    let assignments = lists.into_iter().zip(0..).map(|(ids, index)| CreatableReplicaAssignment {
+        partition_index: PartitionIndex(index),
+        broker_ids: ids.into_iter().map(NodeId).collect(),
+    });
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: assignments.collect(),
+        ..Default::default()
+    };
+    admin.call_any(7, |_| CreateTopicsRequest { topics: vec![topic], ..Default::default() })?;
+    Ok(())
+}
+
 fn are_apart(state: &ClusterState) -> bool {
     let [one, other] = hot(state);
     one.replicas.iter().all(|id| !other.replicas.contains(id))
@@ -195,7 +268,7 @@ struct Run {
 }
 
 impl Run {
-    fn start(world: &World, racks: Option<&str>) -> Result<Run> {
+    fn start(world: &World, own: Settings) -> Result<Run> {
         let node = |id| NodePlan {
             id: NodeId(id),
             is_broker: id <= 7,
@@ -212,7 +285,7 @@ impl Run {
             ("replica.fetch.max.bytes", "1000"),
         ];
         plan.common.extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        plan.common.extend(racks.map(|racks| ("broker.rack".to_owned(), racks.to_owned())));
+        plan.common.extend(own.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
         let mut cluster = Cluster::new(world, plan)?;
         let spare = cluster.nodes.remove_entry(&NodeId(7));
         cluster.start_all()?;
@@ -220,18 +293,8 @@ impl Run {
         cluster.nodes.extend(spare);
         let tools = Tools::new(cluster);
         let mut admin = tools.client();
-        let assignment = |index| CreatableReplicaAssignment {
-            partition_index: PartitionIndex(index),
-            broker_ids: (0..3).map(|at| NodeId(1 + (index / 2 + at) % 3 + index % 2 * 3)).collect(),
-        };
-        let topic = CreatableTopic {
-            name: TOPIC.into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: (0..PARTITIONS).map(assignment).collect(),
-            ..Default::default()
-        };
-        admin.call_any(7, |_| CreateTopicsRequest { topics: vec![topic], ..Default::default() })?;
+        let replicas = |index: i32| (0..3).map(|at| 1 + (index / 2 + at) % 3 + index % 2 * 3).collect();
+        create(&mut admin, TOPIC, (0..PARTITIONS).map(replicas).collect())?;
         Ok(Run { tools, admin, records: Oracle::default(), producers: None })
     }
 
@@ -285,6 +348,14 @@ impl Run {
         self.tools
             .cluster()
             .expect_within(WINDOW * 6, what, |cluster| is_so(&cluster.invariants.balancing.state))
+    }
+
+    fn expect_whole_and_writable(&self) -> Result<()> {
+        self.expect("all partitions are whole", are_whole)?;
+        let acked = self.records.acked_count();
+        self.pass(WINDOW)?;
+        ensure!(self.records.acked_count() > acked, "no record is acknowledged");
+        self.expect("all partitions stay whole", are_whole)
     }
 
     fn expect_no_healing(&mut self, because: &str) -> Result<()> {

@@ -9,11 +9,11 @@ mod layout;
 use std::collections::BTreeSet;
 
 pub use chronik_calls::balance::Status;
-use chronik_calls::{Call, DescribeBalancer, DescribeLoad};
+use chronik_calls::{Call, DescribeBalancer, DescribeDiskHealth, DescribeLoad};
 use chronik_config::{BalanceMode, matches_pattern};
-use chronik_metadata::cluster::{META_TOPIC, add_load};
+use chronik_metadata::cluster::{META_TOPIC, add_disk_health, add_load};
 use chronik_metadata::planner::{self, Cluster, Disk, Goal, Plan, State};
-use chronik_types::{Millis, Name};
+use chronik_types::{Millis, Name, NodeId};
 pub use figures::{FIGURES, Figure};
 pub use layout::{Reassignment, Reassignments, is_cordoned, layout, live_brokers};
 
@@ -27,6 +27,8 @@ pub struct Survey {
     /// `None` if the controller, or the broker that was asked, runs Kafka.
     pub status: Option<Status>,
     measured_ms: u64,
+    /// The brokers that have a failed log directory.
+    damaged: Vec<NodeId>,
 }
 
 /// What the automatic mode would do now.
@@ -60,13 +62,17 @@ impl Survey {
 
     fn of(client: &mut Client, mut cluster: Cluster) -> Result<Survey, Error> {
         let Some(status) = ask_controller(client, &DescribeBalancer {})? else {
-            return Ok(Survey { cluster, status: None, measured_ms: 0 });
+            return Ok(Survey { cluster, status: None, measured_ms: 0, damaged: Vec::new() });
         };
         let load = ask_controller(client, &DescribeLoad {})?.unwrap_or_default();
         add_load(&mut cluster, &load);
-        // A new controller knows the disks before it knows any rate.
+        let disks = ask_controller(client, &DescribeDiskHealth {})?.unwrap_or_default();
         for broker in &mut cluster.brokers {
+            // A new controller knows the disks before it knows any rate.
             broker.is_measured &= load.measured_ms > 0;
+            if let Some(health) = disks.get(&broker.id) {
+                add_disk_health(broker, health);
+            }
         }
         cluster.rate_min = status.rate_min;
         for topic in &mut cluster.topics {
@@ -74,7 +80,19 @@ impl Survey {
                 status.excluded_topics.iter().any(|pattern| matches_pattern(pattern, &topic.name));
             topic.leader_rack = status.leader_racks.get(&topic.id).map(|rack| Name::from(rack.as_str()));
         }
-        Ok(Survey { cluster, status: Some(status), measured_ms: load.measured_ms })
+        let damaged = disks.iter().filter(|(_, it)| it.volumes.has_failed_dir).map(|(id, _)| *id).collect();
+        Ok(Survey { cluster, status: Some(status), measured_ms: load.measured_ms, damaged })
+    }
+
+    /// Keeps plans from giving anything to the brokers with a failed log directory, and returns those. One could get a
+    /// partition that it still has in that directory, and would not start after the repair.
+    pub fn close_damaged_brokers(&mut self) -> &[NodeId] {
+        for broker in &mut self.cluster.brokers {
+            if broker.state == State::Open && self.damaged.contains(&broker.id) {
+                broker.state = State::Cordoned;
+            }
+        }
+        &self.damaged
     }
 
     pub fn is_in(&self, mode: BalanceMode) -> bool {
@@ -120,9 +138,11 @@ impl Advice {
             }
         }
         let mut survey = Survey::of(client, cluster)?;
-        for broker in &mut survey.cluster.brokers {
-            if survey.status.as_ref().is_some_and(|status| status.given_up.contains(&broker.id)) {
-                broker.state = State::GivenUp;
+        survey.close_damaged_brokers();
+        for &id in survey.status.iter().flat_map(|status| &status.given_up) {
+            match survey.cluster.brokers.iter_mut().find(|broker| broker.id == id) {
+                Some(broker) => broker.state = State::GivenUp,
+                None => survey.cluster.brokers.push(planner::Broker::new(id, None, State::GivenUp)),
             }
         }
         // The controller does not balance the change feed.

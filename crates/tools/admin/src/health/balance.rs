@@ -3,7 +3,7 @@
 //! An uneven cluster is not ill, so advice is a remark. A filling disk and a replica that stays lost are warnings.
 
 use chronik_config::BalanceMode;
-use chronik_metadata::planner::{Move, Plan, Reason};
+use chronik_metadata::planner::{Move, Plan, Reason, State};
 
 use super::{Finding, Severity};
 use crate::balance::{Advice, FIGURES};
@@ -17,27 +17,41 @@ pub fn balance(advice: &Advice) -> Vec<Finding> {
     if survey.is_in(BalanceMode::Off) {
         return Vec::new();
     }
-    let mut findings = vec![verdict(advice)];
+    let is_stuck = plan.moves.is_empty() && !(plan.blocked.is_empty() && plan.full_disks.is_empty());
+    let mut findings = if is_stuck { Vec::new() } else { vec![verdict(advice)] };
     if let Some(status) = survey.status.as_ref().filter(|_| survey.is_in(BalanceMode::Auto)) {
         if let Some(one) = status.moves.first() {
             let text = format!("the controller is moving {}", counted(status.moves.len(), "replica"));
             let example = format!("{}-{} because {}", one.topic, one.partition, one.reason);
             findings.push(Finding::fine(ABOUT, text).because(example));
         }
-        findings.extend(
-            status
-                .waits_because
-                .iter()
-                .map(|why| Finding::fine(ABOUT, "chronik.balance=auto waits").because(why)),
-        );
+        if let Some(why) = &status.waits_because {
+            findings.push(waiting(advice).because(why));
+        }
     }
     if let Some(first) = plan.blocked.first() {
         let text =
             format!("the lost replicas of {} cannot be made again", counted(plan.blocked.len(), "partition"));
-        let remedy = "start the missing broker, or add one in its rack";
+        let remedy = "start or repair the broker that had them, or add one in its rack";
         findings.push(Finding::warning(ABOUT, text, remedy).because(first.to_string()));
     }
+    for full in &plan.full_disks {
+        let remedy = "add a broker or grow the disk; `chronik cluster rebalance --disks` uses the broker's other disks";
+        findings.push(Finding::warning(ABOUT, full.to_string(), remedy));
+    }
     findings
+}
+
+/// A wait is a warning if it keeps the replicas of a broker that is down from being made again.
+fn waiting(Advice { survey, .. }: &Advice) -> Finding {
+    let cluster = &survey.cluster;
+    let down: Vec<_> = cluster.brokers.iter().filter(|it| it.state == State::Down).map(|it| it.id).collect();
+    let mut partitions = cluster.topics.iter().flat_map(|topic| &topic.partitions);
+    if !partitions.any(|it| it.replicas.iter().any(|id| down.contains(id))) {
+        return Finding::fine(ABOUT, "chronik.balance=auto waits");
+    }
+    let remedy = "start the brokers that are down, or `chronik cluster drain` those that are gone for good";
+    Finding::warning(ABOUT, "chronik.balance=auto waits, and does not replace the missing replicas", remedy)
 }
 
 fn verdict(Advice { survey, plan }: &Advice) -> Finding {
@@ -55,7 +69,8 @@ fn verdict(Advice { survey, plan }: &Advice) -> Finding {
             format!("moving {} would relieve the busiest brokers: {}", cost(plan), gains.join(", ")),
         )
     };
-    if plan.moves.iter().any(|one| matches!(one.reason, Reason::FillingDisk { .. })) {
+    if plan.moves.iter().any(|one| matches!(one.reason, Reason::FillingDisk { .. } | Reason::Offline { .. }))
+    {
         finding.severity = Severity::Warning;
     }
     finding.remedy.push_str("see the moves with `chronik cluster rebalance`");

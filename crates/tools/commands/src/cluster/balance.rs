@@ -211,17 +211,32 @@ pub fn rebalance(arguments: &Rebalance, printer: &mut Printer) -> Result<()> {
 /// Balances the live brokers that are not cordoned.
 pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let mut client = execution.connect.client();
-    let survey = Survey::ask(&mut client)?;
-    let cluster = &survey.cluster;
+    let mut survey = Survey::ask(&mut client)?;
     printer.line(survey.basis())?;
-    for id in in_state(cluster, State::Cordoned) {
+    for id in in_state(&survey.cluster, State::Cordoned) {
         note!(
             "left out: node {id}, which is cordoned; `chronik cluster uncordon {id}` lets it take replicas"
         );
     }
-    let plan = Plan::new(cluster, planner::plan(cluster, Goal::Balance));
+    for id in survey.close_damaged_brokers() {
+        note!(
+            "left out: node {id}, which has a failed log directory; repair that, or remove it from log.dirs"
+        );
+    }
+    let cluster = &survey.cluster;
+    let mut planned = planner::plan(cluster, Goal::Balance);
+    let heals = planned.moves.iter().any(|one| matches!(one.reason, planner::Reason::Offline { .. }));
+    if let Some(first) = std::mem::take(&mut planned.blocked).first() {
+        note!("warning: lost replicas cannot be made again; for example, {first}");
+    }
+    for full in &planned.full_disks {
+        note!("warning: {full}");
+    }
+    let plan = Plan::new(cluster, planned);
     let is_done = run(execution, &mut client, printer, cluster, &plan, |_| ())?;
-    if is_done {
+    if is_done && heals {
+        printer.line("lost replicas have been made again; run this again to even out the brokers")?;
+    } else if is_done {
         printer.line("replicas and leaderships are spread evenly, as far as load, racks and disks allow")?;
     }
     Ok(())

@@ -1,0 +1,94 @@
+//! The health of a running broker, by disk and by replica.
+//!
+//! The metadata says which replicas are offline, whatever the cause: a failed, full or hanging disk, or a log that cannot
+//! be opened. It is looked at with each of the broker's reports, outside the quorum's lock. The broker's partitions are
+//! visited only while some are out of sync, or one of several volumes is filling.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_calls::balance::{DiskHealth, Report, Volumes};
+use chronik_metadata::cluster::{ClusterState, Partition, PartitionKey, UNAVAILABLE_DIRECTORY};
+use chronik_metadata::planner::Disk;
+use chronik_types::{NodeId, uuid_from_text};
+
+/// What was found at a broker's last report.
+#[derive(Default)]
+pub(super) struct BrokerDisks {
+    pub(super) health: DiskHealth,
+    /// When each offline replica was first seen to be so.
+    offline_since: BTreeMap<PartitionKey, Duration>,
+    /// The number of its volumes that are filling.
+    filling: usize,
+    /// Whether a replica is lost, or a volume is filling, that was not at the report before.
+    pub(super) has_worsened: bool,
+}
+
+/// Whether a broker's replica is out of sync, in a directory that it cannot use.
+pub(super) fn is_offline(state: &ClusterState, partition: &Partition, id: NodeId) -> bool {
+    let located = || state.broker(id).zip(partition.directory(id));
+    !partition.isr.contains(&id) && located().is_some_and(|(broker, at)| !broker.has_online_directory(at))
+}
+
+impl BrokerDisks {
+    pub(super) fn offline_count(&self) -> usize {
+        self.offline_since.len()
+    }
+
+    pub(super) fn needs_repair(&self) -> bool {
+        self.filling > 0 || !self.health.lost.is_empty()
+    }
+
+    /// Returns the findings that follow these.
+    pub(super) fn next(
+        &self,
+        state: &ClusterState,
+        report: &Report,
+        volumes: Volumes,
+        heal_delay: Duration,
+        now: Duration,
+    ) -> BrokerDisks {
+        let id = report.broker;
+        let mut offline_since = BTreeMap::new();
+        if state.load_of(id).lagging > 0 {
+            for (topic, index, partition) in state.partitions_of(id) {
+                if partition.has_leader() && is_offline(state, partition, id) {
+                    let key = (topic.id, index);
+                    offline_since.insert(key, self.offline_since.get(&key).copied().unwrap_or(now));
+                }
+            }
+        }
+        let lost = offline_since.iter().filter(|(_, since)| now.saturating_sub(**since) >= heal_delay);
+        let lost = lost.map(|(key, _)| *key).collect();
+        let health = DiskHealth { filling: replicas_of_filling(state, id, &volumes), volumes, lost };
+        let whole = Disk::new(report.disks.total_bytes, report.disks.free_bytes);
+        let filling = health.filling.len().max(usize::from(whole.is_filling()));
+        let has_worsened = filling > self.filling
+            || health.lost.iter().any(|key| self.health.lost.binary_search(key).is_err());
+        BrokerDisks { health, offline_since, filling, has_worsened }
+    }
+}
+
+/// Returns [`DiskHealth::filling`]. The metadata does not say where a replica is that was handed over, as those on a full
+/// disk are. It counts for the volume with the least free space.
+fn replicas_of_filling(
+    state: &ClusterState,
+    id: NodeId,
+    volumes: &Volumes,
+) -> BTreeMap<usize, Vec<PartitionKey>> {
+    let all = volumes.online.iter().enumerate();
+    let filling = all.filter(|(_, it)| Disk::new(it.total_bytes, it.free_bytes).is_filling());
+    let mut replicas = BTreeMap::<usize, Vec<PartitionKey>>::new();
+    let fullest = filling.clone().min_by_key(|(_, volume)| volume.free_bytes);
+    let Some((fullest, _)) = fullest.filter(|_| volumes.online.len() > 1) else { return replicas };
+    let mut positions = BTreeMap::from([(UNAVAILABLE_DIRECTORY, fullest)]);
+    for (at, volume) in filling {
+        positions.extend(volume.directory_ids.iter().filter_map(|text| Some((uuid_from_text(text)?, at))));
+    }
+    for (topic, index, partition) in state.partitions_of(id) {
+        if let Some(at) = partition.directory(id).and_then(|directory| positions.get(&directory)) {
+            replicas.entry(*at).or_default().push((topic.id, index));
+        }
+    }
+    replicas
+}

@@ -1,0 +1,153 @@
+//! Decides when a load has lasted long enough to copy replicas for it.
+//!
+//! The first imbalance is corrected at once. Each further one shows that the load wanders, so the next must last longer
+//! without a break, and jobs that take turns soon move nothing. No imbalance has to last longer than it takes to repay
+//! its copies several times. Repairs and leaderships have no price.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use chronik_metadata::planner::Move;
+use chronik_types::NodeId;
+
+/// The windows for which an imbalance must last, by the number of recent corrections.
+const WAIT_WINDOWS: [u32; 5] = [0, 6, 36, 216, 1296];
+/// One correction is forgotten after so many windows without an imbalance. By default that is over a week.
+const FORGET_WINDOWS: u32 = 2304;
+/// Copies are repaid when the load that they shift has amounted to so many times their size.
+const REPAY_FACTOR: u64 = 4;
+
+/// What a plan would copy for the sake of load.
+#[derive(Default)]
+pub(super) struct Copies {
+    /// The bytes, by the broker that they relieve.
+    bytes: BTreeMap<NodeId, u64>,
+    /// The bytes per second that they shift.
+    rate: u64,
+}
+
+impl Copies {
+    pub(super) fn of(moves: &[Move]) -> Copies {
+        let mut copies = Copies::default();
+        for one in moves.iter().filter(|one| one.copies()) {
+            if let Some((broker, rate)) = one.reason.shifted_load() {
+                *copies.bytes.entry(broker).or_default() += one.bytes.unwrap_or(0);
+                copies.rate += rate;
+            }
+        }
+        copies
+    }
+
+    fn total_bytes(&self) -> u64 {
+        self.bytes.values().sum()
+    }
+}
+
+/// What the balancer remembers of its corrections.
+#[derive(Clone, Default)]
+pub(super) struct Price {
+    /// The brokers that take replicas.
+    brokers: BTreeSet<NodeId>,
+    /// An index of [`WAIT_WINDOWS`].
+    corrections: usize,
+    /// Since when every plan has wanted to relieve each broker.
+    overloaded_since: BTreeMap<NodeId, Duration>,
+    calm_since: Duration,
+    /// What the last correction had yet to copy when its plan was dropped.
+    credit_bytes: u64,
+}
+
+impl Price {
+    /// Starts afresh if brokers have come or gone, since the imbalance is then not of the load's making.
+    pub(super) fn set_brokers(&mut self, brokers: BTreeSet<NodeId>) {
+        if brokers != self.brokers {
+            *self = Price { brokers, ..Price::default() };
+        }
+    }
+
+    /// Notes the copies that a plan wants. Returns whether they are worth making now.
+    pub(super) fn admits(&mut self, copies: &Copies, window: Duration, now: Duration) -> bool {
+        let calm = now.saturating_sub(self.calm_since);
+        let forgotten = calm.div_duration_f64(window.saturating_mul(FORGET_WINDOWS)) as usize;
+        let since = |id: &NodeId| (*id, self.overloaded_since.get(id).copied().unwrap_or(now));
+        self.overloaded_since = copies.bytes.keys().map(since).collect();
+        if copies.bytes.is_empty() {
+            self.credit_bytes = 0;
+            return true;
+        }
+        self.corrections = self.corrections.saturating_sub(forgotten);
+        self.calm_since = now;
+        let repaid =
+            Duration::from_secs(copies.total_bytes().saturating_mul(REPAY_FACTOR) / copies.rate.max(1));
+        let wait = window.saturating_mul(WAIT_WINDOWS[self.corrections]).min(repaid);
+        let lasting = self.overloaded_since.iter().filter(|(_, since)| now.saturating_sub(**since) >= wait);
+        let lasting_bytes: u64 = lasting.map(|(id, _)| copies.bytes[id]).sum();
+        self.has_credit(copies) || lasting_bytes >= copies.total_bytes().div_ceil(2)
+    }
+
+    /// Notes that a plan with these copies is carried out.
+    pub(super) fn charge(&mut self, copies: &Copies) {
+        if !self.has_credit(copies) {
+            self.corrections = (self.corrections + 1).min(WAIT_WINDOWS.len() - 1);
+        }
+        self.credit_bytes = 0;
+        self.overloaded_since.clear();
+    }
+
+    /// Lets the next plan finish a correction that was interrupted with `bytes` left.
+    pub(super) fn refund(&mut self, bytes: u64) {
+        self.credit_bytes += bytes;
+    }
+
+    /// Allows for partitions that have grown meanwhile.
+    fn has_credit(&self, copies: &Copies) -> bool {
+        copies.total_bytes() <= self.credit_bytes + self.credit_bytes / 4
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+
+    const WINDOW: Duration = Duration::from_mins(5);
+    const LARGE: u64 = 1 << 40;
+
+    /// Returns the windows in which copies begin, while two brokers are overloaded in turn.
+    fn corrections(price: &mut Price, windows: Range<u32>, turn: u32, bytes: u64) -> Vec<u32> {
+        let mut begun = Vec::new();
+        for at in windows {
+            let copies =
+                Copies { bytes: [(NodeId((at / turn % 2).cast_signed()), bytes)].into(), rate: 1 << 20 };
+            if price.admits(&copies, WINDOW, WINDOW * at) {
+                price.charge(&copies);
+                begun.push(at);
+            }
+        }
+        begun
+    }
+
+    #[test]
+    fn jobs_that_take_turns_come_to_rest() {
+        for (turn, count) in [(4, 1), (12, 2), (144, 3), (1000, 4)] {
+            assert_eq!(corrections(&mut Price::default(), 0..20_000, turn, LARGE).len(), count);
+        }
+    }
+
+    #[test]
+    fn small_copies_wait_only_until_they_are_repaid() {
+        assert_eq!(corrections(&mut Price::default(), 0..10, 100, 150 << 20), [0, 3, 6, 9]);
+    }
+
+    #[test]
+    fn nothing_waits_after_an_interruption_a_new_broker_or_a_calm_week() {
+        let mut price = Price::default();
+        assert_eq!(corrections(&mut price, 0..10, 4, LARGE), [0]);
+        price.refund(LARGE);
+        assert_eq!(corrections(&mut price, 10..20, 4, LARGE), [10]);
+        price.set_brokers([NodeId(3)].into());
+        assert_eq!(corrections(&mut price, 20..30, 4, LARGE), [20]);
+        assert_eq!(corrections(&mut price, 3000..3010, 4, LARGE), [3000]);
+    }
+}
