@@ -138,6 +138,10 @@ pub fn process_usage(_pid: Option<Pid>) -> ProcessUsage {
     ProcessUsage::default()
 }
 
+pub fn memory_limit() -> Option<u64> {
+    None
+}
+
 /// # Errors
 /// Always `Unsupported`.
 pub fn limit_descriptors(_pid: Pid, _limit: Option<u64>) -> io::Result<()> {

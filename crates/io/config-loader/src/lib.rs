@@ -9,6 +9,7 @@ mod environment;
 mod hosts;
 mod jaas;
 mod kubernetes;
+mod memory;
 mod providers;
 mod review;
 mod settings;

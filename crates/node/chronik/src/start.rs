@@ -42,7 +42,12 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<()> {
     let _log = logging::begin(&arguments.log, std::io::stdout(), format)?;
     let file = arguments.file.clone().or_else(|| arguments.config.config.clone());
     let given = loader::Arguments { config: file, set: arguments.config.set.clone() };
-    let loaded = loader::load(&given)?;
+    let mut loaded = loader::load(&given)?;
+    if let Some(limit) = chronik_os::memory_limit() {
+        for setting in loaded.fit_memory(limit) {
+            tracing::info!(limit, %setting, "a budget follows the memory limit");
+        }
+    }
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
     }

@@ -2,7 +2,7 @@
 //!
 //! A client that fetches much and reads little holds memory until it disconnects. So each connection has its own limit,
 //! which starts small and grows as the client reads its responses; unread bytes count against the next response. Other
-//! connections are only limited once all together hold `ALL_BYTES_MAX`. One batch is always sent, so that every
+//! connections are only limited once all together hold their limit. One batch is always sent, so that every
 //! consumer makes progress.
 //!
 //! Records that are sent from their file count like those in memory. They also keep the file open, so their number is
@@ -20,7 +20,7 @@ use chronik_wire::file_range::{FileRange, Source};
 const FIRST_BYTES_MAX: usize = 1 << 20;
 /// The maximum limit per connection. More would not increase throughput.
 const BYTES_MAX: usize = 8 << 20;
-/// Once all connections together hold this much, responses are limited to `SMALL_BYTES`.
+/// At the latest when all connections together hold this much, responses are limited to `SMALL_BYTES`.
 const ALL_BYTES_MAX: usize = 512 << 20;
 const SMALL_BYTES: usize = 64 << 10;
 /// Unsent records may keep this fraction (1/n) of the cache of open files, and one connection's this fraction of that.
@@ -33,6 +33,8 @@ pub struct Unsent(Arc<All>);
 #[derive(Default)]
 struct All {
     bytes: AtomicUsize,
+    /// A limit below `ALL_BYTES_MAX`, for a node with little memory.
+    bytes_max: Option<usize>,
     files: AtomicUsize,
     files_max: usize,
 }
@@ -120,9 +122,11 @@ impl Drop for CountedFile {
 }
 
 impl Unsent {
-    /// Creates the counters of a node whose cache holds `open_files_max` files.
-    pub fn new(open_files_max: usize) -> Unsent {
-        Unsent(Arc::new(All { files_max: open_files_max / FILES_SHARE, ..All::default() }))
+    /// Creates the counters of a node whose cache holds `open_files_max` files. Responses get at most twice the
+    /// memory of requests, and so follow a container's limit too.
+    pub fn new(open_files_max: usize, request_bytes_max: Option<u64>) -> Unsent {
+        let bytes_max = request_bytes_max.map(|bytes| (bytes as usize).min(ALL_BYTES_MAX / 2) * 2);
+        Unsent(Arc::new(All { bytes_max, files_max: open_files_max / FILES_SHARE, ..All::default() }))
     }
 
     /// Creates the counter for a new connection whose records are always copied.
@@ -192,7 +196,11 @@ impl Unread {
             self.own.bytes_max.store(bytes_max, Ordering::Relaxed);
         }
         let room = bytes_max.saturating_sub(held);
-        if self.all.0.bytes.load(Ordering::Relaxed) < ALL_BYTES_MAX { room } else { room.min(SMALL_BYTES) }
+        if self.all.0.bytes.load(Ordering::Relaxed) < self.all.0.bytes_max.unwrap_or(ALL_BYTES_MAX) {
+            room
+        } else {
+            room.min(SMALL_BYTES)
+        }
     }
 }
 
@@ -230,7 +238,7 @@ mod tests {
 
     #[test]
     fn open_files_are_bounded_for_each_connection_and_for_the_node() {
-        let all = Unsent::new(64);
+        let all = Unsent::new(64, None);
         assert!(all.connection().file_permit().is_none());
         let take_all = |_| {
             let slow = all.connection_with_sendfile();

@@ -114,7 +114,7 @@ impl Node {
             produce_hooks,
             logins: Logins::default(),
             in_flight: InFlight::new(bytes_max.map_or(IN_FLIGHT_BYTES_MAX, |max| max as usize)),
-            unsent: Unsent::new(open_files_max),
+            unsent: Unsent::new(open_files_max, bytes_max),
             audited_reads: AuditedReads::default(),
             refusals: LineLimit::default(),
             quota_usage: QuotaUsage::default(),

@@ -190,7 +190,10 @@ pub fn run(arguments: &Arguments, output: Output) -> Result<ExitCode> {
         // Every node needs the registry, to validate records and to decide writes when it leads `_schemas`.
         settings
             .push(("chronik.registry.listener", format!("localhost:{}", if at == 0 { registry } else { 0 })));
-        let loaded = loader::load_settings(settings, &arguments.set)?;
+        let mut loaded = loader::load_settings(settings, &arguments.set)?;
+        if let Some(limit) = chronik_os::memory_limit() {
+            loaded.fit_memory(limit / ports.len() as u64);
+        }
         if at == 0 {
             if let Some(StoreConfig::Folder(folder)) = loaded.node.tier.as_ref().map(|tier| &tier.store) {
                 std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;

@@ -157,7 +157,9 @@ impl OffsetMap {
 
     fn grow(&mut self) {
         let slots_max = self.len_max + self.len_max / 10 + 2;
-        let slots = (self.slots.len() * 2).max(SLOTS_MIN).min(slots_max);
+        // The old table lives until the new one is filled, so the last step begins from a small one.
+        let doubled = (self.slots.len() * 2).max(SLOTS_MIN);
+        let slots = if doubled > slots_max / 3 { slots_max } else { doubled };
         if slots <= self.slots.len() {
             return;
         }
