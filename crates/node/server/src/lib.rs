@@ -193,7 +193,12 @@ async fn start(
     if let Some(page) = page {
         tracing::info!(address = %page.local_addr()?, "console at /, metrics page at /metrics");
         let page = TcpListener::from_std(page)?;
-        node.tasks().spawn(http::serve(page, Arc::clone(&node), console::open(&node)));
+        node.tasks().spawn(http::serve(
+            page,
+            Arc::clone(&node),
+            console::open(&node),
+            Arc::clone(&listeners),
+        ));
     }
     if let Some(page) = broker_state {
         node.tasks().spawn(page.serve(Arc::clone(&node)));

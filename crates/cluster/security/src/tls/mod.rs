@@ -5,6 +5,7 @@
 mod certificate;
 mod constraints;
 mod error;
+mod expiry;
 mod hash;
 mod jks;
 mod keys;

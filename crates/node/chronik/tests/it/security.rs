@@ -210,6 +210,11 @@ fn certificates_change_while_the_node_runs() {
     text(&secured.run("LOGIN", &bob, &["topic", "list"], ""));
     // An invalid store file is ignored. A valid one is picked up within a second or two.
     fs::write(&own, "no store").unwrap();
+    let page = secured.node.page("/metrics");
+    assert!(
+        page.contains("chronik_certificate_expiry_time_seconds{listener=\"LOGIN\"} 4951576723\n"),
+        "{page}"
+    );
     text(&secured.run("LOGIN", &bob, &["topic", "list"], ""));
     fs::copy(format!("{FIXTURES}/keytool.p12"), &own).unwrap();
     let is_renewed = || {

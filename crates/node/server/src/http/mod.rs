@@ -35,6 +35,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tower_service::Service;
 
+use crate::listener::listeners::Listeners;
 use http_access::may_see_names;
 use kafka_names::KafkaNames;
 use page_listener::{ConsoleKeys, PageListener};
@@ -42,16 +43,22 @@ use page_listener::{ConsoleKeys, PageListener};
 /// What the requests for the metrics page share.
 struct Scrapes {
     node: Arc<Node>,
+    listeners: Arc<Listeners>,
     kafkas: Option<KafkaNames>,
     /// Held while the metrics page is rendered.
     rendering: Mutex<()>,
 }
 
 /// Serves the HTTP endpoints, including before the node has joined its cluster.
-pub(crate) async fn serve(listener: TcpListener, node: Arc<Node>, console: Arc<Console>) {
+pub(crate) async fn serve(
+    listener: TcpListener,
+    node: Arc<Node>,
+    console: Arc<Console>,
+    listeners: Arc<Listeners>,
+) {
     let options = node.options();
     let kafkas = options.has_kafka_metrics.then(|| KafkaNames::new(options.is_broker, options.is_controller));
-    let scrapes = Arc::new(Scrapes { node: Arc::clone(&node), kafkas, rendering: Mutex::new(()) });
+    let scrapes = Arc::new(Scrapes { node: Arc::clone(&node), listeners, kafkas, rendering: Mutex::new(()) });
     let routes = Router::new()
         .route("/metrics", get(scrape).with_state(scrapes))
         .route("/healthz", get(healthz))
@@ -104,22 +111,24 @@ async fn scrape(
     Extension(from): Extension<IpAddr>,
     request: Parts,
 ) -> Response {
-    let Scrapes { node, kafkas, rendering } = &*scrapes;
+    let Scrapes { node, rendering, .. } = &*scrapes;
     // The page grows with the cluster, so render it for one request at a time, and without blocking other tasks on this
     // thread.
     let _rendering = rendering.lock().await;
     let lag = if may_see_names(node, &request, from) { Some(node.lag_metrics().await) } else { None };
-    tokio::task::block_in_place(|| metrics(node, kafkas.as_ref(), &request.headers, lag))
+    tokio::task::block_in_place(|| metrics(&scrapes, &request.headers, lag))
 }
 
 /// Renders the metrics page. `lag` is `None` for a request that may not see names.
-fn metrics(node: &Node, kafkas: Option<&KafkaNames>, asked: &HeaderMap, lag: Option<Page>) -> Response {
+fn metrics(scrapes: &Scrapes, asked: &HeaderMap, lag: Option<Page>) -> Response {
+    let Scrapes { node, listeners, kafkas, .. } = scrapes;
     let with_names = lag.is_some();
     let mut page = lag.unwrap_or_default();
     if with_names {
         page.append(node.client_metrics());
     }
     page.append(process_metrics::page());
+    page.append(listeners.metrics(&node.config()));
     page.append(node.measure());
     if let Some(kafkas) = kafkas {
         kafkas.add(&mut page, node);

@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use chronik_broker::Node;
 use chronik_config::{BrokerConfig, Finding, Layers, ListenerConfig, Occasion, Severity, Validator};
 use chronik_config_loader::validate::{OpenListener, validate};
+use chronik_runtime::metrics::{Family, Page};
 use chronik_runtime::tasks::Tasks;
 use chronik_wire::Listener;
 use parking_lot::Mutex;
@@ -40,6 +41,20 @@ impl Listeners {
     /// Returns the broker or the controller listeners.
     pub(crate) fn of(&self, kind: Listener) -> Vec<Arc<BoundListener>> {
         self.0.lock().iter().filter(|bound| bound.kind() == kind).cloned().collect()
+    }
+
+    /// Returns when the certificates expire that new connections get. Those may be older than their files. Blocks.
+    pub(crate) fn metrics(&self, now: &BrokerConfig) -> Page {
+        let all = self.0.lock().clone();
+        let mut page = Page::default();
+        let help = "When the first certificate of a listener's chain expires, since 1970";
+        let mut family = Family::new(&mut page, "chronik_certificate_expiry_time_seconds", help);
+        for bound in all {
+            if let Some(end) = bound.stores(now).and_then(|stores| stores.expires_at()) {
+                family.sample(&[("listener", &bound.configured.listener)], end.0 / 1000);
+            }
+        }
+        page
     }
 
     /// Returns a validator that runs [`validate`] against this node's open listeners. It also binds each new listener's
