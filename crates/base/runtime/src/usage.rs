@@ -22,11 +22,25 @@ crate::metrics! {
     }
 }
 
+crate::metrics! {
+    /// What a log directory keeps until an operator removes it.
+    #[derive(Debug)]
+    pub struct SetAsideUsage {
+        pub path: String;
+        pub truncated_files: u64 = "chronik_log_dir_truncated_files", "Files with truncated records";
+        pub truncated_bytes: u64 = "chronik_log_dir_truncated_bytes", "Size of the files with truncated records";
+        pub stray_logs: u64 = "chronik_log_dir_stray_logs", "Logs that were set aside as stray";
+        pub stray_bytes: u64 = "chronik_log_dir_stray_bytes", "Size of the stray logs";
+    }
+}
+
 /// What the latest scrape or check has found.
 #[derive(Debug, Default)]
 pub struct Usage {
     /// The log directories, as of the latest scrape.
     pub dirs: Mutex<Vec<DirUsage>>,
+    /// What they have set aside, as of the latest retention check.
+    pub set_aside: Mutex<Vec<SetAsideUsage>>,
     /// The blocked segments, as of the latest retention check.
     pub blocked_retention: Mutex<BlockedRetention>,
     /// The replicas that cannot be served, each with the reason, as of the latest scrape.
@@ -38,6 +52,12 @@ impl Usage {
         for metric in DirUsage::METRICS {
             let mut family = Family::new(page, metric.name, metric.help);
             for dir in &*self.dirs.lock() {
+                family.sample(&[("dir", &dir.path)], (metric.read)(dir));
+            }
+        }
+        for metric in SetAsideUsage::METRICS {
+            let mut family = Family::new(page, metric.name, metric.help);
+            for dir in &*self.set_aside.lock() {
                 family.sample(&[("dir", &dir.path)], (metric.read)(dir));
             }
         }

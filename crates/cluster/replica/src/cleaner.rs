@@ -14,14 +14,16 @@ use arc_swap::ArcSwap;
 use chronik_config::{BrokerConfig, CleanerConfig};
 use chronik_log::disk::scheduler;
 use chronik_log::{Cleaning, LogError, LogToClean, OffsetMap, Step};
+use chronik_records::internal::tier::METADATA_TOPIC;
 use chronik_runtime::blocking;
 use chronik_runtime::clocks::Clocks;
 use chronik_runtime::env::{Env, Urgency};
 use chronik_runtime::metrics::Metrics;
 use chronik_runtime::tasks::Tasks;
-use chronik_types::{Millis, PartitionIndex, TopicId};
+use chronik_types::{Millis, Offset, PartitionIndex, TopicId};
 use parking_lot::Mutex;
 
+use crate::catalog_rules::CatalogRules;
 use crate::checkpoints::Checkpoints;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
@@ -31,6 +33,9 @@ use crate::schedule::{Next, Work};
 /// How often a throttled cleaner looks whether its limit has been raised, or it keeps deleted segments open.
 const THROTTLE_RECHECK: Duration = Duration::from_secs(1);
 
+/// Says whether all replicas of a partition are in sync, and on brokers that compact it as this one does.
+pub type IsInStep = Box<dyn Fn(TopicId, PartitionIndex) -> bool + Send + Sync>;
+
 /// The log cleaner, which tracks the logs being cleaned and the uncleanable ones.
 pub struct Cleaner {
     env: Arc<dyn Env>,
@@ -39,6 +44,7 @@ pub struct Cleaner {
     metrics: Arc<Metrics>,
     checkpoints: Arc<Checkpoints>,
     clocks: Arc<Clocks>,
+    is_in_step: IsInStep,
     /// Held while a log is being chosen, until it is marked as being cleaned: two cleaners in one log would
     /// write the same files.
     choosing: Mutex<DirtyLogs>,
@@ -116,10 +122,11 @@ impl Cleaner {
         metrics: Arc<Metrics>,
         checkpoints: Arc<Checkpoints>,
         clocks: Arc<Clocks>,
+        is_in_step: IsInStep,
     ) -> Arc<Cleaner> {
         let choosing = Mutex::default();
         let state = Mutex::default();
-        Arc::new(Cleaner { env, tasks, config, metrics, checkpoints, clocks, choosing, state })
+        Arc::new(Cleaner { env, tasks, config, metrics, checkpoints, clocks, is_in_step, choosing, state })
     }
 
     /// Starts cleaning, unless it is switched off.
@@ -179,7 +186,7 @@ impl Cleaner {
             cleaning = back;
             let io_bytes = cleaning.take_io_bytes();
             self.metrics.cleaner_bytes.inc_by(io_bytes);
-            let stays = partition.settings().topic.cleanup_compact
+            let stays = is_compacted(&partition)
                 && !partition.is_moving()
                 && !cleaning.has_lost_input()
                 && partition.with_log(|_, _| ()).is_some();
@@ -232,6 +239,15 @@ fn key(partition: &Partition) -> Key {
     (partition.topic_id, partition.name.partition)
 }
 
+fn is_catalog(partition: &Partition) -> bool {
+    &*partition.name.topic == METADATA_TOPIC
+}
+
+/// The catalog of tiered storage cannot have `cleanup.policy=compact`, since its records have no keys.
+fn is_compacted(partition: &Partition) -> bool {
+    partition.settings().topic.cleanup_compact || is_catalog(partition)
+}
+
 /// Computes how dirty a log is, if it may be compacted now, and when to look again. Blocks.
 fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(LogToClean, Rank)>, Next) {
     let settings = partition.settings();
@@ -239,8 +255,7 @@ fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(Log
         let state = cleaner.state.lock();
         state.in_progress.contains(&key(partition)) || state.uncleanable.contains(&key(partition))
     };
-    if !settings.topic.cleanup_compact || partition.dir().is_offline() || is_taken() || partition.is_moving()
-    {
+    if !is_compacted(partition) || partition.dir().is_offline() || is_taken() || partition.is_moving() {
         return (None, Next::Idle);
     }
     if partition.dir().is_hanging() {
@@ -304,10 +319,20 @@ fn begin(
         config.load_factor,
         cleaner.env.random(),
     );
-    let mut cleaning = partition.with_log(|log, _| log.begin_cleaning(log_to_clean, map, now)).flatten()?;
+    let first_dirty = if is_catalog(&partition) { Offset::ZERO } else { log_to_clean.first_dirty };
+    let range = LogToClean { first_dirty, ..*log_to_clean };
+    let mut cleaning = partition.with_log(|log, _| log.begin_cleaning(&range, map, now)).flatten()?;
     let lag_max = Duration::from_millis(cleaner.config.load().replication.lag_max_ms);
     if let Some(offset) = partition.lowest_fetch_offset(cleaner.env.elapsed(), lag_max) {
         cleaning.keep_deletes_from(offset);
+    }
+    if is_catalog(&partition) {
+        let deleted_before = Millis(now.0.saturating_sub(partition.settings().log.delete_retention_ms));
+        cleaning.judge_by(Box::new(CatalogRules::new(deleted_before, range.first_uncleanable)));
+        // Another replica may have the upload of a segment, and must still get its deletion from this one.
+        if !(cleaner.is_in_step)(partition.topic_id, partition.name.partition) {
+            cleaning.keep_deletes_from(Offset::ZERO);
+        }
     }
     let is_free = cleaner.state.lock().in_progress.insert(key(&partition));
     assert!(is_free, "a log is cleaned by one worker at a time");

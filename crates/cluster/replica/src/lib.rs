@@ -4,6 +4,7 @@
 //! [`checkpoints::Checkpoints`] writes the offsets that recovery starts from after a crash. The metadata image decides
 //! which broker leads a partition, but this crate does not read it: the broker sets the roles.
 
+mod catalog_rules;
 pub mod checkpoints;
 pub mod cleaner;
 pub mod closing;

@@ -59,6 +59,8 @@ struct Progress {
     last: Option<(Offset, Bytes)>,
     /// Whether `last` is from a snapshot, and has yet to be found in the partition.
     is_unconfirmed: bool,
+    /// Whether the catalog began as a snapshot.
+    is_resumed: bool,
     records_since_snapshot: usize,
     /// The catalog is loaded at this offset, once that is known.
     goal: Option<Offset>,
@@ -232,6 +234,17 @@ impl Tiering {
         if self.remote.followed(at, |followed| followed.next) != Some(fetched.from) {
             return;
         }
+        // Compaction may have removed the deletion of a segment that this catalog has. Only a reader that has just begun
+        // at the start of the partition is sure to find that record.
+        let has_gap = read.is_ok() && fetched.from.plus(values.len() as i64) < fetched.next;
+        if has_gap
+            && (progress.is_resumed || self.remote.followed(at, |it| it.current_at.is_some()) == Some(true))
+        {
+            tracing::info!(partition = %at, "{METADATA_TOPIC} has been compacted, and is read again");
+            (*progress, *must_restart) = (Progress::default(), true);
+            self.remote.update(at, std::mem::take);
+            return;
+        }
         let mut values = values.into_iter().filter_map(|(offset, value)| Some((offset, value?)));
         if progress.is_unconfirmed {
             let first = values.next();
@@ -317,8 +330,12 @@ impl Tiering {
         let found: Option<(Catalog, Position)> =
             found.filter(|(_, of)| (of.topic_id, of.index) == (topic, at));
         found.map_or_else(Default::default, |(catalog, Position { offset, value, .. })| {
-            let progress =
-                Progress { last: Some((offset, value)), is_unconfirmed: true, ..Progress::default() };
+            let progress = Progress {
+                last: Some((offset, value)),
+                is_unconfirmed: true,
+                is_resumed: true,
+                ..Progress::default()
+            };
             (Followed { catalog, next: offset, current_at: None }, progress)
         })
     }

@@ -352,6 +352,7 @@ impl LogDir {
         }
         let entries = disk.names(folder).context("list", folder)?;
         let names = || entries.iter().map(|entry| entry.name.as_str());
+        self.files.set_aside.note_found(folder, names());
         let metadata = read_text(&self.files, &folder.join(partition_metadata::NAME))?;
         let topic_id = metadata.and_then(|text| partition_metadata::parse(&text).ok());
         let folder =
@@ -503,7 +504,8 @@ impl LogDir {
         self.check_replayed(topic_partition)?;
         self.leave_journal([topic_partition])?;
         let renamed = self.rename(topic_partition, DirKind::Stray, unique)?;
-        if renamed.is_some() {
+        if let Some(path) = &renamed {
+            self.files.set_aside.note(path);
             self.sync_names()?;
         }
         Ok(renamed)

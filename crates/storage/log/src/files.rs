@@ -19,6 +19,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, File, Mode};
+use crate::set_aside::SetAside;
 use patient::RetryingDisk;
 
 /// The minimum limit on held files, however small the cache is.
@@ -38,6 +39,8 @@ pub struct Files {
     /// The number of files opened through this cache that are still open, in the cache or held elsewhere.
     held: Arc<AtomicUsize>,
     clock: Arc<Mutex<Clock>>,
+    /// What the logs have set aside.
+    pub set_aside: Arc<SetAside>,
 }
 
 /// An open file that counts toward the limit on held files.
@@ -125,7 +128,14 @@ impl Files {
     pub fn new(disk: Arc<dyn Disk>, idle_max: usize) -> Arc<Files> {
         let held_max = (2 * idle_max).max(HELD_MIN);
         let idle_max = idle_max.max(1);
-        Arc::new(Files { disk, idle_max, held_max, held: Arc::default(), clock: Arc::default() })
+        Arc::new(Files {
+            disk,
+            idle_max,
+            held_max,
+            held: Arc::default(),
+            clock: Arc::default(),
+            set_aside: Arc::default(),
+        })
     }
 
     /// Returns a view of this cache for operations that must not fail halfway. It ignores the limit on held files and
@@ -134,7 +144,14 @@ impl Files {
         let disk = self.waiting(u32::MAX);
         let held = Arc::clone(&self.held);
         let clock = Arc::clone(&self.clock);
-        Arc::new(Files { disk, idle_max: self.idle_max, held_max: usize::MAX, held, clock })
+        Arc::new(Files {
+            disk,
+            idle_max: self.idle_max,
+            held_max: usize::MAX,
+            held,
+            clock,
+            set_aside: Arc::clone(&self.set_aside),
+        })
     }
 
     /// Returns a separate cache for a log that must keep working when descriptors run out. It keeps up to 128 idle
@@ -148,6 +165,7 @@ impl Files {
             held_max: usize::MAX,
             held,
             clock,
+            set_aside: Arc::clone(&self.set_aside),
         })
     }
 

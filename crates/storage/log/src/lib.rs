@@ -32,13 +32,14 @@ mod log;
 mod options;
 mod producers;
 mod segment;
+mod set_aside;
 mod summaries;
 
 pub use bounds::{Bounds, LogBounds};
 pub use checkpoint::{CheckpointFile, CheckpointText, MetaProperties};
 pub use clean::{
     Cleaned, Cleaning, Feed, Input, OffsetMap, Recalled, RemoteCleaning, Staged, Staging, StagingArea, Step,
-    staging_room,
+    ValueRules, Verdict, staging_room,
 };
 pub use dir::{Found, FoundLog, LogDir};
 pub use dir_name::{DirKind, DirName};
@@ -59,4 +60,5 @@ pub use producers::{
     Circumstances, ProducerError, ProducerSummary, REORDERING_MAX, only_open_transactions, open_transactions,
 };
 pub use segment::AbortedSearch;
+pub use set_aside::{SetAside, SetAsideSizes};
 pub use summaries::{Stamps, Summaries, Summary};

@@ -13,7 +13,7 @@ use chronik_log::Files;
 use chronik_quorum::reserve::Reserve;
 use chronik_quorum::{ImageLoader, Quorum};
 use chronik_replica::checkpoints::Checkpoints;
-use chronik_replica::cleaner::Cleaner;
+use chronik_replica::cleaner::{Cleaner, IsInStep};
 use chronik_replica::fetch_sessions::FetchSessions;
 use chronik_replica::partitions::Partitions;
 use chronik_replica::settings::Settings;
@@ -151,6 +151,7 @@ impl BrokerCore {
             Arc::clone(&metrics),
             Arc::clone(&checkpoints),
             Arc::clone(&clocks),
+            is_in_step(Arc::clone(&quorum)),
         );
         let limits = config.load_full();
         let cluster = Arc::new(Cluster {
@@ -213,4 +214,14 @@ impl BrokerCore {
         });
         Ok(BrokerCore { cluster, replicas, coordinators, lifecycle })
     }
+}
+
+fn is_in_step(quorum: Arc<Quorum>) -> IsInStep {
+    Box::new(move |topic, index| {
+        let image = quorum.image();
+        image.state.find((topic, index)).is_some_and(|(_, _, partition)| {
+            partition.isr.len() == partition.replicas.len()
+                && partition.isr.iter().filter_map(|id| image.state.broker(*id)).all(|it| it.is_chronik())
+        })
+    })
 }

@@ -12,13 +12,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_config::BrokerConfig;
-use chronik_log::{Journal, LogError, Offload, RetentionBlock};
+use chronik_log::{Journal, LogError, Offload, RetentionBlock, SetAsideSizes};
 use chronik_replica::partition::{Partition, persist_starts, sync_together};
 use chronik_replica::removal::remove_later;
 use chronik_replica::schedule::{Next, Work};
 use chronik_runtime::blocking;
 use chronik_runtime::env::Urgency;
-use chronik_runtime::usage::BlockedRetention;
+use chronik_runtime::usage::{BlockedRetention, SetAsideUsage};
 use chronik_runtime::wait::{Wait, unless};
 use chronik_types::{ErrorCode, Millis};
 
@@ -148,6 +148,19 @@ fn retention(replicas: &Arc<Replicas>) {
         }
     }
     *replicas.metrics.usage.blocked_retention.lock() = blocked;
+    measure_set_aside(replicas);
+}
+
+fn measure_set_aside(replicas: &Replicas) {
+    let dirs = replicas.dirs.iter().filter(|dir| !dir.data.is_unusable()).map(|dir| {
+        let files = dir.log_dir.files();
+        let SetAsideSizes { truncated_files, truncated_bytes, stray_logs, stray_bytes } =
+            files.set_aside.measure(&**files.disk(), dir.log_dir.path());
+        let path = dir.data.path.display().to_string();
+        SetAsideUsage { path, truncated_files, truncated_bytes, stray_logs, stray_bytes }
+    });
+    let measured = dirs.collect();
+    *replicas.metrics.usage.set_aside.lock() = measured;
 }
 
 fn remove_expired(replicas: &Replicas, partition: &Arc<Partition>, now: Millis) -> Result<(), LogError> {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::node::{Node, chronik, data_dir};
+use crate::node::{Node, chronik, data_dir, wait_until};
 use serde_json::Value;
 
 const REPORT: &str = r#"{"topic":"orders","topicId":"AAAAAAAAQACAAAAAAAAAAQ","partition":0,"firstOffset":2,"endOffset":4,
@@ -62,4 +62,30 @@ fn truncated_records_are_listed_printed_restored_and_deleted() {
     recover(&data, &["--delete"]);
     assert_eq!(recover(&data, &[]), "no truncated records were found\n");
     assert_eq!(node.stop().0, Some(0));
+}
+
+#[test]
+fn what_is_set_aside_is_counted_until_it_is_deleted() {
+    let (_dir, data) = data_dir();
+    let node = Node::start(&data, &[]);
+    node.run(&["produce", "orders"], "kept\n");
+    assert_eq!(node.stop().0, Some(0));
+    let segment = data.join("orders-0/00000000000000000000.log");
+    let stray = data.join("old-3.0123456789abcdef0123456789abcdef-stray");
+    fs::create_dir(&stray).unwrap();
+    fs::copy(&segment, stray.join("00000000000000000000.log")).unwrap();
+    for folder in [&stray, &data.join("orders-0")] {
+        fs::copy(&segment, folder.join("00000000000000000000-7.truncated")).unwrap();
+    }
+    let node = Node::start(&data, &["log.retention.check.interval.ms=50"]);
+    let counts = |count: u32| {
+        let page = node.page("/metrics");
+        let sample = |name| format!("chronik_log_dir_{name}{{dir=\"{}\"}} {count}\n", data.display());
+        page.contains(&sample("stray_logs")) && page.contains(&sample("truncated_files"))
+    };
+    wait_until("both are counted", || counts(1));
+    assert_eq!(recover(&data, &["--topic", "old", "--print"]).matches("kept").count(), 2);
+    assert_eq!(recover(&data, &["--delete"]), "deleted 2 files and 1 stray log\n");
+    wait_until("none is left", || counts(0));
+    assert_eq!(node.run(&["consume", "orders"], ""), "kept\n");
 }

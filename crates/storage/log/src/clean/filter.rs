@@ -15,6 +15,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use chronik_types::{Millis, Offset, ProducerId};
 
+use super::by_value::{ValueRules, Verdict};
 use super::offset_map::{KeyHash, OffsetMap};
 use super::transactions::Transactions;
 use crate::producers::LastRecord;
@@ -44,6 +45,7 @@ pub(crate) struct Rules {
     pub(crate) delete_retention_ms: i64,
     /// Tombstones and markers at or after this offset are kept, regardless of their delete horizon.
     pub(crate) keep_deletes_from: Offset,
+    pub(crate) by_value: Option<Box<dyn ValueRules>>,
 }
 
 /// What compaction writes in place of a batch.
@@ -70,7 +72,8 @@ impl Rules {
         let is_control = header.is_control();
         let is_over = if is_control { transactions.on_control(batch)? } else { transactions.on_data(header) };
         let drops_records = is_over && (!is_control || self.may_drop_deletes(header));
-        if drops_records || (!is_control && map.supersedes(header.base_offset(), header.last_offset())) {
+        let is_by_key = !is_control && self.by_value.is_none();
+        if drops_records || (is_by_key && map.supersedes(header.base_offset(), header.last_offset())) {
             return Ok(self.without_records(header, map.latest()));
         }
         let body = decompress(batch, DECOMPRESSED_MAX)?;
@@ -80,8 +83,11 @@ impl Rules {
         let mut records = HashedRecords::new(header, &body);
         while let Some(group) = records.next_group(map)? {
             for (record, hash) in group {
-                let keeps = is_control || self.keeps(record, *hash, header, map);
-                tombstones |= keeps && record.value.is_none();
+                let verdict = self.by_value.as_ref().map(|rules| rules.judge(record));
+                let keeps = is_control
+                    || verdict
+                        .map_or_else(|| self.keeps(record, *hash, header, map), |it| it != Verdict::Drop);
+                tombstones |= keeps && verdict.map_or(record.value.is_none(), |it| it == Verdict::Tombstone);
                 is_kept.push(keeps);
             }
         }
@@ -103,6 +109,20 @@ impl Rules {
             builder.push_kept(&record?);
         }
         Ok(Kept::Rewritten(builder.build()))
+    }
+
+    /// Shows the records of a batch to the rules that judge by value.
+    ///
+    /// Errors: the batch's content is malformed.
+    pub(super) fn note_values(&mut self, batch: Batch<'_>) -> Result<(), BatchError> {
+        let header = batch.header();
+        let is_past_horizon = self.may_drop_deletes(header);
+        let Some(rules) = self.by_value.as_mut().filter(|_| !header.is_control()) else { return Ok(()) };
+        let body = decompress(batch, DECOMPRESSED_MAX)?;
+        for record in Records::new(header, &body) {
+            rules.note(&record?, is_past_horizon);
+        }
+        Ok(())
     }
 
     /// Decides whether a batch with no retained records is dropped or kept as an empty batch.

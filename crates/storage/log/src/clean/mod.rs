@@ -6,6 +6,7 @@
 //! change meanwhile: a group that no longer matches it is not swapped in. The job can stop at any point without losing
 //! data.
 
+mod by_value;
 mod feed;
 mod filter;
 mod offset_map;
@@ -33,6 +34,7 @@ use crate::options::LogOptions;
 use crate::segment::{AbortedSearch, BatchScan, Kind, ScanError, SegmentFiles};
 use chronik_records::batch::{BatchError, Entry};
 
+pub use by_value::{ValueRules, Verdict};
 pub use feed::{Feed, Input};
 pub use offset_map::OffsetMap;
 pub use output::Cleaned;
@@ -140,6 +142,11 @@ impl Cleaning {
     /// be called before the first step.
     pub fn keep_deletes_from(&mut self, offset: Offset) {
         self.rules.keep_deletes_from = offset;
+    }
+
+    /// Lets `rules` decide instead of the records' keys. To be called before the first step.
+    pub fn judge_by(&mut self, rules: Box<dyn ValueRules>) {
+        self.rules.by_value = Some(rules);
     }
 
     /// Runs the job for about `bytes` of I/O. Blocks, and needs no lock.
@@ -322,7 +329,9 @@ fn map_entry(
     if header.last_offset() < first_dirty {
         return Ok(true);
     }
-    if !is_aborted && !map_batch(batch, first_dirty, map)? {
+    if rules.by_value.is_some() {
+        rules.note_values(batch)?;
+    } else if !is_aborted && !map_batch(batch, first_dirty, map)? {
         return Ok(false);
     }
     map.reached(header.last_offset());

@@ -41,6 +41,7 @@ impl Log {
         self.flush_buffer()?;
         let path = self.truncated_file(from, epoch);
         let file = self.files.disk().open(&path, Mode::Truncate).context("create", &path)?;
+        self.files.set_aside.note(&self.dir);
         let mut flush = self.flush_from(usize::MAX);
         flush.others.push(path.clone());
         Ok(TruncatedFile { flush, path, file, bytes: 0 })

@@ -180,6 +180,7 @@ impl Log {
             now,
             delete_retention_ms: self.options.delete_retention_ms,
             keep_deletes_from: upper,
+            by_value: None,
         }
     }
 

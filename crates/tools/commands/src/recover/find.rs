@@ -3,8 +3,9 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
 use chronik_admin::history::batches;
+use chronik_log::DirName;
 use chronik_records::batch::{Record, Records, TimestampType, decompress};
 use chronik_types::Millis;
 use serde_json::Value;
@@ -12,11 +13,13 @@ use serde_json::Value;
 const SUFFIX: &str = ".truncated";
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
-/// The batches saved from one truncation: their file, and the details from its report.
+/// The batches saved from one truncation: their file, and the details from its report. Or a stray log.
 pub struct Truncated {
     pub path: PathBuf,
     /// The path of the report. `None` if the node crashed before writing it, in which case the log was not truncated.
     pub report: Option<PathBuf>,
+    /// The segments, if `path` is the folder of a stray log.
+    pub stray_segments: Option<Vec<PathBuf>>,
     pub topic: String,
     pub partition: i32,
     /// The first truncated offset.
@@ -39,7 +42,7 @@ impl Truncated {
     }
 }
 
-/// Returns all truncation files in these directories, sorted by partition and offset.
+/// Returns all truncation files and stray logs in these directories, sorted by partition and offset.
 pub fn find(dirs: &[PathBuf]) -> Result<Vec<Truncated>> {
     let mut found = Vec::new();
     for dir in dirs {
@@ -57,7 +60,7 @@ pub fn find(dirs: &[PathBuf]) -> Result<Vec<Truncated>> {
     Ok(found)
 }
 
-fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
+pub fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
     let what = || format!("list {}", dir.display());
     fs::read_dir(dir).with_context(what)?.map(|entry| Ok(entry.with_context(what)?.path())).collect()
 }
@@ -68,6 +71,7 @@ fn is_deleted(path: &Path) -> bool {
 }
 
 fn scan_dir(dir: &Path, found: &mut Vec<Truncated>) -> Result<()> {
+    found.extend(super::stray::describe(dir)?);
     for path in entries(dir)? {
         if path.is_file() && path.to_string_lossy().ends_with(SUFFIX) {
             let one = describe(&path).with_context(|| format!("read {}", path.display()))?;
@@ -81,10 +85,9 @@ fn describe(path: &Path) -> Result<Truncated> {
     let folder = std::path::absolute(path)?;
     let folder = folder.parent().and_then(Path::file_name).context("it is not in a folder")?;
     let folder = folder.to_string_lossy();
-    let Some((topic, partition)) = folder.rsplit_once('-') else {
-        bail!("{folder} is not a partition's folder")
-    };
-    let partition = partition.parse().with_context(|| format!("{folder} is not a partition's folder"))?;
+    let of = DirName::parse(&folder)
+        .with_context(|| format!("{folder} is not a partition's folder"))?
+        .topic_partition;
     let report = PathBuf::from(format!("{}.json", path.display()));
     let details: Option<Value> = match fs::read(&report) {
         Ok(bytes) => {
@@ -102,8 +105,9 @@ fn describe(path: &Path) -> Result<Truncated> {
         None => last_of(path)?.unwrap_or(first),
     };
     Ok(Truncated {
-        topic: topic.to_owned(),
-        partition,
+        stray_segments: None,
+        topic: of.topic.to_string(),
+        partition: of.partition.0,
         first,
         end,
         high_watermark: number("highWatermark"),
@@ -116,7 +120,7 @@ fn describe(path: &Path) -> Result<Truncated> {
     })
 }
 
-fn last_of(path: &Path) -> Result<Option<i64>> {
+pub fn last_of(path: &Path) -> Result<Option<i64>> {
     let file = File::open(path)?;
     let len = file.metadata()?.len();
     let mut end = None;
@@ -132,8 +136,17 @@ pub fn records(
     one: &Truncated,
     each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>,
 ) -> Result<()> {
-    let name = || one.path.display().to_string();
-    let file = File::open(&one.path).with_context(name)?;
+    let files = one.stray_segments.as_deref().unwrap_or(std::slice::from_ref(&one.path));
+    files.iter().try_for_each(|path| records_of(path, one.first, each))
+}
+
+fn records_of(
+    path: &Path,
+    first: i64,
+    each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>,
+) -> Result<()> {
+    let name = || path.display().to_string();
+    let file = File::open(path).with_context(name)?;
     let len = file.metadata().with_context(name)?.len();
     let read = batches(file, len, |batch, _, _| {
         let header = batch.header();
@@ -144,7 +157,7 @@ pub fn records(
         for record in Records::new(header, &body) {
             let record = record.map_err(|error| anyhow!("{error}"))?;
             // The first batch may start below the log start offset. Those records had already been deleted.
-            if record.offset.0 >= one.first {
+            if record.offset.0 >= first {
                 each(header.timestamp_type(), &record)?;
             }
         }

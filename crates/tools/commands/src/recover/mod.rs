@@ -1,11 +1,12 @@
 //! `chronik recover`: shows and restores records that were truncated because the leader, or the source of a mirror,
-//! did not have them.
+//! did not have them, and the records of stray logs.
 //!
 //! The command works on the files of a data directory, and is safe while the node runs: the node never touches a saved
 //! file again until its partition is deleted.
 
 mod find;
 mod replay;
+mod stray;
 
 use std::path::PathBuf;
 
@@ -37,7 +38,7 @@ pub struct Arguments {
     /// before
     #[arg(long, group = "action", value_name = "TOPIC")]
     to: Option<String>,
-    /// Delete the files permanently
+    /// Delete the files and the stray logs permanently
     #[arg(long, group = "action")]
     delete: bool,
     #[command(flatten)]
@@ -75,6 +76,7 @@ fn list(found: &[Truncated], printer: &mut Printer) -> Result<()> {
         .json("endOffset", |one| one.end)
         .json("highWatermark", |one| one.high_watermark)
         .json("committed", Truncated::was_committed)
+        .json("stray", |one| one.stray_segments.is_some())
         .json("reason", |one| &one.reason)
         .column("Partition", Cell::Text, |one| format!("{}-{}", one.topic, one.partition))
         .column("Offsets", Cell::Text, |one| format!("{}..{}", one.first, one.end - 1))
@@ -112,12 +114,20 @@ fn replay(arguments: &Arguments, topic: &str, found: &[Truncated], printer: &mut
 }
 
 fn delete(found: &[Truncated], printer: &mut Printer) -> Result<()> {
-    for one in found {
+    let (strays, files): (Vec<_>, Vec<_>) = found.iter().partition(|one| one.stray_segments.is_some());
+    for one in &files {
         for path in [Some(&one.path), one.report.as_ref()].into_iter().flatten() {
             std::fs::remove_file(path).with_context(|| format!("delete {}", path.display()))?;
         }
     }
+    for one in &strays {
+        std::fs::remove_dir_all(&one.path).with_context(|| format!("delete {}", one.path.display()))?;
+    }
     let paths: Vec<_> = found.iter().map(|one| one.path.to_string_lossy()).collect();
     printer.document(&json!({ "deleted": paths }))?;
-    printer.line(format!("deleted {}", counted(found.len(), "file")))
+    printer.line(format!(
+        "deleted {} and {}",
+        counted(files.len(), "file"),
+        counted(strays.len(), "stray log")
+    ))
 }

@@ -1,0 +1,87 @@
+//! What compaction removes from `__remote_log_metadata`: the records of remote segments whose deletion has finished
+//! (docs/design/tiered-storage.md).
+//!
+//! That takes two passes, so that nobody reads of a segment and then misses its deletion. The first drops the records of
+//! the upload, and keeps those of the deletion as tombstones. A later one drops these, after their delete horizon. No
+//! other record is touched, and none changes its offset, so Kafka reads what is left as it is.
+
+use std::collections::BTreeMap;
+
+use chronik_log::{ValueRules, Verdict};
+use chronik_records::batch::Record;
+use chronik_records::internal::tier::{self, SegmentId, SegmentState};
+use chronik_types::{Millis, Offset};
+
+/// The most deleted segments that one pass removes.
+const DELETED_MAX: usize = 250_000;
+
+/// The rules of one pass.
+#[derive(Debug)]
+pub(crate) struct CatalogRules {
+    /// Later deletions are left alone.
+    deleted_before: Millis,
+    /// The last offset of the pass. Its record stays, for readers that wait until they have seen the log's last record.
+    last: Offset,
+    /// The segments that exist so far, each with whether its deletion has begun.
+    existing: BTreeMap<SegmentId, bool>,
+    /// The offset at which each deletion has finished, and whether its tombstones may go. A restore can enter the same
+    /// segment again after that offset.
+    deleted: BTreeMap<SegmentId, (Offset, bool)>,
+}
+
+impl CatalogRules {
+    /// Returns the rules for a pass that ends before `end`.
+    pub(crate) fn new(deleted_before: Millis, end: Offset) -> CatalogRules {
+        CatalogRules {
+            deleted_before,
+            last: end.plus(-1),
+            existing: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+        }
+    }
+}
+
+impl ValueRules for CatalogRules {
+    fn note(&mut self, record: &Record<'_>, is_past_horizon: bool) {
+        match step_of(record) {
+            Some((id, SegmentState::CopyStarted)) => {
+                self.existing.entry(id).or_insert(false);
+            }
+            Some((id, SegmentState::DeleteStarted)) => {
+                self.existing.entry(id).and_modify(|is_deleting| *is_deleting = true);
+            }
+            // The catalog ignores the end of a deletion that has not begun.
+            Some((id, SegmentState::DeleteFinished)) if self.existing.get(&id) != Some(&false) => {
+                let has_upload = self.existing.remove(&id).is_some();
+                if record.timestamp < self.deleted_before && self.deleted.len() < DELETED_MAX {
+                    let (offset, may_go) = self.deleted.entry(id).or_insert((record.offset, true));
+                    *offset = record.offset;
+                    *may_go &= is_past_horizon && !has_upload;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn judge(&self, record: &Record<'_>) -> Verdict {
+        let Some((id, state)) = step_of(record).filter(|_| record.offset != self.last) else {
+            return Verdict::Keep;
+        };
+        match (self.deleted.get(&id).filter(|(offset, _)| record.offset <= *offset), state) {
+            (None, _) | (Some((_, false)), SegmentState::DeleteStarted) => Verdict::Keep,
+            (Some((_, false)), SegmentState::DeleteFinished) => Verdict::Tombstone,
+            (Some(_), _) => Verdict::Drop,
+        }
+    }
+}
+
+/// Returns the segment that a record is about, and the state that Kafka reads in it.
+fn step_of(record: &Record<'_>) -> Option<(SegmentId, SegmentState)> {
+    match tier::Record::decode(record.value?).ok()?? {
+        tier::Record::Segment(segment) | tier::Record::Abandon(segment) => {
+            Some((segment.id, SegmentState::CopyStarted))
+        }
+        tier::Record::Update(update) => Some((update.id, update.state)),
+        tier::Record::Store(_) => None,
+    }
+}
