@@ -102,7 +102,8 @@ def test_every_metric_in_the_rules_and_the_dashboard_is_served(broker):
     command(broker, "topic", "create", "later", "--config", "chronik.schedule.target=gone")
     command(broker, "topic", "delete", "gone")
     # The suites `mirror-tools`, `schedule-tools` and `table-tools` check the metrics of their features.
-    named = set(re.findall(r"(?:chronik|process)_(?!mirror_|schedule_|table_)\w+",
+    # The process tests check that of certificates, which needs TLS.
+    named = set(re.findall(r"(?:chronik|process)_(?!mirror_|schedule_|table_|certificate_)\w+",
                            RULES.read_text() + DASHBOARD.read_text()))
     proc.eventually(check)
 
@@ -115,9 +116,10 @@ def test_rules_are_valid_and_fire_as_expected():
 def test_every_rule_fires_for_the_cluster_that_has_its_cause(tmp_path):
     """In production every metric that a rule reads is wrong. In staging all are as in a healthy cluster."""
     named = set(re.findall(r"chronik_\w+", RULES.read_text())) | {"up"}
-    healthy = {"up": 1, "chronik_controller_active": 1, "chronik_log_dir_free_bytes": 50}
+    healthy = {"up": 1, "chronik_controller_active": 1, "chronik_log_dir_free_bytes": 50,
+               "chronik_certificate_expiry_time_seconds": 10**9}
     wrong = {"up": 0, "chronik_controller_active": 0, "chronik_log_dir_free_bytes": 5,
-             "chronik_table_interval_seconds": 60}
+             "chronik_table_interval_seconds": 60, "chronik_log_dir_truncated_bytes": 10**10}
     series = [{"series": 'up{job="chronik",namespace="lost",instance="a"}', "values": "0x70"}]
     for labelled in ['chronik_task_problems{task="mirror",area="writes"', 'chronik_task_problems{task="mirror"',
                      'chronik_task_problems{task="share-group",area="suspended"',

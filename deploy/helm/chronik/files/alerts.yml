@@ -313,6 +313,50 @@ groups:
         annotations:
           summary: "The catalog has lost segments of {{ $labels.topic }}: {{ $value }} offsets cannot be read"
           todo: "Delete nothing in the bucket; chronik tier rebuild --config FILE"
+  - name: chronik-upkeep
+    rules:
+      - alert: ChronikBalancerWaiting
+        expr: chronik_balance_waiting > 0
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "Automatic balancing has waited for an hour, and may not be healing either"
+          todo: "chronik doctor"
+      - alert: ChronikRepairBlocked
+        expr: chronik_balance_blocked > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Lost replicas cannot be made again, or a full disk cannot be relieved"
+          todo: "chronik doctor"
+      - alert: ChronikStrayLogs
+        expr: chronik_log_dir_stray_logs > 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.dir }} of {{ $labels.instance }} has {{ $value }} stray logs"
+          todo: "chronik recover {{ $labels.dir }}"
+      - alert: ChronikTruncatedFilesPileUp
+        expr: chronik_log_dir_truncated_bytes > 1e9 or chronik_log_dir_truncated_files > 10000
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Files with truncated records pile up in {{ $labels.dir }} of {{ $labels.instance }}"
+          todo: "chronik recover {{ $labels.dir }}"
+      - alert: ChronikCertificateExpiring
+        expr: chronik_certificate_expiry_time_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "A certificate of {{ $labels.listener }} on {{ $labels.instance }} has less than 14 days left"
+          todo: "Renew it in the key store"
+      - alert: ChronikCertificateAboutToExpire
+        expr: chronik_certificate_expiry_time_seconds - time() < 2 * 86400
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "A certificate of {{ $labels.listener }} on {{ $labels.instance }} has less than 2 days left"
+          todo: "Renew it in the key store"
   - name: chronik-mirrors
     rules:
       - alert: ChronikMirrorFailed
