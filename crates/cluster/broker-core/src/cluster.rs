@@ -156,6 +156,13 @@ impl Cluster {
         self.options.node_id
     }
 
+    /// Waits until this node's time may decide what has expired or is due.
+    pub async fn clock_trusted(&self) {
+        while !self.clocks.is_trusted(&*self.env) {
+            self.env.sleep(Duration::from_millis(self.options.heartbeat_interval_ms) / 4).await;
+        }
+    }
+
     /// Returns the effective configuration.
     pub fn config(&self) -> Arc<BrokerConfig> {
         self.config.load_full()

@@ -265,6 +265,9 @@ fn assess(cleaner: &Cleaner, partition: &Partition, now: Millis) -> (Option<(Log
 /// Picks the dirtiest log that is due for compaction and creates its job. Blocks.
 fn pick(cleaner: &Cleaner) -> Option<Job> {
     let mut dirty = cleaner.choosing.lock();
+    if !cleaner.clocks.is_trusted(&*cleaner.env) {
+        return None;
+    }
     let now = cleaner.clocks.now(&*cleaner.env);
     let partitions = cleaner.checkpoints.partitions();
     partitions.visit(Work::Compaction, now, |partition| {

@@ -131,6 +131,7 @@ async fn make_passes(
 ) -> Result<Infallible, Fault> {
     let schedules = &*handle.schedules;
     let cluster = &source.replicas.cluster;
+    cluster.clock_trusted().await;
     // The former leader's last checkpoint may not be committed yet.
     let offsets = source.offsets()?;
     source.commit(offsets.log_end).await?;

@@ -164,6 +164,7 @@ impl<'a> Committer<'a> {
 
     async fn run(mut self) -> Result<Infallible, Failure> {
         let tables = self.tables;
+        tables.cluster.clock_trusted().await;
         let mut event = Event::Done;
         let mut woken = self.handle.woken.next();
         loop {

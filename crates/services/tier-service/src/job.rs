@@ -90,6 +90,7 @@ impl Job {
 
     async fn steps(&mut self) -> Result<Wish, Failure> {
         self.tiering.catch_up(&self.id, self.memory.since).await?;
+        self.tiering.cluster.clock_trusted().await;
         let settings = self.partition.settings();
         if let Some(epoch) = self.leads {
             if settings.topic.writer == Writer::Restore {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_metadata::cluster::{Heartbeat, LogEnd};
+use chronik_runtime::clocks::Reporters;
 use chronik_runtime::health::{Assessment, Report};
 use chronik_types::{Millis, Offset};
 use chronik_wire::messages::broker_heartbeat_request::ReplicaLogEnd;
@@ -68,7 +69,8 @@ impl ControllerRequest for BrokerHeartbeatRequest {
                 suspected_brokers: assessment.suspects.iter().copied().collect(),
                 is_unreachable: assessment.is_unreachable,
                 metadata_end_offset: failure_timeout.map_or(Offset(0), |_| cluster.image().end),
-                clock_ms: clock.map_or(0, |clock| clock.0),
+                // -1 tells a broker that has sent its clock to wait for the median.
+                clock_ms: clock.map_or(-i64::from(self.clock_ms > 0), |clock| clock.0),
                 ..Default::default()
             },
             Err(code) => BrokerHeartbeatResponse { error_code: code, ..Default::default() },
@@ -105,6 +107,16 @@ fn compare_clocks(cluster: &Cluster, request: &BrokerHeartbeatRequest) -> Option
     if request.clock_ms <= 0 || broker.is_none_or(|broker| broker.epoch != request.broker_epoch) {
         return None;
     }
-    let brokers = image.state.brokers().filter(|broker| broker.is_active()).count();
-    cluster.clocks.compare(&*cluster.env, request.broker_id, Millis(request.clock_ms), brokers)
+    let reporting = || image.state.brokers().filter(|broker| broker.is_chronik());
+    let brokers = Reporters {
+        controller: cluster.node_id(),
+        registered: reporting().count(),
+        active: reporting().filter(|broker| broker.is_active()).count(),
+    };
+    let median =
+        cluster.clocks.compare(&*cluster.env, request.broker_id, Millis(request.clock_ms), brokers)?;
+    if cluster.quorum.is_controlling() {
+        cluster.clocks.learn(&*cluster.env, median);
+    }
+    Some(median)
 }

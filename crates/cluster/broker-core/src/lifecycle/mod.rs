@@ -332,6 +332,8 @@ impl Lifecycle {
                 *self.cluster.health.assessment.lock() = Some((assessment(&answer), sent));
                 if answer.clock_ms > 0 {
                     self.cluster.clocks.learn(&*self.cluster.env, Millis(answer.clock_ms));
+                } else if answer.clock_ms == 0 {
+                    self.cluster.clocks.trust_own();
                 }
                 Some(answer)
             }
