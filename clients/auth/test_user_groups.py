@@ -248,7 +248,7 @@ def test_the_audit_log_has_values_and_readers_but_no_secret(module_servers, node
     log = module_servers.directory / "audit.log"
     run("topic create watched --config retention.ms=70000000")
     run("topic create unwatched")
-    run("topic alter watched --set retention.ms=80000000")
+    run("topic alter watched -y --set retention.ms=80000000")
     for topic in ("watched", "unwatched"):
         run(f"acl add Group:readers read topic:{topic}")
         run(f"produce {topic}", stdin="x\n")

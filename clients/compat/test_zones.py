@@ -159,6 +159,6 @@ def test_kafka_takes_back_a_node_with_both_settings(servers):
     former.stop()
     kafka = servers.successor(former, "kafka").start()
     assert "will be ignored: [replica.selector.class]" in kafka.output()
-    chronik("config", "set", "log.retention.ms=86400000", "-b", kafka.bootstrap)
-    chronik("topic", "alter", "led", "--set", "retention.ms=86400000", "-b", kafka.bootstrap)
+    chronik("config", "set", "log.retention.ms=86400000", "-y", "-b", kafka.bootstrap)
+    chronik("topic", "alter", "led", "--set", "retention.ms=86400000", "-y", "-b", kafka.bootstrap)
     chronik("config", "set", "--unset", "replica.selector.class", "-b", kafka.bootstrap)

@@ -62,7 +62,7 @@ def test_records_and_kafkas_settings_are_copied_and_ours_are_not(servers):
     mirror = start_mirror_maker(servers, source, targets)
     for name, target in targets.items():
         mirror.wait_until(f"{name} has the record", lambda target=target: has_copy(target), timeout=180, every=1)
-    command(source, "topic alter orders --set retention.ms=1d --set confluent.key.schema.validation=true")
+    command(source, "topic alter orders -y --set retention.ms=1d --set confluent.key.schema.validation=true")
     for name, target in targets.items():
         mirror.wait_until(f"{name} has the new retention", lambda target=target: (
             overrides(target, "source.orders").get("retention.ms") == "86400000"), every=0.5)

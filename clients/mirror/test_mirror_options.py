@@ -54,7 +54,7 @@ def test_new_topics_partitions_settings_and_log_starts_follow(servers):
     for topic in ("a-2", "b"):
         create_topic(source, topic)
     write(source, "a-1", 10)
-    chronik("topic", "alter", "a-1", "--partitions", 3, "--set", "retention.ms=7777777", "-b", source.bootstrap)
+    chronik("topic", "alter", "a-1", "--partitions", 3, "--set", "retention.ms=7777777", "-y", "-b", source.bootstrap)
     chronik("topic", "trim", "a-1", "--before", 4, "-p", 0, "--execute", "-b", source.bootstrap)
     mirror.wait_until("a-2 and two partitions have followed", lambda: len(mirror.partitions()) == 4)
     mirror.wait_until("the start has followed", lambda: offset(target, "a-1", 0, -2) == 4)

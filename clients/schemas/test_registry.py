@@ -447,7 +447,7 @@ def test_kafka_runs_on_the_directory_and_the_settings_survive(servers):
 
     kafka = servers.successor(node, "kafka").start()
     assert send(kafka, topic, good, b"plain") == [0, 0]
-    chronik("topic", "alter", topic, "--set", "retention.ms=1000000", "-b", kafka.bootstrap)
+    chronik("topic", "alter", topic, "--set", "retention.ms=1000000", "-y", "-b", kafka.bootstrap)
     assert len(list(client.read_messages(kafka.bootstrap, "_schemas"))) == 1
     # Kafka logs an error if it is stopped while it loads groups. These ids hash to all 50 partitions.
     ids, connection = [chr(code) for code in range(50, 100)], Connection(kafka.bootstrap)

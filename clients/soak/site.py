@@ -72,7 +72,7 @@ class Site:
         self.cluster.start()
         self.source = servers.broker(EXPIRY).start()
         (servers.directory / "password").write_text("secret")
-        self.run("topic alter __meta --set retention.bytes=200000")
+        self.run("topic alter __meta -y --set retention.bytes=200000")
         shares.configure(self.bootstrap, CLIENT_METRICS, "all", {"metrics": "org.apache.kafka.", "interval.ms": 10_000})
 
     def run(self, line, **process):

@@ -209,9 +209,9 @@ def test_a_table_is_filled_from_the_remote_part_and_survives_a_restore(servers):
     Catalog.of(old).wait_current(old.bootstrap, topic)
     assert_equal(duckdb, Catalog.of(old), topic, before := rows.expected(old.bootstrap, topic))
     # From here on only the table has the first records.
-    chronik("topic", "alter", topic, "--set", "retention.bytes=1", "-b", old.bootstrap)
+    chronik("topic", "alter", topic, "--set", "retention.bytes=1", "-y", "-b", old.bootstrap)
     proc.wait_until("records are deleted", lambda: tiering.offset(old.bootstrap, topic, tiering.EARLIEST) > 0)
-    chronik("topic", "alter", topic, "--set", "retention.bytes=987654321", "-b", old.bootstrap)
+    chronik("topic", "alter", topic, "--set", "retention.bytes=987654321", "-y", "-b", old.bootstrap)
     fill(old.bootstrap, topic)
     tiering.wait_offloaded(old.bootstrap, topic)
     proc.wait_until("the topic is saved", lambda: tiering.is_saved(servers, "987654321"))

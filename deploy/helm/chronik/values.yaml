@@ -139,6 +139,8 @@ insecure:
 
 # Topics, as in the file of `chronik apply`.
 topics: []
+# Let `topics` shorten the retention of a topic with records, or switch its compaction on. Otherwise the job fails.
+allowShorterRetention: false
 # SCRAM users, each with `name`, and `secretName` for a Secret with the key `password`.
 users: []
 # Groups of users, each with `name` and `members`, for ACLs whose user is Group:NAME.

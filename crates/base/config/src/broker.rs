@@ -22,6 +22,7 @@ settings! { Reader, Broker;
         pub network: NetworkConfig = NetworkConfig::read(read, &security),
         pub requests: RequestLimits = RequestLimits::read(read),
         pub topics: TopicCreation = TopicCreation::read(read),
+        pub undelete: crate::UndeleteConfig = crate::UndeleteConfig::read(read),
         pub maintenance: MaintenanceConfig = MaintenanceConfig::read(read),
         pub cleaner: CleanerConfig = CleanerConfig::read(read),
         pub replication: ReplicationConfig = ReplicationConfig::read(read),

@@ -49,6 +49,7 @@ mod telemetry;
 mod tier;
 mod topic;
 mod transactions;
+mod undelete;
 mod value;
 
 pub use alter::{AlterOp, Altered, alter, check_change, check_overrides, check_supported};
@@ -104,4 +105,5 @@ pub use tier::{
 };
 pub use topic::{CompressionType, Partitioner, Schedule, TimestampType, TopicConfig, Writer};
 pub use transactions::TransactionConfig;
+pub use undelete::{KeptTopic, UndeleteConfig};
 pub use value::Value;

@@ -31,6 +31,7 @@ pub(crate) fn is_readable(key: &str, value: &str) -> bool {
         ProducerIdMin::KEY => ProducerIdMin::decode(value).is_some(),
         RecalledTopics::KEY => RecalledTopics::decode(value).is_some(),
         _ if key.starts_with(PastCompaction::KEY) => PastCompaction::decode(value).is_some(),
+        _ if key.starts_with(crate::KeptTopic::KEY) => crate::KeptTopic::decode(value).is_some(),
         _ => UserGroups::user_of(key).is_some() && UserGroups::decode(value).is_some(),
     }
 }
@@ -69,15 +70,15 @@ pub trait Stored: Sized {
 pub struct Fields<'a>(Vec<(Cow<'a, str>, Cow<'a, str>)>);
 
 impl Fields<'_> {
-    fn add(&mut self, name: &'static str, values: impl IntoIterator<Item: Display>) {
+    pub(crate) fn add(&mut self, name: &'static str, values: impl IntoIterator<Item: Display>) {
         self.0.extend(values.into_iter().map(|value| (name.into(), value.to_string().into())));
     }
 
-    fn all<T: FromStr>(&self, name: &str) -> Option<Vec<T>> {
+    pub(crate) fn all<T: FromStr>(&self, name: &str) -> Option<Vec<T>> {
         self.0.iter().filter(|(own, _)| own == name).map(|(_, value)| value.parse().ok()).collect()
     }
 
-    fn one<T: FromStr>(&self, name: &str) -> Option<T> {
+    pub(crate) fn one<T: FromStr>(&self, name: &str) -> Option<T> {
         self.all(name)?.pop()
     }
 }

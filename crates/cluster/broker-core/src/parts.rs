@@ -38,6 +38,8 @@ impl BrokerCore {
             maintenance::start(&self.lifecycle);
             full_disk::watch(&self.replicas);
             damage::watch(&self.replicas);
+            self.cluster.tasks.spawn(crate::replicas::kept::watch_space(Arc::clone(&self.replicas)));
+            self.cluster.tasks.spawn(crate::controller::undelete::expire(Arc::clone(&self.cluster)));
             Ok(())
         })
     }

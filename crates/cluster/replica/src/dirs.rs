@@ -27,7 +27,7 @@ pub struct Dir {
     pub has_unknown_folders: AtomicBool,
     /// Folders and files, marked as deleted, that the start has found and not removed yet.
     pub deleted: Mutex<Vec<PathBuf>>,
-    /// The size of the removed replicas whose files wait for `file.delete.delay.ms`.
+    /// The size of the removed replicas whose files wait for `file.delete.delay.ms`, or are kept for an undelete.
     pub removed_bytes: AtomicU64,
     /// The content of the checkpoint files. No other lock is taken under this one.
     pub entries: Mutex<Entries>,

@@ -16,6 +16,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("topic alter", "chronik topic alter orders --partitions 12 --set cleanup.policy=compact"),
     ("topic trim", "chronik topic trim orders --before -7d --execute"),
     ("topic delete", "chronik topic delete 'test-*'"),
+    ("topic undelete", "chronik topic undelete orders --as orders-old"),
     ("apply", "chronik apply topics.yaml --dry-run"),
     ("produce", "chronik produce orders --file orders.txt --key-separator :"),
     ("consume", "chronik consume orders --from 2026-03-01T12:00 --grep coffee --print key,value"),

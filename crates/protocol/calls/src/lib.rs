@@ -18,6 +18,7 @@ pub mod share;
 pub mod storage;
 pub mod table;
 pub mod task;
+pub mod undelete;
 pub mod zone;
 
 pub use call::{AnsweredBy, Arguments, Call, Effect, Refusal, Reply, Right, Row, encode_response};

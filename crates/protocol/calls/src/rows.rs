@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
 
-use crate::{balance, mirror, network, schedule, share, storage, table, task, zone};
+use crate::{balance, mirror, network, schedule, share, storage, table, task, undelete, zone};
 
 crate::call::calls! {
     /// Returns the replicas that the broker cannot serve, and what else it knows to be wrong with it.
@@ -44,6 +44,39 @@ crate::call::calls! {
     /// Writes, reads, lists and deletes a small object. Returns why that failed, if it did.
     CheckObjectStore {} -> Option<String>,
         versions 0.., by EachBroker, needs [Alter on Cluster], Changes;
+
+    /// Lists the deleted topics that can be brought back: those of one name, or all.
+    ListDeletedTopics { topic: Option<String> } -> Vec<undelete::Deleted>,
+        versions 0.., by Controller, needs [Describe on Topic(topic)], Reads;
+
+    /// Gives up a deleted topic, so that brokers remove its logs and objects. That also ends an unfinished undelete.
+    PurgeDeletedTopic { topic: String, topic_id: TopicId } -> (),
+        versions 0.., by Controller, needs [Delete on Topic(topic)], Changes (topic, topic_id);
+
+    /// Returns the bytes that the broker's disks hold of each deleted topic.
+    MeasureKeptLogs {} -> BTreeMap<TopicId, u64>,
+        versions 0.., by EachBroker, needs [Describe on Cluster], Reads;
+
+    /// The first step of an undelete: recovers the broker's logs of a deleted topic, and returns how far they go.
+    RecoverKeptLogs { topic_id: TopicId } -> Vec<undelete::KeptReplica>,
+        versions 0.., by EachBroker, needs [Alter on Cluster], Changes (topic_id);
+
+    /// Creates the read-only successor of a deleted topic, led by the most complete of `replicas`, unless it exists.
+    BeginUndelete { request: undelete::Request } -> undelete::Plan,
+        versions 0.., by Controller, needs [Alter on Cluster],
+        Changes (topic_id = request.topic_id, name = request.name.clone(), is_dry_run = request.is_dry_run);
+
+    /// Gives the remote segments of a deleted topic's partition to its successor. Returns the offset where they end.
+    MoveKeptSegments { topic_id: TopicId, partition: PartitionIndex } -> Offset,
+        versions 0.., by Leader, needs [Alter on Cluster], Changes (topic_id, partition);
+
+    /// Aborts the open transactions in the successor's partitions that the broker leads, and describes those.
+    AbortKeptTransactions { topic_id: TopicId } -> Vec<undelete::Led>,
+        versions 0.., by EachBroker, needs [Alter on Cluster], Changes (topic_id);
+
+    /// The last step of an undelete: makes the successor writable, and forgets the deleted topic.
+    FinishUndelete { topic_id: TopicId, restores_retention: bool } -> (),
+        versions 0.., by Controller, needs [Alter on Cluster], Changes (topic_id, restores_retention);
 
     /// Counts a share group's records by their state, in those of the partitions that the broker leads. A partition
     /// from which no member has fetched yet has no counts.

@@ -10,6 +10,7 @@ use chronik_types::PartitionIndex;
 use crate::Tiering;
 
 pub(crate) fn add_handlers(service: &Arc<Tiering>, handlers: &mut Handlers) {
+    handlers.add(service, |tiering, _, call| crate::undelete::move_segments(tiering, call));
     handlers
         .add(service, |tiering, _, CheckObjectStore {}| async move { Ok(tiering.try_store().await.err()) });
     handlers.add(service, |tiering, _, DescribeTiering { partitions }| async move {

@@ -84,7 +84,7 @@ impl Cleanup {
                 }
                 must_scan |= std::mem::replace(was_wanted, is_wanted) && !is_wanted;
             }
-            self.topics.retain(|id, _| image.state.topic(*id).is_some());
+            self.topics.retain(|id, is_wanted| *is_wanted || image.state.topic(*id).is_some());
         }
         let known = std::mem::take(&mut self.catalogs);
         let metadata = image.state.topic_named(METADATA_TOPIC);
@@ -261,10 +261,10 @@ fn responsible(state: &ClusterState, at: PartitionIndex, leader: NodeId) -> Opti
 }
 
 impl Tiering {
-    /// Whether a topic's remote segments are to stay. They go with the topic, and with the consent that Kafka demands
-    /// for switching tiering off.
+    /// Whether a topic's remote segments are to stay. They go when a deleted topic is no longer kept, and with the
+    /// consent that Kafka demands for switching tiering off.
     fn is_wanted(&self, image: &MetadataImage, id: TopicId) -> bool {
-        let Some(topic) = image.state.topic(id) else { return false };
+        let Some(topic) = image.state.topic(id) else { return image.state.is_kept(id) };
         let overrides = image.state.config(&ConfigResource::topic(topic.name.clone()));
         overrides.is_none_or(is_tiered)
             || !self.cluster.topic_config(image, &topic.name).remote_delete_on_disable

@@ -23,6 +23,7 @@ mod schedule;
 mod status;
 mod store;
 pub mod switch_off;
+mod undelete;
 mod upload;
 
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Handles a read-only topic that `chronik tier restore` fills (docs/design/tier-restore.md). The leader moves its
 //! empty local log to the end offset of the segments that the command has added to the catalog, and then its followers
-//! do.
+//! do. The same happens to an undeleted partition of which no broker has kept a log.
 
 use std::sync::Arc;
 
@@ -15,19 +15,25 @@ use super::job::Job;
 
 impl Job {
     pub(super) async fn take_over_restored(&mut self, epoch: LeaderEpoch) -> Result<(), Failure> {
-        let (lineage, _) = self.lineage().await?;
+        let (lineage, local_start) = self.lineage().await?;
         let (range, last) = self.segments(|segments| {
             let (range, last) = restored_range(lineage.start, segments.finished());
             (range, last.cloned())
         })?;
-        if range.end <= lineage.end {
+        if range.end <= lineage.end || local_start < lineage.end {
             return Ok(());
         }
-        let producer_snapshot = match last {
-            Some(last) => self.tiering.remote.bucket.open(&last).await?.indexes().await?.producer_snapshot,
-            None => Bytes::new(),
-        };
-        let epochs = vec![(Origin::EPOCH, range.start)];
+        let mut epochs = vec![(Origin::EPOCH, range.start)];
+        let mut producer_snapshot = Bytes::new();
+        if let Some(last) = last {
+            let indexes = self.tiering.remote.bucket.open(&last).await?.indexes().await?;
+            if !last.is_foreign() {
+                let damaged =
+                    || Failure::Other(format!("the leader epochs of segment {} are damaged", last.id));
+                epochs = indexes.epochs().ok_or_else(damaged)?;
+            }
+            producer_snapshot = indexes.producer_snapshot;
+        }
         let remote = RemotePart { start: range.start, end: range.end, epochs, producer_snapshot };
         let partition = Arc::clone(&self.partition);
         let now = self.tiering.env().now();

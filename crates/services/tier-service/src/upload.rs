@@ -252,7 +252,7 @@ impl Drop for Attempt<'_> {
             }
             // A broker that was frozen may have written objects after the others had deleted the segment.
             tiering.env().sleep(tiering.settle()).await;
-            if is_deleted() {
+            if is_deleted() && !tiering.remote.may_list(&segment) {
                 let _ = tiering.remote.bucket.delete(&segment).await;
             }
         });

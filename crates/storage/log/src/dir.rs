@@ -577,7 +577,10 @@ impl LogDir {
     }
 
     /// Syncs the entries of this directory.
-    fn sync_names(&self) -> Result<(), LogError> {
+    ///
+    /// # Errors
+    /// The sync fails.
+    pub fn sync_names(&self) -> Result<(), LogError> {
         self.files.disk().sync_dir(&self.path).context("sync", &self.path)
     }
 

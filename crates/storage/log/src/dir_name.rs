@@ -63,7 +63,12 @@ impl DirName {
     /// Builds the unique name for a kind other than `Current`. A long topic name is truncated to fit the file name
     /// limit, as in Kafka.
     pub fn with_suffix(topic_partition: &TopicPartition, kind: DirKind, unique: Uuid) -> String {
-        let tail = format!("-{}.{}{}", topic_partition.partition, unique.as_simple(), kind.suffix());
+        DirName::with_text(topic_partition, kind, &unique.as_simple().to_string())
+    }
+
+    /// Like [`DirName::with_suffix`], with any unique text that has no dot.
+    pub(crate) fn with_text(topic_partition: &TopicPartition, kind: DirKind, unique: &str) -> String {
+        let tail = format!("-{}.{unique}{}", topic_partition.partition, kind.suffix());
         let mut topic_len = topic_partition.topic.len().min(NAME_BYTES_MAX - tail.len());
         while !topic_partition.topic.is_char_boundary(topic_len) {
             topic_len -= 1;

@@ -28,6 +28,7 @@ mod error;
 mod files;
 mod index;
 mod journal;
+mod kept;
 mod log;
 mod options;
 mod producers;
@@ -47,6 +48,7 @@ pub use error::{AppendError, Context, LogError, ReadError};
 pub use files::Files;
 pub use index::{AbortedTxn, aborted_in_index, offset_before, position_before};
 pub use journal::{Journal, JournalOptions, Replayed};
+pub use kept::{KeptEnd, KeptFolder};
 pub use log::{
     Appended, COPY_STEP_BYTES, CheckpointJob, Checkpointed, Copied, CopyPlan, Flush, Folder, FutureLog,
     LENT_BYTES_MIN, LentBatches, LocalSegment, Located, Log, LogToClean, Lookup, MoveError, Offload,

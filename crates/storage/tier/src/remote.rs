@@ -132,7 +132,14 @@ impl Remote {
             !state.followed.is_empty() && state.followed.iter().all(|one| one.current_at.is_some());
         let partitions = state.followed.iter().flat_map(|one| one.catalog.partitions());
         let last = partitions.filter_map(|(_, all)| all.finished().next_back());
-        is_loaded.then(|| last.filter(|one| one.origin.is_none()).take(count_max).cloned().collect())
+        is_loaded.then(|| last.filter(|one| !one.is_foreign()).take(count_max).cloned().collect())
+    }
+
+    /// Whether any topic may have this segment in its catalog, as the successor of a deleted one does.
+    pub fn may_list(&self, segment: &RemoteSegment) -> bool {
+        self.state.read().followed.iter().any(|one| {
+            one.current_at.is_none() || one.catalog.partitions().any(|(_, all)| all.get(segment.id).is_some())
+        })
     }
 
     /// Forgets what [`Remote::distrust`] was told of a deleted topic.

@@ -79,7 +79,13 @@ impl Terminal {
         let command =
             words.iter().take(2).fold(&*commands, |at, word| at.find_subcommand(word).unwrap_or(at));
         let connects = command.get_arguments().any(|argument| argument.get_id() == "bootstrap_server");
-        let line = ["chronik"].iter().chain(words).chain(connect.iter().filter(|_| connects));
+        // This user always agrees to a shorter retention.
+        let agrees = matches!(words, ["topic", "alter", ..] | ["config", "set", ..] | ["apply", ..]);
+        let line = ["chronik"]
+            .iter()
+            .chain(words)
+            .chain(agrees.then_some(&"--yes"))
+            .chain(connect.iter().filter(|_| connects));
         // Arguments such as `--from latest` read the clock.
         let found = platform::with(self.platform.clone(), || commands.try_get_matches_from_mut(line));
         let line = found.and_then(|found| Line::from_arg_matches(&found));

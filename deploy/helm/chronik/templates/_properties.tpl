@@ -58,6 +58,7 @@
   "default.replication.factor" $copies
   "min.insync.replicas" (max 1 (sub $copies 1))
   "chronik.change.feed.enable" false
+  "chronik.topic.undelete.ms" 86400000
   "chronik.http.listener" ":9404"
   "chronik.console.hosts" (join "," $v.console.hosts)
   "chronik.console.networks" (join "," $v.console.networks)

@@ -27,6 +27,9 @@
 {{- end }}
 {{- end }}
 {{- $apply := list "apply" "/etc/chronik/job/declared.json" "--wait=4m" }}
+{{- if $v.allowShorterRetention }}
+{{- $apply = append $apply "--yes" }}
+{{- end }}
 ---
 {{ include "chronik.job" (dict "root" . "name" "apply" "hook" "post-install,post-upgrade" "retries" 3 "args" $apply "sources" $sources) }}
 {{- end }}

@@ -70,6 +70,8 @@ const OTHERS: &[&str] = &[
     "chronik.broker.state.listener",
     "chronik.metrics.kafka.names",
     "chronik.topic.rules",
+    "chronik.topic.undelete.bytes",
+    "chronik.topic.undelete.ms",
     "chronik.ssl.allow.weak.certificates",
     "chronik.telemetry.max.series",
     "chronik.telemetry.otlp.authorization",

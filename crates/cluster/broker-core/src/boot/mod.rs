@@ -120,6 +120,7 @@ impl BrokerCore {
             deleted: std::collections::BTreeSet::new(),
             load: vec![0; dirs.len().min(options.config.log_dirs.len())],
             pending_deletions: BTreeMap::new(),
+            kept: BTreeMap::new(),
             lost_dirs: options.config.lost_log_dirs.iter().filter_map(|id| uuid_from_text(id)).collect(),
             reported: std::collections::BTreeSet::new(),
             outdated: OutdatedSettings::default(),

@@ -105,12 +105,15 @@ pub(super) fn scan(storage: Storage, broker_dirs: usize, reserve_bytes: u64) -> 
             }
         }
         // Removing thousands of logs can take minutes, so the start waits for that only if it needs the space.
-        let mut deleted = found.deleted;
+        let (mut kept, mut deleted): (Vec<_>, Vec<_>) =
+            found.deleted.into_iter().partition(|path| chronik_log::KeptFolder::parse(path).is_some());
         let are_few = deleted.len() <= REMOVED_AT_START_MAX;
         let has_room = || opened.log_dir.space().is_ok_and(|space| space.available_bytes > ROOM_BYTES_MIN);
         while let Some(path) = deleted.pop_if(|_| are_few || !has_room()) {
             opened.log_dir.remove(&path)?;
         }
+        crate::replicas::kept::make_room_to_start(&opened.log_dir, &mut kept)?;
+        deleted.append(&mut kept);
         let data = DataDir::new(&opened.log_dir, opened.directory_id, reserve_bytes);
         dirs.push(Dir {
             log_dir: opened.log_dir,

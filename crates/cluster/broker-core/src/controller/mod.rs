@@ -12,6 +12,7 @@ mod controller_registration;
 pub mod create_topics;
 pub mod describe_quorum;
 pub mod stored_state;
+pub mod undelete;
 pub mod user_groups;
 
 use chronik_metadata::cluster::CommandError;

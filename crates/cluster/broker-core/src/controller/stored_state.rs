@@ -7,8 +7,8 @@ use chronik_calls::{
     ClearTableOrigin, CreateRestoredTopic, DescribeClusterState, DescribeTopicState, RaiseProducerIdMin,
     Refusal, SetTableOrigin, SetTopicRecall,
 };
-use chronik_config::stored::{self, TableOrigin, UserGroups};
-use chronik_config::{Grant, GrantKind, TableMode};
+use chronik_config::stored::{self, Stored, TableOrigin, UserGroups};
+use chronik_config::{Grant, GrantKind, KeptTopic, TableMode};
 use chronik_metadata::cluster::{
     AlterStoredState, ClusterState, CommandError, ConfigResource, NewTopic, Seed,
 };
@@ -52,7 +52,9 @@ pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
 }
 
 fn values(state: &ClusterState, resource: &ConfigResource) -> BTreeMap<String, String> {
-    let is_listed = |key: &str| stored::is_key(key) && UserGroups::user_of(key).is_none();
+    let is_listed = |key: &str| {
+        stored::is_key(key) && UserGroups::user_of(key).is_none() && !key.starts_with(KeptTopic::KEY)
+    };
     let stored = state.config(resource).into_iter().flatten().filter(|(key, _)| is_listed(key));
     stored.map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }

@@ -85,7 +85,7 @@ impl Reconcile {
     }
 
     /// Like [`Reconcile::remove_later`]. Meanwhile `bytes` are reported as free, or balancing would relieve the disk twice.
-    fn free_later(&self, delay_ms: u64, at: usize, paths: Vec<PathBuf>, bytes: u64) {
+    pub(super) fn free_later(&self, delay_ms: u64, at: usize, paths: Vec<PathBuf>, bytes: u64) {
         self.dirs[at].removed_bytes.fetch_add(bytes, Ordering::Relaxed);
         let env = Arc::clone(&self.env);
         let dirs = Arc::clone(&self.dirs);

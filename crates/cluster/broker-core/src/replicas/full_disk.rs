@@ -35,6 +35,11 @@ async fn watch_one(replicas: Arc<Replicas>, at: usize) {
             filled.over().await;
             continue;
         }
+        let here = Arc::clone(&replicas);
+        if blocking::run(&**env, move || super::kept::give_up_all(&here, at) && has_room(&here, at)).await {
+            replicas.dirs[at].data.note_room();
+            continue;
+        }
         tracing::warn!(
             dir = %replicas.dirs[at].data.path.display(),
             "disk full: other brokers take over its partitions until there is room"

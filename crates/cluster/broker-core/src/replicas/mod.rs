@@ -8,6 +8,7 @@ pub(crate) mod damage;
 mod deletion;
 pub(crate) mod found;
 pub(crate) mod full_disk;
+pub(crate) mod kept;
 mod load;
 pub mod moves;
 mod offline;

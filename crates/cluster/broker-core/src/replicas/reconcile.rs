@@ -85,6 +85,8 @@ pub(crate) struct Reconcile {
     pub(crate) load: Vec<isize>,
     /// Logs queued for deletion, by directory index. Each group is renamed together.
     pub(crate) pending_deletions: BTreeMap<usize, PendingDeletion>,
+    /// The logs of deleted topics that can be brought back.
+    pub(crate) kept: BTreeMap<TopicId, super::kept::KeptLogs>,
     /// `chronik.log.dirs.lost`.
     pub(crate) lost_dirs: Vec<Uuid>,
     /// The ids of the tiered topics and missing directories for which an error was already logged.
@@ -118,11 +120,15 @@ impl Reconcile {
         }
         self.recently_fenced.follow(published, self.env.elapsed());
         self.outdated.report(&image.state, self.node, &delta.configs);
+        self.keep_removed(published);
         for (&id, name) in &delta.topics_removed {
             self.remove_topic(id, name, published.before.state.topic(id));
         }
         // Rename deleted logs now, because a recreated topic uses the same directory names.
         self.start_deletions();
+        if !delta.configs.is_empty() {
+            self.review_kept(image);
+        }
         for resource in delta.configs.iter().filter(|resource| resource.kind == ResourceKind::Topic) {
             let Some(topic) = image.state.topic_named(&resource.name) else { continue };
             self.reconfigure_topic(image, topic.id);
@@ -195,6 +201,7 @@ impl Reconcile {
             self.markers.remove(&self.dirs, key);
         }
         self.sort_out_futures(&image);
+        self.keep_found(&image);
         self.is_beginning = true;
         for topic in image.state.topics() {
             for &index in topic.partitions.keys() {

@@ -25,6 +25,7 @@ impl Service for Replicas {
     }
 
     fn calls(self: Arc<Self>, handlers: &mut Handlers) {
+        super::kept::add_handlers(&self, handlers);
         handlers
             .add(&self, |replicas, _, DescribeStorage {}| async move { Ok(replicas.describe_problems()) });
     }

@@ -31,7 +31,7 @@ impl Reconcile {
         settings
     }
 
-    fn resolve(&self, image: &MetadataImage, overrides: &dyn Lookup) -> Arc<Settings> {
+    pub(super) fn resolve(&self, image: &MetadataImage, overrides: &dyn Lookup) -> Arc<Settings> {
         let topic =
             with_layers(image, self.node, &self.file, |layers| TopicConfig::resolve(overrides, layers));
         Settings::new(topic, self.config.load().requests.producer_id_expiration_ms)

@@ -6,7 +6,7 @@
 
 use chronik_config::Writer;
 use chronik_log::{AppendError, EpochEnd, Log};
-use chronik_records::batch::{EndTxnMarker, Origin, Verified};
+use chronik_records::batch::Verified;
 use chronik_types::{ErrorCode, LeaderEpoch, Millis, Offset};
 
 use super::{Partition, Refusal, Role, State};
@@ -107,15 +107,7 @@ impl Partition {
         let open: Vec<_> =
             log.producers().filter(|one| one.current_txn_start_offset.is_some_and(is_foreign)).collect();
         for producer in open {
-            // A higher coordinator epoch would fence the source's coordinator after a failback.
-            let marker = EndTxnMarker { commit: false, coordinator_epoch: producer.coordinator_epoch.max(0) };
-            let mut batch = marker.batch(producer.producer_id, producer.producer_epoch, now);
-            log.append(&mut batch, state.leader_epoch, Origin::Coordinator, now).inspect_err(|error| {
-                if let AppendError::Log(fault) = error {
-                    self.dir().failed(fault);
-                }
-            })?;
-            state.dirty_bytes += batch.size() as u64;
+            state.dirty_bytes += self.append_abort(log, &producer, state.leader_epoch, now)?;
             tracing::warn!(partition = %self.name, producer_id = producer.producer_id.0,
                 "a transaction that was open when the mirror stopped is aborted");
         }

@@ -8,6 +8,7 @@
 //! Only reconciliation with the metadata image sets the role ([`leader`], [`follower`]). Calls with a different leader
 //! epoch than the role's are refused.
 
+mod abort;
 mod acknowledge;
 mod changes;
 mod follower;

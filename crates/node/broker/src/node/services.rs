@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use chronik_broker_core::calls::Handlers;
-use chronik_broker_core::controller::{alter_mirror, balance, stored_state, user_groups};
+use chronik_broker_core::controller::{alter_mirror, balance, stored_state, undelete, user_groups};
 use chronik_broker_core::{BrokerCore, Service};
 use chronik_mirror_service::Mirrors;
 use chronik_registry_service::Registry;
@@ -63,6 +63,7 @@ impl Services {
         stored_state::add_handlers(&core.cluster, &mut handlers);
         alter_mirror::add_handlers(&core.cluster, &mut handlers);
         balance::add_handlers(&core.cluster, &mut handlers);
+        undelete::add_handlers(&core.cluster, &mut handlers);
         user_groups::add_handlers(&core.cluster, &mut handlers);
         crate::auth::risks::add_handler(&core.cluster, &mut handlers);
         if let Some(registry) = &registry {

@@ -43,7 +43,7 @@ fn delete_on_a_full_disk(disk: &MemoryDisk, client: &mut Client) {
 #[test]
 fn a_deleted_topics_files_are_removed_after_the_brokers_delay() {
     let disk = MemoryDisk::new(1);
-    let (node, tasks) = node_and_tasks(&disk, &[]);
+    let (node, tasks) = node_and_tasks(&disk, &[("chronik.topic.undelete.ms", "0")]);
     let mut client = Client::new(&node, Listener::Broker);
     for (topic, configs) in [("eager", &[("file.delete.delay.ms", "0")][..]), ("later", &[]), ("last", &[])] {
         create(&mut client, topic, configs);
@@ -66,6 +66,29 @@ fn a_deleted_topics_files_are_removed_after_the_brokers_delay() {
     disk.kill();
     let _node = crate::support::node(&disk, &[]);
     assert_eq!(folders(&disk), (names(&[]), names(&[])));
+}
+
+#[test]
+fn a_kept_log_outlasts_a_restart_and_goes_before_the_disk_is_full() {
+    let disk = MemoryDisk::new(1);
+    disk.set_capacity(1 << 30);
+    let keeping = [("chronik.topic.undelete.ms", "86400000")];
+    let node = crate::support::node(&disk, &keeping);
+    let mut client = Client::new(&node, Listener::Broker);
+    create(&mut client, "orders", &[]);
+    assert_eq!(produce(&mut client, "orders", batch(&["a"])), Ok(0));
+    delete(&mut client, "orders");
+    drop((client, node));
+    disk.kill();
+    let (_node, tasks) = node_and_tasks(&disk, &keeping);
+    tasks.run_spawned();
+    tasks.wake_all();
+    assert_eq!(folders(&disk).1, ["orders"]);
+    let space = disk.space(Path::new("/data")).unwrap();
+    disk.set_capacity((space.total_bytes - space.available_bytes) * 21 / 20);
+    tasks.wake_all();
+    assert_eq!(folders(&disk), (vec![], vec![]));
+    tasks.end_spawned();
 }
 
 #[test]

@@ -149,7 +149,7 @@ impl Bucket {
     /// # Errors
     /// The store is unavailable, or refuses a request. Some objects may be gone; the call can be repeated.
     pub async fn delete(&self, segment: &RemoteSegment) -> Result<(), Error> {
-        if segment.origin.is_some() {
+        if segment.is_foreign() {
             return Ok(());
         }
         self.evict(segment);

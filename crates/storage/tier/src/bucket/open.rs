@@ -38,7 +38,7 @@ impl Bucket {
         let (prefix, name) = names::of_segment(&self.options.layout, segment);
         let stem = format!("{prefix}{name}");
         let size_bytes = u64::from(segment.size_bytes);
-        let restored_end = segment.origin.as_ref().map(|_| segment.end);
+        let restored_end = segment.is_foreign().then_some(segment.end);
         if self.options.layout.kind == LayoutKind::LocalTieredStorage {
             return Ok(OpenSegment { restored_end, ..self.open_files(&stem, size_bytes) });
         }

@@ -68,6 +68,7 @@ impl Restorable {
                 topic: Arc::clone(&of.topic),
                 topic_id: of.topic_id,
                 log_start: Offset::ZERO,
+                is_own: false,
             })
         };
         let mut all = Vec::new();

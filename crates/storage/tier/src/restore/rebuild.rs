@@ -66,13 +66,13 @@ impl Ancestor {
             topic: self.topic.as_str().into(),
             topic_id: self.topic_id.0,
             log_start,
+            is_own: self.is_own,
         };
-        Some(RemoteSegment {
-            partition: partition.clone(),
-            epochs: vec![(Origin::EPOCH, segment.start)],
-            origin: Some(origin),
-            ..cut(segment, Offset(self.end))?
-        })
+        let mut part = cut(segment, Offset(self.end))?;
+        if !self.is_own {
+            part.epochs = vec![(Origin::EPOCH, segment.start)];
+        }
+        Some(RemoteSegment { partition: partition.clone(), origin: Some(origin), ..part })
     }
 }
 
@@ -166,7 +166,8 @@ mod tests {
     fn a_merged_segment_of_the_original_replaces_restored_ones_up_to_their_end() {
         let partition = finished(0, 0..1, 0).partition;
         let topic_id = Id(partition.topic_id);
-        let ancestor = Ancestor { prefix: "old/".to_owned(), topic: "t".to_owned(), topic_id, end: 30 };
+        let ancestor =
+            Ancestor { prefix: "old/".to_owned(), topic: "t".to_owned(), topic_id, end: 30, is_own: false };
         let inherit = |segment| ancestor.inherit(&segment, &partition, Offset::ZERO).unwrap();
         let known = [finished(1, 0..10, 3), finished(2, 10..20, 3), finished(3, 20..30, 3)].map(inherit);
         let gone = known.iter().map(|segment| segment.id).collect();

@@ -116,6 +116,9 @@ pub struct Ancestor {
     pub topic: String,
     pub topic_id: Id,
     pub end: i64,
+    /// Whether it is instead a deleted topic of the same cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_own: bool,
 }
 
 /// Committed offsets by group, topic and partition.
@@ -141,7 +144,13 @@ impl SavedPartition {
             let Some(origin) = &segment.origin else { continue };
             let prefix = origin.prefix.to_string();
             let topic = origin.topic.to_string();
-            saved.add(Ancestor { prefix, topic, topic_id: Id(origin.topic_id), end: segment.end.0 });
+            saved.add(Ancestor {
+                prefix,
+                topic,
+                topic_id: Id(origin.topic_id),
+                end: segment.end.0,
+                is_own: origin.is_own,
+            });
         }
         saved
     }

@@ -30,6 +30,7 @@ pub mod tiered;
 pub mod topic_client;
 pub mod transactions;
 mod workload;
+pub mod wrong_clock;
 pub mod zones;
 
 use crate::cluster::Tally;

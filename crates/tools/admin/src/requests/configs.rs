@@ -193,17 +193,9 @@ impl Client {
         topics: &[&str],
         keys: &[&str],
     ) -> Result<Vec<Result<Values, ErrorCode>>, Error> {
-        let resource = |name: &&str| DescribeConfigsResource {
-            resource_type: Owner::Topic(String::new()).code(),
-            resource_name: (*name).into(),
-            configuration_keys: Some(keys.iter().map(|key| (*key).into()).collect()),
-        };
         let mut found = Vec::new();
         for part in topics.chunks(OWNERS_MAX) {
-            let request = |_| DescribeConfigsRequest {
-                resources: part.iter().map(resource).collect(),
-                ..Default::default()
-            };
+            let request = |_| describe_topics(part, keys);
             for result in self.retry(|client| client.call_any(DESCRIBE_VERSION_MAX, request))?.results {
                 let values = result
                     .configs
@@ -214,6 +206,35 @@ impl Client {
                 } else {
                     Err(result.error_code)
                 });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns for each topic all that is set for `keys` and for the brokers' keys behind them, also where something
+    /// else takes precedence, as one broker or any sees it. `None` for a topic that the user may not describe.
+    pub(crate) fn topic_synonyms(
+        &mut self,
+        broker: Option<NodeId>,
+        topics: &[&str],
+        keys: &[&str],
+    ) -> Result<Vec<Option<Vec<Setting>>>, Error> {
+        let mut found = Vec::new();
+        for part in topics.chunks(OWNERS_MAX) {
+            let request =
+                |_| DescribeConfigsRequest { include_synonyms: true, ..describe_topics(part, keys) };
+            let response = self.retry(|client| match broker {
+                Some(id) => client.call_node(id, DESCRIBE_VERSION_MAX, request),
+                None => client.call_any(DESCRIBE_VERSION_MAX, request),
+            })?;
+            for result in response.results {
+                let settings = result.configs.iter().flat_map(|config| &config.synonyms).map(|one| Setting {
+                    name: one.name.to_string(),
+                    value: one.value.as_ref().map(ToString::to_string),
+                    source: Source::of(one.source),
+                    read_only: false,
+                });
+                found.push(result.error_code.is_none().then(|| settings.collect()));
             }
         }
         Ok(found)
@@ -304,6 +325,15 @@ impl Client {
             Ok(())
         })
     }
+}
+
+fn describe_topics(topics: &[&str], keys: &[&str]) -> DescribeConfigsRequest {
+    let resource = |name: &&str| DescribeConfigsResource {
+        resource_type: Owner::Topic(String::new()).code(),
+        resource_name: (*name).into(),
+        configuration_keys: Some(keys.iter().map(|key| (*key).into()).collect()),
+    };
+    DescribeConfigsRequest { resources: topics.iter().map(resource).collect(), ..Default::default() }
 }
 
 fn change((key, value): &(String, Option<String>)) -> AlterableConfig {

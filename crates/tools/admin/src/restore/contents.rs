@@ -72,7 +72,8 @@ impl Reader {
     ) -> Result<Contents> {
         let saved = if selection.ignore_saved { None } else { self.saved(selection, target).await? };
         let prefix = Arc::clone(self.bucket.prefix());
-        let mut listings = BTreeMap::from([(Arc::clone(&prefix), list(&self.bucket, selection).await?)]);
+        let names = &listed_names(selection, saved.as_ref());
+        let mut listings = BTreeMap::from([(Arc::clone(&prefix), list(&self.bucket, names).await?)]);
         let own = &listings[&prefix];
         let mut live: BTreeSet<TopicId> = own.keys().copied().collect();
         let all = self.clusters.values().flat_map(|saved| &saved.topics.all);
@@ -110,7 +111,7 @@ impl Reader {
                     let bucket = self.bucket.with_prefix(&prefix);
                     let listing = match listings.entry(prefix) {
                         Entry::Occupied(entry) => entry.into_mut(),
-                        Entry::Vacant(entry) => entry.insert(list(&bucket, selection).await?),
+                        Entry::Vacant(entry) => entry.insert(list(&bucket, names).await?),
                     };
                     let listed = listing.get(&source).map_or(&[][..], Vec::as_slice);
                     for (index, segments) in self
@@ -181,7 +182,13 @@ impl Reader {
     }
 
     fn report_unsaved(&self, listing: &Listing, warnings: &mut Warnings) {
-        let is_saved = |id: TopicId| self.clusters.values().any(|saved| saved.topic(id).is_some());
+        let partitions =
+            self.clusters.values().flat_map(|saved| saved.partitions.values()).flat_map(BTreeMap::values);
+        let ancestors: BTreeSet<_> =
+            partitions.flat_map(|one| &one.ancestors).map(|one| one.topic_id.0).collect();
+        let is_saved = |id: TopicId| {
+            ancestors.contains(&id) || self.clusters.values().any(|saved| saved.topic(id).is_some())
+        };
         let unsaved = listing.iter().filter(|(id, _)| !is_saved(**id));
         let names: Vec<String> =
             unsaved.map(|(_, segments)| segments[0].partition.topic.to_string()).collect();
@@ -274,8 +281,20 @@ fn schemas_topic(saved: &Saved) -> &str {
     saved.topics.schemas_topic.as_deref().unwrap_or(RegistryConfig::DEFAULT_TOPIC)
 }
 
-async fn list(bucket: &Bucket, selection: &Selection) -> Result<Listing> {
-    let names: BTreeSet<Option<&str>> = selection.topic.iter().map(|name| Some(name.as_str())).collect();
+/// Returns the selected topics, and the names that they had before an undelete. It is empty if all are selected.
+fn listed_names(selection: &Selection, saved: Option<&Saved>) -> Vec<String> {
+    let former = saved.into_iter().flat_map(|saved| {
+        let is_selected =
+            |id: &Id| saved.topic(id.0).is_some_and(|topic| selection.topic.contains(&topic.name));
+        let partitions =
+            saved.partitions.iter().filter(move |(id, _)| is_selected(id)).flat_map(|(_, all)| all.values());
+        partitions.flat_map(|one| &one.ancestors).map(|ancestor| &ancestor.topic)
+    });
+    selection.topic.iter().chain(former).cloned().collect()
+}
+
+async fn list(bucket: &Bucket, names: &[String]) -> Result<Listing> {
+    let names: BTreeSet<Option<&str>> = names.iter().map(|name| Some(name.as_str())).collect();
     let mut listing = Listing::new();
     for name in if names.is_empty() { BTreeSet::from([None]) } else { names } {
         let segments = bucket.list(name).await.context("list the bucket")?.segments;

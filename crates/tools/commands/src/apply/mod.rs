@@ -16,8 +16,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use chronik_admin::retention::Loss;
 use chronik_admin::text::time;
-use chronik_admin::{Client, Error, platform};
+use chronik_admin::{Client, Error, note, platform};
 use chronik_types::ErrorCode;
 use serde_json::json;
 
@@ -25,6 +26,8 @@ use crate::Printer;
 use crate::options::connect::Connect;
 use crate::options::registry::Location;
 use crate::output::print::printable;
+use crate::terminal::confirm::confirm;
+use change::Change;
 use file::Declared;
 use planner::{Kind, Planner, Pruning};
 
@@ -37,6 +40,9 @@ pub struct Arguments {
     /// Only show the differences
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask before shortening retention or switching compaction on
+    #[arg(long, short)]
+    yes: bool,
     #[command(flatten)]
     pruning: Pruning,
     /// Wait up to this long, such as 5m, for a cluster that does not answer or has too few brokers yet
@@ -59,6 +65,17 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             planner => break planner?,
         }
     };
+    let mut losses = Vec::new();
+    for (_, change) in steps.iter().filter(|_| arguments.dry_run || !arguments.yes) {
+        if let Change::Configure(owner, changes) = change {
+            losses.extend(Loss::of(&mut client, owner, changes)?.map(|loss| loss.to_string()));
+        }
+    }
+    match (losses.is_empty(), arguments.dry_run) {
+        (true, _) => {}
+        (false, true) => note!("warning: {}", losses.join("\n")),
+        (false, false) => confirm(&losses.join("\n"))?,
+    }
     for (line, change) in &steps {
         if !arguments.dry_run {
             change.execute(&mut client, registry.as_mut())?;

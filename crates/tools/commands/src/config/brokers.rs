@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::Printer;
 use crate::options::connect::Connect;
 use crate::options::settings;
+use crate::terminal::confirm::confirm_loss;
 
 #[derive(clap::Args)]
 pub struct Describe {
@@ -32,6 +33,9 @@ pub struct Set {
     /// A setting to remove, so that the config file or the default applies again (may be repeated)
     #[arg(long, short, value_name = "KEY")]
     unset: Vec<String>,
+    /// Do not ask before shortening retention or switching compaction on
+    #[arg(long, short)]
+    yes: bool,
     /// Only for this broker; without it, for every broker
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
@@ -91,7 +95,11 @@ pub fn set(arguments: &Set, printer: &mut Printer) -> Result<()> {
         bail!("nothing to change: give KEY=VALUE or --unset KEY");
     }
     let owner = owner(arguments.broker);
-    arguments.connect.client().alter_settings(&[(owner.clone(), changes.clone())])?;
+    let mut client = arguments.connect.client();
+    if !arguments.yes {
+        confirm_loss(&mut client, &owner, &changes)?;
+    }
+    client.alter_settings(&[(owner.clone(), changes.clone())])?;
     printer.document(&changes.iter().cloned().collect::<Value>())?;
     settings::print(printer, &owner, &changes, "is no longer set")
 }

@@ -3,7 +3,8 @@
 use std::io::{IsTerminal, stdin};
 
 use anyhow::{Context, Result, ensure};
-use chronik_admin::{note, platform};
+use chronik_admin::retention::Loss;
+use chronik_admin::{Changes, Client, Owner, note, platform};
 
 /// Whether there is a terminal to ask in.
 pub fn can_ask() -> bool {
@@ -21,4 +22,12 @@ pub fn confirm(what: &str) -> Result<()> {
     stdin().read_line(&mut answer).context("read the answer")?;
     ensure!(matches!(answer.trim(), "y" | "Y" | "yes"), "nothing was changed");
     Ok(())
+}
+
+/// Asks if changes of settings would shorten retention or switch compaction on.
+///
+/// # Errors
+/// As [`confirm`]; or the cluster does not answer, or would refuse the changes.
+pub fn confirm_loss(client: &mut Client, owner: &Owner, changes: &Changes) -> Result<()> {
+    Loss::of(client, owner, changes)?.map_or(Ok(()), |loss| confirm(&loss.to_string()))
 }

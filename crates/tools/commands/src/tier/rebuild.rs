@@ -133,7 +133,8 @@ pub fn plan(bucket: &Bucket, client: &mut Client, topic: Option<&str>) -> Result
     for cluster in clusters.into_values() {
         saved.merge(cluster);
     }
-    let listings = BTreeMap::from([(Arc::clone(bucket.prefix()), by_partition(listing))]);
+    let listings =
+        BTreeMap::from([((Arc::clone(bucket.prefix()), topic.map(str::to_owned)), by_partition(listing))]);
     let mut survey = Survey { bucket, topic, listings, settled, saved };
     let mut plans = Vec::new();
     for TieredTopic { topic, is_compacted, .. } in &topics {
@@ -169,8 +170,8 @@ fn by_partition(listing: Listing) -> ByPartition {
 struct Survey<'a> {
     bucket: &'a Bucket,
     topic: Option<&'a str>,
-    /// By prefix.
-    listings: BTreeMap<Arc<str>, ByPartition>,
+    /// By prefix, and by name if only one topic is wanted: an undeleted topic has objects under its former name.
+    listings: BTreeMap<(Arc<str>, Option<String>), ByPartition>,
     /// The segments that were finished before the bucket was listed.
     settled: BTreeSet<SegmentId>,
     saved: Saved,
@@ -187,7 +188,8 @@ impl Survey<'_> {
     ) -> Result<Plan> {
         let finished = || known.iter().filter(|one| one.state == SegmentState::CopyFinished);
         let ids: BTreeSet<SegmentId> = known.iter().map(|segment| segment.id).collect();
-        let mut own = self.listed(self.bucket.prefix(), partition.topic_id, partition.index).await?;
+        let mut own =
+            self.listed(self.bucket.prefix(), &partition.topic, partition.topic_id, partition.index).await?;
         let mut present: BTreeSet<SegmentId> = own.iter().map(|listed| listed.id).collect();
         own.retain(|listed| !ids.contains(&listed.id));
         let mut found = describe(self.bucket, &own).await?;
@@ -199,7 +201,8 @@ impl Survey<'_> {
         let history = self.saved.partition(partition.topic_id, partition.index).cloned().unwrap_or_default();
         for ancestor in &history.ancestors {
             let bucket = self.bucket.with_prefix(&ancestor.prefix);
-            let listed = self.listed(bucket.prefix(), ancestor.topic_id.0, partition.index).await?;
+            let listed =
+                self.listed(bucket.prefix(), &ancestor.topic, ancestor.topic_id.0, partition.index).await?;
             present.extend(listed.iter().map(|listed| listed.id));
             let lineage = choose(&bucket, &describe(&bucket, &listed).await?).await?;
             found.extend(
@@ -215,13 +218,15 @@ impl Survey<'_> {
     async fn listed(
         &mut self,
         prefix: &Arc<str>,
+        name: &str,
         topic_id: TopicId,
         index: PartitionIndex,
     ) -> Result<Vec<Listed>> {
-        let listing = match self.listings.entry(Arc::clone(prefix)) {
+        let name = self.topic.and(Some(name));
+        let listing = match self.listings.entry((Arc::clone(prefix), name.map(str::to_owned))) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                let listing = self.bucket.with_prefix(prefix).list(self.topic).await;
+                let listing = self.bucket.with_prefix(prefix).list(name).await;
                 entry.insert(by_partition(listing.with_context(|| format!("list the prefix `{prefix}`"))?))
             }
         };

@@ -113,7 +113,7 @@ fn note(TieredTopic { topic, is_read_only, .. }: &TieredTopic, status: &Status) 
         found
             .iter()
             .any(|one| one.restored_segments > 0)
-            .then(|| "reads another cluster's objects".to_owned()),
+            .then(|| "reads another cluster's objects, or a deleted topic's".to_owned()),
         (unknown > 0).then(|| format!("{unknown} of its partitions not reported")),
     ];
     notes.into_iter().flatten().collect::<Vec<_>>().join("; ")

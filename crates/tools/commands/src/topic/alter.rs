@@ -13,6 +13,7 @@ use crate::moves::{Plan, carry_out, names, refused};
 use crate::options::candidates::topics;
 use crate::options::connect::Connect;
 use crate::options::settings;
+use crate::terminal::confirm::confirm_loss;
 
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
@@ -36,6 +37,9 @@ pub struct Arguments {
     /// A setting to remove, so that the broker's default applies again (may be repeated)
     #[arg(long, short, value_name = "KEY")]
     unset: Vec<String>,
+    /// Do not ask before shortening retention or switching compaction on
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// Runs `chronik topic alter`.
@@ -43,7 +47,7 @@ pub struct Arguments {
 /// # Errors
 /// There is no such topic, or the cluster refuses a change.
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
-    let Arguments { name, partitions, replication_factor, throttle, set, unset } = arguments;
+    let Arguments { name, partitions, replication_factor, throttle, set, unset, yes } = arguments;
     if partitions.is_none() && replication_factor.is_none() && set.is_empty() && unset.is_empty() {
         bail!("nothing to change: give --partitions, --replication-factor, --set or --unset");
     }
@@ -55,6 +59,9 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     // Change the configs first: they can be reverted, while added partitions cannot.
     let changes = settings::changes(set, unset);
     let owner = Owner::Topic(name.clone());
+    if !yes {
+        confirm_loss(&mut client, &owner, &changes)?;
+    }
     if !changes.is_empty() {
         client.alter_settings(&[(owner.clone(), changes.clone())])?;
     }

@@ -1,15 +1,19 @@
 //! `chronik topic delete`: DeleteTopics (20) for one or more names.
 //!
 //! Topics that match a pattern are only listed, unless `--execute` is given.
+//! The cluster keeps deleted topics for a while, unless `--purge` is given.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result, bail};
 use chronik_admin::schedule::Schedule;
 use chronik_admin::table::Table;
-use chronik_admin::text::named;
+use chronik_admin::text::{named, time};
+use chronik_admin::undelete;
 use chronik_admin::view::View;
 use chronik_admin::{Client, Error, note};
+use chronik_types::{ErrorCode, TopicId};
 use serde_json::json;
 
 use crate::Printer;
@@ -20,6 +24,8 @@ use crate::output::each::{Done, each};
 
 /// How many of the topics that match a pattern are deleted with one request.
 const DELETED_AT_ONCE: usize = 500;
+/// How long a deletion waits to learn which topics are kept.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -36,10 +42,19 @@ pub struct Arguments {
     /// Succeed if a topic does not exist
     #[arg(long)]
     if_exists: bool,
+    /// Remove the records at once, so that the topic cannot be undeleted; also works after its deletion
+    #[arg(long)]
+    purge: bool,
+    /// Purge only the deleted topic that had this id, and leave a present topic of that name alone
+    #[arg(long, requires = "purge", value_parser = super::undelete::topic_id)]
+    id: Option<TopicId>,
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
+    if arguments.id.is_some() {
+        return purge_one(arguments, &mut client, printer);
+    }
     let is_pattern = |name: &String| name.contains(['*', '?']);
     let mut names = arguments.names.clone();
     if names.iter().any(is_pattern) {
@@ -58,6 +73,7 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
         let hint = if arguments.dry_run { "" } else { "; use --execute to do it" };
         return show(&names, hint, printer);
     }
+    let earlier = kept(&client, &names, arguments.purge)?;
     let deleted = if arguments.names.iter().any(is_pattern) {
         delete_in_bulk(&mut client, &names)
     } else {
@@ -65,17 +81,98 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     };
     // What is deleted already is reported first, since a failure may end the report.
     names.sort_by_key(|name| !deleted.contains(name));
-    each(&names, printer, |name| {
+    let mut gone = Vec::new();
+    let outcome = each(&names, printer, |name| {
         let result = if deleted.contains(name) { Ok(()) } else { client.delete_topic(name) };
         let was_there = match result {
             Ok(()) => true,
+            Err(Error::NothingToDelete { .. })
+                if arguments.purge && earlier.iter().flatten().any(|one| one.name == name) =>
+            {
+                return purge_earlier(&mut client, name, earlier.as_deref().unwrap_or_default());
+            }
             Err(Error::NothingToDelete { .. }) if arguments.if_exists => false,
             Err(error) => return Err(error),
         };
+        gone.extend(was_there.then(|| name.to_owned()));
         let text =
             if was_there { format!("deleted topic {name}") } else { format!("there is no topic {name}") };
         Ok(Done { document: json!({ "name": name, "deleted": was_there }), text })
-    })
+    });
+    printer.flush()?;
+    let advice = "the records may still be kept: see `chronik topic list --deleted`";
+    if let Some(earlier) = earlier.filter(|_| !gone.is_empty())
+        && let Some(mut kept) = kept(&client, &gone, arguments.purge).context(advice)?
+    {
+        // An earlier topic of the same name may be the one that somebody wants back.
+        kept.retain(|one| earlier.iter().all(|old| old.topic_id != one.topic_id));
+        if arguments.purge {
+            kept.iter().try_for_each(|one| undelete::purge(&mut client, one)).context(advice)?;
+        } else {
+            note_time(gone, &kept);
+        }
+    }
+    outcome
+}
+
+/// Returns the kept topics with these names. Unless they are needed, it returns `None` if the cluster is slow to tell.
+fn kept(
+    client: &Client,
+    names: &[String],
+    are_needed: bool,
+) -> Result<Option<Vec<undelete::Deleted>>, Error> {
+    let names = BTreeSet::from_iter(names);
+    let all = if are_needed {
+        Some(undelete::list(&mut client.another())?)
+    } else {
+        undelete::list(&mut client.impatient(LISTING_TIMEOUT)).ok()
+    };
+    Ok(all.map(|all| all.into_iter().filter(|one| names.contains(&one.name)).collect()))
+}
+
+/// Says for how long the topics that are `gone` can be brought back.
+fn note_time(mut gone: Vec<String>, kept: &[undelete::Deleted]) {
+    if let Some(first) = kept.first() {
+        note!(
+            "kept for {}, until {}, if the brokers have room: `chronik topic undelete {}` brings it back",
+            time::age(first.deleted_at, first.kept_until),
+            time::format(first.kept_until),
+            if kept.len() == 1 { &first.name } else { "NAME" }
+        );
+    }
+    let kept: BTreeSet<_> = kept.iter().map(|one| &one.name).collect();
+    gone.retain(|name| !kept.contains(name));
+    if !gone.is_empty() {
+        note!("not kept, so it cannot be undeleted: {}", named(&gone));
+    }
+}
+
+/// Purges the topic of this name that was deleted before, if there is no doubt which is meant.
+fn purge_earlier(client: &mut Client, name: &str, kept: &[undelete::Deleted]) -> Result<Done, Error> {
+    match kept.iter().filter(|one| one.name == name).collect::<Vec<_>>()[..] {
+        [one] if one.returning_as.is_none() => undelete::purge(client, one).map(|()| purged(name)),
+        _ => Err(Error::Refused {
+            subject: format!("purge topic {name}"),
+            code: ErrorCode::InvalidRequest,
+            message: Some("say which with --id; see `chronik topic list --deleted`".to_owned()),
+        }),
+    }
+}
+
+fn purged(name: &str) -> Done {
+    Done {
+        document: json!({ "name": name, "deleted": true }),
+        text: format!("purged the deleted topic {name}"),
+    }
+}
+
+fn purge_one(arguments: &Arguments, client: &mut Client, printer: &mut Printer) -> Result<()> {
+    let [name] = &arguments.names[..] else { bail!("--id goes with one name") };
+    let deleted = super::undelete::find(client, name, arguments.id)?;
+    if arguments.dry_run {
+        return show(&arguments.names, "", printer);
+    }
+    each(&arguments.names, printer, |name| undelete::purge(client, &deleted).map(|()| purged(name)))
 }
 
 /// Deletes topics with few requests, and returns those that were deleted.

@@ -3,8 +3,8 @@
 use anyhow::Result;
 use chronik_admin::facts::brokers;
 use chronik_admin::sizes::sizes;
-use chronik_admin::view::{self, Cell};
-use chronik_admin::{Client, Topic, mirror};
+use chronik_admin::view::{self, Cell, View};
+use chronik_admin::{Client, Topic, mirror, undelete};
 
 use crate::Printer;
 use crate::options::connect::Connect;
@@ -14,10 +14,16 @@ pub struct Arguments {
     /// Show Kafka's internal topics too, such as __consumer_offsets
     #[arg(long)]
     internal: bool,
+    /// Show the deleted topics that `chronik topic undelete` can bring back instead
+    #[arg(long, conflicts_with = "internal")]
+    deleted: bool,
 }
 
 pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> Result<()> {
     let mut client = connect.client();
+    if arguments.deleted {
+        return list_deleted(&mut client, printer);
+    }
     let mut topics = client.retry(Client::all_topics)?;
     topics.retain(|topic| arguments.internal || !topic.is_internal);
     let sizes = sizes(&mut client, &topics);
@@ -37,4 +43,20 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
             });
     }
     printer.list(&list, if_empty)
+}
+
+fn list_deleted(client: &mut Client, printer: &mut Printer) -> Result<()> {
+    let deleted = undelete::list(client)?;
+    let sizes = undelete::sizes(client);
+    let list = View::of(&deleted)
+        .field("name", "Name", Cell::Text, |one| &one.name)
+        .field("id", "Id", Cell::Code, |one| one.topic_id.to_string())
+        .field("partitions", "Partitions", Cell::Count, |one| one.partitions)
+        .field("bytes", "On disks", Cell::Bytes, |one| sizes.get(&one.topic_id).copied())
+        .field("deletedAt", "Deleted", Cell::Time, |one| one.deleted_at.0)
+        .field("keptUntil", "Kept until", Cell::Time, |one| {
+            one.returning_as.is_none().then_some(one.kept_until.0)
+        })
+        .field("returningAs", "Returning as", Cell::Text, |one| &one.returning_as);
+    printer.list(&list, "no deleted topic is kept; chronik.topic.undelete.ms says for how long they are")
 }

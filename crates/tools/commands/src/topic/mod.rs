@@ -1,4 +1,4 @@
-//! `chronik topic`: create, list, describe, alter, trim and delete topics.
+//! `chronik topic`: create, list, describe, alter, trim, delete and undelete topics.
 
 mod alter;
 mod create;
@@ -6,6 +6,7 @@ mod delete;
 mod describe;
 mod list;
 mod trim;
+mod undelete;
 
 use crate::options::connect::Connect;
 
@@ -23,4 +24,6 @@ crate::subcommands! {
     Trim(trim::Arguments) => trim::run,
     /// Delete topics and all their records
     Delete(delete::Arguments) => delete::run,
+    /// Bring a deleted topic back, with its settings and its records
+    Undelete(undelete::Arguments) => undelete::run,
 }

@@ -22,7 +22,9 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
             h1 { "Delete " (name) "?" }
             p {
                 "This deletes its " (counted(topic.partitions.len(), "partition")) " with about " strong { (count(records)) " records" }
-                " (" (bytes(size)) " per replica), its settings, and the offsets that groups have committed for it. This cannot be undone."
+                " (" (bytes(size)) " per replica), its settings, and the offsets that groups have committed for it."
+                " Only for as long as " code { "chronik topic list --deleted" } " shows it can " code { "chronik topic undelete" }
+                " bring its records and settings back."
             }
             @for warning in Schedule::concerning(&client, &[name]).iter().filter_map(|one| one.deletion_warning(&[name])) {
                 p.bad { (warning) "." }

@@ -1,6 +1,7 @@
 //! `/topic/set`: explains and changes one setting of a topic.
 
 use anyhow::{Context, Result};
+use chronik_admin::retention::Loss;
 use chronik_admin::{Owner, Source};
 use chronik_config::{Scope, find as find_key};
 use maud::html;
@@ -23,7 +24,7 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
         section.narrow.card {
             h1 { code { (key) } }
             p { "Topic " (topic_link(name)) ". " @if let Some(known) = known { (known.doc) } }
-            p.quiet { "This takes effect at once: a shorter retention, for example, deletes older records." }
+            p.quiet { "This takes effect at once. You are asked first if it shortens retention or switches compaction on." }
             form method="post" action="/topic/set" {
                 input type="hidden" name="token" value=(visit.token());
                 input type="hidden" name="name" value=(name);
@@ -41,11 +42,37 @@ pub(crate) fn ask(visit: &Visit) -> Result<Answer> {
     Ok(Answer::Page(page::frame(visit, key, &body)))
 }
 
-/// Sets or removes the topic's override.
+/// Sets or removes the topic's override. If that would delete records, the topic's name must have been typed.
 pub(crate) fn set(visit: &Visit) -> Result<Answer> {
     let name = visit.field("name");
     let key = visit.field("key");
     let value = visit.field("unset").is_empty().then(|| visit.field("value").to_owned());
-    visit.client().alter_settings(&[(Owner::Topic(name.to_owned()), vec![(key.to_owned(), value)])])?;
+    let mut client = visit.client();
+    let owner = Owner::Topic(name.to_owned());
+    let changes = vec![(key.to_owned(), value)];
+    if visit.field("sure") != name
+        && let Some(loss) = Loss::of(&mut client, &owner, &changes)?
+    {
+        return Ok(ask_about(visit, &loss));
+    }
+    client.alter_settings(&[(owner, changes)])?;
     Ok(Answer::Redirect(link("/topic", &[("name", name)])))
+}
+
+fn ask_about(visit: &Visit, loss: &Loss) -> Answer {
+    let key = visit.field("key");
+    let body = html! {
+        section.narrow.card {
+            h1 { "Change " code { (key) } "?" }
+            p.bad { (loss.to_string()) " This cannot be undone." }
+            form method="post" action="/topic/set" {
+                input type="hidden" name="token" value=(visit.token());
+                @for field in ["name", "key", "value", "unset"] { input type="hidden" name=(field) value=(visit.field(field)); }
+                label { "Type the topic's name to confirm" input name="sure" required autocomplete="off" autofocus; }
+                button.danger { "Change the setting" }
+            }
+            p { a href=(link("/topic", &[("name", visit.field("name"))])) { "Cancel" } }
+        }
+    };
+    Answer::Page(page::frame(visit, key, &body))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chronik_types::{ErrorCode, TopicId};
 
 use super::named_twice;
-use super::{Change, CommandError, Context, Decision, guard_internal_topics};
+use super::{Change, CommandError, Context, Decision, guard_internal_topics, kept_topics};
 use crate::records::{Name, RemoveTopicRecord};
 
 /// Remove topics.
@@ -61,7 +61,8 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
             results[at].result = Err(named_twice());
         } else {
             found.insert(topic.id, results.len());
-            let result = guard_internal_topics::check_deletion(context, &topic.name);
+            let result = guard_internal_topics::check_deletion(context, &topic.name)
+                .and_then(|()| kept_topics::check_deletion(context, topic));
             results.push(DeletedTopic { name: Some(topic.name.clone()), id: topic.id, result });
         }
     }
@@ -71,6 +72,7 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
     let names =
         results.iter().filter(|deleted| deleted.result.is_ok()).filter_map(|deleted| deleted.name.as_ref());
     changes.extend(names.clone().filter_map(|name| super::past_compaction::note_deletion(context, name)));
+    changes.extend(kept_topics::keep(context, names.clone()));
     changes.extend(super::guard_mirrors::note_deletions(context, names));
     Decision { changes, reply: results }
 }

@@ -33,6 +33,7 @@ mod guard_mirrors;
 mod guard_schedules;
 mod guard_tables;
 mod heartbeat;
+mod kept_topics;
 mod maintain_internal_topics;
 mod mirror_settings;
 mod next_step;
@@ -43,6 +44,7 @@ mod register_controller;
 mod remove_expired_tokens;
 mod replace_configs;
 mod stored_state;
+mod undelete;
 mod unregister_broker;
 mod unregister_controller;
 mod update_features;
@@ -83,6 +85,7 @@ pub use elect_most_complete::{ElectMostComplete, LogEnd, LogEnds};
 pub use elect_unclean_leaders::ElectUncleanLeaders;
 pub use fence_brokers::FenceBrokers;
 pub use heartbeat::{BrokerStatus, Heartbeat};
+pub use kept_topics::ForgetKeptTopics;
 pub use maintain_internal_topics::MaintainInternalTopics;
 pub use next_step::NextStep;
 pub use register_broker::RegisterBroker;
@@ -90,6 +93,7 @@ pub use register_controller::RegisterController;
 pub use remove_expired_tokens::RemoveExpiredTokens;
 pub use replace_configs::{ConfigValue, ReplaceConfigs};
 pub use stored_state::AlterStoredState;
+pub use undelete::Undelete;
 pub use unregister_broker::UnregisterBroker;
 pub use unregister_controller::UnregisterController;
 pub use update_features::{FeatureUpdate, FeatureUpgrade, UpdateFeatures};
@@ -364,6 +368,10 @@ commands! {
     MaintainInternalTopics in maintain_internal_topics -> usize;
     /// Remove topics.
     DeleteTopics in delete_topics -> Vec<DeletedTopic>;
+    /// Create the successor of a deleted topic.
+    Undelete in undelete -> Result<chronik_calls::undelete::Plan, CommandError>;
+    /// Stop keeping deleted topics.
+    ForgetKeptTopics in kept_topics -> ();
     /// Add partitions to topics.
     CreatePartitions in create_partitions -> Vec<(crate::records::Name, Result<(), CommandError>)>;
     /// Set and remove quotas of clients.

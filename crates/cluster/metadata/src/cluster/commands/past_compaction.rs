@@ -38,6 +38,11 @@ pub(super) fn note_default(context: &Context<'_>) -> Option<Change> {
         .then(|| set(context, PastCompaction::ANY_TOPIC, Some(PastCompaction)))?
 }
 
+/// Returns the record for a topic that returns with logs that were compacted once.
+pub(super) fn note_return(context: &Context<'_>, topic: &str) -> Option<Change> {
+    set(context, topic, Some(PastCompaction))
+}
+
 pub(super) fn note_deletion(context: &Context<'_>, topic: &str) -> Option<Change> {
     set(context, topic, None)
 }

@@ -9,6 +9,7 @@ mod apply;
 mod config;
 mod features;
 mod index;
+mod kept;
 mod node_list;
 mod nodes;
 mod partition;

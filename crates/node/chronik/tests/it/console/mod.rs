@@ -107,8 +107,12 @@ fn a_topic_is_made_read_changed_and_deleted() {
     visitor.see("/records?topic=orders&key=alice").says("1 found among 2");
     visitor.see("/records?topic=orders&from=oldest&text=bold").says("1 found among 2");
     visitor.see("/topic/set?name=orders&key=retention.ms");
+    visitor.send("/topic/set", "name=orders&key=retention.ms&value=999999").says("of 2 records");
+    visitor.see("/topic?name=orders").says("1000000");
+    visitor.send("/topic/set", "name=orders&key=retention.ms&value=999999&sure=orders");
+    visitor.see("/topic?name=orders").says("999999");
     let page = visitor.send("/topic/set", "name=orders&key=retention.ms&unset=1");
-    assert!(!page.body.contains("1000000"), "{}", page.body);
+    assert!(!page.body.contains("999999"), "{}", page.body);
     visitor.see("/topic/delete?name=orders").says("about <strong>2 records");
     let answer = visitor.send("/topic/delete", "name=orders&sure=order");
     assert_eq!(answer.status, 400);

@@ -208,6 +208,7 @@ impl SegmentValue {
                 topic: (*origin.topic).into(),
                 topic_id: origin.topic_id,
                 log_start: origin.log_start,
+                is_own: origin.is_own,
             }),
             is_abandoned: false,
         }
@@ -226,6 +227,7 @@ impl SegmentValue {
                 topic: topic(&origin.topic)?,
                 topic_id: origin.topic_id,
                 log_start: origin.log_start,
+                is_own: origin.is_own,
             }),
             None => None,
         };
@@ -305,6 +307,7 @@ mod tests {
             topic: "b".into(),
             topic_id: TopicId::METADATA,
             log_start: Offset(3),
+            is_own: true,
         };
         let with_origin = RemoteSegment { origin: Some(origin), ..plain.clone() };
         let bytes = Record::Segment(plain.clone()).encode();

@@ -56,7 +56,7 @@ pub enum SegmentState {
     DeleteFinished = 3,
 }
 
-/// The topic of another cluster that uploaded a segment. Its objects are read here, and never deleted.
+/// The other topic that uploaded a segment. If it is another cluster's, its objects are read here, and never deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The other cluster's key prefix in the same bucket.
@@ -65,6 +65,9 @@ pub struct Origin {
     pub topic_id: TopicId,
     /// The partition's log start when the segment was restored. Records below it were deleted.
     pub log_start: Offset,
+    /// Whether it is a topic of this cluster that was deleted and brought back. The segment then keeps its leader
+    /// epochs and its producers, and its objects are deleted like any others.
+    pub is_own: bool,
 }
 
 impl Origin {
@@ -95,6 +98,13 @@ pub struct RemoteSegment {
     /// Whether the transaction index is known to be empty (KIP-1058). If not, it may still be.
     pub has_no_aborted: bool,
     pub state: SegmentState,
-    /// Set if the objects belong to another cluster.
+    /// Set if another topic uploaded the objects.
     pub origin: Option<Origin>,
+}
+
+impl RemoteSegment {
+    /// Whether the objects belong to another cluster.
+    pub fn is_foreign(&self) -> bool {
+        self.origin.as_ref().is_some_and(|origin| !origin.is_own)
+    }
 }

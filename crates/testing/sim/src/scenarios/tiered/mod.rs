@@ -9,6 +9,7 @@ mod acknowledged_stays;
 mod faults;
 pub mod restore;
 mod setup;
+pub mod undelete;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -27,7 +27,7 @@ use crate::store::SimStore;
 use crate::tools::Tools;
 use crate::world::{CLIENTS, World};
 
-const PARTITIONS: i32 = 2;
+pub(super) const PARTITIONS: i32 = 2;
 const GROUP: &str = "readers";
 const COMMITTED: i64 = 7;
 /// Long enough for the last segment to be uploaded, and for the offsets to be saved.
@@ -63,7 +63,7 @@ pub fn run(world: &World, tally: &mut Tally) -> Result<Vec<String>> {
     outcome.map(|()| Vec::new())
 }
 
-fn start(world: &World, plan: Plan, store: &SimStore) -> Result<Arc<Tools>> {
+pub(super) fn start(world: &World, plan: Plan, store: &SimStore) -> Result<Arc<Tools>> {
     let mut cluster = Cluster::new(world, plan)?;
     for node in cluster.nodes.values_mut().filter(|node| node.plan.is_broker) {
         node.machine.store = Some(store.clone());
@@ -137,7 +137,7 @@ fn judge(client: &mut Client, written: &Records) -> Result<()> {
     Ok(())
 }
 
-fn write(client: &Client, count: i32) -> Result<()> {
+pub(super) fn write(client: &Client, count: i32) -> Result<()> {
     let env = client.env();
     let mut sender = Sender::open(client.another(), TOPIC, SENDING)?;
     for at in 0..count {
@@ -152,7 +152,7 @@ fn write(client: &Client, count: i32) -> Result<()> {
     Ok(sender.flush()?)
 }
 
-fn read(client: &mut Client) -> Result<Records> {
+pub(super) fn read(client: &mut Client) -> Result<Records> {
     let topic = client.topic(TOPIC, false)?;
     let mut records = Records::new();
     read_to_end(client, &topic, &mut BTreeMap::new(), |record| {

@@ -1,0 +1,93 @@
+//! The settings and the stored state with which a deleted topic can be brought back (docs/design/undelete.md).
+
+use std::collections::BTreeMap;
+
+use chronik_types::{LeaderEpoch, Millis, NodeId, TopicId};
+
+use crate::Layers;
+use crate::setting::{Reader, key, settings};
+use crate::stored::{Fields, Stored};
+
+settings! { Reader, Broker;
+    /// How long deleted topics are kept, and how much of them.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct UndeleteConfig(read) {
+        /// 0 keeps nothing.
+        pub kept_ms: u64 = read
+            .get::<Option<u64>>(key!("chronik.topic.undelete.ms"))
+            .unwrap_or_else(|| read.get(key!("log.segment.delete.delay.ms"))),
+        pub bytes_max: u64 = "chronik.topic.undelete.bytes",
+    }
+}
+
+impl UndeleteConfig {
+    /// Resolves the effective settings from `layers`.
+    pub fn resolve(layers: &Layers<'_>) -> UndeleteConfig {
+        UndeleteConfig::read(&Reader::of_broker(layers))
+    }
+}
+
+/// Of the cluster, with one key for each deleted topic whose logs and remote segments are kept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptTopic {
+    pub name: String,
+    pub deleted_at: Millis,
+    /// The id under which it returns. While a topic has this id, an undelete is in progress.
+    pub next_id: TopicId,
+    pub partitions: i32,
+    pub replication_factor: i16,
+    /// The highest leader epoch of its partitions.
+    pub leader_epoch: LeaderEpoch,
+    /// For each partition, the replicas that had all committed records. Empty if the lists were too long to store.
+    pub complete: Vec<Vec<NodeId>>,
+    /// Its overrides, without stored state and owners.
+    pub settings: BTreeMap<String, String>,
+    /// The mirror that was filling it.
+    pub mirror: Option<String>,
+    /// Whether it had [`crate::stored::PastCompaction`].
+    pub was_compacted: bool,
+}
+
+impl KeptTopic {
+    /// Returns the key of the deleted topic that had this id.
+    pub fn key(id: TopicId) -> String {
+        format!("{}{id}", Self::KEY)
+    }
+}
+
+impl Stored for KeptTopic {
+    /// The topic's id follows.
+    const KEY: &str = "chronik.state.kept.topic.";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        let list = |ids: &Vec<NodeId>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(".");
+        fields.add("name", [&self.name]);
+        fields.add("deleted_at", [self.deleted_at]);
+        fields.add("next_id", [self.next_id]);
+        fields.add("partitions", [self.partitions]);
+        fields.add("replication_factor", [self.replication_factor]);
+        fields.add("leader_epoch", [self.leader_epoch]);
+        fields.add("c", self.complete.iter().map(list));
+        fields.add("key", self.settings.keys());
+        fields.add("value", self.settings.values());
+        fields.add("mirror", &self.mirror);
+        fields.add("was_compacted", [self.was_compacted]);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        let list = |ids: &String| ids.split_terminator('.').map(|id| id.parse().ok().map(NodeId)).collect();
+        Some(KeptTopic {
+            name: fields.one("name")?,
+            deleted_at: Millis(fields.one("deleted_at")?),
+            next_id: fields.one("next_id")?,
+            partitions: fields.one("partitions")?,
+            replication_factor: fields.one("replication_factor")?,
+            leader_epoch: LeaderEpoch(fields.one("leader_epoch")?),
+            complete: fields.all::<String>("c")?.iter().map(list).collect::<Option<_>>()?,
+            settings: fields.all("key")?.into_iter().zip(fields.all("value")?).collect(),
+            mirror: fields.one("mirror"),
+            was_compacted: fields.one("was_compacted")?,
+        })
+    }
+}

@@ -1,0 +1,93 @@
+//! The controller's part of `chronik topic undelete`: its calls, and the end of a deleted topic's time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_calls::undelete::Deleted;
+use chronik_calls::{BeginUndelete, FinishUndelete, ListDeletedTopics, PurgeDeletedTopic, Refusal};
+use chronik_metadata::cluster::{ForgetKeptTopics, Seed, Undelete};
+use chronik_types::acl::{Operation, ResourceType};
+use chronik_types::{Millis, TopicId};
+
+use crate::calls::{Caller, Handlers};
+use crate::cluster::Cluster;
+
+/// The interval between checks for expired topics, while any is kept.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Adds the handlers of these calls.
+pub fn add_handlers(cluster: &Arc<Cluster>, handlers: &mut Handlers) {
+    handlers.add(cluster, |cluster, caller, ListDeletedTopics { topic }| async move {
+        let here = Arc::clone(&cluster);
+        Ok(cluster.run_maintenance(move || list(&here, &*caller, topic.as_deref())).await)
+    });
+    handlers.add(cluster, |cluster, _, PurgeDeletedTopic { topic, topic_id }| async move {
+        Ok(cluster.ask_and_await_brokers(ForgetKeptTopics::Purged { id: topic_id, name: topic }).await?)
+    });
+    handlers.add(cluster, |cluster, caller, BeginUndelete { request }| async move {
+        let principal = caller.principal().to_string().into();
+        let command = Undelete { principal, request, seed: Seed(cluster.env.random()) };
+        let plan = cluster.ask_and_await_brokers(command).await?;
+        plan.map_err(|error| {
+            Refusal::new(error.code, error.message.unwrap_or_else(|| error.code.to_string()))
+        })
+    });
+    handlers.add(cluster, |cluster, _, FinishUndelete { topic_id, restores_retention }| async move {
+        Ok(cluster
+            .ask_and_await_brokers(ForgetKeptTopics::Returned { id: topic_id, restores_retention })
+            .await?)
+    });
+}
+
+/// Lists the kept topics that the caller may describe or bring back.
+fn list(cluster: &Cluster, caller: &dyn Caller, name: Option<&str>) -> Vec<Deleted> {
+    let image = cluster.image();
+    let kept_ms = cluster.config().undelete.kept_ms;
+    let sees_all = caller.may(Operation::Alter, ResourceType::Cluster, "kafka-cluster");
+    let describe = |topic_id| {
+        let kept =
+            image.state.kept_topic(topic_id).filter(|kept| name.is_none_or(|name| name == kept.name))?;
+        (sees_all || caller.may(Operation::Describe, ResourceType::Topic, &kept.name)).then(|| Deleted {
+            name: kept.name,
+            topic_id,
+            partitions: kept.partitions,
+            deleted_at: kept.deleted_at,
+            kept_until: Millis(kept.deleted_at.0.saturating_add_unsigned(kept_ms)),
+            returning_as: image.state.topic(kept.next_id).map(|topic| topic.name.to_string()),
+        })
+    };
+    image.state.kept_ids().filter_map(describe).collect()
+}
+
+/// Has this node forget the topics whose time is over, whenever it is the active controller. A topic also expires when
+/// the node has known of it for that long, since the clock that dated its deletion may have been ahead.
+pub(crate) async fn expire(cluster: Arc<Cluster>) {
+    let env = &*cluster.env;
+    let mut known = BTreeMap::<TopicId, (Option<Millis>, Duration)>::new();
+    if !cluster.options.is_controller {
+        return;
+    }
+    loop {
+        let image = cluster.image_where(|image| image.state.kept_ids().next().is_some()).await;
+        let learn = |id| (image.state.kept_topic(id).map(|kept| kept.deleted_at), env.elapsed());
+        known = image
+            .state
+            .kept_ids()
+            .map(|id| (id, known.get(&id).copied().unwrap_or_else(|| learn(id))))
+            .collect();
+        drop(image);
+        let kept_ms = cluster.config().undelete.kept_ms;
+        let now = cluster.clocks.is_trusted(env).then(|| cluster.clocks.now(env));
+        let is_over = |(deleted_at, noticed): (Option<Millis>, Duration)| {
+            deleted_at.zip(now).is_some_and(|(then, now)| then.0.saturating_add_unsigned(kept_ms) <= now.0)
+                || env.elapsed().saturating_sub(noticed) >= Duration::from_millis(kept_ms)
+        };
+        let expired: Vec<_> = known.iter().filter(|(_, times)| is_over(**times)).map(|(id, _)| *id).collect();
+        if !expired.is_empty() && cluster.quorum.is_controlling() {
+            // After a failure, the next round or the next controller tries again.
+            let _ = cluster.ask(ForgetKeptTopics::Expired(expired)).await;
+        }
+        env.sleep(INTERVAL).await;
+    }
+}

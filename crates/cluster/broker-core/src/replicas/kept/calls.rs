@@ -1,0 +1,85 @@
+//! A broker's part of `chronik topic undelete`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_calls::undelete::{KeptReplica, Led};
+use chronik_calls::{AbortKeptTransactions, MeasureKeptLogs, RecoverKeptLogs, Refusal};
+use chronik_types::{ErrorCode, LeaderEpoch, TopicId};
+
+use crate::calls::Handlers;
+use crate::replicas::Replicas;
+
+/// For how long after its first step an undelete may count on the logs.
+const NEEDED_FOR: Duration = Duration::from_mins(10);
+
+pub(crate) fn add_handlers(replicas: &Arc<Replicas>, handlers: &mut Handlers) {
+    handlers.add(replicas, |replicas, _, MeasureKeptLogs {}| async move {
+        let reconcile = Arc::clone(&replicas.reconcile);
+        let measure = move || reconcile.lock().kept.iter().map(|(id, kept)| (*id, kept.bytes())).collect();
+        Ok(replicas.cluster.run_maintenance(measure).await)
+    });
+    handlers.add(replicas, |replicas, _, RecoverKeptLogs { topic_id }| recover(replicas, topic_id));
+    handlers.add(replicas, |replicas, _, AbortKeptTransactions { topic_id }| async move {
+        let here = Arc::clone(&replicas);
+        Ok(replicas.cluster.run_maintenance(move || abort(&here, topic_id)).await)
+    });
+}
+
+async fn recover(replicas: Arc<Replicas>, id: TopicId) -> Result<Vec<KeptReplica>, Refusal> {
+    let cluster = &replicas.cluster;
+    let here = Arc::clone(&replicas);
+    let find = move || {
+        let mut reconcile = here.reconcile.lock();
+        let image = reconcile.image.clone().filter(|_| reconcile.has_begun)?;
+        let topic = image.state.kept_topic(id)?;
+        let options = Arc::clone(&reconcile.resolve(&image, &topic.settings).log);
+        let logs = reconcile.kept.get_mut(&id).map(|kept| {
+            kept.needed_until = here.cluster.env.elapsed() + NEEDED_FOR;
+            kept.logs.clone()
+        });
+        Some((topic.next_id, options, logs.unwrap_or_default()))
+    };
+    // The caller tries again, since this broker may not have applied the deletion yet.
+    let (successor, options, logs) = cluster.run_maintenance(find).await.ok_or(ErrorCode::UnknownTopicId)?;
+    let mut found = Vec::new();
+    for log in logs {
+        let partition = log.partition;
+        let dirs = Arc::clone(&replicas.dirs);
+        let options = Arc::clone(&options);
+        let now = cluster.clocks.now(&*cluster.env);
+        match cluster.run_maintenance(move || log.recover(&dirs[log.dir], successor, &options, now)).await {
+            Ok(end) => found.extend(end.map(|end| KeptReplica {
+                partition,
+                broker: cluster.node_id(),
+                last_epoch: end.last_epoch.unwrap_or(LeaderEpoch::NONE).0,
+                start: end.bounds.start,
+                end: end.bounds.end,
+            })),
+            Err(error) => {
+                tracing::warn!(topic_id = %id, %partition, %error, "a kept log cannot be recovered")
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Leaves out the partitions that this broker does not lead yet, or cannot write to. Blocks.
+fn abort(replicas: &Replicas, id: TopicId) -> Vec<Led> {
+    let cluster = &replicas.cluster;
+    let Some(kept) = cluster.image().state.kept_topic(id) else { return Vec::new() };
+    let abort_in = |index| {
+        let partition = replicas.partitions.get(kept.next_id, index)?;
+        let (aborted, offsets) =
+            partition.abort_transactions(kept.leader_epoch, cluster.clocks.now(&*cluster.env)).ok()?;
+        partition.sync(&cluster.env);
+        Some(Led {
+            partition: index,
+            start: offsets.log_start,
+            high_watermark: offsets.high_watermark,
+            end: offsets.log_end,
+            aborted: aborted.into_iter().map(|(producer, first)| (producer.0, first)).collect(),
+        })
+    };
+    (0..kept.partitions).map(chronik_types::PartitionIndex).filter_map(abort_in).collect()
+}

@@ -1,0 +1,293 @@
+//! Keeps the logs of deleted topics for as long as the image says, and gives them to their successors
+//! (docs/design/undelete.md). Their size counts as free space, since they go when it is needed ([`space`]).
+
+mod calls;
+mod space;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use chronik_log::{Bounds, KeptEnd, KeptFolder, LogError, LogOptions};
+use chronik_metadata::cluster::Topic;
+use chronik_metadata::image::{MetadataImage, Published};
+use chronik_replica::dirs::Dir;
+use chronik_types::{Millis, Offset, PartitionIndex, TopicId, TopicPartition};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+pub(super) use calls::add_handlers;
+pub(crate) use space::{give_up_all, make_room_to_start, watch_space};
+
+use super::found::{FoundLog, OpenFailure, Unopened};
+use super::reconcile::Reconcile;
+
+/// Beyond this many kept logs, an empty one is not kept, since that creates a folder.
+const FOLDERS_MAX: usize = 10_000;
+
+/// This broker's logs of one deleted topic.
+pub(crate) struct KeptLogs {
+    successor: TopicId,
+    deleted_at: Millis,
+    /// Until this elapsed time an undelete counts on the logs, and only a full disk removes them.
+    needed_until: Duration,
+    logs: Vec<Arc<KeptLog>>,
+}
+
+struct KeptLog {
+    dir: usize,
+    partition: PartitionIndex,
+    bytes: u64,
+    /// The folder until it is given away, and what its recovery found. It is locked during that recovery.
+    state: Mutex<Option<(KeptFolder, Option<KeptEnd>)>>,
+}
+
+/// A closed log that is to be kept.
+struct Closed {
+    name: TopicPartition,
+    folder: KeptFolder,
+    /// `None` if it was not open.
+    bytes: Option<u64>,
+}
+
+/// Closed logs by the index of their directory.
+type ByDir = BTreeMap<usize, Vec<Closed>>;
+
+impl KeptLog {
+    /// Recovers the log, unless that was done. Returns `None` if it is gone. Blocks.
+    fn recover(
+        &self,
+        dir: &Dir,
+        successor: TopicId,
+        options: &Arc<LogOptions>,
+        now: Millis,
+    ) -> Result<Option<KeptEnd>, LogError> {
+        let mut state = self.state.lock();
+        let Some((folder, end)) = state.as_mut().filter(|_| !dir.data.is_offline()) else { return Ok(None) };
+        if end.is_none() {
+            *end = Some(folder.recover(&dir.log_dir, successor, Arc::clone(options), now)?);
+        }
+        Ok(*end)
+    }
+}
+
+impl Reconcile {
+    /// Closes and keeps the logs of the topics that an image deletes.
+    pub(super) fn keep_removed(&mut self, Published { before, image, delta }: &Published) {
+        let mut closed = ByDir::new();
+        let mut count = None;
+        let ids = delta.topics_removed.keys().filter(|id| image.state.is_kept(**id));
+        for topic in ids.filter_map(|id| before.state.topic(*id)) {
+            let count =
+                count.get_or_insert_with(|| self.kept.values().map(|kept| kept.logs.len()).sum::<usize>());
+            for &index in topic.partitions.keys() {
+                if let Some(Unopened { name, found, .. }) = self.unopened.get(&(topic.id, index))
+                    && found.topic_id.is_some()
+                {
+                    self.add_found(&mut closed, name.clone(), topic.id, found);
+                    self.unopened.swap_remove(&(topic.id, index));
+                }
+                let Some(partition) = self.partitions.get(topic.id, index) else { continue };
+                if *count >= FOLDERS_MAX && partition.log_end().is_some_and(|(_, end)| end == Offset::ZERO) {
+                    continue;
+                }
+                let log = partition.close();
+                let Some((log, at)) = log.zip(self.close_partition(topic.id, index)) else { continue };
+                let name = partition.name.clone();
+                let bounds = Bounds { start: log.start_offset(), end: log.durable_offset() };
+                let folder =
+                    KeptFolder::new(&self.dirs[at].data.path, &name, topic.id, bounds, log.recovery_point());
+                closed.entry(at).or_default().push(Closed { name, folder, bytes: Some(log.size_bytes()) });
+                *count += 1;
+            }
+        }
+        self.keep(image, closed);
+    }
+
+    /// At the start: takes over what an earlier run has kept, and keeps the logs of topics that were deleted since.
+    pub(super) fn keep_found(&mut self, image: &MetadataImage) {
+        let is_wanted = |id| image.state.is_kept(id) || image.state.topic(id).is_some();
+        for at in 0..self.dirs.len() {
+            let paths = std::mem::take(&mut *self.dirs[at].deleted.lock());
+            for path in paths {
+                match KeptFolder::parse(&path).filter(|folder| is_wanted(folder.topic_id)) {
+                    Some(folder) => self.register(image, at, folder, None),
+                    None => self.dirs[at].deleted.lock().push(path),
+                }
+            }
+        }
+        let is_kept = |id: &TopicId| image.state.topic(*id).is_none() && image.state.is_kept(*id);
+        let deleted: Vec<_> = self
+            .unclaimed
+            .iter()
+            .filter_map(|(name, found)| Some((name, found.topic_id.filter(is_kept)?)))
+            .collect();
+        let mut closed = ByDir::new();
+        for (name, id) in deleted {
+            if let Some(found) = self.unclaimed.remove(&name) {
+                self.add_found(&mut closed, name, id, &found);
+            }
+        }
+        self.keep(image, closed);
+        self.review_kept(image);
+    }
+
+    /// Gives kept logs to the successors that the image has, and removes those that it no longer keeps.
+    pub(super) fn review_kept(&mut self, image: &MetadataImage) {
+        let state = &image.state;
+        let has_ended =
+            |id: &TopicId, kept: &mut KeptLogs| !state.is_kept(*id) || state.topic(kept.successor).is_some();
+        let mut unused = Vec::new();
+        for (_, kept) in self.kept.extract_if(.., has_ended).collect::<Vec<_>>() {
+            if let Some(topic) = state.topic(kept.successor) {
+                self.put_back(image, topic, &kept.logs);
+            }
+            unused.extend(kept.logs);
+        }
+        for (at, (paths, bytes)) in self.give_up(unused) {
+            self.free_later(0, at, paths, bytes);
+        }
+    }
+
+    fn add_found(&self, closed: &mut ByDir, name: TopicPartition, id: TopicId, found: &FoundLog) {
+        let dir = &self.dirs[found.dir];
+        dir.recovered();
+        let bounds = dir.data.bounds.get(id, name.partition);
+        let bounds = bounds.unwrap_or(Bounds { start: found.start_offset, end: found.recovery_point });
+        let folder = KeptFolder::new(&dir.data.path, &name, id, bounds, found.recovery_point.min(bounds.end));
+        closed.entry(found.dir).or_default().push(Closed { name, folder, bytes: None });
+    }
+
+    /// Renames logs, with shared syncs. One that cannot be kept is deleted like any other, which reports the error.
+    fn keep(&mut self, image: &MetadataImage, closed: ByDir) {
+        let dirs = Arc::clone(&self.dirs);
+        for (at, logs) in closed {
+            let dir = &dirs[at];
+            let has_left = dir.log_dir.leave_journal(logs.iter().map(|log| &log.name)).is_ok();
+            for Closed { name, folder, bytes } in &logs {
+                if has_left && folder.take(&dir.log_dir, name).is_ok() {
+                    dir.entries.lock().remove(name);
+                    self.register(image, at, folder.clone(), *bytes);
+                } else {
+                    self.delete_files(at, name);
+                }
+            }
+            if let Err(error) = dir.log_dir.sync_names() {
+                dir.data.failed(&error);
+            }
+            for log in logs {
+                dir.data.bounds.forget(log.folder.topic_id, log.name.partition);
+            }
+        }
+        self.start_deletions();
+    }
+
+    fn register(&mut self, image: &MetadataImage, at: usize, folder: KeptFolder, bytes: Option<u64>) {
+        let id = folder.topic_id;
+        let bytes = bytes.unwrap_or_else(|| folder.size_bytes(&self.dirs[at].log_dir));
+        self.dirs[at].removed_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let kept = self.kept.entry(id).or_insert_with(|| {
+            // Metadata that was set back to before the deletion has the topic itself again.
+            let (successor, deleted_at) =
+                image.state.kept_topic(id).map_or((id, Millis(0)), |kept| (kept.next_id, kept.deleted_at));
+            KeptLogs { successor, deleted_at, needed_until: Duration::ZERO, logs: Vec::new() }
+        });
+        kept.logs.push(Arc::new(KeptLog {
+            dir: at,
+            partition: folder.partition,
+            bytes,
+            state: Mutex::new(Some((folder, None))),
+        }));
+    }
+
+    /// Makes kept logs those of `topic`'s replicas here, as if the start had found them.
+    fn put_back(&mut self, image: &MetadataImage, topic: &Topic, logs: &[Arc<KeptLog>]) {
+        let options = Arc::clone(&self.settings_of(image, topic).log);
+        let dirs = Arc::clone(&self.dirs);
+        let mut ready = BTreeMap::<usize, Vec<_>>::new();
+        for log in logs {
+            let name = TopicPartition { topic: topic.name.clone(), partition: log.partition };
+            if topic.partition(log.partition).is_none_or(|one| !one.replicas.contains(&self.node)) {
+                continue;
+            }
+            if let Some(found) = self.claim(&name, topic.id) {
+                self.unclaimed.insert(&name, Box::new(found));
+                continue;
+            }
+            match log.recover(&dirs[log.dir], topic.id, &options, self.env.now()) {
+                Ok(Some(end)) if !self.awaits_deletion(log.dir, &name) => {
+                    dirs[log.dir].data.bounds.note_in_memory(topic.id, log.partition, end.bounds);
+                    ready.entry(log.dir).or_default().push((log, name, end));
+                }
+                other => self.note_unusable(topic, log, other.err().as_ref()),
+            }
+        }
+        for (at, logs) in ready {
+            let dir = &dirs[at];
+            // The start offsets must be durable elsewhere before the folders lose the names that hold them.
+            let synced = dir.data.bounds.sync();
+            for (log, name, end) in logs {
+                let Some((folder, _)) = log.state.lock().take() else { continue };
+                if let Err(error) = synced.clone().and_then(|()| folder.put_back(&dir.log_dir, &name)) {
+                    dir.data.bounds.forget(topic.id, log.partition);
+                    self.note_unusable(topic, log, Some(&error));
+                    continue;
+                }
+                dir.needs_recovery();
+                let found = FoundLog {
+                    topic_id: Some(topic.id),
+                    start_offset: end.bounds.start,
+                    recovery_point: end.recovery_point,
+                    ..FoundLog::nothing(at)
+                };
+                self.unclaimed.insert(&name, Box::new(found));
+            }
+            if let Err(error) = dir.log_dir.sync_names() {
+                dir.data.failed(&error);
+            }
+        }
+    }
+
+    /// Keeps an in-sync replica offline, and its folder for the next start: an empty log in its place would truncate the
+    /// other replicas. Any other replica copies from its leader.
+    fn note_unusable(&mut self, topic: &Topic, log: &KeptLog, error: Option<&LogError>) {
+        let is_counted_on = topic
+            .partition(log.partition)
+            .is_some_and(|one| one.isr.contains(&self.node) || one.rare.elr.contains(&self.node));
+        // A damaged log was not reported, so the operator has accepted its loss.
+        if !is_counted_on || matches!(error, Some(LogError::Damaged { .. } | LogError::Corrupt { .. })) {
+            return;
+        }
+        let name = TopicPartition { topic: topic.name.clone(), partition: log.partition };
+        tracing::error!(
+            partition = %name, error = error.map(ToString::to_string),
+            "the kept log of an undeleted topic cannot be used, so its partition is offline: check the disk and its \
+             free space, restart the node, and run `chronik topic undelete` again"
+        );
+        *log.state.lock() = None;
+        self.dirs[log.dir].needs_recovery();
+        let unopened = Unopened { name, found: FoundLog::nothing(log.dir), why: OpenFailure::Offline };
+        self.unopened.insert((topic.id, log.partition), unopened);
+    }
+
+    /// Stops keeping logs. Returns the folders to remove and their size, by directory.
+    fn give_up(&self, logs: Vec<Arc<KeptLog>>) -> BTreeMap<usize, (Vec<PathBuf>, u64)> {
+        let mut given_up = BTreeMap::<usize, (Vec<PathBuf>, u64)>::new();
+        for log in logs {
+            let dir = &self.dirs[log.dir];
+            dir.removed_bytes.fetch_sub(log.bytes, Ordering::Relaxed);
+            let Some((folder, _)) = log.state.lock().take() else { continue };
+            let (paths, bytes) = given_up.entry(log.dir).or_default();
+            paths.push(folder.give_up(&dir.log_dir, Uuid::from_u128(self.env.random())));
+            *bytes += log.bytes;
+        }
+        for dir in given_up.keys().map(|at| &self.dirs[*at]) {
+            if let Err(error) = dir.log_dir.sync_names() {
+                dir.data.failed(&error);
+            }
+        }
+        given_up
+    }
+}

@@ -1,0 +1,38 @@
+//! The deleted topics that can be brought back (docs/design/undelete.md).
+
+use std::sync::Arc;
+
+use chronik_config::KeptTopic;
+use chronik_config::stored::Stored;
+use chronik_types::TopicId;
+
+use super::{ClusterState, ConfigResource, Topic};
+use crate::records::Name;
+
+impl ClusterState {
+    /// Whether the logs and objects of the deleted topic with this id are to stay.
+    pub fn is_kept(&self, id: TopicId) -> bool {
+        self.kept_value(id).is_some()
+    }
+
+    /// Returns what is known of the deleted topic with this id.
+    pub fn kept_topic(&self, id: TopicId) -> Option<KeptTopic> {
+        KeptTopic::decode(self.kept_value(id)?)
+    }
+
+    /// Returns the ids of all kept topics.
+    pub fn kept_ids(&self) -> impl Iterator<Item = TopicId> {
+        let all = self.config(&ConfigResource::all_brokers()).into_iter();
+        let keys = all.flat_map(|all| all.range(Name::from(KeptTopic::KEY)..));
+        keys.map_while(|(key, _)| key.strip_prefix(KeptTopic::KEY)).filter_map(|id| id.parse().ok())
+    }
+
+    /// Returns the topic as which a deleted one returns, while that undelete is unfinished.
+    pub fn successor(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.topic(self.kept_topic(id)?.next_id)
+    }
+
+    fn kept_value(&self, id: TopicId) -> Option<&Name> {
+        self.config(&ConfigResource::all_brokers())?.get(KeptTopic::key(id).as_str())
+    }
+}

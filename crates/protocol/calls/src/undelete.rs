@@ -1,0 +1,62 @@
+//! The parts of the calls that bring a deleted topic back. Each `topic_id` is the one that the deleted topic had.
+
+use chronik_types::{Millis, NodeId, Offset, PartitionIndex, TopicId};
+
+crate::field::messages! {
+    /// A deleted topic that is kept.
+    pub struct Deleted {
+        pub name: String,
+        pub topic_id: TopicId,
+        pub partitions: i32,
+        pub deleted_at: Millis,
+        pub kept_until: Millis,
+        /// The name of its successor, if an undelete has begun. It is then kept until that has finished.
+        pub returning_as: Option<String>,
+    }
+
+    /// One broker's log of a deleted partition.
+    pub struct KeptReplica {
+        pub partition: PartitionIndex,
+        pub broker: NodeId,
+        /// The leader epoch of its last batch, or -1.
+        pub last_epoch: i32,
+        pub start: Offset,
+        pub end: Offset,
+    }
+
+    /// What to bring back, and from which logs.
+    #[derive(Default)]
+    pub struct Request {
+        pub topic_id: TopicId,
+        pub name: String,
+        pub replicas: Vec<KeptReplica>,
+        /// Whether to go ahead although some partitions are incomplete.
+        pub accepts_loss: bool,
+        pub is_dry_run: bool,
+    }
+
+    /// How a topic returns. The first two lists are empty if the undelete had begun before.
+    pub struct Plan {
+        /// The log of each partition's leader, if it has one.
+        pub leaders: Vec<KeptReplica>,
+        /// The partitions of which no log is known to have all committed records.
+        pub incomplete: Vec<PartitionIndex>,
+        pub is_tiered: bool,
+        /// The changes that give the topic its former retention; `None` removes the override.
+        pub retention: Vec<(String, Option<String>)>,
+        /// The settings that made it a schedule or gave it a table. They do not return.
+        pub switched_off: Vec<(String, String)>,
+        /// The mirror that was filling it.
+        pub mirror: Option<String>,
+    }
+
+    /// A partition of the successor, as its leader has it.
+    pub struct Led {
+        pub partition: PartitionIndex,
+        pub start: Offset,
+        pub high_watermark: Offset,
+        pub end: Offset,
+        /// The transactions that this call has aborted, each with its producer id and its first offset.
+        pub aborted: Vec<(i64, Offset)>,
+    }
+}

@@ -1,0 +1,231 @@
+//! Estimates what a change of settings would delete, so that a tool can ask first.
+//!
+//! It resolves each topic's configuration before and after the change, as a broker does. So removing an override,
+//! changing the brokers' default and adding `delete` to the policy all count. It uses only Kafka's requests.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use chronik_config::{Layers, TopicConfig};
+
+use crate::text::{counted, named, size};
+use crate::{At, Changes, Client, Error, Owner, Setting, Source, Topic, by_topic, sizes, tier};
+
+/// The keys that decide which records a topic keeps.
+const KEYS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
+
+/// What a change would delete of the topics that have records.
+#[derive(Debug, Default)]
+pub struct Loss {
+    /// The topics whose retention becomes shorter.
+    shortened: Vec<String>,
+    /// What they hold, and how much of it is beyond the new limits.
+    held: Amount,
+    expiring: Amount,
+    /// The topics that become compacted, and what they hold.
+    compacted: Vec<String>,
+    compactable: Amount,
+    /// The topics of either kind that could not be measured.
+    unknown: Vec<String>,
+}
+
+/// Offsets, and bytes of one replica.
+#[derive(Clone, Copy, Debug, Default)]
+struct Amount {
+    records: u64,
+    bytes: u64,
+}
+
+/// The limits of a topic that become stricter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Stricter {
+    ms: Option<u64>,
+    bytes: Option<u64>,
+    compacts: bool,
+}
+
+impl Loss {
+    /// Returns `None` if the changes neither shorten the retention of a topic with records, nor have one compacted.
+    ///
+    /// # Errors
+    /// The cluster does not answer, or would refuse the changes.
+    pub fn of(client: &mut Client, owner: &Owner, changes: &Changes) -> Result<Option<Loss>, Error> {
+        let loss = Loss::estimate(client, owner, changes)?;
+        if loss.shortened.is_empty() && loss.compacted.is_empty() && loss.unknown.is_empty() {
+            return Ok(None);
+        }
+        client.check_settings(owner.clone(), changes.clone())?;
+        Ok(Some(loss))
+    }
+
+    pub(crate) fn estimate(client: &mut Client, owner: &Owner, changes: &Changes) -> Result<Loss, Error> {
+        let mut loss = Loss::default();
+        if !changes.iter().any(|(key, _)| KEYS.contains(&key.strip_prefix("log.").unwrap_or(key))) {
+            return Ok(loss);
+        }
+        let (layer, broker) = match owner {
+            Owner::Group(_) => return Ok(loss),
+            Owner::Topic(_) => (Source::Topic, None),
+            Owner::Broker(id) => (Source::Broker, client.brokers()?.contains(id).then_some(*id)),
+            Owner::AllBrokers => (Source::AllBrokers, None),
+        };
+        let names: Vec<String> = match owner {
+            Owner::Topic(name) => vec![name.clone()],
+            _ => client.retry(Client::all_topics)?.into_iter().map(|topic| topic.name).collect(),
+        };
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let mut affected = BTreeMap::<_, Vec<_>>::new();
+        for (name, settings) in names.iter().zip(client.topic_synonyms(broker, &names, &KEYS)?) {
+            match settings {
+                Some(settings) => {
+                    affected.entry(Stricter::of(&settings, layer, changes)).or_default().push(*name)
+                }
+                None => loss.unknown.push((*name).to_owned()),
+            }
+        }
+        affected.remove(&Stricter::default());
+        for (stricter, names) in affected {
+            if client.existing_topics(&names).and_then(|topics| loss.add(client, &topics, stricter)).is_err()
+            {
+                loss.unknown.extend(names.into_iter().map(str::to_owned));
+            }
+        }
+        Ok(loss)
+    }
+
+    /// Whether retention may delete records at once.
+    pub(crate) fn is_immediate(&self) -> bool {
+        self.expiring.records > 0 || !self.unknown.is_empty()
+    }
+
+    fn add(&mut self, client: &mut Client, topics: &[Topic], stricter: Stricter) -> Result<(), Error> {
+        let wanted = by_topic(
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (&*topic.name, one.index))),
+        );
+        let starts = client.offsets_at(&wanted, At::Beginning)?;
+        let ends = client.end_offsets(&wanted)?;
+        let now = client.env().now();
+        let oldest = stricter.ms.map(|ms| At::Timestamp(now.0.saturating_sub_unsigned(ms).max(0)));
+        let young = oldest.map(|at| client.offsets_at(&wanted, at)).transpose()?;
+        let sizes = sizes::of_partitions(client, topics);
+        let tiered = tier::Status::ask(client, topics).unwrap_or_default();
+        for topic in topics {
+            let measure = |index: i32| {
+                let key = (topic.name.clone(), index);
+                let start = *starts.get(&key)?;
+                let end = *ends.get(&key)?;
+                let records = (end - start).max(0).unsigned_abs();
+                let local = sizes.get(&topic.name).and_then(|sizes| sizes.get(&index)).copied();
+                let remote = tiered
+                    .partition(&topic.name, index)
+                    .map(|one| (one.remote_bytes + one.lag_bytes).unsigned_abs());
+                let bytes = local.max(remote).or((stricter.bytes.is_none() || records == 0).then_some(0))?;
+                let first_kept =
+                    young.as_ref().map_or(start, |young| young.get(&key).copied().unwrap_or(end));
+                let excess = stricter.bytes.map_or(0, |limit| bytes.saturating_sub(limit));
+                let old = (first_kept - start)
+                    .max(0)
+                    .unsigned_abs()
+                    .max(share(records, excess, bytes))
+                    .min(records);
+                Some((Amount { records, bytes }, Amount { records: old, bytes: share(bytes, old, records) }))
+            };
+            let Some(amounts) =
+                topic.partitions.iter().map(|one| measure(one.index)).collect::<Option<Vec<_>>>()
+            else {
+                self.unknown.push(topic.name.clone());
+                continue;
+            };
+            if amounts.iter().all(|(held, _)| held.records == 0) {
+                continue;
+            }
+            let shortens = stricter.ms.or(stricter.bytes).is_some();
+            self.shortened.extend(shortens.then(|| topic.name.clone()));
+            self.compacted.extend(stricter.compacts.then(|| topic.name.clone()));
+            for (held, expiring) in amounts {
+                self.expiring.add(expiring);
+                if shortens {
+                    self.held.add(held);
+                }
+                if stricter.compacts {
+                    self.compactable.add(held);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Loss { shortened, held, expiring, compacted, compactable, unknown } = self;
+        let sentences = [
+            (
+                shortened,
+                "shortens the retention of",
+                format!("of {held}, about {expiring} would go for good now"),
+            ),
+            (
+                compacted,
+                "switches compaction on for",
+                format!("of {compactable}, only the last of each key would stay"),
+            ),
+            (unknown, "may delete records of", "how many could not be measured".to_owned()),
+        ];
+        let sentences = sentences.iter().filter(|(topics, ..)| !topics.is_empty());
+        let sentences: Vec<_> = sentences
+            .map(|(topics, does, amount)| format!("This {does} {}: {amount}.", named(topics)))
+            .collect();
+        f.write_str(&sentences.join(" "))
+    }
+}
+
+impl Amount {
+    fn add(&mut self, other: Amount) {
+        self.records += other.records;
+        self.bytes += other.bytes;
+    }
+}
+
+impl fmt::Display for Amount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&counted(self.records as usize, "record"))?;
+        if self.bytes > 0 { write!(f, " ({})", size(self.bytes)) } else { Ok(()) }
+    }
+}
+
+impl Stricter {
+    /// Compares a topic that has `settings` with itself after `changes` in `layer`.
+    fn of(settings: &[Setting], layer: Source, changes: &Changes) -> Stricter {
+        let resolve = |changes: &[(String, Option<String>)]| {
+            let [topic, broker, cluster, file] =
+                [Source::Topic, Source::Broker, Source::AllBrokers, Source::File].map(|source| {
+                    let set = settings.iter().filter(|one| one.source == source);
+                    let mut values: BTreeMap<_, _> =
+                        set.filter_map(|one| Some((one.name.clone(), one.value.clone()?))).collect();
+                    for (key, value) in changes.iter().filter(|_| source == layer) {
+                        values.remove(key);
+                        values.extend(value.clone().map(|value| (key.clone(), value)));
+                    }
+                    values
+                });
+            TopicConfig::resolve(&topic, &Layers { broker: &broker, cluster: &cluster, file: &file })
+        };
+        let before = resolve(&[]);
+        let after = resolve(changes);
+        let lowered = |limit: fn(&TopicConfig) -> Option<u64>| {
+            let [old, new] = [&before, &after].map(|config| limit(config).filter(|_| config.cleanup_delete));
+            new.filter(|new| old.is_none_or(|old| *new < old))
+        };
+        Stricter {
+            ms: lowered(|config| config.retention_ms),
+            bytes: lowered(|config| config.retention_bytes),
+            compacts: after.cleanup_compact && !before.cleanup_compact,
+        }
+    }
+}
+
+/// Returns `part / whole` of `total`, rounded up.
+fn share(total: u64, part: u64, whole: u64) -> u64 {
+    u64::try_from((u128::from(total) * u128::from(part)).div_ceil(u128::from(whole.max(1)))).unwrap_or(total)
+}

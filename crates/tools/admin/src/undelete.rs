@@ -1,0 +1,152 @@
+//! Lists deleted topics, purges them, and brings them back (docs/design/undelete.md).
+//!
+//! Every step of an undelete can be repeated, so a second run continues the first.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, bail};
+pub use chronik_calls::undelete::Deleted;
+use chronik_calls::undelete::{Led, Plan, Request};
+use chronik_calls::{
+    AbortKeptTransactions, BeginUndelete, FinishUndelete, ListDeletedTopics, MeasureKeptLogs,
+    MoveKeptSegments, PurgeDeletedTopic, RecoverKeptLogs,
+};
+use chronik_types::{NodeId, Offset, PartitionIndex, TopicId};
+
+use crate::records::POLL;
+use crate::retention::Loss;
+use crate::schedule::TARGET_KEY;
+use crate::{Client, Error, Owner};
+
+const SUBJECT: &str = "the deleted topics";
+
+/// Returns the deleted topics that are kept, the oldest first. Kafka keeps none.
+///
+/// # Errors
+/// The controller does not answer.
+pub fn list(client: &mut Client) -> Result<Vec<Deleted>, Error> {
+    let call = ListDeletedTopics { topic: None };
+    let mut all = client.retry(|client| client.ask_if_served(None, SUBJECT, &call))?.unwrap_or_default();
+    all.sort_by_key(|one| one.deleted_at);
+    Ok(all)
+}
+
+/// Returns the bytes that the brokers which answer hold of each deleted topic, over all replicas.
+pub fn sizes(client: &mut Client) -> BTreeMap<TopicId, u64> {
+    let mut sizes = BTreeMap::new();
+    for broker in client.brokers().unwrap_or_default() {
+        for (id, bytes) in client.ask(Some(broker), SUBJECT, &MeasureKeptLogs {}).unwrap_or_default() {
+            *sizes.entry(id).or_default() += bytes;
+        }
+    }
+    sizes
+}
+
+/// Has the brokers remove what they keep of a deleted topic.
+///
+/// # Errors
+/// The controller does not answer, or the user may not delete a topic of that name.
+pub fn purge(client: &mut Client, deleted: &Deleted) -> Result<(), Error> {
+    let call = PurgeDeletedTopic { topic: deleted.name.clone(), topic_id: deleted.topic_id };
+    client.ask_any(&format!("purge topic {}", deleted.name), &call)
+}
+
+/// An undelete that has begun, or in a dry run would.
+pub struct Undelete {
+    deleted: Deleted,
+    name: String,
+    pub plan: Plan,
+    /// Each partition as its leader has last described it, with all transactions that this run has aborted.
+    pub partitions: BTreeMap<PartitionIndex, (NodeId, Led)>,
+}
+
+impl Undelete {
+    /// Has the brokers recover their logs, and the controller create the read-only topic `name` from them.
+    ///
+    /// # Errors
+    /// A running broker does not answer, or the controller refuses.
+    pub fn begin(
+        client: &mut Client,
+        deleted: &Deleted,
+        name: &str,
+        accepts_loss: bool,
+        is_dry_run: bool,
+    ) -> Result<Undelete, Error> {
+        let subject = format!("undelete topic {}", deleted.name);
+        let topic_id = deleted.topic_id;
+        let replicas = client.retry(|client| {
+            let mut replicas = Vec::new();
+            for broker in client.brokers()? {
+                replicas.extend(client.ask(Some(broker), &subject, &RecoverKeptLogs { topic_id })?);
+            }
+            Ok(replicas)
+        })?;
+        let request = Request { topic_id, name: name.to_owned(), replicas, accepts_loss, is_dry_run };
+        let plan = client.ask_any(&subject, &BeginUndelete { request })?;
+        Ok(Undelete { deleted: deleted.clone(), name: name.to_owned(), plan, partitions: BTreeMap::new() })
+    }
+
+    /// Gives the topic its remote segments, aborts its open transactions, and makes it writable. Returns whether it has
+    /// its former retention again, which it gets only if that deletes nothing at once.
+    ///
+    /// # Errors
+    /// A partition has no leader, lacks records or is not replicated in time. The topic then stays read-only.
+    pub fn finish(&mut self, client: &mut Client) -> Result<bool> {
+        let topic_id = self.deleted.topic_id;
+        let subject = format!("topic {}", self.name);
+        let mut ends: BTreeMap<_, _> = self.plan.leaders.iter().map(|log| (log.partition, log.end)).collect();
+        if self.plan.is_tiered {
+            self.await_leaders(client, |_| None)?;
+            for (&partition, (leader, led)) in &self.partitions {
+                let call = MoveKeptSegments { topic_id, partition };
+                let end = client.retry(|client| client.ask(Some(*leader), &subject, &call));
+                let end = end.context("enter the remote segments")?;
+                if led.end == Offset::ZERO {
+                    ends.entry(partition).and_modify(|own| *own = end.max(*own)).or_insert(end);
+                }
+            }
+        }
+        self.await_leaders(client, |led| match ends.get(&led.partition) {
+            Some(end) if led.end < *end => Some(format!("ends at offset {}, and not at {end}", led.end)),
+            _ => (led.high_watermark < led.end).then(|| "has too few replicas in sync".to_owned()),
+        })?;
+        // The pending records of a schedule are needed for longer than its retention.
+        let restores_retention = self.plan.switched_off.iter().all(|(key, _)| key != TARGET_KEY)
+            && Loss::estimate(client, &Owner::Topic(self.name.clone()), &self.plan.retention)
+                .is_ok_and(|loss| !loss.is_immediate());
+        client.ask_any(&subject, &FinishUndelete { topic_id, restores_retention })?;
+        Ok(restores_retention)
+    }
+
+    /// Has the leaders abort open transactions, until each partition has one for which `obstacle` names nothing.
+    fn await_leaders(
+        &mut self,
+        client: &mut Client,
+        obstacle: impl Fn(&Led) -> Option<String>,
+    ) -> Result<()> {
+        let call = AbortKeptTransactions { topic_id: self.deleted.topic_id };
+        let deadline = client.env().elapsed() + client.timeout();
+        loop {
+            for broker in client.retry(Client::brokers)? {
+                // A broker that does not answer matters only if it leads.
+                for mut led in client.ask(Some(broker), SUBJECT, &call).unwrap_or_default() {
+                    led.aborted.extend(
+                        self.partitions.remove(&led.partition).into_iter().flat_map(|(_, old)| old.aborted),
+                    );
+                    self.partitions.insert(led.partition, (broker, led));
+                }
+            }
+            let waiting = (0..self.deleted.partitions).find_map(|index| {
+                match self.partitions.get(&PartitionIndex(index)) {
+                    Some((_, led)) => Some((index, obstacle(led)?)),
+                    None => Some((index, "has no leader that can write".to_owned())),
+                }
+            });
+            let Some((index, why)) = waiting else { return Ok(()) };
+            if client.env().elapsed() >= deadline {
+                bail!("{}-{index} {why}; see `chronik doctor`", self.name);
+            }
+            client.sleep(POLL);
+        }
+    }
+}
