@@ -67,7 +67,7 @@ def create(bootstrap, topic, config):
 
 
 def alter(bootstrap, topic, config):
-    chronik("topic", "alter", topic, *(f"--set={key}={value}" for key, value in config.items()), "-b", bootstrap)
+    chronik("topic", "alter", topic, *(f"--set={key}={value}" for key, value in config.items()), "-y", "-b", bootstrap)
 
 
 class ReaderFailed(Exception):

@@ -60,7 +60,7 @@ def test_records_expire_while_the_store_is_away(servers):
     for topic, limit in (("aged", "retention.ms=1"), ("sized", "retention.bytes=0")):
         command(f"produce {topic}", stdin="local\n")
         doctor_says(broker, "the object store fails")
-        command(f"topic alter {topic} --set {limit}")
+        command(f"topic alter {topic} -y --set {limit}")
         proc.wait_until(f"{topic} is empty", lambda: tiering.offset(broker.bootstrap, topic, tiering.EARLIEST) == 2)
         proc.wait_until("its files are gone", lambda: not any(
             path.stat().st_size for path in (broker.data / f"{topic}-0").glob("*.log")))
