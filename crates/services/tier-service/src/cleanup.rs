@@ -84,7 +84,7 @@ impl Cleanup {
                 }
                 must_scan |= std::mem::replace(was_wanted, is_wanted) && !is_wanted;
             }
-            self.topics.retain(|id, is_wanted| *is_wanted || image.state.topic(*id).is_some());
+            self.topics.retain(|id, _| image.state.topic(*id).is_some() || image.state.is_kept(*id));
         }
         let known = std::mem::take(&mut self.catalogs);
         let metadata = image.state.topic_named(METADATA_TOPIC);

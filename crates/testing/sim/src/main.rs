@@ -79,7 +79,7 @@ const SCENARIOS: &[(&str, Scenario, u64, Exercised)] = &[
     ("balance", scenarios::balance::run, 8, |_| true),
     ("tiered", scenarios::tiered::run, 6, |_| true),
     ("restore", scenarios::tiered::restore::run, 1, |sum| sum.records > 100),
-    ("undelete", scenarios::tiered::undelete::run, 4, |sum| sum.records > 100),
+    ("undelete", scenarios::tiered::undelete::run, 2, |sum| sum.records > 100),
     ("wrong-clock", scenarios::wrong_clock::run, 2, |sum| sum.records > 0),
     ("topic-client", scenarios::topic_client::run, 1, |sum| sum.crashes > 1 && sum.records > 100),
     ("second-cluster", scenarios::second_cluster::run, 1, |sum| sum.transactions > 5 && sum.records > 20),

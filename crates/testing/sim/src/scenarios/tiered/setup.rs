@@ -126,6 +126,8 @@ pub(super) fn plan(world: &World) -> Plan {
         ("chronik.tier.save.interval.ms", "3000"),
         ("chronik.tier.merge.bytes", one_of(&["0", "4096"])),
         ("chronik.tier.replace.delay.ms", &settle_ms),
+        // A run is shorter than the default, and must see the objects of a deleted topic go.
+        ("chronik.topic.undelete.ms", if world.seed().is_multiple_of(3) { "1000" } else { "0" }),
         ("min.insync.replicas", "2"),
         ("replica.lag.time.max.ms", one_of(&["600", "2000"])),
         ("transaction.state.log.num.partitions", "1"),
