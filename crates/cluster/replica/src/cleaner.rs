@@ -283,6 +283,9 @@ fn pick(cleaner: &Cleaner) -> Option<Job> {
         return None;
     }
     let mut dirty = cleaner.choosing.lock();
+    if !cleaner.clocks.is_trusted(&*cleaner.env) {
+        return None;
+    }
     let now = cleaner.clocks.now(&*cleaner.env);
     let partitions = cleaner.checkpoints.partitions();
     partitions.visit(Work::Compaction, now, |partition| {

@@ -13,6 +13,7 @@ pub mod create_topics;
 pub mod describe_quorum;
 pub mod recovery;
 pub mod stored_state;
+pub mod undelete;
 pub mod user_groups;
 
 use chronik_metadata::cluster::CommandError;

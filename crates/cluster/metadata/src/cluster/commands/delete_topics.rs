@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use chronik_types::{ErrorCode, TopicId};
 
 use super::named_twice;
-use super::{Change, CommandError, Context, Decision, guard_internal_topics};
+use super::{Change, CommandError, Context, Decision, guard_internal_topics, kept_topics};
 use crate::records::{Name, RemoveTopicRecord};
 
 /// Remove topics.
@@ -60,7 +60,8 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
             results[at].result = Err(named_twice());
         } else {
             found.insert(topic.id, results.len());
-            let result = guard_internal_topics::check_deletion(context, &topic.name);
+            let result = guard_internal_topics::check_deletion(context, &topic.name)
+                .and_then(|()| kept_topics::check_deletion(context, topic));
             results.push(DeletedTopic { name: Some(topic.name.clone()), id: topic.id, result });
         }
     }
@@ -75,6 +76,7 @@ pub(super) fn records(context: &Context<'_>, topics: &[&crate::cluster::Topic]) 
     let mut changes: Vec<Change> = removals.map(Change::new).collect();
     let names = topics.iter().map(|topic| &topic.name);
     changes.extend(names.clone().filter_map(|name| super::past_compaction::note_deletion(context, name)));
+    changes.extend(kept_topics::keep(context, names.clone()));
     changes.extend(super::guard_mirrors::note_deletions(context, names));
     changes
 }
