@@ -3,6 +3,7 @@
 Only the data directory's path is replaced. Each test ends by reading every acknowledged record at its offset.
 """
 
+import contextlib
 import os
 import re
 import shutil
@@ -248,4 +249,43 @@ def test_old_controllers_and_a_recovered_one_ignore_each_other(servers):
     site.follow("--rejoin --execute", 3)
     site.nodes[3].start()
     client.wait_in_sync(site.cluster)
+    site.check()
+
+
+def test_a_topic_was_deleted(servers):
+    site = Site(servers).start()
+    site.create("orders")
+    site.run("chronik topic delete orders --execute")
+    site.follow("undelete.ms=1d")
+    assert_contains(site.follow("--deleted"), "orders")
+    site.follow("undelete orders")
+    site.write("orders")
+    site.check()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting small disks needs root")
+@pytest.mark.parametrize("topic, remedy", [("scratch", "--purge --execute"), ("logs", "-1000 --execute")])
+def test_all_disks_are_full(servers, topic, remedy):
+    def is_full():
+        records = [{"value": os.urandom(1000)} for _ in range(4000)]
+        with contextlib.suppress(AssertionError, proc.Failed):
+            client.produce(site.cluster.bootstrap, topic, records, **{"message.timeout.ms": 3000})
+        return sum("disk full" in node.output() for node in site.nodes.values()) >= 2
+
+    site = Site(servers)
+    for node in site.nodes.values():
+        node.data.mkdir(parents=True, exist_ok=True)
+        proc.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", node.data])
+        servers.defer(lambda node=node: proc.run(["umount", "--lazy", node.data]))
+        node.expected_errors += ["full"]
+    site.start().create("orders")
+    site.run(f"chronik topic create {topic} --partitions 1 --replication-factor 3 --config segment.bytes=1048576")
+    proc.wait_until("the disks are full", is_full)
+    site.check()
+    assert_contains(site.follow("doctor", expect="failure"), "full")
+    assert_contains(site.follow("topic list"), topic)
+    site.follow(remedy)
+    client.wait_in_sync(site.cluster)
+    site.write("orders")
     site.check()
