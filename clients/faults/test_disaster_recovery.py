@@ -264,7 +264,7 @@ def test_a_topic_was_deleted(servers):
 
 
 @pytest.mark.long
-@pytest.mark.skipif(os.geteuid() != 0, reason="mounting small disks needs root")
+@pytest.mark.root
 @pytest.mark.parametrize("topic, remedy", [("scratch", "--purge --execute"), ("logs", "-1000 --execute")])
 def test_all_disks_are_full(servers, topic, remedy):
     def is_full():

@@ -256,8 +256,9 @@ crate::field::messages! {
     }
 
     /// The clusters of a mirror.
-    #[derive(Copy)]
+    #[derive(Copy, Default)]
     pub enum Side {
+        #[default]
         Both = 0,
         Source = 1,
         Here = 2,

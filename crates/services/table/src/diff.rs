@@ -47,7 +47,7 @@ impl Tally {
         for row in 0..rows.count() {
             match Origin::of(columns, rows, row) {
                 Some(origin) if !other.offsets.contains(origin.partition, origin.offset) => {
-                    self.unmatched += 1
+                    self.unmatched += 1;
                 }
                 origin => shared
                     .push((row, origin.map_or((0, 0), |it| (it.partition.0 as usize, it.offset.0 as usize)))),

@@ -67,7 +67,7 @@ pub(super) fn decide(context: &Context<'_>, command: DeleteTopics) -> Decision<C
     }
     let deleted =
         results.iter().filter(|one| one.result.is_ok()).filter_map(|one| context.state.topic(one.id));
-    Decision { changes: records(context, &deleted.collect::<Vec<_>>()), reply: results }
+    Decision { changes: records(context, &deleted.map(|topic| &**topic).collect::<Vec<_>>()), reply: results }
 }
 
 /// Returns the records that delete topics.
