@@ -301,7 +301,7 @@ fn with_all_state() -> Cluster {
 #[test]
 fn stored_state_is_no_setting() {
     let mut cluster = with_all_state();
-    for (resource, count) in [(ConfigResource::topic("orders"), 2), (ConfigResource::all_brokers(), 4)] {
+    for (resource, count) in [(ConfigResource::topic("orders"), 2), (ConfigResource::all_brokers(), 5)] {
         let before = cluster.state().config(&resource).unwrap().clone();
         let keys: Vec<&str> = before.keys().map(|key| &**key).filter(|key| stored::is_key(key)).collect();
         assert_eq!(keys.len(), count, "{keys:?}");
