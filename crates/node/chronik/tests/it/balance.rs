@@ -292,10 +292,13 @@ fn leaders_follow_their_topics_rack_unless_the_topic_is_excluded() {
 
 #[test]
 fn a_standing_throttle_is_never_changed() {
-    let cluster = Cluster::start(&["--nodes", "2"]);
-    let run = |line: &str| cluster.run(&line.split(' ').collect::<Vec<_>>(), "");
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_ports(1)[0];
+    let one = member_with(dir.path(), 1, port, &["chronik.change.feed.enable=false"]);
+    let _two = member_with(dir.path(), 2, port, &[]);
+    let run = |line: &str| one.run(&line.split(' ').collect::<Vec<_>>(), "");
     let refuses = |reason: &str| {
-        let output = cluster.try_run(&["topic", "alter", "orders", "-r", "2", "--throttle", "10MB"], "");
+        let output = one.try_run(&["topic", "alter", "orders", "-r", "2", "--throttle", "10MB"], "");
         let printed = String::from_utf8(output.stderr).unwrap();
         assert!(!output.status.success() && printed.contains(reason), "{printed}");
     };
