@@ -47,7 +47,7 @@ impl Quorum {
         match response.epoch().filter(|epoch| is_recovered_since(state.raft.epoch(), *epoch)) {
             None => self.step(&mut state, Event::Response { id, response }),
             Some(_) if state.history.is_in_use => {
-                self.step(&mut state, Event::SendFailed { id, gone: false })
+                self.step(&mut state, Event::SendFailed { id, gone: false });
             }
             Some(epoch) => {
                 self.step(&mut state, Event::Response { id, response });

@@ -79,7 +79,7 @@ impl Position {
         match position {
             None => bounds.forget(TopicId::METADATA, FOLLOWED_SLOT),
             Some(Position { end, elected }) => {
-                bounds.note(TopicId::METADATA, FOLLOWED_SLOT, Bounds { start: Offset(elected.0), end })
+                bounds.note(TopicId::METADATA, FOLLOWED_SLOT, Bounds { start: Offset(elected.0), end });
             }
         }
     }

@@ -155,9 +155,9 @@ impl Tables {
                         let add = move || {
                             let [own, other] = &mut tallies;
                             if has_offsets {
-                                own.add(&columns, &rows, other)
+                                own.add(&columns, &rows, other);
                             } else {
-                                own.note(&columns, &rows)
+                                own.note(&columns, &rows);
                             }
                             tallies
                         };

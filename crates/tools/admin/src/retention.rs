@@ -78,7 +78,7 @@ impl Loss {
         for (name, settings) in names.iter().zip(client.topic_synonyms(broker, &names, &KEYS)?) {
             match settings {
                 Some(settings) => {
-                    affected.entry(Stricter::of(&settings, layer, changes)).or_default().push(*name)
+                    affected.entry(Stricter::of(&settings, layer, changes)).or_default().push(*name);
                 }
                 None => loss.unknown.push((*name).to_owned()),
             }

@@ -232,7 +232,7 @@ fn read(name: &str, version: i16, body: &[u8]) -> Result<RaftResponse, Fault> {
 
 #[test]
 fn requests_are_kafkas_bytes() {
-    let sender = Sender { cluster_id: CLUSTER.into(), history: None };
+    let sender = ask::Sender { cluster_id: CLUSTER.into(), history: None };
     let mut seen = 0;
     for (name, version, body) in kafkas() {
         let Some(request) = request(name, None) else { continue };
@@ -300,7 +300,7 @@ fn an_older_peer_is_not_asked_what_it_cannot_know() {
     assert_eq!(ask::api(&request("AddRaftVoterUncommittedRequest", None).unwrap()), (80, (1, 1)));
     assert_eq!(ask::api(&request("AddRaftVoterRequest", None).unwrap()), (80, (0, 1)));
     assert_eq!(ask::api(&request("FetchRequest", None).unwrap()), (1, (13, 18)));
-    let sender = Sender { cluster_id: CLUSTER.into(), history: None };
+    let sender = ask::Sender { cluster_id: CLUSTER.into(), history: None };
     for version in 0..=4 {
         assert!(ask::encode(&RaftRequest::ApiVersions, version, 1, "me", &sender).is_ok());
     }

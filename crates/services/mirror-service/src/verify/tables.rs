@@ -30,7 +30,7 @@ impl Verifier<'_> {
         for there in theirs.values() {
             self.found.compared += 1;
             let topic = &there.topic;
-            let config = self.mirror.cluster().topic_config(&self.view.image, topic);
+            let config = self.mirror.cluster().topic_config(&self.view.image, &topic.as_str().into());
             let whole =
                 copied.iter().filter(|(at, log)| *at.topic == **topic && log.offsets.start == Offset::ZERO);
             let has_all_records = whole.count() >= there.next_offsets.len()

@@ -267,7 +267,8 @@ fn another_clusters_objects_are_read_and_never_deleted() {
     let mut restored = segment();
     let ours = bucket(&store, &layout(0)).with_prefix("ours/");
     let PartitionId { topic, topic_id, .. } = segment().partition;
-    restored.origin = Some(Origin { prefix: "pre/".into(), topic, topic_id, log_start: Offset(0) });
+    restored.origin =
+        Some(Origin { is_own: false, prefix: "pre/".into(), topic, topic_id, log_start: Offset(0) });
     (restored.partition.topic, restored.partition.topic_id) = ("copy".into(), TopicId::METADATA);
     assert_eq!(read_all(&ours, &restored).unwrap().0, sample(0, "log"));
     now(ours.delete(&restored)).unwrap();

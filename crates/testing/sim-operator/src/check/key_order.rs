@@ -43,7 +43,9 @@ impl Operator {
                         || offset < next.place.offset && (covers(Excuse::Compact) || covers(Excuse::Expire));
                     // An earlier round has had its own evidence.
                     let is_there = next.round == ledger.round
-                        && logs.iter().any(|log| log.partition == partition && log.at(offset).is_some());
+                        && logs.iter().any(|log| {
+                            log.partition == partition && log.records.iter().any(|it| it.offset == offset)
+                        });
                     !may_be_gone || is_there
                 };
                 ensure!(

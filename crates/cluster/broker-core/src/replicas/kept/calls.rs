@@ -57,7 +57,7 @@ async fn recover(replicas: Arc<Replicas>, id: TopicId) -> Result<Vec<KeptReplica
                 end: end.bounds.end,
             })),
             Err(error) => {
-                tracing::warn!(topic_id = %id, %partition, %error, "a kept log cannot be recovered")
+                tracing::warn!(topic_id = %id, %partition, %error, "a kept log cannot be recovered");
             }
         }
     }

@@ -316,8 +316,13 @@ fn a_restored_segment_has_this_clusters_epoch_and_its_own_end() {
     let batches = [0, 1, 2].map(foreign);
     world.add(&log, 0..2, &batches);
     let mut span = log.spans().remove(0);
-    let origin =
-        Origin { prefix: "".into(), topic: "t".into(), topic_id: TopicId::METADATA, log_start: Offset(0) };
+    let origin = Origin {
+        is_own: false,
+        prefix: "".into(),
+        topic: "t".into(),
+        topic_id: TopicId::METADATA,
+        log_start: Offset(0),
+    };
     span.segment = Arc::new(RemoteSegment { origin: Some(origin), ..RemoteSegment::clone(&span.segment) });
     let (pieces, result) = Splitter::new(span, 0).push(&batches.concat());
     assert_eq!((pieces.len(), pieces[0].batches.len(), result), (1, 2, Ok(())));
