@@ -138,6 +138,7 @@ def test_the_remedy_of_a_failback_keeps_the_table_and_brings_the_schemas(servers
         sites.write(site, "people", name, 2, key=name)
         proc.eventually(lambda: site.registry.register(name, fixed(name)))
     sites.write(west, "people", "west", 1, key="bob")
+    east.nodes[1].expected_errors += [sites.FAILED, "the registry's topic was deleted"]
     back = sites.Mirror(east, "back", west.bootstrap)
     said = back("start", "--topic", "*", "--failback", expect="failure")
     assert_contains(follow(east, said, "mirror recover back --topic people", "--yes"), "new table")
