@@ -252,6 +252,25 @@ def test_old_controllers_and_a_recovered_one_ignore_each_other(servers):
     site.check()
 
 
+@pytest.mark.long
+def test_a_wrong_copy_costs_no_deleted_topic(servers):
+    site = Site(servers).start()
+    site.nodes[3].kill()
+    site.create("orders", replicas=2)
+    site.run("chronik topic delete orders --execute")
+    site.cluster.kill()
+    site.follow("> metadata.copy", right := site.newest([1, 2]))
+    site.recover(3)
+    site.start().await_elections()
+    site.cluster.kill()
+    site.follow("metadata.copy --execute", right)
+    for id_ in {1, 2, 3} - {right}:
+        site.follow("--rejoin --execute", id_)
+    site.start().await_elections()
+    site.follow("undelete orders")
+    site.check()
+
+
 def test_a_topic_was_deleted(servers):
     site = Site(servers).start()
     site.create("orders")
@@ -265,7 +284,7 @@ def test_a_topic_was_deleted(servers):
 
 @pytest.mark.long
 @pytest.mark.root
-@pytest.mark.parametrize("topic, remedy", [("scratch", "--purge --execute"), ("logs", "-1000 --execute")])
+@pytest.mark.parametrize("topic, remedy", [("scratch", "--purge --execute"), ("logs", "8000000 --yes")])
 def test_all_disks_are_full(servers, topic, remedy):
     def is_full():
         records = [{"value": os.urandom(1000)} for _ in range(4000)]
@@ -273,7 +292,7 @@ def test_all_disks_are_full(servers, topic, remedy):
             client.produce(site.cluster.bootstrap, topic, records, **{"message.timeout.ms": 3000})
         return sum("disk full" in node.output() for node in site.nodes.values()) >= 2
 
-    site = Site(servers)
+    site = Site(servers, {"log.retention.check.interval.ms": 500, "log.segment.delete.delay.ms": 500})
     for node in site.nodes.values():
         node.data.mkdir(parents=True, exist_ok=True)
         proc.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", node.data])

@@ -138,6 +138,7 @@ def test_the_remedy_of_a_failback_keeps_the_table_and_brings_the_schemas(servers
         sites.write(site, "people", name, 2, key=name)
         proc.eventually(lambda: site.registry.register(name, fixed(name)))
     sites.write(west, "people", "west", 1, key="bob")
+    run(west, "topic alter people --set delete.retention.ms=3600000")
     east.nodes[1].expected_errors += [sites.FAILED, "the registry's topic was deleted"]
     back = sites.Mirror(east, "back", west.bootstrap)
     said = back("start", "--topic", "*", "--failback", expect="failure")
@@ -146,6 +147,7 @@ def test_the_remedy_of_a_failback_keeps_the_table_and_brings_the_schemas(servers
     await_rows(east, "people", 3)
     proc.wait_until("the schemas follow", lambda: east.registry.send("GET", "/subjects")[1] == ["both", "west"])
     back("cutover", "--yes", "--force")
+    assert sites.overrides(east, "people")["delete.retention.ms"] == "86400000"
     assert sites.values(east, "people") == sites.values(west, "people")
     assert_contains(str(west.registry.send("POST", "/subjects/late/versions", {"schema": fixed("Late")})), "read-only")
     assert west.registry.register("west", fixed("west")) == east.registry.register("west", fixed("west"))

@@ -96,8 +96,11 @@ def test_kept_logs_go_by_a_purge_by_their_size_and_by_their_time(broker):
     refused(run, "topic undelete large", "--accept-loss")
     assert "missing" not in run("topic undelete small --dry-run")
     run("config set chronik.topic.undelete.ms=1")
-    wait_removed(broker, "small")
-    refused(run, "topic undelete small", "no such deleted topic")
+    run("topic create brief")
+    run("topic delete brief")
+    proc.wait_until("only the later topic expires", lambda: [one["name"] for one in kept(run)] == ["small", "large"])
+    wait_removed(broker, "brief")
+    refused(run, "topic undelete brief", "no such deleted topic")
 
 
 def test_a_change_that_deletes_records_is_asked_about(broker, tmp_path):

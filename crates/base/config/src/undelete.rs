@@ -32,6 +32,8 @@ impl UndeleteConfig {
 pub struct KeptTopic {
     pub name: String,
     pub deleted_at: Millis,
+    /// For how long it was to be kept then. A later setting can only extend that.
+    pub kept_ms: u64,
     /// The id under which it returns. While a topic has this id, an undelete is in progress.
     pub next_id: TopicId,
     pub partitions: i32,
@@ -46,6 +48,8 @@ pub struct KeptTopic {
     pub mirror: Option<String>,
     /// Whether it had [`crate::stored::PastCompaction`].
     pub was_compacted: bool,
+    /// Whether it was compacted at its deletion, perhaps by a default that has changed since.
+    pub is_compacted: bool,
 }
 
 impl KeptTopic {
@@ -64,6 +68,8 @@ impl Stored for KeptTopic {
         let list = |ids: &Vec<NodeId>| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(".");
         fields.add("name", [&self.name]);
         fields.add("deleted_at", [self.deleted_at]);
+        fields.add("kept_ms", [self.kept_ms]);
+        fields.add("is_compacted", [self.is_compacted]);
         fields.add("next_id", [self.next_id]);
         fields.add("partitions", [self.partitions]);
         fields.add("replication_factor", [self.replication_factor]);
@@ -80,6 +86,8 @@ impl Stored for KeptTopic {
         Some(KeptTopic {
             name: fields.one("name")?,
             deleted_at: Millis(fields.one("deleted_at")?),
+            kept_ms: fields.one("kept_ms")?,
+            is_compacted: fields.one("is_compacted")?,
             next_id: fields.one("next_id")?,
             partitions: fields.one("partitions")?,
             replication_factor: fields.one("replication_factor")?,

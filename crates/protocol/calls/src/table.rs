@@ -65,7 +65,7 @@ crate::field::messages! {
     #[derive(Default)]
     pub struct Erased {
         pub rows: u64,
-        /// The rows that stay because they cannot be decoded far enough to tell.
+        /// The rows that stay because they have no value for a condition, or it is not decoded.
         pub undecoded: u64,
         /// The partitions and offsets of the first of those whose bytes contain the values.
         pub suspects: Vec<(i32, i64)>,

@@ -195,12 +195,15 @@ pub(crate) async fn note_empty(cluster: &std::sync::Arc<Cluster>, survey: &mut S
     let client = cluster.topic_client("mirror");
     for topic in &mut survey.topics {
         let is_writable = image.state.mirrored(&topic.name).is_none_or(|of| !of.state.is_read_only());
-        let Some(own) = image.state.topic_named(&topic.name).filter(|_| is_writable) else { continue };
+        let Some(own) = image.state.topic_named(&topic.name) else { continue };
+        topic.defaults_here = defaults_here(cluster);
+        if !is_writable {
+            continue;
+        }
         let partitions: Vec<_> =
             own.partitions.keys().map(|index| TopicRef::Id(own.id).partition(*index)).collect();
         let lookup = Lookup { replica: chronik_client::offsets::DEBUGGING_REPLICA, ..Lookup::at(LATEST) };
         let ends = client.offsets(&partitions, lookup, Retry::within(Duration::from_secs(5))).await;
-        topic.defaults_here = defaults_here(cluster);
         topic.is_empty_here = ends.iter().all(|end| matches!(end, Ok(Offset::ZERO)));
     }
 }

@@ -277,7 +277,7 @@ impl Task<'_> {
                 Box::pin(self.read_unstable(&offsets, now, target.is_ok())).await?;
                 self.deliver(now, target).await?
             }
-            None => Some("the schedule is read-only; raise its max.message.bytes".to_owned()),
+            None => Some("the schedule is read-only; raise its max.message.bytes, unless it has moved to another cluster".to_owned()),
         };
         let is_waiting = problem.is_some() || self.store.is_held;
         let mut report_at = self.store.first_held().map(|due| Millis(due.0.saturating_add(HELD_MS_MAX)));

@@ -102,7 +102,10 @@ impl Tables {
         let [old_tally, new_tally] = self.tally([old, &new]).await?;
         // The old positions have the epochs by which a leader tells whether the old rows were of this log.
         rebuild.read(Pass::Survey, before.clone(), &before.next_offsets()).await?;
-        progress.inherit_warnings(before, [&old.columns, &new.columns], &new_tally.offsets, kept_rows > 0);
+        progress.inherit_warnings(before, [&old.columns, &new.columns], &new_tally, kept_rows > 0);
+        if config.unwraps_debezium && old.mode == TableMode::Upsert {
+            progress.warn_of_unfollowed([&old.columns, &new.columns], &new_tally);
+        }
         // A later round may have replaced the row that an earlier one has warned of, and a kept row has no round.
         if progress.upserts.has_placeholders {
             progress.end_warning(Warning::UnavailableValue);

@@ -34,6 +34,11 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// Returns how many of the rows that both tables have are not null in a column.
+    pub(crate) fn values(&self, column: &str) -> u64 {
+        self.columns.get(column).into_iter().flatten().map(|(count, _)| count).sum()
+    }
+
     /// Notes which rows the table has.
     pub fn note(&mut self, columns: &Columns, rows: &Rows) {
         for origin in (0..rows.count()).filter_map(|row| Origin::of(columns, rows, row)) {

@@ -46,13 +46,17 @@ pub enum FilterError {
     NoColumn(String),
     #[error("the column {0} has the type {1}, which cannot hold that value")]
     OtherType(String, String),
+    #[error(
+        "two conditions lead through a list in {0}, and could match different items; give one that is unique"
+    )]
+    SameList(String),
 }
 
 /// Whether a row meets the conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Match {
     No,
-    /// A part of its record that the conditions need is not decoded. It may have all their texts somewhere.
+    /// It has no value for a condition. What is not decoded of its record may have all their texts somewhere.
     Unknown {
         has_texts: bool,
     },
@@ -71,6 +75,7 @@ pub struct Filter {
 struct Condition {
     /// The names that each field on the way to the value has had.
     path: Vec<Vec<String>>,
+    is_in_list: bool,
     value: Option<(Primitive, Cell)>,
     text: String,
 }
@@ -88,11 +93,17 @@ impl Filter {
     /// Takes pairs of a column, with dots between nested names, and a value.
     ///
     /// # Errors
-    /// As [`check_size`].
+    /// As [`check_size`]; two of them lead through one list.
     pub fn new(all: &Columns, given: &[(String, String)]) -> Result<Filter, FilterError> {
         check_size(given)?;
-        let (conditions, misfits): (Vec<_>, Vec<_>) =
+        let (conditions, misfits): (Vec<Condition>, Vec<_>) =
             given.iter().map(|(path, text)| Condition::new(all, path, text)).unzip();
+        let mut lists = std::collections::BTreeSet::new();
+        if let Some(second) =
+            conditions.iter().find(|one| one.is_in_list && !lists.insert(one.path[0][0].clone()))
+        {
+            return Err(FilterError::SameList(second.path[0][0].clone()));
+        }
         let is_needed = |column: &&Column| {
             OTHERS.contains(&&*column.name) || conditions.iter().any(|one| one.begins_with(column.source()))
         };
@@ -114,20 +125,19 @@ impl Filter {
         let raw = [columns::VALUE, columns::EXTRA, WHOLE].map(|name| stored.get(name).and_then(bytes));
         let is_opaque =
             stored.get(columns::ERROR).is_some() || stored.get(WHOLE).is_some_and(|it| parse(it).is_none());
-        // A key that begins with a zero names a schema, or is a number.
-        let key = stored.get(columns::KEY).and_then(bytes).filter(|key| key.first() == Some(&0));
+        let is_binary =
+            |key: &&[u8]| str::from_utf8(key).ok().is_none_or(|text| text.contains(char::is_control));
+        let key = stored.get(columns::KEY).and_then(bytes).filter(is_binary);
+        let key = key.filter(|_| stored.get(columns::DECODED_KEY).is_none());
         let mut has_texts = true;
         for one in self.conditions.iter().filter(|one| !is_met(one)) {
-            let undecoded = if one.begins_with(columns::KEY) {
-                Vec::from_iter(key.filter(|_| stored.get(columns::DECODED_KEY).is_none()))
-            } else if is_opaque && !any_at(&versions[0], &one.path, &|_| true) {
-                raw.into_iter().flatten().collect()
-            } else {
-                Vec::new()
+            let undecoded: Vec<_> = match key {
+                Some(key) if one.begins_with(columns::KEY) => vec![key],
+                _ if versions.iter().any(|version| any_at(version, &one.path, &|_| true)) => {
+                    return Match::No;
+                }
+                _ => raw.into_iter().flatten().filter(|_| is_opaque).collect(),
             };
-            if undecoded.is_empty() {
-                return Match::No;
-            }
             has_texts &= undecoded.iter().any(|bytes| String::from_utf8_lossy(bytes).contains(&one.text));
         }
         Match::Unknown { has_texts }
@@ -180,6 +190,7 @@ impl Condition {
         let top = Type::Struct(all.fields.clone());
         let mut ty = Some(&top);
         let mut path = Vec::new();
+        let mut is_in_list = false;
         for name in dotted.split('.') {
             let mut names = vec![name.to_owned()];
             ty = match ty {
@@ -197,6 +208,7 @@ impl Condition {
             };
             while let Some(Type::List(element)) = ty {
                 ty = Some(&element.ty);
+                is_in_list = true;
             }
             path.push(names);
         }
@@ -210,7 +222,7 @@ impl Condition {
             }
             _ => Err(FilterError::NoColumn(dotted.to_owned())),
         };
-        (Condition { path, value: value.clone().ok(), text: text.to_owned() }, value.err())
+        (Condition { path, is_in_list, value: value.clone().ok(), text: text.to_owned() }, value.err())
     }
 
     fn begins_with(&self, field: &str) -> bool {
@@ -270,9 +282,13 @@ fn any_at(cell: &Cell, path: &[Vec<String>], passes: &dyn Fn(&Cell) -> bool) -> 
         (Cell::Struct(_), Some((names, rest))) => {
             names.iter().find_map(|name| cell.get(name)).is_some_and(|field| any_at(field, rest, passes))
         }
-        // A column of strings may hold an object.
+        // A column of strings may hold objects.
         _ => {
-            parse(cell).is_some_and(|inner| matches!(inner, Cell::Struct(_)) && any_at(&inner, path, passes))
+            let items = match parse(cell) {
+                Some(Cell::List(items)) => items,
+                other => Vec::from_iter(other),
+            };
+            items.iter().any(|item| matches!(item, Cell::Struct(_)) && any_at(item, path, passes))
         }
     }
 }

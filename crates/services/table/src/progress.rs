@@ -7,10 +7,11 @@ use chronik_types::{LeaderEpoch, Offset, PartitionIndex};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::columns::Columns;
+use crate::columns::{Columns, OFFSET, OWN_PREFIX};
+use crate::convert::{RAW_VALUES, WHOLE};
+use crate::diff::Tally;
 use crate::evolve::{MISFIT, SOURCE_CHANGE, TYPE_OF};
 use crate::metadata::Properties;
-use crate::removals::Offsets;
 use crate::upsert::{self, Warning};
 
 const NEXT_OFFSETS: &str = "chronik.next-offsets";
@@ -180,13 +181,13 @@ impl Progress {
         self.warn_of_outdated(&format!("{SOURCE_CHANGE}values"), text);
     }
 
-    /// Ends a rebuild, after which the table has rows at `offsets`. A warning of `before` that reading the records again
+    /// Ends a rebuild, after which the table has `rows`. A warning of `before` that reading the records again
     /// cannot repeat stays as long as its rows may be there. `keeps_rows` says that some rows are of no such record.
     pub fn inherit_warnings(
         &mut self,
         before: &Progress,
         [old, new]: [&Columns; 2],
-        offsets: &Offsets,
+        rows: &Tally,
         keeps_rows: bool,
     ) {
         self.warnings.retain(|subject, _| !subject.starts_with(SOURCE_CHANGE));
@@ -196,7 +197,7 @@ impl Progress {
         } else {
             before.outdated_below.clone()
         };
-        let has_rows = |index: i32, range| offsets.intersects(PartitionIndex(index), range);
+        let has_rows = |index: i32, range| rows.offsets.intersects(PartitionIndex(index), range);
         let is_outdated = (0..).zip(&self.outdated_below).any(|(index, end)| has_rows(index, 0..*end));
         let is_ahead = before.divergences.iter().any(|(index, lost)| has_rows(*index, lost.clone()));
         for (subject, text) in &before.warnings {
@@ -204,14 +205,14 @@ impl Progress {
                 Some(name) => new.all().iter().any(|column| column.name == name && column.id <= old.last_id),
                 None if subject.starts_with(SOURCE_CHANGE) => is_outdated,
                 None if subject == Warning::Restored.describe().0 => keeps_rows && is_ahead,
+                None if subject == RAW_VALUES => keeps_rows && rows.values(WHOLE) > 0,
                 None => keeps_rows && !subject.starts_with(MISFIT),
             };
             if stays {
                 self.warn(subject, text);
             }
         }
-        let is_added =
-            |name: &str| !name.starts_with(crate::columns::OWN_PREFIX) && old.named(name).is_none();
+        let is_added = |name: &str| !name.starts_with(OWN_PREFIX) && old.named(name).is_none();
         if keeps_rows && new.fields.iter().any(|column| is_added(&column.name)) {
             let text = "a rebuild has added columns, which are null in the rows whose records the topic no longer had; \
                         once those rows are replaced or gone, run `chronik table rebuild`";
@@ -219,6 +220,18 @@ impl Progress {
         }
         if !keeps_rows && !self.upserts.has_placeholders {
             self.end_warning(Warning::MissedRecords);
+        }
+    }
+
+    /// Warns if a rebuild from change events has made a column that some rows lack. It does not follow their DDL.
+    pub fn warn_of_unfollowed(&mut self, [old, new]: [&Columns; 2], rows: &Tally) {
+        let mut added = new.fields.iter().filter(|column| !column.name.starts_with(OWN_PREFIX));
+        if added.any(|column| {
+            old.named(&column.name).is_none() && rows.values(&column.name) < rows.values(OFFSET)
+        }) {
+            let text = "a rebuild has added columns that are null in some rows, and cannot tell whether the source has \
+                        renamed them: have Debezium take a snapshot, and then run `chronik table rebuild`";
+            self.warn_of_outdated(&format!("{SOURCE_CHANGE}columns"), text);
         }
     }
 

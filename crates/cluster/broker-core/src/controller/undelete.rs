@@ -53,7 +53,7 @@ fn list(cluster: &Cluster, caller: &dyn Caller, name: Option<&str>) -> Vec<Delet
             topic_id,
             partitions: kept.partitions,
             deleted_at: kept.deleted_at,
-            kept_until: Millis(kept.deleted_at.0.saturating_add_unsigned(kept_ms)),
+            kept_until: Millis(kept.deleted_at.0.saturating_add_unsigned(kept_ms.max(kept.kept_ms))),
             returning_as: image.state.topic(kept.next_id).map(|topic| topic.name.to_string()),
         })
     };
@@ -64,13 +64,14 @@ fn list(cluster: &Cluster, caller: &dyn Caller, name: Option<&str>) -> Vec<Delet
 /// the node has known of it for that long, since the clock that dated its deletion may have been ahead.
 pub(crate) async fn expire(cluster: Arc<Cluster>) {
     let env = &*cluster.env;
-    let mut known = BTreeMap::<TopicId, (Option<Millis>, Duration)>::new();
+    let mut known = BTreeMap::<TopicId, (Option<(Millis, u64)>, Duration)>::new();
     if !cluster.options.is_controller {
         return;
     }
     loop {
         let image = cluster.image_where(|image| image.state.kept_ids().next().is_some()).await;
-        let learn = |id| (image.state.kept_topic(id).map(|kept| kept.deleted_at), env.elapsed());
+        let learn =
+            |id| (image.state.kept_topic(id).map(|kept| (kept.deleted_at, kept.kept_ms)), env.elapsed());
         known = image
             .state
             .kept_ids()
@@ -79,7 +80,9 @@ pub(crate) async fn expire(cluster: Arc<Cluster>) {
         drop(image);
         let kept_ms = cluster.config().undelete.kept_ms;
         let now = cluster.clocks.is_trusted(env).then(|| cluster.clocks.now(env));
-        let is_over = |(deleted_at, noticed): (Option<Millis>, Duration)| {
+        let is_over = |(kept, noticed): (Option<(Millis, u64)>, Duration)| {
+            let (deleted_at, promised_ms) = kept.unzip();
+            let kept_ms = kept_ms.max(promised_ms.unwrap_or(0));
             deleted_at.zip(now).is_some_and(|(then, now)| then.0.saturating_add_unsigned(kept_ms) <= now.0)
                 || env.elapsed().saturating_sub(noticed) >= Duration::from_millis(kept_ms)
         };

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use chronik_log::KeptFolder;
 use chronik_metadata::cluster::{PartitionKey, Topic};
 use chronik_metadata::image::MetadataImage;
 use chronik_quorum::history::Position;
@@ -121,7 +122,12 @@ impl Reconcile {
             }
         }
         let keys = self.unclaimed.iter().filter_map(|(name, found)| Some((found.topic_id?, name.partition)));
-        keys.filter(|&(id, index)| awaiting(id, index).is_some_and(|it| !it.replicas.contains(&self.node)))
+        // The topic may have been deleted after the copy was made.
+        let deleted = self.dirs.iter().flat_map(|dir| dir.deleted.lock().clone());
+        let kept =
+            deleted.filter_map(|path| KeptFolder::parse(&path)).map(|kept| (kept.topic_id, kept.partition));
+        keys.chain(kept)
+            .filter(|&(id, index)| awaiting(id, index).is_some_and(|it| !it.replicas.contains(&self.node)))
             .collect()
     }
 

@@ -120,7 +120,9 @@ fn compare_fetched(
         }
         let (side, record) = match (theirs.get(&offset), own.get(&offset)) {
             (Some(there), Some(here)) if there == here => (Side::Both, there),
-            (Some(there), None) if options.is_compacted => (Side::Source, there),
+            (Some(there), None) if options.is_compacted && (there.key.is_some() || !there.is_visible) => {
+                (Side::Source, there)
+            }
             // Only compaction leaves a gap at the source, whose policy may be hidden, or another than the copy's.
             (None, Some(here)) => (Side::Here, here),
             (there, here) => {

@@ -95,8 +95,9 @@ fn judge(there: &Status, here: Option<&Status>, has_all_records: bool) -> Option
     let is_level = there.next_offsets == here.next_offsets;
     let is_behind =
         (0..).zip(&there.next_offsets).any(|(at, next): (usize, _)| here.next_offsets.get(at) < Some(next));
+    let has_enough = here.totals.rows >= rows || there.mode == TableMode::Upsert.name();
     let is_made_of_records =
-        there.erasure.is_none() && there.totals.diverged_offsets == 0 && here.totals.missed_offsets == 0;
+        here.state == State::Active && there.totals.diverged_offsets == 0 && here.totals.missed_offsets == 0;
     Some(if there.mode != here.mode {
         (Verdict::Differs, format!("an {} table at the source, an {} table here", there.mode, here.mode))
     } else if there.erasure.is_some() && here.erasure.is_none() {
@@ -112,7 +113,10 @@ fn judge(there: &Status, here: Option<&Status>, has_all_records: bool) -> Option
             Verdict::Differs,
             format!("{counts}; a mirror copies only the records that the topic still has, so {keep}"),
         )
-    } else if is_level || (!is_behind || here.lag == 0) && has_all_records && is_made_of_records {
+    } else if there.erasure.is_some() || here.erasure.is_some() {
+        (Verdict::NotChecked, format!("{counts}; nothing shows whether the same rows were erased from both"))
+    } else if is_level || (!is_behind || here.lag == 0) && has_enough && has_all_records && is_made_of_records
+    {
         return None;
     } else {
         (Verdict::NotChecked, format!("{counts}, at other offsets; compare them with a query, or {keep}"))

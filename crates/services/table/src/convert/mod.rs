@@ -36,6 +36,9 @@ const ERROR_CHARS_MAX: usize = 1000;
 /// The column of a value that is no struct.
 pub(crate) const WHOLE: &str = "value";
 
+/// The subject of the warning about values in that column.
+pub(crate) const RAW_VALUES: &str = "raw values";
+
 /// The columns that every table has, by their nodes in [`Layout::new`]. The headers take four nodes.
 const OWN: [(&str, Option<Primitive>); 8] = [
     (columns::PARTITION, Some(Primitive::Int)),
@@ -185,7 +188,7 @@ impl Converter {
         if self.has_raw_values && has_fields {
             let text = "some records are neither of a schema nor an object of JSON, so their fields are null; their \
                         bytes are in the column value. Have their producer send objects";
-            progress.warn("raw values", text);
+            progress.warn(RAW_VALUES, text);
         }
     }
 

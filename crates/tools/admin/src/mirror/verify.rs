@@ -302,7 +302,8 @@ impl Mirror {
         for (at, offset) in ahead {
             let text = format!(
                 "its offset in partition {} is {offset} at the source, {} here; if it was only tried here, it would \
-                 skip those records, and `chronik group delete {name}` lets it follow again",
+                 skip those records, and `chronik group delete {name}` lets it follow again, and drops all its \
+                 offsets here, in other topics too",
                 at.1, here[at]
             );
             found.add(Verdict::Differs, name, &at.0, text).impact =

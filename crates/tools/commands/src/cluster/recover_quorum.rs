@@ -22,7 +22,7 @@ use crate::Printer;
 pub(super) const RISKS: [&str; 4] = [
     "Later changes of the metadata are lost. Deleted topics, users, passwords and tokens are back, and so are revoked rights.",
     "Settings are as they were then: a shorter retention applies again, and mirrors and schedules run as they did.",
-    "The logs of later topics and partitions are set aside, and their remote segments are deleted after the confirmation.",
+    "The logs of later topics and partitions are set aside, without what is only in the bucket: `chronik tier cat` prints that.",
     "Records that the elected log lacks are set aside too. `chronik recover DIRECTORY` lists both kinds on each broker.",
 ];
 

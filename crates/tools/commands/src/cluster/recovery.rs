@@ -1,13 +1,19 @@
 //! `chronik cluster recovery`: follows and finishes what `recover-quorum` has begun.
 
-use anyhow::Result;
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use chronik_admin::records::CatalogReader;
 use chronik_admin::text::{counted, joined, time};
+use chronik_admin::{Client, undelete};
+use chronik_tier::SegmentState;
 use chronik_types::{Millis, NodeId};
 use serde_json::json;
 
 use super::recover_quorum::RISKS;
 use crate::Printer;
 use crate::options::connect::Connect;
+use crate::terminal::confirm::confirm;
 
 #[derive(clap::Args)]
 pub struct Arguments {
@@ -17,8 +23,26 @@ pub struct Arguments {
     /// Accept the recovered metadata, and resume retention, compaction, tiering and balancing
     #[arg(long, conflicts_with = "without")]
     confirm: bool,
+    /// Do not ask before the remote segments of unknown topics and partitions are given up
+    #[arg(long, requires = "confirm")]
+    yes: bool,
     #[command(flatten)]
     connect: Connect,
+}
+
+/// Returns the partitions that have remote segments, and neither exist nor are kept.
+fn unknown_in_bucket(client: &mut Client) -> Result<BTreeSet<String>> {
+    let mut catalog = CatalogReader::default();
+    catalog.catch_up(client)?;
+    let topics = client.retry(Client::all_topics)?;
+    let kept = undelete::list(client)?;
+    let finished = catalog.all().filter(|segment| segment.state == SegmentState::CopyFinished);
+    let mut partitions: BTreeSet<_> = finished.map(|segment| segment.partition).collect();
+    partitions.retain(|one| {
+        topics.iter().all(|topic| topic.id != one.topic_id || topic.partitions.len() <= one.index.0 as usize)
+            && kept.iter().all(|deleted| deleted.topic_id != one.topic_id)
+    });
+    Ok(partitions.iter().map(ToString::to_string).collect())
 }
 
 /// Runs `chronik cluster recovery`.
@@ -28,6 +52,17 @@ pub struct Arguments {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     if arguments.confirm {
+        if !arguments.yes && client.recovery()?.is_some_and(|recovery| !recovery.is_confirmed) {
+            let unknown =
+                unknown_in_bucket(&mut client).context("look for remote segments, which --yes skips")?;
+            if !unknown.is_empty() {
+                confirm(&format!(
+                    "The recovered metadata lacks {}, whose records in the bucket this gives up. `chronik tier cat` \
+                     prints them.",
+                    joined(unknown, ", ")
+                ))?;
+            }
+        }
         client.confirm_recovery()?;
     } else if !arguments.without.is_empty() {
         client.exclude_from_recovery(arguments.without.iter().copied().map(NodeId).collect())?;
@@ -51,6 +86,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
         printer
             .line(format!("Brokers that are not waited for: {}.", joined(&recovery.excluded_brokers, ",")))?;
     }
+    if !recovery.excluded_brokers.is_empty() && !recovery.is_confirmed {
+        printer.line("With fewer replicas than min.insync.replicas, the newest records stay unreadable: lower that, or add brokers.")?;
+    }
     let waiting = counted(recovery.waiting_partitions, "partition");
     let missing = joined(&recovery.missing_brokers, ",");
     printer.line(match recovery.waiting_partitions {
@@ -60,8 +98,8 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
              has one: `chronik doctor` names them."
         ),
         _ => format!(
-            "The election of {waiting} waits for these brokers: {missing}. Start them, as Chronik. If they are lost, add \
-             --without {missing}."
+            "The election of {waiting} waits for these brokers: {missing}. Start them, as Chronik, and with room on \
+             their disks. If they are lost, add --without {missing}."
         ),
     })?;
     if recovery.is_confirmed {

@@ -68,11 +68,18 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
 /// Names what was made from the records that `--anew` deletes.
 fn warn_of_losses(client: &Client, topics: &[String]) {
     let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+    note!("the groups' offsets in these topics are deleted; only those that the source has come back");
     for table in Table::concerning(client, &topics) {
         note!(
             "{} gets a new table, made from the source's records; `chronik table list` then also shows the old one",
             table.status.topic
         );
+        if table.status.erasure.is_some() {
+            note!(
+                "warning: the new table has the rows that were erased from {}; erase them again",
+                table.status.name
+            );
+        }
     }
     if topics.contains(&RegistryConfig::DEFAULT_TOPIC) {
         note!(

@@ -1,13 +1,15 @@
 //! Finds the batches that were saved at a truncation, using their file names and the report next to each file.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow};
 use chronik_admin::history::batches;
+use chronik_admin::note;
 use chronik_log::DirName;
-use chronik_records::batch::{Record, Records, TimestampType, decompress};
-use chronik_types::Millis;
+use chronik_records::batch::{EndTxnMarker, Record, Records, TimestampType, decompress};
+use chronik_types::{Millis, Offset};
 use serde_json::Value;
 
 const SUFFIX: &str = ".truncated";
@@ -131,18 +133,56 @@ pub fn last_of(path: &Path) -> Result<Option<i64>> {
     Ok(end)
 }
 
-/// Calls `each` for every data record, in order. Transaction markers are skipped.
+/// Calls `each` for every data record, in order. Transaction markers are skipped, and so is what a stray log has not
+/// committed.
 pub fn records(
     one: &Truncated,
     each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>,
 ) -> Result<()> {
     let files = one.stray_segments.as_deref().unwrap_or(std::slice::from_ref(&one.path));
-    files.iter().try_for_each(|path| records_of(path, one.first, each))
+    let skipped = uncommitted(one.stray_segments.as_deref().unwrap_or_default())?;
+    if !skipped.is_empty() {
+        note!(
+            "{}-{}: batches of aborted or open transactions are left out: {}",
+            one.topic,
+            one.partition,
+            skipped.len()
+        );
+    }
+    files.iter().try_for_each(|path| records_of(path, one.first, &skipped, each))
+}
+
+/// Returns the base offsets of the transactional batches that no commit follows.
+fn uncommitted(segments: &[PathBuf]) -> Result<BTreeSet<Offset>> {
+    let mut open = BTreeMap::<_, Vec<_>>::new();
+    let mut aborted = BTreeSet::new();
+    for path in segments {
+        let file = File::open(path).with_context(|| path.display().to_string())?;
+        let len = file.metadata()?.len();
+        // The pass that reads the records reports damage, after those before it.
+        let _ = batches(file, len, |batch, _, _| {
+            let header = batch.header();
+            if header.is_control() {
+                for record in Records::new(header, &decompress(batch, DECOMPRESSED_BYTES_MAX)?) {
+                    let Some(marker) = EndTxnMarker::of(&record?)? else { continue };
+                    aborted.extend(
+                        open.remove(&header.producer_id()).filter(|_| !marker.commit).into_iter().flatten(),
+                    );
+                }
+            } else if header.is_transactional() {
+                open.entry(header.producer_id()).or_default().push(header.base_offset());
+            }
+            Ok(())
+        });
+    }
+    aborted.extend(open.into_values().flatten());
+    Ok(aborted)
 }
 
 fn records_of(
     path: &Path,
     first: i64,
+    skipped: &BTreeSet<Offset>,
     each: &mut dyn FnMut(TimestampType, &Record<'_>) -> Result<()>,
 ) -> Result<()> {
     let name = || path.display().to_string();
@@ -150,7 +190,7 @@ fn records_of(
     let len = file.metadata().with_context(name)?.len();
     let read = batches(file, len, |batch, _, _| {
         let header = batch.header();
-        if header.is_control() {
+        if header.is_control() || skipped.contains(&header.base_offset()) {
             return Ok(());
         }
         let body = decompress(batch, DECOMPRESSED_BYTES_MAX).map_err(|error| anyhow!("{error}"))?;

@@ -95,8 +95,11 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     printer.document(&document)?;
     printer.flush()?;
     ensure!(obstacles.is_empty(), "the erasure is not complete: {}", obstacles.join("; "));
-    if !arguments.dry_run && results.iter().all(|one| one.suspects.is_empty()) {
-        printer.line("Erased from the table: a search finds no such row.")?;
+    let columns = joined(selection.conditions.iter().map(|(column, _)| column), " and ");
+    if results.iter().all(|one| one.rows == 0) {
+        printer.line(format!("No row was found by {columns}."))?;
+    } else if !arguments.dry_run && results.iter().all(|one| one.suspects.is_empty()) {
+        printer.line(format!("Erased from the table: another search by {columns} finds no such row."))?;
     }
     printer
         .line("Not touched: the topic, its segments in the bucket, its mirrors, and data kept for undelete.")
@@ -115,7 +118,7 @@ fn report(
     printer.flush()?;
     if *undecoded > 0 {
         note!(
-            "warning: {} of {name} cannot be decoded, and may match too",
+            "warning: {} of {name} could not be checked: the field is null there, or not decoded",
             counted(*undecoded as usize, "other row")
         );
     }

@@ -131,6 +131,11 @@ fn notes(
         ));
     }
     notes.extend(plan.switched_off.iter().map(|(key, value)| format!("switched off: {key}={value}")));
+    if plan.switched_off.iter().any(|(key, _)| key == chronik_config::TableMode::KEY) {
+        notes.push(
+            "its table stays as it is; switching that key on makes a new one from the records".to_owned(),
+        );
+    }
     notes.extend(
         plan.mirror.iter().map(|mirror| format!("switched off: mirror {mirror}; the topic is writable")),
     );

@@ -108,7 +108,8 @@ impl Reconcile {
 
     /// At the start: takes over what an earlier run has kept, and keeps the logs of topics that were deleted since.
     pub(super) fn keep_found(&mut self, image: &MetadataImage) {
-        let is_wanted = |id| image.state.is_kept(id) || image.state.topic(id).is_some();
+        let is_recovering = image.state.is_recovering();
+        let is_wanted = |id| is_recovering || image.state.is_kept(id) || image.state.topic(id).is_some();
         for at in 0..self.dirs.len() {
             let paths = std::mem::take(&mut *self.dirs[at].deleted.lock());
             for path in paths {
@@ -137,8 +138,11 @@ impl Reconcile {
     /// Gives kept logs to the successors that the image has, and removes those that it no longer keeps.
     pub(super) fn review_kept(&mut self, image: &MetadataImage) {
         let state = &image.state;
-        let has_ended =
-            |id: &TopicId, kept: &mut KeptLogs| !state.is_kept(*id) || state.topic(kept.successor).is_some();
+        let has_ended = |id: &TopicId, kept: &mut KeptLogs| {
+            // The operator may yet recover from a copy that knows the topic.
+            let is_in_doubt = kept.successor == *id && state.is_recovering();
+            !state.is_kept(*id) && !is_in_doubt || state.topic(kept.successor).is_some()
+        };
         let mut unused = Vec::new();
         for (_, kept) in self.kept.extract_if(.., has_ended).collect::<Vec<_>>() {
             if let Some(topic) = state.topic(kept.successor) {

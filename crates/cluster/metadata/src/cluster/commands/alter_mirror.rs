@@ -211,7 +211,7 @@ impl<'a> Planner<'a> {
         principal: Option<Name>,
         seed: Seed,
     ) -> Result<Vec<Change>, CommandError> {
-        let (topic, _) = self.read_only(&source.name)?;
+        let (topic, before) = self.read_only(&source.name)?;
         // An attempt whose response was lost has replaced it.
         if topic.id != id {
             return Ok(Vec::new());
@@ -233,13 +233,28 @@ impl<'a> Planner<'a> {
                 mirror.topic_settings.insert(key.to_string(), value.to_string());
             }
         }
+        // An original does not take the lower limits of its copy.
+        for key in MirrorConfig::LIMITS.into_iter().filter(|_| self.mirror.keeps_history(&before)) {
+            if let Some(own) = mirror_settings::value_here(self.context.state, source, key)
+                && source
+                    .settings
+                    .get(key)
+                    .is_some_and(|theirs| MirrorConfig::is_lower_limit(key, theirs, &own))
+            {
+                mirror.topic_settings.insert(key.to_owned(), own);
+            }
+        }
         let mut changes = super::delete_topics::records(self.context, &[topic]);
         let mut state = self.context.state.clone();
         state.apply_all(&changes);
         let context = Context { state: &state, ..*self.context };
-        let mut planner = Planner::new(&context, mirror, principal, seed);
-        changes.extend(planner.start(source, None, false)?);
-        changes.extend(grants);
+        let started = Planner::new(&context, mirror, principal, seed).start(source, None, false)?;
+        state.apply_all(&started);
+        let after =
+            state.mirrored(&source.name).map(|after| MirroredTopic { failback: before.failback, ..after });
+        changes.extend(
+            started.into_iter().chain(grants).chain(after.map(|after| state_record(&source.name, &after))),
+        );
         Ok(changes)
     }
 

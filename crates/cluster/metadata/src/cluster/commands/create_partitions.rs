@@ -104,10 +104,13 @@ fn extend(
     assert_eq!(assigned.len(), additional as usize, "a topic's partitions are numbered without gaps");
     // In a topic that was mirrored, lower epochs mark the source's records.
     let first_own_epoch = context.state.mirrored(&more.name).map(|of| of.first_own_epoch);
+    // Before a recovery of the quorum, such a partition may have existed and left remote segments of lower epochs.
+    let epochs = topic.partitions.values().map(|one| one.leader_epoch);
+    let first_epoch = first_own_epoch.max(context.state.recovery().and_then(|_| epochs.max()));
     for (at, replicas) in assigned.into_iter().enumerate() {
         let index = PartitionIndex(existing + at as i32);
         let mut partition = assigner.partition(replicas);
-        partition.leader_epoch = first_own_epoch.unwrap_or(partition.leader_epoch);
+        partition.leader_epoch = first_epoch.unwrap_or(partition.leader_epoch);
         changes.push(partition.to_change(topic.id, index, version));
     }
     Ok(())

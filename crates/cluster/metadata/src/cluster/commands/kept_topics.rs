@@ -132,9 +132,12 @@ fn describe(context: &Context<'_>, topic: &Topic) -> Option<KeptTopic> {
     };
     let factors = topic.partitions.values().map(|one| one.replicas.len() - one.rare.adding_replicas.len());
     let deleted_at = context.at.now;
+    let layers = configuration::layers(context);
     Some(KeptTopic {
         name: topic.name.to_string(),
         deleted_at,
+        kept_ms: UndeleteConfig::resolve(&layers).kept_ms,
+        is_compacted: chronik_config::TopicConfig::resolve(&settings, &layers).cleanup_compact,
         // The topic's id is random, and the time tells it from a mirror's copy with the same id.
         next_id: TopicId(
             Random::new(Seed(topic.id.0.as_u128() ^ u128::from(deleted_at.0.unsigned_abs()))).id(),
@@ -145,6 +148,6 @@ fn describe(context: &Context<'_>, topic: &Topic) -> Option<KeptTopic> {
         complete: topic.partitions.values().map(complete).collect(),
         settings,
         mirror: mirrored.map(|mirrored| mirrored.mirror.to_string()),
-        was_compacted: PastCompaction::covers(configuration::layers(context).cluster, &topic.name),
+        was_compacted: PastCompaction::covers(layers.cluster, &topic.name),
     })
 }

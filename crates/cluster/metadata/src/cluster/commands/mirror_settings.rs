@@ -172,6 +172,6 @@ fn own_value(state: &ClusterState, topic: &str, key: &str) -> Option<String> {
 }
 
 /// Returns a key's effective value here. The default is a broker's, since a controller's own file may lack it.
-fn value_here(state: &ClusterState, source: &SourceTopic, key: &str) -> Option<String> {
+pub(super) fn value_here(state: &ClusterState, source: &SourceTopic, key: &str) -> Option<String> {
     own_value(state, &source.name, key).or_else(|| source.defaults_here.get(key).cloned())
 }

@@ -96,9 +96,12 @@ fn without_services(context: &Context<'_>, kept: &KeptTopic) -> (BTreeMap<String
         .filter(|(_, is_on)| *is_on)
         .filter_map(|(key, _)| settings.remove_entry(key))
         .collect();
-    // A schedule is never compacted, whatever its policy says.
-    if TopicConfig::resolve(&settings, &layers).cleanup_compact && !before.cleanup_compact {
-        settings.insert("cleanup.policy".to_owned(), "delete".to_owned());
+    // The default may have changed, and a schedule is never compacted, whatever its policy says.
+    if TopicConfig::resolve(&settings, &layers).cleanup_compact != kept.is_compacted {
+        settings.insert(
+            "cleanup.policy".to_owned(),
+            if kept.is_compacted { "compact" } else { "delete" }.to_owned(),
+        );
     }
     let plan = Plan {
         leaders: Vec::new(),
