@@ -10,10 +10,13 @@ use std::collections::BTreeMap;
 use chronik_log::{ValueRules, Verdict};
 use chronik_records::batch::Record;
 use chronik_records::internal::tier::{self, SegmentId, SegmentState};
-use chronik_types::{Millis, Offset};
+use chronik_types::{Millis, Offset, TopicId};
 
 /// The most deleted segments that one pass removes.
 const DELETED_MAX: usize = 250_000;
+
+/// A segment of one topic. An undeleted topic enters the segments of the deleted one under their ids.
+type Key = (TopicId, SegmentId);
 
 /// The rules of one pass.
 #[derive(Debug)]
@@ -23,10 +26,10 @@ pub(crate) struct CatalogRules {
     /// The last offset of the pass. Its record stays, for readers that wait until they have seen the log's last record.
     last: Offset,
     /// The segments that exist so far, each with whether its deletion has begun.
-    existing: BTreeMap<SegmentId, bool>,
+    existing: BTreeMap<Key, bool>,
     /// The offset at which each deletion has finished, and whether its tombstones may go. A restore can enter the same
     /// segment again after that offset.
-    deleted: BTreeMap<SegmentId, (Offset, bool)>,
+    deleted: BTreeMap<Key, (Offset, bool)>,
 }
 
 impl CatalogRules {
@@ -76,12 +79,53 @@ impl ValueRules for CatalogRules {
 }
 
 /// Returns the segment that a record is about, and the state that Kafka reads in it.
-fn step_of(record: &Record<'_>) -> Option<(SegmentId, SegmentState)> {
+fn step_of(record: &Record<'_>) -> Option<(Key, SegmentState)> {
     match tier::Record::decode(record.value?).ok()?? {
         tier::Record::Segment(segment) | tier::Record::Abandon(segment) => {
-            Some((segment.id, SegmentState::CopyStarted))
+            Some(((segment.partition.topic_id, segment.id), SegmentState::CopyStarted))
         }
-        tier::Record::Update(update) => Some((update.id, update.state)),
+        tier::Record::Update(update) => Some(((update.partition.topic_id, update.id), update.state)),
         tier::Record::Store(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_records::batch::RecordHeaders;
+    use chronik_types::{NodeId, PartitionIndex};
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn the_deletion_of_a_segment_leaves_it_to_the_undeleted_topic() {
+        let steps = [
+            (2, SegmentState::CopyFinished),
+            (1, SegmentState::CopyFinished),
+            (1, SegmentState::DeleteFinished),
+        ];
+        let values = steps.map(|(topic, state)| {
+            let topic_id = TopicId(Uuid::from_u128(topic));
+            let partition = tier::PartitionId { topic: "orders".into(), topic_id, index: PartitionIndex(0) };
+            let id = SegmentId(Uuid::from_u128(7));
+            let update =
+                tier::Update { partition, id, broker: NodeId(1), event_time: Millis(0), custom: None, state };
+            tier::Record::Update(update).encode()
+        });
+        let records = [0, 1, 2].map(|at| Record {
+            offset: Offset(at as i64),
+            timestamp: Millis(0),
+            key: None,
+            value: Some(&values[at][..]),
+            headers: RecordHeaders::default(),
+        });
+        let mut rules = CatalogRules::new(Millis(1), Offset(9));
+        for record in &records {
+            rules.note(record, false);
+        }
+        assert_eq!(
+            records.map(|record| rules.judge(&record)),
+            [Verdict::Keep, Verdict::Drop, Verdict::Tombstone]
+        );
     }
 }

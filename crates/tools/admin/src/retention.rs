@@ -63,23 +63,32 @@ impl Loss {
         if !changes.iter().any(|(key, _)| KEYS.contains(&key.strip_prefix("log.").unwrap_or(key))) {
             return Ok(loss);
         }
-        let (layer, broker) = match owner {
+        // Each broker has defaults of its own.
+        let all = client.brokers()?;
+        let (layer, brokers) = match owner {
             Owner::Group(_) => return Ok(loss),
-            Owner::Topic(_) => (Source::Topic, None),
-            Owner::Broker(id) => (Source::Broker, client.brokers()?.contains(id).then_some(*id)),
-            Owner::AllBrokers => (Source::AllBrokers, None),
+            Owner::Topic(_) => (Source::Topic, all),
+            Owner::Broker(id) => (Source::Broker, if all.contains(id) { vec![*id] } else { all }),
+            Owner::AllBrokers => (Source::AllBrokers, all),
         };
         let names: Vec<String> = match owner {
             Owner::Topic(name) => vec![name.clone()],
             _ => client.retry(Client::all_topics)?.into_iter().map(|topic| topic.name).collect(),
         };
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let mut strictest = vec![None; names.len()];
+        for broker in brokers {
+            // A broker that has just stopped is still listed.
+            let found = client.topic_synonyms(broker, &names, &KEYS).unwrap_or_default();
+            for (known, settings) in strictest.iter_mut().zip(found) {
+                let here = settings.map(|settings| Stricter::of(&settings, layer, changes));
+                *known = here.into_iter().chain(*known).reduce(Stricter::and);
+            }
+        }
         let mut affected = BTreeMap::<_, Vec<_>>::new();
-        for (name, settings) in names.iter().zip(client.topic_synonyms(broker, &names, &KEYS)?) {
-            match settings {
-                Some(settings) => {
-                    affected.entry(Stricter::of(&settings, layer, changes)).or_default().push(*name);
-                }
+        for (name, stricter) in names.iter().zip(strictest) {
+            match stricter {
+                Some(stricter) => affected.entry(stricter).or_default().push(*name),
                 None => loss.unknown.push((*name).to_owned()),
             }
         }
@@ -168,7 +177,7 @@ impl fmt::Display for Loss {
             (
                 compacted,
                 "switches compaction on for",
-                format!("of {compactable}, only the last of each key would stay"),
+                format!("of {compactable}, only the last of each key would stay, and none without a key"),
             ),
             (unknown, "may delete records of", "how many could not be measured".to_owned()),
         ];
@@ -195,6 +204,14 @@ impl fmt::Display for Amount {
 }
 
 impl Stricter {
+    fn and(self, other: Stricter) -> Stricter {
+        Stricter {
+            ms: self.ms.into_iter().chain(other.ms).min(),
+            bytes: self.bytes.into_iter().chain(other.bytes).min(),
+            compacts: self.compacts || other.compacts,
+        }
+    }
+
     /// Compares a topic that has `settings` with itself after `changes` in `layer`.
     fn of(settings: &[Setting], layer: Source, changes: &Changes) -> Stricter {
         let resolve = |changes: &[(String, Option<String>)]| {

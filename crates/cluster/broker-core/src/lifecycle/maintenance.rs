@@ -118,6 +118,7 @@ fn tick_journals(replicas: &Arc<Replicas>) {
 }
 
 fn retention(replicas: &Arc<Replicas>) {
+    measure_set_aside(replicas);
     if replicas.cluster.config.load().maintenance.is_recovering {
         return;
     }
@@ -159,7 +160,6 @@ fn retention(replicas: &Arc<Replicas>) {
         }
     }
     *replicas.metrics.usage.blocked_retention.lock() = blocked;
-    measure_set_aside(replicas);
 }
 
 fn measure_set_aside(replicas: &Replicas) {

@@ -134,14 +134,12 @@ fn disks(replicas: &Replicas) -> (Disks, Volumes) {
     let config = replicas.cluster.config();
     let mut volumes = BTreeMap::new();
     let mut disks = Disks::default();
-    let mut rooms = Vec::new();
     // A directory that has only the metadata log comes last.
     let dirs = replicas.dirs.iter().take(replicas.cluster.options.log_dirs.len());
     let has_failed_dir = dirs.clone().any(|dir| dir.data.is_offline());
     for dir in dirs.filter(|dir| !dir.data.is_offline()) {
         let Ok(space) = dir.log_dir.space() else { continue };
         let takes_replicas = !config.log_dirs.is_cordoned(&dir.data.path);
-        rooms.extend(takes_replicas.then_some(space.available_bytes));
         let key = (dir.data.device.as_ref().map(|device| device.name()), space.total_bytes);
         let new = || Volume {
             total_bytes: space.total_bytes,
@@ -158,6 +156,7 @@ fn disks(replicas: &Replicas) -> (Disks, Volumes) {
         disks.total_bytes = disks.total_bytes.saturating_add(volume.total_bytes);
         disks.free_bytes = disks.free_bytes.saturating_add(volume.free_bytes);
     }
-    disks.room_bytes = rooms.into_iter().min().unwrap_or(0);
+    disks.room_bytes =
+        volumes.values().filter(|it| it.takes_replicas).map(|it| it.free_bytes).min().unwrap_or(0);
     (disks, Volumes { online: volumes.into_values().collect(), has_failed_dir })
 }

@@ -2,13 +2,14 @@
 
 use chronik_types::Millis;
 
+use super::signature::PublicKey;
 use super::{Certificate, Store};
 
 impl Store {
     /// Returns the first expiry in the chains of this key store, and among the CAs in `trust` that have issued them.
     ///
     /// Other trusted certificates do not count, since bundles keep expired ones. Nor does a CA that `trust` also has
-    /// in a renewed form.
+    /// renewed with the same key.
     pub fn expires_at(&self, trust: Option<&Store>) -> Option<Millis> {
         let trusted: Vec<Certificate<'_>> =
             trust.into_iter().flat_map(Store::trusted).filter_map(|bytes| Certificate::read(bytes)).collect();
@@ -16,7 +17,11 @@ impl Store {
         for entry in &self.entries {
             for certificate in entry.chain.iter().filter_map(|bytes| Certificate::read(bytes)) {
                 ends.push(certificate.not_after);
-                let issuers = trusted.iter().filter(|it| it.subject == certificate.issuer);
+                let issuers = trusted.iter().filter(|it| {
+                    it.subject == certificate.issuer
+                        && PublicKey::read(it.public_key)
+                            .is_ok_and(|key| key.verify_certificate(&certificate, true).is_ok())
+                });
                 if let Some(end) = issuers.map(|it| it.not_after).max() {
                     ends.push(end);
                     break;

@@ -212,10 +212,10 @@ impl Client {
     }
 
     /// Returns for each topic all that is set for `keys` and for the brokers' keys behind them, also where something
-    /// else takes precedence, as one broker or any sees it. `None` for a topic that the user may not describe.
+    /// else takes precedence, as `broker` sees it. `None` for a topic that the user may not describe.
     pub(crate) fn topic_synonyms(
         &mut self,
-        broker: Option<NodeId>,
+        broker: NodeId,
         topics: &[&str],
         keys: &[&str],
     ) -> Result<Vec<Option<Vec<Setting>>>, Error> {
@@ -223,10 +223,7 @@ impl Client {
         for part in topics.chunks(OWNERS_MAX) {
             let request =
                 |_| DescribeConfigsRequest { include_synonyms: true, ..describe_topics(part, keys) };
-            let response = self.retry(|client| match broker {
-                Some(id) => client.call_node(id, DESCRIBE_VERSION_MAX, request),
-                None => client.call_any(DESCRIBE_VERSION_MAX, request),
-            })?;
+            let response = self.call_node(broker, DESCRIBE_VERSION_MAX, request)?;
             for result in response.results {
                 let settings = result.configs.iter().flat_map(|config| &config.synonyms).map(|one| Setting {
                     name: one.name.to_string(),

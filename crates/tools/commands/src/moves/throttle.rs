@@ -1,7 +1,7 @@
 //! The replication throttle for a plan's reassignments (KIP-73), set the way `kafka-reassign-partitions --throttle`
 //! does.
 //!
-//! The rate is set on every broker. Each topic lists the throttled replicas: the existing ones that are read from, and
+//! The rate is set on every running broker. Each topic lists the throttled replicas: those that are read from, and
 //! the new ones. Both are removed when the plan is done. An interrupted run leaves them in place for its reassignments
 //! in progress; the next run sets its own throttle or removes the old one.
 //!
@@ -49,16 +49,17 @@ pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) 
     let marked = marked_topics(client, cluster)?;
     let concerned = topics.keys().map(|name| Owner::Topic((*name).to_owned()));
     refuse_standing(client, &concerned.filter(|it| !marked.contains(it)).collect::<Vec<_>>(), &REPLICAS)?;
+    let brokers = running_brokers(client)?;
     if marked.is_empty() {
-        for id in client.retry(live_brokers)? {
-            refuse_standing(client, &[Owner::Broker(NodeId(id))], &RATES)?;
+        for broker in brokers.chunks(1) {
+            refuse_standing(client, broker, &RATES)?;
         }
     }
     for [_, to] in topics.values_mut() {
         to.insert(0, MARK.to_owned());
     }
     let rates = changes(RATES, || Some(rate.to_string()));
-    let at_brokers = cluster.brokers.iter().map(|broker| (Owner::Broker(broker.id), rates.clone()));
+    let at_brokers = brokers.into_iter().map(|broker| (broker, rates.clone()));
     let at_topics = topics.iter().map(|(name, lists)| {
         let mut lists = values(lists).into_iter();
         (Owner::Topic((*name).to_owned()), changes(REPLICAS, || lists.next()))
@@ -66,6 +67,11 @@ pub fn limit(client: &mut Client, cluster: &Cluster, moves: &[Move], rate: u64) 
     // The marks come first, so that no rate is left behind without one.
     client.alter_settings(&at_topics.chain(at_brokers).collect::<Vec<_>>())?;
     Ok(true)
+}
+
+/// The others cannot be asked whether they have a rate of their own.
+fn running_brokers(client: &mut Client) -> Result<Vec<Owner>, Error> {
+    Ok(client.retry(live_brokers)?.into_iter().map(|id| Owner::Broker(NodeId(id))).collect())
 }
 
 /// Fails if one of `owners` has a value of its own for one of `keys`.
@@ -119,7 +125,7 @@ pub fn lift(client: &mut Client, cluster: &Cluster, has_limited: bool) -> Result
     if marked.is_empty() && !has_limited {
         return Ok(());
     }
-    let at_brokers = cluster.brokers.iter().map(|broker| (Owner::Broker(broker.id), changes(RATES, || None)));
+    let at_brokers = running_brokers(client)?.into_iter().map(|broker| (broker, changes(RATES, || None)));
     let at_topics = marked.into_iter().map(|topic| (topic, changes(REPLICAS, || None)));
     client.alter_settings(&at_brokers.chain(at_topics).collect::<Vec<_>>())
 }

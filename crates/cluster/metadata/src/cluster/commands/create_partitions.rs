@@ -10,7 +10,7 @@ use super::assignment::Assigner;
 use super::create_topics::{PARTITIONS_MAX, excessive};
 use super::policy::{Policy, Resize};
 use super::{Change, CommandError, Context, Decision, each_once, guard_internal_topics};
-use crate::cluster::{Random, Seed, Topic};
+use crate::cluster::{ConfigResource, Random, Seed, Topic};
 use crate::records::Name;
 
 /// Add partitions to topics.
@@ -77,6 +77,18 @@ fn extend(
         return Err(CommandError::new(ErrorCode::InvalidPartitions, message));
     }
     super::guard_tables::check_extension(context, &more.name)?;
+    let tiering = context
+        .state
+        .config(&ConfigResource::topic(more.name.clone()))
+        .and_then(|own| own.get("remote.storage.enable"));
+    if context.state.is_recovering() && tiering.is_some_and(|on| on.trim().eq_ignore_ascii_case("true")) {
+        let message = format!(
+            "The bucket may have partitions of {} that the recovered metadata does not know, and new ones would replace \
+             them. Add partitions after `chronik cluster recovery --confirm`.",
+            more.name
+        );
+        return Err(CommandError::new(ErrorCode::PolicyViolation, message));
+    }
     policy.check(&more.name, TopicChange::Partitions(more.count as usize))?;
     let additional = more.count - existing;
     if i64::from(additional) + changes.len() as i64 > PARTITIONS_MAX {
