@@ -117,6 +117,14 @@ def test_an_erasure_finds_an_identity_wherever_a_table_keeps_it_and_nobody_else(
     assert query("guests", "id") == [17]
 
 
+def test_an_erasure_does_not_guess_at_json_in_a_string(broker, run):
+    create(broker.bootstrap, "notes", APPEND)
+    send(broker, "notes", {"a": {"to": json.dumps([{"first": "ann", "last": "x"}, {"first": "bob", "last": "y"}])}})
+    assert_contains(run("table erase notes --where to.first=ann --where to.last=y --yes", expect="failure"),
+                    "could match different items")
+    assert_contains(run("table erase notes --where to=ann --yes"), "erased 0 rows", "offset 0 of partition 0")
+
+
 def test_a_rebuild_keeps_the_columns_and_asks_about_each_difference(broker, run, query):
     create(broker.bootstrap, "skus", APPEND)
     send(broker, "skus", {"a": {"sku": "A-1", "user_id": "ann", "pin": 1},

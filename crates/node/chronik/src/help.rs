@@ -23,7 +23,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("group", "Manage consumer groups and queues (share groups); show their lag"),
             ("schema", "Manage the schemas of the registry"),
             ("schedule", "Manage records that are delivered at a later time"),
-            ("table", "Manage the Iceberg tables of topics"),
+            ("table", "Manage the Iceberg tables of topics (preview)"),
             ("transaction", "List, explain and abort transactions"),
             ("apply", "Make topics, schemas, users and more match a file"),
         ],

@@ -171,7 +171,7 @@ impl Tables {
         if batch.has_placeholders {
             progress.warn_of(Warning::Placeholders);
         }
-        batch.converter.report(&mut progress);
+        progress.warn_of_rows(&batch.converter);
         if let Some(changes) = batch.changes.take() {
             let effects;
             (effects, progress) = self.files.compute(move || (changes.finish(&mut progress), progress)).await;

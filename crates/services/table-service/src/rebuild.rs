@@ -317,7 +317,7 @@ impl Rebuild<'_> {
                 output.write(entry.file.partition, converter.columns(), std::mem::take(&mut rows)).await?;
             }
         }
-        converter.report(progress);
+        progress.warn_of_rows(&converter);
         let added = output.finish().await?;
         let count: u64 = added.iter().map(|file| file.rows).sum();
         let mut change =

@@ -47,7 +47,7 @@ pub enum FilterError {
     #[error("the column {0} has the type {1}, which cannot hold that value")]
     OtherType(String, String),
     #[error(
-        "two conditions lead through a list in {0}, and could match different items; give one that is unique"
+        "two conditions lead through a list or untyped JSON in {0}, and could match different items; give one that is unique"
     )]
     SameList(String),
 }
@@ -128,11 +128,20 @@ impl Filter {
         let is_binary =
             |key: &&[u8]| str::from_utf8(key).ok().is_none_or(|text| text.contains(char::is_control));
         let key = stored.get(columns::KEY).and_then(bytes).filter(is_binary);
-        let key = key.filter(|_| stored.get(columns::DECODED_KEY).is_none());
+        let key = key.filter(|_| {
+            stored
+                .get(columns::DECODED_KEY)
+                .is_none_or(|decoded| bytes(decoded).is_some_and(|it| is_binary(&it)))
+        });
         let mut has_texts = true;
         for one in self.conditions.iter().filter(|one| !is_met(one)) {
+            let encloses = |cell: &Cell| {
+                let text = cell.text();
+                text.starts_with(['[', '{']) && text.contains(&format!("\"{}\"", one.text))
+            };
             let undecoded: Vec<_> = match key {
                 Some(key) if one.begins_with(columns::KEY) => vec![key],
+                _ if versions.iter().any(|version| any_at(version, &one.path, &encloses)) => continue,
                 _ if versions.iter().any(|version| any_at(version, &one.path, &|_| true)) => {
                     return Match::No;
                 }
@@ -204,7 +213,11 @@ impl Condition {
                     field.map(|field| &field.ty)
                 }
                 Some(Type::Map(entry)) => Some(&entry[1].ty),
-                _ => None,
+                _ => {
+                    // JSON that has not become columns may be a list.
+                    is_in_list = true;
+                    None
+                }
             };
             while let Some(Type::List(element)) = ty {
                 ty = Some(&element.ty);

@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::columns::{Columns, OFFSET, OWN_PREFIX};
-use crate::convert::{RAW_VALUES, WHOLE};
+use crate::convert::{Converter, RAW_VALUES, WHOLE};
 use crate::diff::Tally;
-use crate::evolve::{MISFIT, SOURCE_CHANGE, TYPE_OF};
+use crate::evolve::{self, MISFIT, SOURCE_CHANGE, TYPE_OF};
 use crate::metadata::Properties;
 use crate::upsert::{self, Warning};
 
@@ -160,6 +160,17 @@ impl Progress {
         if self.warnings.len() < WARNINGS_MAX {
             let [subject, text] = [subject, text].map(|long| format!("{long:.WARNING_CHARS_MAX$}"));
             self.warnings.entry(subject).or_insert(text);
+        }
+    }
+
+    /// Adds the warnings about the rows that `converter` has made.
+    pub fn warn_of_rows(&mut self, converter: &Converter) {
+        for (subject, text) in converter.warnings() {
+            if subject.starts_with(SOURCE_CHANGE) {
+                self.warn_of_outdated(subject, text);
+            } else if subject == RAW_VALUES || self.warnings.len() < evolve::WARNINGS_MAX {
+                self.warn(subject, text);
+            }
         }
     }
 

@@ -25,7 +25,7 @@ pub enum Command {
     Group(group::Arguments),
     /// Show the records that wait for delivery at a given time; cancel them, or deliver them now
     Schedule(schedule::Arguments),
-    /// Show the Iceberg tables of topics and how to query them; verify or drop one
+    /// Show the Iceberg tables of topics and how to query them; verify or drop one (preview)
     Table(table::Arguments),
     /// Show the cluster's nodes and quorum, change voters, move replicas, and explain the state of a
     /// partition

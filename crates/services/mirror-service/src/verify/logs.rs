@@ -9,6 +9,7 @@ use chronik_client::Error as ClientError;
 use chronik_client::fetch::{Fetched, Read};
 use chronik_client::offsets::{EARLIEST, LATEST, Lookup};
 use chronik_client::topic_client::{Retry, TopicClient};
+use chronik_config::MirrorState;
 use chronik_records::batch::Entry;
 use chronik_types::{ErrorCode, Name, Offset, TopicPartition};
 use futures_util::future::join_all;
@@ -159,6 +160,8 @@ impl Verifier<'_> {
             (Impact::Shutdown, "the copy has its own retention")
         } else if of.state.is_read_only() {
             (Impact::Cutover, "`chronik mirror recover --anew` copies it again if --topic names it")
+        } else if of.state == MirrorState::Stopped && here.offsets.is_empty() {
+            (Impact::Shutdown, "nothing is left of the copy, so nothing shows that it had them")
         } else {
             (Impact::Nothing, "the topic takes writes here, and has deleted them")
         };

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use chronik_calls::mirror::{Impact, Verdict};
 use chronik_calls::table::{State, Status};
 use chronik_calls::{DescribeTables, Refusal};
-use chronik_config::TableMode;
-use chronik_metadata::cluster::TABLES_TOPIC;
+use chronik_config::{TableConfig, TableMode};
+use chronik_metadata::cluster::{ConfigResource, TABLES_TOPIC};
 use chronik_types::{ErrorCode, Name, NodeId, Offset};
 
 use super::Verifier;
@@ -31,9 +31,11 @@ impl Verifier<'_> {
             self.found.compared += 1;
             let topic = &there.topic;
             let config = self.mirror.cluster().topic_config(&self.view.image, &topic.as_str().into());
+            let overrides = self.view.image.state.config(&ConfigResource::topic(topic.as_str()));
             let whole =
                 copied.iter().filter(|(at, log)| *at.topic == **topic && log.offsets.start == Offset::ZERO);
             let has_all_records = whole.count() >= there.next_offsets.len()
+                && overrides.is_none_or(|own| TableConfig::resolve(own).retention_ms.is_none())
                 && (!config.cleanup_compact || there.mode == TableMode::Upsert.name());
             let here = own.get(topic).filter(|_| there.state != State::Orphaned);
             let Some((verdict, text)) = judge(there, here, has_all_records) else { continue };
@@ -84,7 +86,8 @@ impl Verifier<'_> {
     }
 }
 
-/// `has_all_records` says that the topic here has every record that the source's table was made from.
+/// `has_all_records` says that the topic here has every record that the source's table was made from, and that no
+/// row expires.
 fn judge(there: &Status, here: Option<&Status>, has_all_records: bool) -> Option<(Verdict, String)> {
     let rows = there.totals.rows;
     let keep = format!("keep its files in {}", there.location);

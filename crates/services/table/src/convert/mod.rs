@@ -21,10 +21,9 @@ use chronik_types::{Millis, PartitionIndex};
 
 use crate::cell::Cell;
 use crate::columns::{self, Column, Columns, Primitive, Type};
-use crate::evolve::{Binding, Evolver, MISFIT, Names, SOURCE_CHANGE, WARNINGS_MAX};
+use crate::evolve::{Binding, Evolver, MISFIT, Names};
 use crate::exclude::{Excluded, TOO_NESTED};
 use crate::place::{Placer, SEE_EXTRA};
-use crate::progress::Progress;
 use crate::rows::{Allowance, Parent, RowSink, Rows, Slot};
 pub use carry::RetypeError;
 pub(crate) use payload::Signature;
@@ -174,22 +173,14 @@ impl Converter {
         &self.layout.columns
     }
 
-    /// Adds the warnings about the rows so far.
-    pub fn report(&self, progress: &mut Progress) {
-        for (subject, text) in &self.layout.evolver.warnings {
-            if subject.starts_with(SOURCE_CHANGE) {
-                progress.warn_of_outdated(subject, text);
-            } else if progress.warnings.len() < WARNINGS_MAX {
-                progress.warn(subject, text);
-            }
-        }
+    /// Returns the subjects and texts of the warnings about the rows so far.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = (&str, &str)> {
         let has_fields =
             self.layout.top.iter().any(|column| Names::Writer.has(column) && column.name != WHOLE);
-        if self.has_raw_values && has_fields {
-            let text = "some records are neither of a schema nor an object of JSON, so their fields are null; their \
-                        bytes are in the column value. Have their producer send objects";
-            progress.warn(RAW_VALUES, text);
-        }
+        let raw = "some records are neither of a schema nor an object of JSON, so their fields are null; their bytes \
+                   are in the column value. Have their producer send objects";
+        let of_columns = self.layout.evolver.warnings.iter().map(|(subject, text)| (&**subject, &**text));
+        of_columns.chain((self.has_raw_values && has_fields).then_some((RAW_VALUES, raw)))
     }
 
     /// Decodes a record's key, whatever `chronik.table.key` is. One that cannot be decoded is [`Cell::Binary`].

@@ -134,6 +134,11 @@ impl Comparison {
         is_compacted: bool,
         seed: u128,
     ) -> Comparison {
+        // The topic may no longer have that record.
+        let truncation = progress
+            .upserts
+            .truncation
+            .map(|it| ((PartitionIndex(it.partition), Offset(it.offset)), it.time.0));
         Comparison {
             columns: Arc::clone(columns),
             excluded: Excluded::new(&config.excluded),
@@ -144,7 +149,7 @@ impl Comparison {
             partitions: BTreeMap::new(),
             latest: BTreeMap::new(),
             untouched: BTreeMap::new(),
-            truncation: None,
+            truncation,
             key_types: BTreeMap::new(),
             rows: Rows::default(),
             wanted: BTreeMap::new(),

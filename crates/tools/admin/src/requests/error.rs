@@ -180,9 +180,9 @@ fn explanation(code: ErrorCode, message: Option<&str>) -> String {
         ErrorCode::InvalidReplicationFactor => {
             Some("there are not that many brokers; lower --replication-factor")
         }
-        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => {
-            Some("raise the topic's max.message.bytes or send smaller records")
-        }
+        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => Some(
+            "send smaller records, or raise the topic's max.message.bytes, unless a cut-over has lowered that to close the topic",
+        ),
         ErrorCode::NotEnoughReplicas => Some("fewer replicas are in sync than min.insync.replicas requires"),
         ErrorCode::KafkaStorageError => {
             Some("the broker's log directory is offline, or its object store fails; see the broker's log")

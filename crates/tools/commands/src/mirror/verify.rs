@@ -105,6 +105,9 @@ pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
             "the last value of each key",
         ]);
     }
+    if verified.kinds.get(&StateKind::Table).is_some_and(|tables| tables.compared > 0) {
+        unchecked.push("the columns and values of tables");
+    }
     if excluded > 0 {
         printer.line(format!("Excluded: {}.", counted(excluded, "difference")))?;
     }

@@ -54,6 +54,12 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
             || table.status.name.starts_with(&format!("{}__", topic.replace('.', "_")))
                 && arguments.name != topic;
     let tables = if is_single { vec![table] } else { table.with_former(&mut client)? };
+    if tables.len() > 1 {
+        note!(
+            "{topic} has the tables {}; name a former one to erase only from that",
+            joined(tables.iter().map(|it| &it.status.name), ", ")
+        );
+    }
     let mut selection = Selection { conditions, is_dry_run: true };
     if !arguments.yes && !arguments.dry_run {
         let mut parts = Vec::new();
@@ -91,14 +97,16 @@ pub fn run(arguments: &Arguments, connect: &Connect, printer: &mut Printer) -> R
     }
     let mut document = documents.remove(0);
     document["formerTables"] = documents.into();
-    document["isComplete"] = (obstacles.is_empty() && !arguments.dry_run).into();
+    let is_complete =
+        obstacles.is_empty() && !arguments.dry_run && results.iter().all(|one| one.suspects.is_empty());
+    document["isComplete"] = is_complete.into();
     printer.document(&document)?;
     printer.flush()?;
     ensure!(obstacles.is_empty(), "the erasure is not complete: {}", obstacles.join("; "));
     let columns = joined(selection.conditions.iter().map(|(column, _)| column), " and ");
     if results.iter().all(|one| one.rows == 0) {
         printer.line(format!("No row was found by {columns}."))?;
-    } else if !arguments.dry_run && results.iter().all(|one| one.suspects.is_empty()) {
+    } else if is_complete {
         printer.line(format!("Erased from the table: another search by {columns} finds no such row."))?;
     }
     printer
