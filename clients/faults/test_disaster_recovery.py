@@ -69,7 +69,8 @@ class Site:
                        lambda message: known.update({(message.partition(), message.offset()): message.value()}))
 
     def read(self, topic):
-        return {(one.partition(), one.offset()): one.value() for one in client.read_messages(self.cluster.bootstrap, topic)}
+        messages = client.read_messages(self.cluster.bootstrap, topic)
+        return {(one.partition(), one.offset()): one.value() for one in messages}
 
     def check(self):
         def has_all():
@@ -284,7 +285,7 @@ def test_a_topic_was_deleted(servers):
 
 @pytest.mark.long
 @pytest.mark.root
-@pytest.mark.parametrize("topic, remedy", [("scratch", "--purge --execute"), ("logs", "8000000 --yes")])
+@pytest.mark.parametrize(("topic", "remedy"), [("scratch", "--purge --execute"), ("logs", "8000000 --yes")])
 def test_all_disks_are_full(servers, topic, remedy):
     def is_full():
         records = [{"value": os.urandom(1000)} for _ in range(4000)]

@@ -3,7 +3,6 @@
 import pytest
 
 from harness import proc
-from tiered import tiering
 from tiered.test_tiered_recovery import ROLLING, upload_each
 from tiered.test_tiered_takeover import local_tiered_storage
 from tiered.tiering import AT_ONCE, commands, create
