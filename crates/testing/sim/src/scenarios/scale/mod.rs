@@ -54,7 +54,8 @@ pub fn run(world: &World, count: u64) -> Result<(String, Vec<String>)> {
     check("a scrape of the metrics", cost, few);
 
     let cost = rig.measure(|rig| rig.start(LATE).and_then(|()| rig.pass(ROUNDS)))?;
-    check("a broker joining", cost, few);
+    // It varies with the timing, at any size. A visit of every replica would take thousands.
+    check("a broker joining", cost, Cost { locks: 400, ..few });
     rig.stop(LATE)?;
 
     rig.diverge()?;
