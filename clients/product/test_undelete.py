@@ -103,6 +103,16 @@ def test_kept_logs_go_by_a_purge_by_their_size_and_by_their_time(broker):
     refused(run, "topic undelete brief", "no such deleted topic")
 
 
+def test_a_default_retention_in_hours_counts(servers):
+    broker = servers.broker(KEEPING | {"log.retention.hours": 1000}).start()
+    run = commands(broker)
+    run("topic create orders")
+    run("produce orders", stdin="a\n")
+    refused(run, "topic alter orders --set retention.ms=30d", "shortens")
+    run("topic alter orders --set retention.ms=30d --yes")
+    run("topic alter orders --unset retention.ms")
+
+
 def test_a_change_that_deletes_records_is_asked_about(broker, tmp_path):
     run = commands(broker)
     run("topic create orders --config retention.ms=-1")

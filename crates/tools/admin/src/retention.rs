@@ -13,6 +13,8 @@ use crate::{At, Changes, Client, Error, Owner, Setting, Source, Topic, by_topic,
 
 /// The keys that decide which records a topic keeps.
 const KEYS: [&str; 3] = ["cleanup.policy", "retention.ms", "retention.bytes"];
+/// The brokers' keys that a topic's `retention.ms` hides. Only the broker's own configuration lists them.
+const COARSE_KEYS: [&str; 2] = ["log.retention.minutes", "log.retention.hours"];
 
 /// What a change would delete of the topics that have records.
 #[derive(Debug, Default)]
@@ -80,7 +82,15 @@ impl Loss {
         for broker in brokers {
             // A broker that has just stopped is still listed.
             let found = client.topic_synonyms(broker, &names, &KEYS).unwrap_or_default();
-            for (known, settings) in strictest.iter_mut().zip(found) {
+            let needs_default = |settings: &Vec<Setting>| {
+                changes.contains(&("retention.ms".to_owned(), None))
+                    && settings.iter().all(|one| one.name != "log.retention.ms")
+            };
+            for (known, mut settings) in strictest.iter_mut().zip(found) {
+                if let Some(own) = settings.take_if(|settings| needs_default(settings)) {
+                    let defaults = client.settings_of(&[Owner::Broker(broker)], Some(&COARSE_KEYS));
+                    settings = defaults.ok().map(|defaults| [own, defaults.concat()].concat());
+                }
                 let here = settings.map(|settings| Stricter::of(&settings, layer, changes));
                 *known = here.into_iter().chain(*known).reduce(Stricter::and);
             }

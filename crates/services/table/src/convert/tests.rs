@@ -5,6 +5,7 @@ use chronik_types::Offset;
 use proptest::prelude::*;
 
 use super::*;
+use crate::progress::Progress;
 use crate::removals::Removed;
 use crate::tests::{Topic, read, record, record_at};
 use crate::verify::Comparison;

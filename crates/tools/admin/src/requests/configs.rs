@@ -231,7 +231,15 @@ impl Client {
                     source: Source::of(one.source),
                     read_only: false,
                 });
-                found.push(result.error_code.is_none().then(|| settings.collect()));
+                // A default that the broker's file gives in hours or minutes is listed without synonyms.
+                let inherited =
+                    result.configs.iter().filter(|config| config.synonyms.is_empty()).map(|one| Setting {
+                        name: format!("log.{}", one.name),
+                        value: one.value.as_ref().map(ToString::to_string),
+                        source: Source::File,
+                        read_only: true,
+                    });
+                found.push(result.error_code.is_none().then(|| settings.chain(inherited).collect()));
             }
         }
         Ok(found)

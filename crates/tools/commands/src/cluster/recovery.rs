@@ -1,11 +1,11 @@
 //! `chronik cluster recovery`: follows and finishes what `recover-quorum` has begun.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use chronik_admin::records::CatalogReader;
 use chronik_admin::text::{counted, joined, time};
-use chronik_admin::{Client, undelete};
+use chronik_admin::{At, Client, by_topic, undelete};
 use chronik_tier::SegmentState;
 use chronik_types::{Millis, NodeId};
 use serde_json::json;
@@ -30,19 +30,31 @@ pub struct Arguments {
     connect: Connect,
 }
 
-/// Returns the partitions that have remote segments, and neither exist nor are kept.
+/// Returns the partitions that have remote segments, and neither exist nor are kept. Also those that begin after some
+/// of theirs, as when tiering was switched on after the copy.
 fn unknown_in_bucket(client: &mut Client) -> Result<BTreeSet<String>> {
     let mut catalog = CatalogReader::default();
     catalog.catch_up(client)?;
     let topics = client.retry(Client::all_topics)?;
     let kept = undelete::list(client)?;
     let finished = catalog.all().filter(|segment| segment.state == SegmentState::CopyFinished);
-    let mut partitions: BTreeSet<_> = finished.map(|segment| segment.partition).collect();
-    partitions.retain(|one| {
-        topics.iter().all(|topic| topic.id != one.topic_id || topic.partitions.len() <= one.index.0 as usize)
-            && kept.iter().all(|deleted| deleted.topic_id != one.topic_id)
+    let mut first_ends = BTreeMap::new();
+    for segment in
+        finished.filter(|one| kept.iter().all(|deleted| deleted.topic_id != one.partition.topic_id))
+    {
+        let end = first_ends.entry(segment.partition).or_insert(segment.end);
+        *end = segment.end.min(*end);
+    }
+    let (known, unknown): (Vec<_>, Vec<_>) = first_ends.iter().partition(|(one, _)| {
+        topics.iter().any(|topic| topic.id == one.topic_id && topic.partitions.len() > one.index.0 as usize)
     });
-    Ok(partitions.iter().map(ToString::to_string).collect())
+    let starts = client
+        .offsets_at(&by_topic(known.iter().map(|(one, _)| (&*one.topic, one.index.0))), At::Beginning)?;
+    let cut = known.iter().filter_map(|(one, end)| {
+        let start = starts.get(&(one.topic.to_string(), one.index.0)).filter(|start| end.0 <= **start)?;
+        Some(format!("{one} below offset {start}"))
+    });
+    Ok(unknown.iter().map(|(one, _)| one.to_string()).chain(cut).collect())
 }
 
 /// Runs `chronik cluster recovery`.

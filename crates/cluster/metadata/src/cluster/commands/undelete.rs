@@ -136,11 +136,24 @@ fn elect(
         .rev()
         .map(|factor| assigner.place(kept.partitions, factor, None, &mut random));
     let placed = placements.find_map(Result::ok).unwrap_or_default();
+    // The lost quorum may have undeleted the topic, which takes a kept log. Its successor had the same id and epoch, so
+    // its remote segments would pass for those of this one.
+    let may_have_returned =
+        plan.is_tiered && state.recovery().is_some_and(|it| kept.deleted_at <= it.copy_written);
     let mut partitions = Vec::new();
     for index in (0..kept.partitions).map(PartitionIndex) {
         let complete = kept.complete.get(index.0 as usize).map_or(&[][..], Vec::as_slice);
         let mut logs: Vec<_> = by_partition.remove(&index).unwrap_or_default().into_values().collect();
         logs.sort_by_key(|log| rank(log, complete));
+        if may_have_returned && logs.len() < factor {
+            let message = format!(
+                "The topic was deleted before the quorum was recovered, and may have been undeleted since: only {} of \
+                 the {factor} logs of partition {index} are kept. Start the brokers that are down, or read its records \
+                 with `chronik tier cat` and `chronik recover`.",
+                logs.len()
+            );
+            return Err(CommandError::new(ErrorCode::InvalidRequest, message));
+        }
         let has_all = kept.complete.is_empty() && logs.len() >= factor;
         if !has_all && !logs.iter().any(|log| complete.contains(&log.broker)) {
             plan.incomplete.push(index);
