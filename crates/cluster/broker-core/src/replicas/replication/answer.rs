@@ -57,6 +57,8 @@ pub(super) struct Round {
     starting_over: Vec<(Key, Offset, Option<Verified>)>,
     /// The partitions that go to the catch-up fetcher, or back from it.
     leaving: Keys,
+    /// The streamed partitions that have caught up, and are not in the ISR yet.
+    joining: Keys,
     backlog_bytes: usize,
 }
 
@@ -120,12 +122,10 @@ impl Fetcher {
                 if is_backlog {
                     self.write_back(key).await;
                 }
-                // Restarting a busy stream costs round trips, in which only a member of the ISR does not fall behind.
-                if self.inbox.is_catch_up()
-                    && self.followed.get(&key).is_some_and(|one| one.is_in_sync)
-                    && (!is_streamed || self.is_in_isr(key))
-                {
-                    round.leaving.insert(key);
+                if self.inbox.is_catch_up() && self.followed.get(&key).is_some_and(|one| one.is_in_sync) {
+                    // Restarting a busy stream costs round trips, in which only a member of the ISR does not fall behind.
+                    let may_stay = is_streamed && !self.is_in_isr(key);
+                    if may_stay { &mut round.joining } else { &mut round.leaving }.insert(key);
                 }
             }
         }
@@ -148,7 +148,13 @@ impl Fetcher {
 
     /// Makes a round's appends durable, and then does what has had to wait for that.
     pub(super) async fn finish(&mut self, round: Round) {
-        let Round { syncs, diverged, starting_over, leaving, .. } = round;
+        let Round { syncs, diverged, starting_over, mut leaving, joining, .. } = round;
+        // Their commits wait for this fetcher from its next confirmation on, and so would wait for the others' backlog.
+        if !joining.is_empty()
+            && self.followed.iter().any(|(_, one)| !one.is_in_sync && one.paused_until.is_none())
+        {
+            leaving.extend(joining);
+        }
         for wait in make_durable_together(syncs.into_values().collect(), &self.replicas.cluster.env) {
             if !chronik_types::planted!(ConfirmReceived) {
                 wait.over().await;
