@@ -149,6 +149,9 @@ def test_all_controllers_are_lost_and_one_broker(servers):
     site.follow("--without 3")
     site.await_elections()
     site.check()
+    site.run("chronik topic alter orders --set retention.ms=1 --yes")
+    assert_contains(site.follow("--confirm", expect="failure"), "Retention may then delete about 40 records")
+    site.check()
 
 
 @pytest.mark.long

@@ -8,7 +8,7 @@ use std::fmt;
 
 use chronik_config::{Layers, TopicConfig};
 
-use crate::text::{counted, named, size};
+use crate::text::{counted, joined, named, size};
 use crate::{At, Changes, Client, Error, Owner, Setting, Source, Topic, by_topic, sizes, tier};
 
 /// The keys that decide which records a topic keeps.
@@ -24,6 +24,8 @@ pub struct Loss {
     /// What they hold, and how much of it is beyond the new limits.
     held: Amount,
     expiring: Amount,
+    /// Those of them that have records beyond the new limits.
+    overdue: Vec<String>,
     /// The topics that become compacted, and what they hold.
     compacted: Vec<String>,
     compactable: Amount,
@@ -102,14 +104,48 @@ impl Loss {
                 None => loss.unknown.push((*name).to_owned()),
             }
         }
-        affected.remove(&Stricter::default());
-        for (stricter, names) in affected {
-            if client.existing_topics(&names).and_then(|topics| loss.add(client, &topics, stricter)).is_err()
-            {
-                loss.unknown.extend(names.into_iter().map(str::to_owned));
+        loss.add_all(client, affected);
+        Ok(loss)
+    }
+
+    /// Says what the present retention would delete at once when it resumes after a pause, if anything.
+    ///
+    /// # Errors
+    /// The cluster does not answer.
+    pub fn of_resuming(client: &mut Client) -> Result<Option<String>, Error> {
+        let topics = client.retry(Client::all_topics)?;
+        let names: Vec<&str> = topics.iter().filter(|one| !one.is_internal).map(|one| &*one.name).collect();
+        let mut loss = Loss::default();
+        let mut limited = BTreeMap::<_, Vec<_>>::new();
+        for (name, values) in names.iter().zip(client.topic_values(&names, &KEYS)?) {
+            let Ok(values) = values else {
+                loss.unknown.push((*name).to_owned());
+                continue;
+            };
+            let config = TopicConfig::resolve(&values, &Layers::none());
+            let limits = Stricter { ms: config.retention_ms, bytes: config.retention_bytes, compacts: false };
+            if config.cleanup_delete {
+                limited.entry(limits).or_default().push(*name);
             }
         }
-        Ok(loss)
+        loss.add_all(client, limited);
+        let sentences = [
+            (&loss.overdue, format!("Retention may then delete about {} of", loss.expiring)),
+            (&loss.unknown, "It could not be measured what retention deletes of".to_owned()),
+        ];
+        let sentences = sentences.iter().filter(|(topics, _)| !topics.is_empty());
+        let text = joined(sentences.map(|(topics, words)| format!("{words} {}.", topics.join(", "))), " ");
+        Ok(Some(text).filter(|text| !text.is_empty()))
+    }
+
+    fn add_all(&mut self, client: &mut Client, mut affected: BTreeMap<Stricter, Vec<&str>>) {
+        affected.remove(&Stricter::default());
+        for (stricter, names) in affected {
+            if client.existing_topics(&names).and_then(|topics| self.add(client, &topics, stricter)).is_err()
+            {
+                self.unknown.extend(names.into_iter().map(str::to_owned));
+            }
+        }
     }
 
     /// Whether retention may delete records at once.
@@ -160,6 +196,7 @@ impl Loss {
             }
             let shortens = stricter.ms.or(stricter.bytes).is_some();
             self.shortened.extend(shortens.then(|| topic.name.clone()));
+            self.overdue.extend(amounts.iter().any(|(_, old)| old.records > 0).then(|| topic.name.clone()));
             self.compacted.extend(stricter.compacts.then(|| topic.name.clone()));
             for (held, expiring) in amounts {
                 self.expiring.add(expiring);
@@ -177,7 +214,7 @@ impl Loss {
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Loss { shortened, held, expiring, compacted, compactable, unknown } = self;
+        let Loss { shortened, held, expiring, compacted, compactable, unknown, .. } = self;
         let sentences = [
             (
                 shortened,

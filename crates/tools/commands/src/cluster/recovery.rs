@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use chronik_admin::records::CatalogReader;
+use chronik_admin::retention::Loss;
 use chronik_admin::text::{counted, joined, time};
 use chronik_admin::{At, Client, by_topic, undelete};
 use chronik_tier::SegmentState;
@@ -23,7 +24,7 @@ pub struct Arguments {
     /// Accept the recovered metadata, and resume retention, compaction, tiering and balancing
     #[arg(long, conflicts_with = "without")]
     confirm: bool,
-    /// Do not ask before the remote segments of unknown topics and partitions are given up
+    /// Do not ask about the records that retention then deletes, nor about the remote segments of unknown partitions
     #[arg(long, requires = "confirm")]
     yes: bool,
     #[command(flatten)]
@@ -57,6 +58,22 @@ fn unknown_in_bucket(client: &mut Client) -> Result<BTreeSet<String>> {
     Ok(unknown.iter().map(|(one, _)| one.to_string()).chain(cut).collect())
 }
 
+fn ask_about_losses(client: &mut Client) -> Result<()> {
+    let unknown = unknown_in_bucket(client).context("look for remote segments, which --yes skips")?;
+    if !unknown.is_empty() {
+        confirm(&format!(
+            "The recovered metadata lacks {}, whose records in the bucket this gives up. `chronik tier cat` prints them.",
+            joined(unknown, ", ")
+        ))?;
+    }
+    match Loss::of_resuming(client).context("measure what retention deletes, which --yes skips")? {
+        Some(loss) => confirm(&format!(
+            "{loss} If a retention was raised after the copy was made, raise it again first."
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Runs `chronik cluster recovery`.
 ///
 /// # Errors
@@ -64,16 +81,15 @@ fn unknown_in_bucket(client: &mut Client) -> Result<BTreeSet<String>> {
 pub fn run(arguments: &Arguments, printer: &mut Printer) -> Result<()> {
     let mut client = arguments.connect.client();
     if arguments.confirm {
-        if !arguments.yes && client.recovery()?.is_some_and(|recovery| !recovery.is_confirmed) {
-            let unknown =
-                unknown_in_bucket(&mut client).context("look for remote segments, which --yes skips")?;
-            if !unknown.is_empty() {
-                confirm(&format!(
-                    "The recovered metadata lacks {}, whose records in the bucket this gives up. `chronik tier cat` \
-                     prints them.",
-                    joined(unknown, ", ")
-                ))?;
-            }
+        let open = client.recovery()?.filter(|recovery| !recovery.is_confirmed && !arguments.yes);
+        if let Some(recovery) = open {
+            // The controller would refuse this too, but only after questions about partitions that have no leader.
+            let missing = joined(&recovery.missing_brokers, ",");
+            ensure!(
+                missing.is_empty(),
+                "the elections wait for broker {missing}: start it, or add --without {missing}"
+            );
+            ask_about_losses(&mut client)?;
         }
         client.confirm_recovery()?;
     } else if !arguments.without.is_empty() {
