@@ -3,10 +3,9 @@
 //! A grant is stored among the settings of its topic or group, in the same batch as the setting that it is for. Clients
 //! can neither see nor set it.
 
-use std::fmt;
 use std::net::IpAddr;
 
-const VERSION: &str = "1";
+use crate::stored::{Fields, Stored};
 
 /// What a grant is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,35 +43,48 @@ impl GrantKind {
 }
 
 /// The owner of a schedule, of a table, or of a group's dead letters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Grant<'a> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
     /// Such as `User:alice`.
-    pub principal: &'a str,
+    pub principal: String,
     /// Where the owner's request came from, for ACLs that name hosts.
     pub address: IpAddr,
     /// False if the owner created the topic with the setting and without Read, which Create allows.
     pub needs_read: bool,
 }
 
-impl<'a> Grant<'a> {
+impl Grant {
     /// Whether a key holds a grant.
     pub fn is_key(key: &str) -> bool {
-        key.starts_with("chronik.grant.")
-    }
-
-    /// Parses what `Display` writes. Returns `None` for another version.
-    pub fn parse(text: &'a str) -> Option<Grant<'a>> {
-        let mut fields = text.strip_suffix(';')?.splitn(4, ';');
-        fields.next().filter(|version| *version == VERSION)?;
-        let needs_read = fields.next()?.parse().ok()?;
-        let address = fields.next()?.parse().ok()?;
-        Some(Grant { principal: fields.next()?, address, needs_read })
+        key.starts_with(Self::KEY)
     }
 }
 
-impl fmt::Display for Grant<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{VERSION};{};{};{};", self.needs_read, self.address, self.principal)
+impl Stored for Grant {
+    /// [`GrantKind::key`] has the whole keys.
+    const KEY: &str = "chronik.grant.";
+    const VERSION: u16 = 1;
+
+    fn write(&self, fields: &mut Fields<'_>) {
+        fields.add("principal", [&self.principal]);
+        fields.add("address", [self.address]);
+        fields.add("needs_read", [self.needs_read]);
+    }
+
+    fn read(fields: &Fields<'_>) -> Option<Self> {
+        Some(Grant {
+            principal: fields.one("principal")?,
+            address: fields.one("address")?,
+            needs_read: fields.one("needs_read")?,
+        })
+    }
+
+    /// The release candidate's form is `1;NEEDS_READ;ADDRESS;PRINCIPAL;`.
+    fn read_earlier(value: &str) -> Option<Self> {
+        let mut fields = value.strip_prefix("1;")?.strip_suffix(';')?.splitn(3, ';');
+        let needs_read = fields.next()?.parse().ok()?;
+        let address = fields.next()?.parse().ok()?;
+        Some(Grant { principal: fields.next()?.to_owned(), address, needs_read })
     }
 }
 
@@ -80,10 +92,23 @@ impl fmt::Display for Grant<'_> {
 mod tests {
     use super::*;
 
+    fn grant(principal: &str) -> Grant {
+        Grant { principal: principal.to_owned(), address: "::1".parse().unwrap(), needs_read: true }
+    }
+
     #[test]
-    fn a_grant_keeps_any_principal_and_has_a_version() {
-        let grant = Grant { principal: "User:CN=a; b ", address: "::1".parse().unwrap(), needs_read: true };
-        assert_eq!(Grant::parse(grant.to_string().trim()), Some(grant));
-        assert_eq!(Grant::parse("2;true;::1;User:a;"), None);
+    fn a_grant_has_a_version() {
+        let value = "version=1&principal=User%3Aa&address=%3A%3A1&needs_read=true";
+        assert_eq!(grant("User:a").encode(), value);
+        assert_eq!(Grant::decode(&value.replace("version=1", "version=2")), None);
+    }
+
+    #[test]
+    fn both_forms_keep_any_principal() {
+        for principal in ["User:CN=a; b ", &format!("User:a&{}&", grant("User:b").encode())] {
+            for value in [grant(principal).encode(), format!("1;true;::1;{principal};")] {
+                assert_eq!(Grant::decode(value.trim()), Some(grant(principal)), "{value}");
+            }
+        }
     }
 }

@@ -47,6 +47,11 @@ pub trait Stored: Sized {
     /// Returns `None` if a field is malformed, or a required one is missing.
     fn read(fields: &Fields<'_>) -> Option<Self>;
 
+    /// Reads a value that does not begin with [`Self::VERSION`], if an earlier release has written such values.
+    fn read_earlier(_value: &str) -> Option<Self> {
+        None
+    }
+
     /// Reads the state from the records of a topic, or of the cluster. An unreadable value counts as absent, and every
     /// broker logs a warning.
     fn of(records: &dyn Lookup) -> Option<Self> {
@@ -60,10 +65,12 @@ pub trait Stored: Sized {
         form_urlencoded::Serializer::new(String::new()).extend_pairs(fields.0).finish()
     }
 
-    /// Returns `None` if the value is malformed, or of another version.
+    /// Returns `None` if the value is malformed, or of an unknown version.
     fn decode(value: &str) -> Option<Self> {
         let fields = Fields(form_urlencoded::parse(value.as_bytes()).collect());
-        if fields.one("version") == Some(Self::VERSION) { Self::read(&fields) } else { None }
+        let version = fields.0.first().filter(|(name, _)| name == "version");
+        let is_current = version.is_some_and(|(_, version)| version.parse() == Ok(Self::VERSION));
+        if is_current { Self::read(&fields) } else { Self::read_earlier(value) }
     }
 }
 
@@ -93,8 +100,10 @@ pub struct MirroredTopic {
     pub source_id: TopicId,
     /// The cluster from which the topic has taken its id, if any.
     pub id_from_cluster: Option<Arc<str>>,
-    /// The time of the first record to copy; `None` copies all.
+    /// The time of the first record to copy, until all partitions have begun. `None` skips nothing.
     pub from: Option<Millis>,
+    /// Whether the copy was started at a time, and so may lack the source's older records.
+    pub began_late: bool,
     /// When the topic last became read-only or writable. A copy that began with records of unknown age has 0.
     pub since: Millis,
     /// When a failback made it a copy. Offsets that were committed before that follow the source again.
@@ -119,6 +128,7 @@ impl MirroredTopic {
             source_id: TopicId::ZERO,
             id_from_cluster: None,
             from: None,
+            began_late: false,
             since: Millis(0),
             failback: None,
             accepts_gaps_until: None,
@@ -150,6 +160,7 @@ impl Stored for MirroredTopic {
         fields.add("source_id", [self.source_id]);
         fields.add("id_from_cluster", &self.id_from_cluster);
         fields.add("from", self.from);
+        fields.add("began_late", self.began_late.then_some(true));
         fields.add("since", [self.since]);
         fields.add("failback", self.failback);
         fields.add("accepts_gaps_until", self.accepts_gaps_until);
@@ -161,12 +172,15 @@ impl Stored for MirroredTopic {
     }
 
     fn read(fields: &Fields<'_>) -> Option<Self> {
+        // The release candidate has no `began_late`, and keeps `from=0` once all partitions have begun.
+        let from = fields.all("from")?.pop().map(Millis);
         Some(MirroredTopic {
             mirror: fields.one::<String>("mirror")?.into(),
             state: fields.one("state")?,
             source_id: fields.one("source_id")?,
             id_from_cluster: fields.one::<String>("id_from_cluster").map(Arc::from),
-            from: fields.all("from")?.pop().map(Millis),
+            from: from.filter(|from| from.0 > 0),
+            began_late: fields.all("began_late")?.pop().unwrap_or(from.is_some()),
             since: Millis(fields.one("since")?),
             failback: fields.all("failback")?.pop().map(Millis),
             accepts_gaps_until: fields.all("accepts_gaps_until")?.pop().map(Millis),

@@ -3,6 +3,7 @@
 //! A service asks before each piece of work, so a change of the ACLs takes effect with the next one. A setting has no
 //! owner if it was made without an authorizer, by Kafka's controller or by a mirror, and then nothing is checked.
 
+use chronik_config::stored::Stored;
 use chronik_config::{Grant, GrantKind};
 use chronik_metadata::cluster::{ConfigResource, ResourceKind};
 use chronik_security::Principal;
@@ -41,9 +42,9 @@ impl Cluster {
         let settings = image.state.config(&ConfigResource::new(of, resource));
         let Some(stored) = settings.and_then(|settings| settings.get(kind.key())) else { return Ok(()) };
         let setting = kind.setting();
-        let grant = Grant::parse(stored).ok_or(GrantError::UnknownFormat { setting })?;
+        let grant = Grant::decode(stored).ok_or(GrantError::UnknownFormat { setting })?;
         // Like a delegation token, the work has the groups of its owner's newest OAUTHBEARER token.
-        let principal = Principal { by_token: true, ..Principal::parse(grant.principal) };
+        let principal = Principal { by_token: true, ..Principal::parse(&grant.principal) };
         let owner = Requester { principal: &principal, address: grant.address };
         let action = Action { operation, resource: ResourceType::Topic, name: topic };
         let verdict = acl::authorize(rules, &image.state, owner, action);

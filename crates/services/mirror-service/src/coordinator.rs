@@ -12,7 +12,7 @@ use chronik_config::MirrorState;
 use chronik_metadata::cluster::ClusterState;
 use chronik_metadata::mirror::{self, PartitionStatus, Refusal, SourceTopic, Survey};
 use chronik_runtime::wait::unless;
-use chronik_types::{Millis, Name, NodeId};
+use chronik_types::{Name, NodeId};
 use futures_util::future::{join_all, join5};
 
 use crate::check::list;
@@ -131,9 +131,9 @@ async fn follow_once(
     Error::check_accepted(&refusals)
 }
 
-/// Sets [`SourceTopic::has_begun_here`]. The controller then replaces the time of `--from` with 0, which skips nothing.
+/// Sets [`SourceTopic::has_begun_here`]. The controller then removes the time of `--from`.
 async fn note_begun(mirror: &Mirror, view: &View, topics: &mut [SourceTopic]) {
-    let timed = view.topics.iter().filter(|(_, of)| follows(of.state) && of.from > Some(Millis(0)));
+    let timed = view.topics.iter().filter(|(_, of)| follows(of.state) && of.from.is_some());
     let timed: Vec<Name> = timed.map(|(name, _)| name.clone()).collect();
     let partitions = mirror.partitions(&timed).await.unwrap_or_default();
     let has_begun = |one: &Option<PartitionStatus>| {

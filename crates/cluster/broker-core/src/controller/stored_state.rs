@@ -79,8 +79,8 @@ async fn create_restored_topic(
         cluster.store_token_groups(caller.principal()).await?;
         let needs_read = caller.may(Operation::Read, ResourceType::Topic, &topic);
         let owner =
-            Grant { principal: &caller.principal().to_string(), address: caller.address(), needs_read };
-        settings.insert(GrantKind::Table.key().to_owned(), owner.to_string());
+            Grant { principal: caller.principal().to_string(), address: caller.address(), needs_read };
+        settings.insert(GrantKind::Table.key().to_owned(), owner.encode());
     }
     let configs = settings.into_iter().map(|(key, value)| (key.into(), Some(value.into()))).collect();
     let command = AlterStoredState::CreateRestoredTopic {

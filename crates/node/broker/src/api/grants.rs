@@ -1,5 +1,6 @@
 //! Records the owner of each setting that has the brokers copy records: the client that last set it.
 
+use chronik_config::stored::Stored;
 use chronik_config::{Grant, GrantKind};
 use chronik_metadata::cluster::{CommandError, ConfigResource, ResourceKind};
 use chronik_types::acl::{Operation, ResourceType};
@@ -36,8 +37,8 @@ pub(super) fn of_change<'a>(
         let is_recorded = context.cluster().options.authorizer.is_some();
         let needs_read = context.header.api != ApiKey::CreateTopics
             || context.may(Operation::Read, ResourceType::Topic, name);
-        let grant = Grant { principal: &context.principal.to_string(), address: context.address, needs_read };
-        is_recorded.then(|| Name::from(grant.to_string()))
+        let grant = Grant { principal: context.principal.to_string(), address: context.address, needs_read };
+        is_recorded.then(|| Name::from(grant.encode()))
     };
     let mut grants = Vec::new();
     if kind == ResourceKind::Topic {

@@ -209,7 +209,7 @@ fn read_position(one: &Assigned, history: History, leader: Leader) -> Result<Pre
         gap,
         is_confirmed: false,
     };
-    Ok(Prepared { leader, position, is_empty, filled: one.of.from.and_then(|_| filled()) })
+    Ok(Prepared { leader, position, is_empty, filled: one.of.began_late.then(filled).flatten() })
 }
 
 /// Reads the last batch of each log that has it only in the bucket, and whose epoch the source may not know. Nothing
@@ -259,8 +259,7 @@ async fn locate(mirror: &Mirror, all: &[(Assigned, History)], prepared: &mut [Re
             prepared[at] = Err(error);
         }
     }
-    let from =
-        |at: usize| all[at].0.of.from.filter(|from| from.0 > 0 && prepared[at].as_ref().is_ok_and(is_new));
+    let from = |at: usize| all[at].0.of.from.filter(|_| prepared[at].as_ref().is_ok_and(is_new));
     let mut timed: Vec<_> = asked.iter().filter_map(|&at| Some((from(at)?, at))).collect();
     timed.sort_unstable();
     for same in timed.chunk_by(|a, b| a.0 == b.0) {

@@ -154,7 +154,7 @@ impl Verifier<'_> {
                 Impact::Cutover,
                 "they may be pending; `chronik mirror recover --anew` copies it again if --topic names it",
             )
-        } else if of.from.is_some() {
+        } else if of.began_late {
             (Impact::Shutdown, "the copy was started with --from")
         } else if self.view.config.limits_retention() {
             (Impact::Shutdown, "the copy has its own retention")

@@ -56,7 +56,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     let paused = progress.topics.iter().filter(|topic| topic.state == MirrorState::Paused);
     warn(
         paused.map(|topic| topic.name.clone()).collect(),
-        "paused, while the source's retention goes on",
+        "paused, while the source goes on deleting old records",
         format!("`chronik mirror resume {name}`"),
     );
     let is_active = |state: MirrorState| state.copies() || state == MirrorState::Recovering;
@@ -70,7 +70,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
             "a first copy takes time; if the lag grows, see the throttle in `chronik mirror describe {name}`"
         ),
     );
-    let is_whole = |of: &MirroredTopic| of.from.is_none() && !mirror.config.limits_retention();
+    let is_whole = |of: &MirroredTopic| !of.began_late && !mirror.config.limits_retention();
     let whole = mirror.topics.iter().zip(&progress.topics).filter(|(one, _)| is_whole(&one.of));
     let short =
         whole.flat_map(|(_, topic)| topic.partitions.iter().flatten()).filter(|one| one.missing_at_start > 0);
@@ -87,7 +87,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     warn(
         retried.filter(|_| has_source).collect(),
         "the last fetch has failed",
-        format!("it is repeated; if this lasts, run `chronik mirror check {name}`"),
+        format!("if this lasts, run `chronik mirror check {name}`; the brokers keep trying"),
     );
     let split = progress.groups.iter().filter(|one| one.has_moved && one.has_members_at_source);
     warn(
@@ -97,7 +97,7 @@ pub fn mirror(mirror: &Mirror, progress: &Progress) -> Vec<Finding> {
     );
     warn(
         progress.silent.iter().map(|(id, why)| format!("broker {id} ({why})")).collect(),
-        "not all brokers report",
+        "not all brokers report their progress",
         "see `chronik cluster status`".to_owned(),
     );
     findings
@@ -200,7 +200,7 @@ fn problem(name: &str, area: &str) -> Finding {
             ABOUT,
             format!("{name}: the source has taken writes after the cut-over"),
             format!(
-                "move their producers here, and send those records again; `chronik mirror stop {name}` ends the watch"
+                "move their producers here, and send those records again; `chronik mirror stop {name}` ends this check"
             ),
         ),
         "schemas" => Finding::warning(
@@ -237,6 +237,6 @@ fn problem(name: &str, area: &str) -> Finding {
             format!("{name}: the topics have not moved"),
             format!("remove the cause, and repeat `chronik mirror cutover {name}`"),
         ),
-        _ => Finding::warning(ABOUT, format!("{name}: {area} do not follow the source"), check),
+        _ => Finding::warning(ABOUT, format!("{name}: changes of the source's {area} are not copied"), check),
     }
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_config::MirrorState::{
     self, Fencing, Forwarding, Mirroring, Moved, Paused, Recovering, Stopped, Stopping, Unfencing,
 };
-use chronik_config::stored::{self, MirrorSources, ProducerIdMin};
+use chronik_config::stored::{self, MirrorSources, ProducerIdMin, Stored};
 use chronik_config::{
     Grant, GrantKind, MirrorConfig, MirroredTopic, RegistryConfig, Schedule, TopicChange, TransactionConfig,
 };
@@ -383,10 +383,11 @@ impl<'a> Planner<'a> {
         mirror_settings::adopt_limit(state, name, &mut keys);
         let max_message_bytes = take_limit(&mut keys)?;
         keys.insert(LIMIT.to_owned(), Some("0".to_owned()));
-        let began_late = first == Recovering && before.as_ref().is_some_and(|before| before.from.is_some());
+        let began_late = first == Recovering && before.as_ref().is_some_and(|before| before.began_late);
         let mut mirrored = MirroredTopic {
             source_id: source.id,
-            from: from_ms.or(began_late.then_some(0)).map(Millis),
+            from: from_ms.filter(|ms| *ms > 0).map(Millis),
+            began_late: began_late || from_ms.is_some(),
             id_from_cluster: before.and_then(|before| before.id_from_cluster),
             // Nothing is known of when a log that has records was last complete.
             since: if existing.is_none() || source.is_empty_here { self.now } else { Millis(0) },
@@ -502,7 +503,7 @@ impl<'a> Planner<'a> {
         mirror_settings::note_source(&mut mirrored, source);
         // A partition that is still empty, or new, must get every record, however old its timestamp is.
         if source.has_begun_here || source.partitions > topic.partitions.len() as i32 {
-            mirrored.from = mirrored.from.and(Some(Millis(0)));
+            mirrored.from = None;
         }
         let mut changes =
             mirror_settings::alter_copy(self.context, &self.policy, &topic.name, mirrored, keys)?;
@@ -551,9 +552,8 @@ impl<'a> Planner<'a> {
         let is_chosen =
             settings.contains_key(key) || self.mirror.topic_settings.contains_key(Schedule::TARGET);
         let principal = format!("Mirror:{}", self.mirror.name);
-        let grant = Grant { principal: &principal, address: [0; 4].into(), needs_read: false };
-        (!is_chosen && self.own(target).is_err())
-            .then(|| record(&resource, key, Some(grant.to_string().into())))
+        let grant = Grant { principal, address: [0; 4].into(), needs_read: false };
+        (!is_chosen && self.own(target).is_err()).then(|| record(&resource, key, Some(grant.encode().into())))
     }
 
     /// An ACL that exists already is not created again, so it never becomes the mirror's.

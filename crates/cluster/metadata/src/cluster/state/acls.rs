@@ -99,8 +99,8 @@ impl Owners {
 
     /// Counts the owner in a setting, if that is a grant.
     pub(super) fn count_setting(&mut self, key: &str, value: Option<&Name>, change: i64) {
-        if let Some(grant) = value.filter(|_| Grant::is_key(key)).and_then(|value| Grant::parse(value)) {
-            self.count(grant.principal, change);
+        if let Some(grant) = value.filter(|_| Grant::is_key(key)).and_then(|value| Grant::decode(value)) {
+            self.count(&grant.principal, change);
         }
     }
 }
