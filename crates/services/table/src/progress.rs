@@ -188,7 +188,7 @@ impl Progress {
     /// Warns that placeholders may have been filled from rows that had missed an update.
     pub fn warn_of_missed_values(&mut self) {
         let text = "compaction has removed events before the table had them, so large values that later events leave \
-                    out may be outdated: have Debezium take a snapshot, and then run `chronik table rebuild`";
+                    out may be outdated; have Debezium take a snapshot, and then run `chronik table rebuild`";
         self.warn_of_outdated(&format!("{SOURCE_CHANGE}values"), text);
     }
 
@@ -241,7 +241,7 @@ impl Progress {
             old.named(&column.name).is_none() && rows.values(&column.name) < rows.values(OFFSET)
         }) {
             let text = "a rebuild has added columns that are null in some rows, and cannot tell whether the source has \
-                        renamed them: have Debezium take a snapshot, and then run `chronik table rebuild`";
+                        renamed them; have Debezium take a snapshot, and then run `chronik table rebuild`";
             self.warn_of_outdated(&format!("{SOURCE_CHANGE}columns"), text);
         }
     }

@@ -177,8 +177,8 @@ impl Converter {
     pub(crate) fn warnings(&self) -> impl Iterator<Item = (&str, &str)> {
         let has_fields =
             self.layout.top.iter().any(|column| Names::Writer.has(column) && column.name != WHOLE);
-        let raw = "some records are neither of a schema nor an object of JSON, so their fields are null; their bytes \
-                   are in the column value. Have their producer send objects";
+        let raw = "some records are neither of a schema nor an object of JSON, so their fields are null, and their bytes \
+                   are in the column value; have their producer send objects";
         let of_columns = self.layout.evolver.warnings.iter().map(|(subject, text)| (&**subject, &**text));
         of_columns.chain((self.has_raw_values && has_fields).then_some((RAW_VALUES, raw)))
     }
@@ -455,8 +455,8 @@ impl Layout {
         for (name, why) in misfits {
             row.errors.push(format!("{name} {why}: {SEE_EXTRA}"));
             let text = format!(
-                "the column {name} is null where its value {why}; those rows have _kafka_error, and the value in \
-                 _kafka_extra. If the field has another type now, run `chronik table rebuild --retype {}`",
+                "the column {name} is null where its value {why}: those rows have _kafka_error, and the value in \
+                 _kafka_extra; if the field has another type now, run `chronik table rebuild --retype {}`",
                 name.split('.').next().unwrap_or_default()
             );
             self.evolver.warn(format!("{MISFIT}{name}"), text);

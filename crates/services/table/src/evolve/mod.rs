@@ -125,7 +125,7 @@ impl Evolver {
     }
 
     fn warn_of_width(&mut self) {
-        let text = "some fields are only in _kafka_extra, because there are too many columns: leave some out with \
+        let text = "some fields are only in _kafka_extra, because there are too many columns; leave some out with \
                     chronik.table.exclude, or register a schema for plain JSON; then run `chronik table rebuild \
                     --retype '*'`";
         self.warn("columns".to_owned(), text.to_owned());
@@ -133,7 +133,7 @@ impl Evolver {
 
     fn warn_of_type(&mut self, Column { name, .. }: &Column, problem: &str) {
         let text = format!(
-            "the column {name} {problem}: `chronik table rebuild --retype {name}` gives it the type of the newest \
+            "the column {name} {problem}; `chronik table rebuild --retype {name}` gives it the type of the newest \
              record; for a nested field, name its outermost column"
         );
         self.warn(format!("{TYPE_OF}{name}"), text);
@@ -142,7 +142,7 @@ impl Evolver {
     fn warn_of_source(&mut self, name: &str) {
         let text = format!(
             "the source's column {name} was renamed, replaced, added with a default, or added again, and no event says \
-             what earlier rows have in it: have Debezium take a snapshot, and then run `chronik table rebuild`"
+             what earlier rows have in it; have Debezium take a snapshot, and then run `chronik table rebuild`"
         );
         self.warn(format!("{SOURCE_CHANGE}column {name}"), text);
     }

@@ -136,11 +136,11 @@ impl Warning {
             ),
             Warning::Replaying => (
                 "replay",
-                "the topic has lost records, and some rows are missing or outdated until the table has read it again",
+                "the topic has lost records, and some rows are missing or outdated; wait until the table has read it again",
             ),
             Warning::UnavailableValue => (
                 "unavailable values",
-                "Debezium has left out large values that the table does not have; they are null, and _kafka_error \
+                "Debezium has left out large values that the table does not have: they are null, and _kafka_error \
                  names them; have Debezium take a snapshot, and then run `chronik table rebuild`",
             ),
             Warning::Placeholders => (
@@ -153,7 +153,8 @@ impl Warning {
                 "the events do not tell which rows a TRUNCATE has removed, so too many may have stayed",
             ),
         };
-        let remedy = "; reload the table from its source (docs/use/debezium.md#reload-a-table)";
+        let remedy = "; reload the table from its source: drop it, empty its topic, switch it on again, and have every \
+                      key sent again. That deletes data, so first read \"Reload a table\" in Chronik's guide to Debezium";
         (subject, format!("{text}{}", if Warning::LASTING.contains(&self) { remedy } else { "" }))
     }
 }

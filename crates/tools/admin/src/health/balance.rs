@@ -31,7 +31,7 @@ pub fn balance(advice: &Advice) -> Vec<Finding> {
     }
     if let Some(first) = plan.blocked.first() {
         let text =
-            format!("the lost replicas of {} cannot be made again", counted(plan.blocked.len(), "partition"));
+            format!("the lost replicas of {} cannot be replaced", counted(plan.blocked.len(), "partition"));
         let remedy = "start or repair the broker that had them, or add one in its rack";
         findings.push(Finding::warning(ABOUT, text, remedy).because(first.to_string()));
     }
@@ -42,7 +42,7 @@ pub fn balance(advice: &Advice) -> Vec<Finding> {
     findings
 }
 
-/// A wait is a warning if it keeps the replicas of a broker that is down from being made again.
+/// A wait is a warning if it keeps the replicas of a broker that is down from being replaced.
 fn waiting(Advice { survey, .. }: &Advice) -> Finding {
     let cluster = &survey.cluster;
     let down: Vec<_> = cluster.brokers.iter().filter(|it| it.state == State::Down).map(|it| it.id).collect();

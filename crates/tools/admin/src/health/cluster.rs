@@ -286,7 +286,7 @@ pub fn quorum(quorum: &Quorum) -> Vec<Finding> {
         let remedy = "use 3 or 5 voters: `chronik cluster add-voter` or `remove-voter`";
         findings.push(Finding::warning("quorum", text, remedy));
     } else if count == 1 && !quorum.observers.is_empty() {
-        let text = "there is only one voter: while it is down, nothing can be changed";
+        let text = "there is only one voter: while it is down, topics, ACLs and leaders cannot change";
         findings.push(Finding::warning("quorum", text, "use 3 voters: `chronik cluster add-voter`"));
     }
     if findings.is_empty() {

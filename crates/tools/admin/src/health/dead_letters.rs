@@ -157,7 +157,7 @@ fn judge(queue: &Queue, brokers: &DeadLetterConfig, level: i16) -> Vec<Finding> 
     }
     for blocked in &queue.blocked {
         let remedy =
-            "the records wait, and are written once this is fixed; docs/use/queues.md explains the reasons";
+            "fix that cause; the records wait meanwhile, and are then written to the dead-letter topic";
         findings.push(wrong(blocked, remedy.to_owned()));
     }
     if findings.is_empty() {
@@ -177,10 +177,15 @@ fn judge_target(Queue { group, name, copies, sources, .. }: &Queue, target: &Tar
     if target.is_compacted {
         let remedy = set("cleanup.policy=delete");
         findings.push(if *copies {
-            let text = "is compacted: it refuses letters without a key, and keeps only the last of each key";
+            let text =
+                "is compacted: it refuses dead letters without a key, and keeps only the last of each key";
             Finding::warning(ABOUT, about(text), remedy)
         } else {
-            Finding::wrong(ABOUT, about("is compacted, and letters without a copy have no key"), remedy)
+            Finding::wrong(
+                ABOUT,
+                about("is compacted, but dead letters have no key unless they copy their record"),
+                remedy,
+            )
         });
     }
     let largest = sources.iter().max_by_key(|(_, limit)| *limit);

@@ -20,7 +20,7 @@ const WIDEN: &str = "remove socket.send.buffer.bytes at the sender (in Kafka, se
                      net.ipv4.tcp_wmem at the sender and of net.ipv4.tcp_rmem at the receiver";
 const RELIEVE: &str = "this is expected while a backlog is copied; otherwise compress in the producers, or get a \
                        faster link; if it loses packets, use net.ipv4.tcp_congestion_control=bbr at the sender";
-const SHARE: &str = "if it is the broker's link, name its rate, so that consumers leave room for producers and \
+const SHARE: &str = "if the broker's own link is the limit, set its rate, so that consumers leave room for producers and \
                      followers: `chronik config set chronik.network.link.bytes.per.second=BYTES`";
 
 /// Judges the connections of the brokers that report them.

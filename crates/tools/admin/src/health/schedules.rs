@@ -34,7 +34,7 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
     let name = schedule.name();
     let mut findings = Vec::new();
     for problem in schedule.problems() {
-        let remedy = "no record is lost: they are delivered once this is fixed";
+        let remedy = "fix that cause; no record is lost, and all that are due are then delivered";
         let finding = if schedule.late_ms() > Some(0) {
             Finding::wrong(ABOUT, format!("{name}: due records wait"), remedy)
         } else {
@@ -45,7 +45,8 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
     if findings.is_empty() && schedule.late_ms() > Some(LATE_MS_MAX) {
         let text = format!("{name}: records are {} late", lag(schedule.late_ms()));
         let remedy = format!(
-            "if that does not fall, see `chronik transaction why` and the quotas, or give {name} more partitions"
+            "if the delay lasts, look for an open transaction with `chronik transaction why`, check the quotas, or \
+             give {name} more partitions"
         );
         findings.push(Finding::wrong(ABOUT, text, remedy));
     }
@@ -53,13 +54,14 @@ pub fn schedule(schedule: &Schedule) -> Vec<Finding> {
         let records = counted(schedule.rejected() as usize, "record");
         let text = format!("{name}: {records} rejected by {}", schedule.target);
         let remedy = format!(
-            "`chronik schedule describe {name} --rejected` says why; `schedule deliver` and `cancel` take that option"
+            "`chronik schedule describe {name} --rejected` says why; with the same option, `chronik schedule deliver` \
+             tries them again, and `chronik schedule cancel` drops them"
         );
         findings.push(Finding::warning(ABOUT, text, remedy));
     }
     if schedule.unreported() > 0 {
         let text = format!("{name}: no leader reports {}", counted(schedule.unreported(), "partition"));
-        let remedy = "a new leader reads its state first, and none does while a mirror or a restore fills the topic; \
+        let remedy = "wait if a leader has just changed, or while a mirror or a restore fills the topic; \
                       otherwise see `chronik cluster status`";
         findings.push(Finding::warning(ABOUT, text, remedy));
     }

@@ -12,7 +12,7 @@ use crate::text::time::lag;
 const ABOUT: &str = "table";
 /// A table is far behind once it has lacked records for this much longer than its interval.
 const BEHIND_MS_MAX: u64 = 15 * 60_000;
-const WAITING: &str = "retention and compaction wait for the table, so the disks fill";
+const WAITING: &str = "meanwhile retention and compaction wait for the table, so the disks fill";
 
 /// Whether the cluster has had a table, as far as the user may know.
 pub fn has_tables(facts: &Facts) -> bool {
@@ -37,7 +37,7 @@ pub fn table(table: &Table) -> Vec<Finding> {
     let Status { name, totals, .. } = &table.status;
     if table.committer.is_none() {
         let remedy = format!(
-            "{WAITING}; see `chronik topic describe {TABLES_TOPIC}`, or the brokers' logs if it cannot be created"
+            "run `chronik topic describe {TABLES_TOPIC}`, or read in the brokers' logs why it cannot be created; {WAITING}"
         );
         let why = format!("{TABLES_TOPIC} does not exist yet, or the leader of its partition is missing");
         return vec![
@@ -48,33 +48,35 @@ pub fn table(table: &Table) -> Vec<Finding> {
         (
             totals.missed_offsets,
             "offset",
-            "deleted before the table had them",
-            "DeleteRecords and a full disk do not wait for a table; its property chronik.gaps names the offsets",
+            "deleted from the topic before they were written to the table",
+            "if you need those rows, produce the records again; the table's property chronik.gaps names the offsets, \
+             which DeleteRecords or a full disk has removed",
         ),
         (
             totals.diverged_offsets,
             "offset",
-            "lost by the topic, whose rows stay",
-            "such an offset may have two rows; the table's property chronik.gaps names them",
+            "lost by the topic after they were written to the table",
+            "check the rows of the offsets in the table's property chronik.gaps: each such offset may have two",
         ),
         (
             totals.bad_records,
             "record",
             "could not be decoded",
-            "the column _kafka_error says why, unless chronik.table.bad.records is skip",
+            "query the column _kafka_error for the reasons; with chronik.table.bad.records=skip they have no rows",
         ),
     ];
     let counts = counts.into_iter().filter(|(count, ..)| *count > 0).map(|(count, what, text, remedy)| {
         Finding::warning(ABOUT, format!("{name}: {} {text}", counted(count as usize, what)), remedy)
     });
     let warnings = table.status.warnings.iter().map(|text| {
-        let remedy = "this stays until its remedy is applied; see docs/use/tables.md#warnings";
-        Finding::warning(ABOUT, format!("{name}: queries may differ from the source"), remedy).because(text)
+        let (why, remedy) =
+            text.split_once("; ").unwrap_or((text, "compare them with `chronik table verify`"));
+        Finding::warning(ABOUT, format!("{name}: queries may differ from the source"), remedy).because(why)
     });
     let pending = table.status.erasure.filter(|erasure| erasure.gone_ms.is_none());
     let overdue = pending.filter(|erasure| erasure.deadline_ms < Some(crate::platform::now().0)).map(|_| {
         let remedy =
-            "they go with the earlier snapshots: see chronik.table.maintenance, and remove tags and branches";
+            "let the earlier snapshots expire: check chronik.table.maintenance, and remove tags and branches";
         Finding::warning(ABOUT, format!("{name}: erased rows are still in its files"), remedy)
     });
     progress(&table.status).into_iter().chain(warnings).chain(overdue).chain(counts).collect()
@@ -88,16 +90,18 @@ fn progress(status: &Status) -> Option<Finding> {
         counted(*offsets as usize, "offset")
     );
     let Some(problem) = &status.problem else {
-        let remedy =
-            format!("{WAITING}; if the lag does not fall, {topic} gets more than one thread converts");
+        let remedy = format!(
+            "if the lag does not fall, spread the records of {topic} over several topics, because one thread writes \
+             each table; {WAITING}"
+        );
         return (*behind_ms > interval_ms.saturating_add(BEHIND_MS_MAX))
             .then(|| Finding::warning(ABOUT, behind, remedy));
     };
     // One round may fail, and rounds go on while the maintenance fails.
     let finding = if status.state == State::Active && *behind_ms > interval_ms.saturating_mul(2) {
-        Finding::wrong(ABOUT, behind, format!("{WAITING}; it catches up once this is fixed"))
+        Finding::wrong(ABOUT, behind, format!("fix that cause, and the table catches up; {WAITING}"))
     } else {
-        Finding::warning(ABOUT, name.clone(), "it is tried again until this is fixed")
+        Finding::warning(ABOUT, name.clone(), "if this lasts, fix that cause; the broker keeps trying")
     };
     Some(finding.because(problem))
 }

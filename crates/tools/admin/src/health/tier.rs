@@ -84,7 +84,7 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
         findings.push(Finding::wrong(
             ABOUT,
             format!("tiering fails in {}: {}", named(&names), &*first.failure),
-            "their disks keep what is not uploaded, and other topics go on; see the leaders' logs",
+            "read the logs of their leaders; the disks keep what is not uploaded, and other topics are not affected",
         ));
     }
     let unlisted = partitions_with(status, |one| one.unlisted_offsets > 0);
@@ -111,7 +111,7 @@ fn judge(topics: &[TieredTopic], status: &Status) -> Vec<Finding> {
             ABOUT,
             format!(
                 "Kafka runs on broker {}: it loses records if a topic's tiering is switched off and on again, and saves \
-                 no starts or offsets for a restore",
+                 neither start offsets nor group offsets for a restore",
                 named(&kafka)
             ),
             "leave remote.storage.enable as it is until all brokers are Chronik",

@@ -15,7 +15,8 @@ const REPLICATE: &str = "give their topics an in-sync replica in each rack, and 
                          racks; share groups and mirrors always read from leaders";
 const LEAD: &str = "if a topic's producers are in one zone, have it led there with chronik.leader.rack=RACK; for \
                     records without keys, set partitioner.rack.aware=true and client.rack in Java's producer";
-const COMPRESS: &str = "this is the price of surviving a zone; compression.type in the producers lowers it";
+const COMPRESS: &str =
+    "set compression.type in the producers; without these copies, data would not survive the loss of a zone";
 const MAP: &str = "name their networks: `chronik config set chronik.client.racks=NETWORK=RACK,...`";
 
 /// Judges the traffic. Most findings are remarks, since some of it is unavoidable, and some clouds do not charge for it.

@@ -227,7 +227,7 @@ pub fn spread(execution: &Execution, printer: &mut Printer) -> Result<()> {
     let mut planned = planner::plan(cluster, Goal::Balance);
     let heals = planned.moves.iter().any(|one| matches!(one.reason, planner::Reason::Offline { .. }));
     if let Some(first) = std::mem::take(&mut planned.blocked).first() {
-        note!("warning: lost replicas cannot be made again; for example, {first}");
+        note!("warning: lost replicas cannot be replaced; for example, {first}");
     }
     for full in &planned.full_disks {
         note!("warning: {full}");

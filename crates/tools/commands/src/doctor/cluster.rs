@@ -100,8 +100,8 @@ fn single_copies(facts: &Facts) -> Option<Finding> {
     let is_single = |topic: &&Topic| topic.partitions.iter().any(|partition| partition.replicas.len() == 1);
     let names: Vec<String> = facts.topics.iter().filter(is_single).map(|topic| topic.name.clone()).collect();
     let text = format!("{} with a single copy: {}", counted(names.len(), "topic"), named(&names));
-    let remedy =
-        "add replicas with kafka-reassign-partitions.sh, and set default.replication.factor=3 for new topics";
+    let remedy = "add replicas with `chronik topic alter TOPIC --replication-factor N`, and set \
+         default.replication.factor=3 for new topics";
     (facts.brokers.len() > 1 && !names.is_empty()).then(|| Finding::warning("replication", text, remedy))
 }
 

@@ -16,26 +16,25 @@ use rustix::process::{Resource, getrlimit};
 
 /// The recommended open file limit: enough for 13,000 clients and any number of partitions.
 const OPEN_FILES: u64 = 20_000;
+const CORRECT: &str =
+    "change the node's file or environment; `chronik config explain KEY` describes a setting";
 
 /// Checks the open file limit and the configuration and, if the user named a configuration, its log directories.
 pub fn check(loaded: &anyhow::Result<Loaded>, is_named: bool) -> Vec<Finding> {
     let mut findings = vec![open_files(getrlimit(Resource::Nofile).maximum)];
     match loaded {
         Err(error) => {
-            let remedy = "`chronik config explain KEY` explains a key";
-            findings.push(Finding::wrong("configuration", format!("{error:#}"), remedy));
+            findings.push(Finding::wrong("configuration", format!("{error:#}"), CORRECT));
         }
         Ok(loaded) => {
             let warnings = loaded.warnings().into_iter();
-            findings.extend(warnings.map(|warning| {
-                Finding::warning("configuration", warning, "see docs/reference/configuration.md")
-            }));
+            findings.extend(warnings.map(|warning| Finding::warning("configuration", warning, CORRECT)));
             let validated = validate(&Layers { file: &loaded.file, ..Layers::none() }, &[]);
             let can_start = !validated.iter().any(chronik_config::Finding::is_fault);
             findings.extend(validated.into_iter().map(|found| {
                 let finding =
                     if found.severity == Severity::Warning { Finding::warning } else { Finding::wrong };
-                finding("configuration", found.message, "see docs/operate/security.md")
+                finding("configuration", found.message, CORRECT)
             }));
             if is_named {
                 let text = format!("node {} can start with it", loaded.node.node_id);
@@ -83,7 +82,7 @@ fn directory(dir: &Path) -> Vec<Finding> {
         Some(UnfitFileSystem::Network) => findings.push(Finding::warning(
             "disk",
             format!("{shown} is on NFS"),
-            "set log.dirs to a local disk: a lost connection is a failed disk",
+            "set log.dirs to a local disk: the node treats a lost connection to the server as a failed disk",
         )),
         None => {}
     }

@@ -18,7 +18,7 @@ pub fn check(loaded: &Loaded, given: &Connect) -> Vec<Finding> {
             vec![Finding::wrong(
                 "cluster",
                 format!("{error:#}"),
-                "name it with --bootstrap-server and --command-config",
+                "name the cluster with --bootstrap-server and --command-config",
             )]
         }
     }
